@@ -17,9 +17,9 @@ mod wire;
 pub use batch_end::{BatchEnd, Fate};
 pub use descriptor::Descriptor;
 pub use error::{AppendError, MembershipError, ReplicaError};
-pub use member::{FOUNDER, member_of, node_of};
+pub use member::{FOUNDER, epoch_of, member_of, node_of};
 pub use raft_log::{CatchUp, CaughtUp};
 pub use replica::{
     Append, Confirmation, Durability, Follower, Leadership, Membership, MembershipChange, Offer, OpenReplica, Outbound,
-    PeerMessage, Readiness, Replica, ReplicaFlush, Role, has_other_voters,
+    PeerMessage, Reach, Readiness, Replica, ReplicaFlush, Role, TERMS_SKIPPED, has_other_voters, is_member,
 };

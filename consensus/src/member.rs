@@ -38,6 +38,11 @@ pub fn node_of(member: u64) -> Option<i32> {
     }
 }
 
+/// The epoch in which a member was made.
+pub fn epoch_of(member: u64) -> u32 {
+    (member >> 32) as u32
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -64,6 +64,18 @@ pub enum Bug {
     DecidedOnLostRecords,
     /// A leader lets others read without asking a majority whether it still leads.
     ReadWithoutMajority,
+    /// A replica whose power was cut votes as if it had all that it has reported.
+    LossForgotten,
+    /// Such a replica goes on in the term of a leader that counts on what it has reported.
+    LeaderNotToldOfLoss,
+    /// A replica that is to be made anew goes on with the log and the vote of the member before it.
+    SuccessorKeepsLog,
+    /// An empty disk opens the replicas that its node had on the one before, and votes in their name.
+    EmptyDiskVotes,
+    /// A change of the members is said to be over before an entry behind it is committed.
+    SettledWithoutConfirmation,
+    /// A leader knows no producer of which it has only heard as a follower.
+    DedupeLostAtFailover,
     /// A table answers by its keydir alone, whatever is committed and not applied.
     TableWithoutWindow,
     /// A write is refused for a row that can still be lost.

@@ -1,6 +1,8 @@
 //! ElectLeaders, versions 0 to 2 (KIP-183, KIP-460). Any broker takes it: it asks the leaders to hand over, and answers when they
 //! have, or when the request's time is over.
 
+mod recover;
+
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,6 +31,9 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let topics = body.topic_partitions.iter().flatten();
     if let Err(close) = check_names(&context.limits, topics.map(|topic| 1 + topic.partitions.len()).sum()) {
         return close;
+    }
+    if body.unknown_tagged_fields.contains_key(&client::admin::SURVIVOR_TAG) {
+        return super::forward::forward(context, request, recover::handle);
     }
     let Elections { mut response, wanted } = view::describe(context, &request, |view| elect_leaders(view, &body));
     if wanted.is_empty() {

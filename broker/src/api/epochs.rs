@@ -12,13 +12,17 @@ pub(super) fn is_beginning(partition: &Partition) -> bool {
     partition.has_company() && partition.leader_epoch().is_some() && partition.established_epoch().is_none()
 }
 
+/// Whether clients are sent to a replica that is out of service. One among several cannot tell what of its log is committed.
+pub(super) fn is_read_out_of_service(partition: &Partition) -> bool {
+    !partition.has_company() && partition.out_of_service().is_some()
+}
+
 /// Compares the epoch that a client believes to be current (−1: it does not say) with ours (KIP-320). Also refuses when
 /// this node does not lead.
 pub(super) fn check_current_epoch(partition: &Partition, claimed: i32) -> Result<i32, ResponseError> {
     let current = match partition.leader_epoch() {
         Some(epoch) => epoch,
-        // Clients are sent here, unless another replica has all.
-        None if partition.out_of_service().is_some() && partition.led_elsewhere().is_none() => {
+        None if is_read_out_of_service(partition) => {
             return Ok(partition.reader().latest_epoch().unwrap_or(0));
         }
         None => return Err(ResponseError::NotLeaderOrFollower),

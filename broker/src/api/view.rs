@@ -132,7 +132,7 @@ impl LocalLeaders<'_> {
                 .known_leader()
                 .map(|(leader, epoch)| LeaderAndEpoch { leader, epoch })
         };
-        // One that is out of service can be read below the damage, unless another replica has all.
+        // One that is out of service hears of no leader itself.
         let elsewhere = partition.out_of_service().and_then(|_| partition.led_elsewhere());
         let elsewhere = elsewhere.map(|known| LeaderAndEpoch {
             leader: known.node_id,
@@ -145,10 +145,8 @@ impl LocalLeaders<'_> {
 /// The epoch by which clients are sent here. A partition that is out of service can still be read: its clients are to come
 /// here, for what is below the damage and for the error on the rest.
 fn epoch_of(partition: &Partition) -> Option<i32> {
-    let is_readable = || {
-        let _reason = partition.out_of_service()?;
-        Some(partition.reader().latest_epoch().unwrap_or(0))
-    };
+    let is_readable =
+        || super::epochs::is_read_out_of_service(partition).then(|| partition.reader().latest_epoch().unwrap_or(0));
     partition.leader_epoch().or_else(is_readable)
 }
 

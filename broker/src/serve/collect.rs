@@ -33,7 +33,7 @@ impl Collector for TablesCollector {
 }
 
 /// Partitions whose own series are written; of more than these only the sums are.
-const MAX_SERIES: usize = 10_000;
+pub(super) const MAX_SERIES: usize = 10_000;
 
 /// Reads a node.
 pub(super) struct NodeCollector {

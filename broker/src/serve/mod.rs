@@ -7,6 +7,7 @@
 
 mod cleaner;
 mod collect;
+mod collect_cluster;
 mod ephemeral;
 mod escape;
 mod listen;
@@ -264,6 +265,9 @@ async fn serve(
         coordinators.clone(),
     )));
     metrics.register(Arc::new(collect::TablesCollector(tables.clone())));
+    if cluster.is_some() {
+        metrics.register(Arc::new(collect_cluster::ClusterCollector(node.clone())));
+    }
     metrics.register(coordinators.clone());
     metrics.register(context.telemetry.clone());
     tokio::spawn(coordinators.clone().run_timers());

@@ -43,7 +43,7 @@ pub use partition::{
 pub use repeats::Repeats;
 pub use start::data_dir::{DataDirError, FORMAT, Meta, Place, read as read_meta, write as write_meta};
 pub use start::host_limits;
-pub use start::{OpenNode, StartError, stop_kind};
+pub use start::{OpenNode, RecoverMetadata, StartError, stop_kind};
 pub use threads::NodeThreads;
 pub use trouble::{Trouble, TroubleKind};
 pub use upkeep::{CleanRound, Cleaner, CleanerCounters, CleanerSettings, DeleteRecordsError, ScrubCounters, Scrubber};

@@ -23,7 +23,7 @@ use crate::metadata::known::Metadata;
 use crate::metadata::log::{MetadataError, Proposal};
 use crate::metadata::reconcile::Reconciler;
 use crate::partition::{Held, Locator, Partition, PartitionSettings, TopicMap};
-use crate::peers::{Office, Peers, Sessions, TellAll};
+use crate::peers::{Office, Peers, Renewed, Sessions, Strand, TellAll};
 use crate::start::data_dir::Meta;
 use crate::trouble::{Trouble, TroubleKind};
 use crate::upkeep::{Cleaner, DeleteRecordsError, Idle, Removals, Retention, Room, Schedule, Scrubber};
@@ -68,6 +68,8 @@ pub struct Node {
     /// Partitions whose replicas here lack files, and who leads them.
     pub(crate) lacking: Mutex<BTreeMap<GroupId, i32>>,
     pub(crate) office: Arc<Office>,
+    pub(crate) strand: Strand,
+    pub(crate) renewed: Renewed,
 }
 
 /// Its parts, for who works with one of them.
@@ -316,6 +318,7 @@ impl Node {
         }
         self.flusher.flush_due(now);
         if self.meta.place.is_some() && self.schedule.members.is_due(now) {
+            self.room.measure();
             self.change_metadata_members();
         }
         if self.schedule.slow.is_due(now) {

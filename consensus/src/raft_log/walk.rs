@@ -8,7 +8,7 @@ use std::sync::Arc;
 use raft::GetEntriesContext;
 use raft::eraftpb::Entry;
 use storage::journal::RaftEntry;
-use storage::log::{HeaderWalk, LogPosition, Segment, Step};
+use storage::log::{HeaderWalk, LogPosition, LogReader, Segment, Step};
 
 use super::{RaftLog, Slot, batch_entry, own_entry, term_in};
 use crate::error::ReplicaError;
@@ -25,6 +25,7 @@ pub(crate) struct Walk {
     index: u64,
     end: LogPosition,
     segments: Vec<Arc<Segment>>,
+    reader: Arc<LogReader>,
     /// The journal's entries on the way.
     own: BTreeMap<u64, RaftEntry>,
     terms: Vec<(u64, u64)>,
@@ -99,7 +100,20 @@ impl Walk {
                 match walk.step().map_err(refused)? {
                     Step::End => break,
                     Step::Bad { position, reason } => {
+                        self.reader
+                            .doubt(segment.base_offset(), "the batches for another replica cannot be found");
                         return Err(ReplicaError::Damaged(format!("byte {position}: {reason}")));
+                    }
+                    // Offsets lie outside the batches' CRCs.
+                    Step::Batch { position, header } if header.base_offset != end.offset => {
+                        self.reader.doubt(
+                            segment.base_offset(),
+                            "a batch for another replica has another offset than it had",
+                        );
+                        let (found, expected) = (header.base_offset, end.offset);
+                        return Err(ReplicaError::Damaged(format!(
+                            "byte {position}: offset {found} in the place of {expected}"
+                        )));
                     }
                     Step::Batch { position, header } => {
                         index += 1;
@@ -152,6 +166,7 @@ impl RaftLog {
             index,
             end,
             segments: segments[first..].to_vec(),
+            reader: self.log.reader().clone(),
             own: own.map(|(&index, own)| (index, own.clone())).collect(),
             terms: self.terms.clone(),
         }

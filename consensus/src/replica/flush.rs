@@ -145,14 +145,15 @@ impl Replica {
 }
 
 impl Core {
-    fn needs_flush(&self) -> bool {
+    pub(super) fn needs_flush(&self) -> bool {
         self.node.store().log.is_dirty() || self.waits_for_sync()
     }
 
     /// Whether a sync can bring it on. One that waits for room on the disk is brought on by its next tick; one that wrote to
     /// the journal alone, as after a change of the members, takes no batches before that is synced.
-    fn waits_for_sync(&self) -> bool {
-        let is_journal_behind = self.journal_synced < self.barrier && self.journal.synced() < self.barrier;
+    pub(super) fn waits_for_sync(&self) -> bool {
+        let noted = self.barrier.max(self.cache.noted_at);
+        let is_journal_behind = self.journal_synced < noted && self.journal.synced() < noted;
         is_journal_behind || (!self.unpersisted.is_empty() && !self.is_refused)
     }
 
@@ -161,6 +162,7 @@ impl Core {
         if log.is_none() && !self.waits_for_sync() {
             return None;
         }
+        self.cache.dirty_ticks = 0;
         let flight = self.next_flight;
         self.next_flight += 1;
         let (written, end) = (self.written_index, self.node.store().log.end());
@@ -172,7 +174,7 @@ impl Core {
         });
         Some(ReplicaFlush {
             log,
-            journal: self.barrier,
+            journal: self.barrier.max(self.cache.noted_at),
             flight,
         })
     }

@@ -44,6 +44,12 @@ impl Replica {
         }
     }
 
+    /// How many committed entries each other member lacks, as far as the leader has heard; none where this replica does not lead.
+    pub fn lags(&self) -> Vec<(u64, u64)> {
+        let lag = |it: &Follower| (it.member, self.committed_index().saturating_sub(it.matched));
+        self.followers().iter().map(lag).collect()
+    }
+
     /// Where the logs of all members end, this one's included, as far as the leader has heard; −1 where that cannot be read. None
     /// where this replica does not lead.
     pub fn ends(&self) -> Vec<(u64, i64)> {

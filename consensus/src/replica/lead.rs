@@ -2,6 +2,7 @@
 
 use raft::StateRole;
 use storage::log::{Appended, LogError};
+use storage::planted::{Bug, is_planted};
 use storage::producer_state::{SequenceCheck, SequenceError};
 use storage::record_batch::BatchHeader;
 
@@ -108,6 +109,12 @@ impl Core {
         }
         Ok(match check? {
             SequenceCheck::New => None,
+            SequenceCheck::Duplicate { last_offset, .. }
+                if is_planted(Bug::DedupeLostAtFailover)
+                    && log.reader().epoch_of(last_offset) != self.leadership.own_epoch() =>
+            {
+                None
+            }
             SequenceCheck::Duplicate {
                 base_offset,
                 last_offset,

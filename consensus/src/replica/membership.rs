@@ -27,6 +27,8 @@ pub enum MembershipChange {
     Enter(Vec<u64>),
     /// The voters from before [`MembershipChange::Enter`] have no say any more.
     Leave,
+    /// This one is the only member. Nobody proposes that: see [`Replica::refound`].
+    Refound(u64),
 }
 
 /// The members of a group.
@@ -54,6 +56,15 @@ pub fn has_other_voters(membership: &[u8]) -> bool {
         && decode_membership(membership).map_or(true, |members| {
             members.voters.len() > 1 || !members.voters_outgoing.is_empty()
         })
+}
+
+/// Whether somebody is among these members, which are as the journal has them.
+pub fn is_member(membership: &[u8], member: u64) -> bool {
+    decode_membership(membership).is_ok_and(|all| {
+        [all.voters, all.voters_outgoing, all.learners]
+            .iter()
+            .any(|some| some.contains(&member))
+    })
 }
 
 impl Replica {
@@ -116,7 +127,7 @@ impl Replica {
         let can_tell = raft.state == StateRole::Leader
             && raft.term == confirmation.term
             && raft.pending_conf_index < confirmation.index;
-        can_tell.then_some(core.applied >= confirmation.index)
+        can_tell.then_some(core.applied >= confirmation.index || is_planted(Bug::SettledWithoutConfirmation))
     }
 
     /// Whether this member has all that the leader has, as far as the leader knows: then it can vote without holding the
@@ -159,15 +170,17 @@ impl Core {
         }
         let damaged = || ReplicaError::Panicked(format!("an unreadable membership change at index {}", entry.index));
         let change = decode(&entry.data).ok_or_else(damaged)?;
-        let in_raft = to_raft(&change, &self.node.store().conf_state);
-        match self.node.apply_conf_change(&in_raft) {
-            Ok(state) => {
-                assert!(state.learners_next.is_empty(), "a voter was made a learner: {state:?}");
-                self.raft_log().conf_state = state;
-            }
-            Err(error) => {
-                tracing::warn!(group = ?self.group, ?change, %error, "a membership change does not fit");
-                return Ok(());
+        for step in steps(&change, &self.node.store().conf_state) {
+            let in_raft = to_raft(&step, &self.node.store().conf_state);
+            match self.node.apply_conf_change(&in_raft) {
+                Ok(state) => {
+                    assert!(state.learners_next.is_empty(), "a voter was made a learner: {state:?}");
+                    self.raft_log().conf_state = state;
+                }
+                Err(error) => {
+                    tracing::warn!(group = ?self.group, ?change, %error, "a membership change does not fit");
+                    return Ok(());
+                }
             }
         }
         tracing::info!(group = ?self.group, ?change, "the group's members changed");
@@ -207,8 +220,28 @@ fn misfit(change: &MembershipChange, members: &ConfState) -> Option<&'static str
             Some("one of the new voters does not follow yet: make it a learner first")
         }
         MembershipChange::Leave if !is_between => Some("the voters are not being replaced"),
+        MembershipChange::Refound(_) => Some("a group that has a leader is not founded anew"),
         _ => None,
     }
+}
+
+/// The change as those that Raft knows, for a group with these members.
+fn steps(change: &MembershipChange, members: &ConfState) -> Vec<MembershipChange> {
+    use MembershipChange::{Enter, Leave, Refound, RemoveLearner};
+    let Refound(only) = *change else {
+        return vec![change.clone()];
+    };
+    let leave = (!members.voters_outgoing.is_empty()).then_some(Leave);
+    let learners = members
+        .learners
+        .iter()
+        .filter(|id| **id != only)
+        .map(|id| RemoveLearner(*id));
+    leave
+        .into_iter()
+        .chain([Enter(vec![only]), Leave])
+        .chain(learners)
+        .collect()
 }
 
 /// The change in Raft's words, for a group with these members.
@@ -236,6 +269,7 @@ fn to_raft(change: &MembershipChange, members: &ConfState) -> ConfChangeV2 {
             (new.chain(old).collect(), ConfChangeTransition::Explicit)
         }
         MembershipChange::Leave => (Vec::new(), ConfChangeTransition::Auto),
+        MembershipChange::Refound(_) => unreachable!("it is refused as a proposal, and applied in steps"),
     };
     ConfChangeV2 {
         transition,
@@ -251,7 +285,7 @@ pub(super) fn in_own_form(entry: &mut Entry) {
     }
 }
 
-/// A change in our own form: what u8 (1 remove a learner, 2 add one, 3 enter, 4 leave), and the members that it names, each
+/// A change in our own form: what u8 (1 remove a learner, 2 add one, 3 enter, 4 leave, 5 refound), and the members that it names, each
 /// u64, big-endian.
 pub(super) fn encode(change: &MembershipChange) -> Vec<u8> {
     let (what, members) = match change {
@@ -259,6 +293,7 @@ pub(super) fn encode(change: &MembershipChange) -> Vec<u8> {
         MembershipChange::AddLearner(id) => (2, std::slice::from_ref(id)),
         MembershipChange::Enter(voters) => (3, &voters[..]),
         MembershipChange::Leave => (4, &[][..]),
+        MembershipChange::Refound(id) => (5, std::slice::from_ref(id)),
     };
     let mut bytes = vec![what];
     members
@@ -280,6 +315,7 @@ pub(super) fn decode(bytes: &[u8]) -> Option<MembershipChange> {
         (2, &[id]) => Some(MembershipChange::AddLearner(id)),
         (3, [_, ..]) => Some(MembershipChange::Enter(members)),
         (4, []) => Some(MembershipChange::Leave),
+        (5, &[id]) => Some(MembershipChange::Refound(id)),
         _ => None,
     }
 }
@@ -337,6 +373,7 @@ mod tests {
             MembershipChange::RemoveLearner(u64::MAX),
             MembershipChange::Enter(vec![1, 1 << 40]),
             MembershipChange::Leave,
+            MembershipChange::Refound(3),
         ];
         for change in changes {
             let bytes = encode(&change);

@@ -10,11 +10,11 @@
 //! count ([`Durability::Written`] waives the segments). No batch is written before every journal record of its group
 //! with a lower index is synced.
 //!
-//! Absent: a group of several voters under [`Durability::Written`] goes on after kills, but a voter whose machine lost its
-//! power may miss what it reported, and then only refuses the leader's heartbeats; a follower behind the log's beginning
-//! gets nothing here.
+//! Absent: a follower behind the log's beginning gets nothing here.
 
+mod caching;
 mod clean;
+mod doubt;
 mod flush;
 mod followers;
 mod lead;
@@ -27,6 +27,7 @@ mod patience;
 mod peer;
 mod reading;
 mod ready;
+mod refound;
 mod turns;
 
 #[cfg(test)]
@@ -41,20 +42,23 @@ use bytes::Bytes;
 use raft::eraftpb::{ConfState, Message};
 use raft::{Config, RawNode, StateRole};
 use storage::journal::{GroupId, GroupState, Journal, JournalPosition, Record, SyncedMark};
-use storage::log::{Damage, Log, LogPosition, LogReader, Recovered};
+use storage::log::{Damage, Log, LogPosition, LogReader, Recovered, StopKind};
 
 pub use clean::Readiness;
 pub use flush::ReplicaFlush;
 pub use followers::Follower;
 pub use lead::Append;
 pub use leadership::Leadership;
-pub use membership::{Confirmation, Membership, MembershipChange, has_other_voters};
+pub use membership::{Confirmation, Membership, MembershipChange, has_other_voters, is_member};
 pub use offer::Offer;
 pub use outbound::Outbound;
 pub use peer::PeerMessage;
+pub use refound::{Reach, TERMS_SKIPPED};
 
 use crate::error::ReplicaError;
 use crate::raft_log::RaftLog;
+use caching::Cache;
+use doubt::Ballot;
 use flush::Flight;
 use log_start::LogStart;
 use membership::decode_membership;
@@ -97,6 +101,8 @@ pub struct OpenReplica<'a> {
     pub state: &'a GroupState,
     /// The opened log.
     pub recovered: Recovered,
+    /// How its last life ended.
+    pub stop: StopKind,
     /// When a batch counts as held.
     pub durability: Durability,
     /// Bytes that may be appended and not yet committed.
@@ -126,6 +132,8 @@ pub(crate) struct Core {
     durability: Durability,
     /// Up to here batches were reported as held when they were only written.
     vouched: i64,
+    cache: Cache,
+    ballot: Ballot,
     /// Readies that are not durable yet, in order.
     unpersisted: VecDeque<Unpersisted>,
     /// Every batch up to this index is written.
@@ -177,6 +185,8 @@ struct Unpersisted {
     ready: u64,
     journal: JournalPosition,
     last_batch: u64,
+    /// It has an entry of Raft's own, which no power cut may take: all batches up to `last_batch` have to be synced.
+    has_own: bool,
     /// Its last entry of any kind, 0 for none.
     last_entry: u64,
     /// Some of its entries were cut since. Raft may hear that it is durable only together with the Ready that cut them:
@@ -211,9 +221,6 @@ impl Replica {
         if open.recovered.is_replaced {
             open.journal.append(&[(group, Record::CleanedInPlace)])?;
         }
-        // Before this is durable no batch may stand where a dropped entry stood, nor may the journal still say that the
-        // node stopped in order.
-        let barrier = open.journal.written();
         let conf_state = match &open.state.checkpoint {
             Some(checkpoint) if !checkpoint.membership.is_empty() => decode_membership(&checkpoint.membership)?,
             _ => ConfState {
@@ -226,6 +233,21 @@ impl Replica {
         let end = log.end();
         let start = log.first_uncleaned();
         let mut raft_log = RaftLog::new(log, open.state, conf_state, last_index)?;
+        let mut cache = Cache::new(
+            open.state.caching.unwrap_or_default(),
+            open.journal.written(),
+            last_index,
+        );
+        if open.stop == StopKind::Rebooted {
+            let records = cache.after_power_cut(&mut raft_log, open.state).into_iter();
+            let records: Vec<_> = records.map(|record| (group, record)).collect();
+            if !records.is_empty() {
+                open.journal.append(&records)?;
+            }
+        }
+        // Before this is durable no batch may stand where a dropped entry stood, nor may the journal still say that the
+        // node stopped in order.
+        let barrier = open.journal.written();
         let mark = open.state.synced_mark.unwrap_or(SyncedMark {
             segment_base: start,
             position: 0,
@@ -296,6 +318,8 @@ impl Replica {
             journal: open.journal,
             durability: open.durability,
             vouched: 0,
+            cache,
+            ballot: Ballot::default(),
             unpersisted: VecDeque::new(),
             written_index: last_index,
             synced: (last_index, end),
@@ -309,7 +333,7 @@ impl Replica {
             incoming: BTreeMap::new(),
             outbound: Vec::new(),
             by_vote: Vec::new(),
-            vote: JournalPosition::default(),
+            vote: barrier,
             heard_at_ms: 0,
             patience: Patience::default(),
             log_start,
@@ -403,6 +427,7 @@ impl Replica {
     pub fn tick(&mut self) -> Result<(), ReplicaError> {
         self.run(|core| {
             core.lose_patience()?;
+            core.tick_cache();
             core.tries_refused = true;
             if core.node.raft.state == StateRole::Leader || core.is_persisted() {
                 core.node.tick();
@@ -455,7 +480,11 @@ impl Replica {
     pub fn quarantine(&mut self, damage: Damage, end: LogPosition) {
         if let State::Up(core) = &mut self.state {
             tracing::error!(group = ?self.group, %damage, "the partition is quarantined");
+            let committed = self.reader.high_watermark();
             core.raft_log().log.quarantine_noted(damage.clone(), end);
+            if committed.offset < end.offset {
+                core.raft_log().log.quarantine(damage.clone(), committed);
+            }
             self.end(State::Quarantined(damage));
         }
     }

@@ -63,7 +63,8 @@ impl Core {
             return None;
         }
         let raft_log = self.node.store();
-        let committed = raft_log.log.reader().high_watermark().offset;
+        // What is only cached may be lost by all before the files are in their place.
+        let committed = raft_log.log.reader().high_watermark().offset.min(self.synced.1.offset);
         let anchors = raft_log.anchored().filter(|base| *base <= committed);
         let known = anchors.filter_map(|base| Some((base, raft_log.anchor_of(base)?)));
         let (end, (index, term)) = known.filter(|(_, (index, _))| *index <= self.applied).last()?;

@@ -57,9 +57,9 @@ impl Outbound {
             let find = || self.reader.read_for_replica(descriptor.base_offset).ok().flatten();
             let bytes: Bytes = place.or_else(find)?.read().ok()?.into();
             if !names(&descriptor, entry.term, &bytes) {
-                // What is committed is overruled by nobody. One who leads on a damaged log would keep it from all that lag.
-                let is_committed = descriptor.base_offset < self.reader.high_watermark().offset;
-                if is_committed && self.reader.epoch_of(descriptor.base_offset) == Some(entry.term as i32) {
+                // Unless it was overruled. One who leads on a damaged log would keep it from all that lack it.
+                let is_there = descriptor.base_offset < self.reader.end_offset();
+                if is_there && self.reader.epoch_of(descriptor.base_offset) == Some(entry.term as i32) {
                     self.reader
                         .doubt(descriptor.base_offset, "a batch for another replica is not what it was");
                 }

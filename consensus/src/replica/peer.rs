@@ -57,11 +57,12 @@ impl Replica {
             if !core.admit(&peer) {
                 return Ok(());
             }
+            core.check_history(&peer.message)?;
             as_raft_has_it(&mut peer.message);
             core.heard_at_ms = now_ms;
             let (from, is_of_leader) = (peer.message.from, is_of_leader(&peer.message));
             // A refused message (an unknown peer's, say) changes nothing.
-            if let Err(error) = core.node.step(peer.message) {
+            if let Err(error) = core.step_in_doubt(peer.message) {
                 tracing::debug!(group = ?core.group, %error, "a message was refused");
             } else if is_of_leader && core.node.raft.leader_id == from {
                 core.heard_leader();
@@ -70,6 +71,14 @@ impl Replica {
             core.pump()?;
             core.incoming.clear();
             Ok(())
+        })
+    }
+
+    /// Gives up the lead, to nobody in particular. That needs no disk.
+    pub fn resign(&mut self) -> Result<(), ReplicaError> {
+        self.run(|core| {
+            core.resign();
+            core.pump()
         })
     }
 
@@ -89,6 +98,27 @@ impl Core {
         let first = self.node.store().first();
         if let Some(progress) = self.node.raft.mut_prs().get_mut(follower) {
             progress.next_idx = progress.next_idx.max(progress.matched + 1).max(first);
+        }
+    }
+
+    /// What is committed here, every later leader has, unless the group was founded anew without it. Raft would not always notice.
+    fn check_history(&self, message: &Message) -> Result<(), ReplicaError> {
+        let raft = &self.node.raft;
+        if message.msg_type != MessageType::MsgAppend || message.term < raft.term {
+            return Ok(());
+        }
+        let entries = message.entries.iter().map(|entry| (entry.index, entry.term));
+        // Of an entry before its log a leader knows no term.
+        let before = Some((message.index, message.log_term)).filter(|(_, term)| *term > 0);
+        let mut committed = before
+            .into_iter()
+            .chain(entries)
+            .take_while(|(index, _)| *index <= raft.raft_log.committed);
+        match committed.find(|(index, term)| self.node.store().term_at(*index).is_some_and(|own| own != *term)) {
+            Some((index, _)) => Err(ReplicaError::Damaged(format!(
+                "entry {index} is committed here, and the leader has another one: the others have gone on without it"
+            ))),
+            None => Ok(()),
         }
     }
 
@@ -243,6 +273,7 @@ impl Core {
         }
         self.written_index = self.written_index.min(index - 1);
         self.cut_flights(index);
+        self.cache.cut(index);
         for waiting in &mut self.unpersisted {
             waiting.last_batch = waiting.last_batch.min(index - 1);
             waiting.is_overruled |= waiting.last_entry >= index;

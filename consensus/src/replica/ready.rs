@@ -57,6 +57,9 @@ impl Core {
         let entries = ready.take_entries();
         let last_entry = entries.last().map_or(0, |entry| entry.index);
         let last_batch = self.take_entries(entries, &mut records)?;
+        if last_batch > 0 {
+            self.note_batches(last_batch);
+        }
         let has_own = records.iter().any(|(_, record)| matches!(record, Record::Entry(_)));
         if has_own && !self.is_alone() && !is_planted(Bug::NoCommitBesideEntries) {
             // Who starts with a membership change in its log knows, then, whether the one before is committed.
@@ -69,7 +72,8 @@ impl Core {
         }
         // A leader's messages need not wait for what it writes, but never name a term that it could forget.
         self.by_vote.append(&mut ready.take_messages());
-        let answers = ready.take_persisted_messages();
+        let mut answers = ready.take_persisted_messages();
+        self.tell_doubt(&mut answers);
         let (by_vote, messages): (Vec<_>, Vec<_>) = answers.into_iter().partition(promises_only_vote);
         self.by_vote.extend(by_vote);
         self.send_by_vote();
@@ -79,7 +83,8 @@ impl Core {
         self.unpersisted.push_back(Unpersisted {
             ready: number,
             journal,
-            last_batch,
+            last_batch: if has_own { self.cache.last_batch } else { last_batch },
+            has_own,
             last_entry,
             is_overruled,
             messages,
@@ -112,6 +117,9 @@ impl Core {
                 EntryType::EntryNormal => EntryKind::Empty,
                 _ => EntryKind::ConfChange,
             };
+            if kind == EntryKind::ConfChange {
+                self.cache.last_change = index;
+            }
             let own = RaftEntry {
                 index,
                 term: entry.term,
@@ -176,15 +184,20 @@ impl Core {
     /// Tells Raft what has become durable; whether anything had.
     fn persist(&mut self) -> bool {
         self.send_by_vote();
-        let held = match self.durability {
-            Durability::Synced if is_planted(Bug::WatermarkAboveSyncedEnd) => self.written_index,
-            Durability::Synced => self.synced.0,
-            Durability::Written => self.written_index,
-        };
+        let caches = self.is_synced(self.cache.noted_at) && self.caches();
         let mut any = false;
         let mut last = None;
-        while let Some((journal, last_batch)) = self.unpersisted.front().map(|front| (front.journal, front.last_batch))
+        while let Some(&Unpersisted {
+            journal,
+            last_batch,
+            has_own,
+            ..
+        }) = self.unpersisted.front()
         {
+            let held = match (caches && !has_own) || is_planted(Bug::WatermarkAboveSyncedEnd) {
+                true => self.written_index,
+                false => self.synced.0,
+            };
             if last_batch > held || !self.is_synced(journal) {
                 break;
             }

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use super::record::{
-    Anchor, Checkpoint, CleanedSegment, Decoded, EpochStart, GroupId, HardState, NodeRecord, RaftEntry, Record,
-    SyncedMark, decode,
+    Anchor, Caching, Checkpoint, CleanedSegment, Decoded, EpochStart, GroupId, HardState, NodeRecord, RaftEntry,
+    Record, SyncedMark, decode,
 };
 
 /// Bytes of records after which the live state goes on in another write.
@@ -38,6 +38,10 @@ pub struct GroupState {
     pub is_installing: bool,
     /// The terms that began below the first anchor, where there are cleaned segments: Raft has no entries of them any more.
     pub epochs: Vec<EpochStart>,
+    /// The member that all this belongs to, if that was ever said.
+    pub member: Option<u64>,
+    /// Whether it may lack what it has reported, if it ever reported anything before its sync.
+    pub caching: Option<Caching>,
 }
 
 impl GroupState {
@@ -88,6 +92,8 @@ impl GroupState {
             Record::DirtyFrom { offset } => self.dirty_from = Some(*offset),
             Record::Epoch(epoch) => self.push_epoch(*epoch),
             Record::Installed { is_in_place } => self.is_installing = !is_in_place,
+            Record::Member(member) => self.member = Some(*member),
+            Record::Caching(caching) => self.caching = Some(*caching),
             Record::GroupRemoved => *self = Self::default(),
             Record::StartOffset { offset } => self.start_offset = Some(*offset),
         }
@@ -165,6 +171,8 @@ impl GroupState {
             .chain(self.checkpoint.iter().cloned().map(Record::Checkpoint))
             .chain(self.synced_mark.into_iter().map(Record::SyncedMark))
             .chain(self.start_offset.map(|offset| Record::StartOffset { offset }))
+            .chain(self.member.map(Record::Member))
+            .chain(self.caching.map(Record::Caching))
             .chain(self.is_installing.then_some(Record::Installed { is_in_place: false }))
     }
 }
@@ -218,6 +226,8 @@ impl Mirror {
             Record::SyncedMark(_) => state.synced_mark.map_or(0, |_| SyncedMark::SIZE),
             Record::StartOffset { .. } => state.start_offset.map_or(0, |_| Record::START_OFFSET_SIZE),
             Record::Installed { .. } => usize::from(state.is_installing) * Record::INSTALLED_SIZE,
+            Record::Member(_) => state.member.map_or(0, |_| Record::MEMBER_SIZE),
+            Record::Caching(_) => state.caching.map_or(0, |_| Record::CACHING_SIZE),
         };
         let before = measure(state);
         state.apply(record);

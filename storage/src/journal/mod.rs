@@ -70,8 +70,8 @@ use parking_lot::Mutex;
 pub use error::JournalError;
 pub use group_state::GroupState;
 pub use record::{
-    Anchor, Checkpoint, CleanedSegment, EntryKind, EpochStart, GroupId, HardState, MAX_PAYLOAD, RaftEntry, Record,
-    SyncedMark,
+    Anchor, Caching, Checkpoint, CleanedSegment, EntryKind, EpochStart, GroupId, HardState, MAX_PAYLOAD, RaftEntry,
+    Record, SyncedMark,
 };
 
 use crate::disk::{Disk, DiskFile, is_full, write_all_at};

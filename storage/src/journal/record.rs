@@ -18,9 +18,11 @@
 //!  12 DirtyFrom       offset i64
 //!  13 Epoch           term u64, start i64
 //!  14 Installed       in place u8
+//!  15 Member          member u64
 //!  16 Started         length u8, boot id (UTF-8)           of the node, without group
 //!  17 Stopped                                              of the node, without group
 //!  18 Complete                                             of the file, without group
+//!  19 Caching         on u8, lost in term u64
 //! ```
 //!
 //! A type that is not known is an error: skipping it could skip a vote.
@@ -145,6 +147,15 @@ pub struct EpochStart {
     pub start: i64,
 }
 
+/// Whether a replica may lack batches that it has reported to others (`write.caching`).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Caching {
+    /// It reports batches that are only written.
+    pub is_on: bool,
+    /// The last term of which a power cut may have taken some; 0 for none.
+    pub lost_in: u64,
+}
+
 /// A record of a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Record {
@@ -188,6 +199,10 @@ pub enum Record {
         /// Whether it has.
         is_in_place: bool,
     },
+    /// The member that all this belongs to. Only a node among several says so.
+    Member(u64),
+    /// Replaces what is known of batches that were reported before their sync.
+    Caching(Caching),
     /// The group is gone, with all its records.
     GroupRemoved,
     /// Replaces the log start offset that was asked for: what lies below it was deleted, though its segment may be there.
@@ -256,6 +271,10 @@ impl Record {
     pub(super) const START_OFFSET_SIZE: usize = KEY + 8;
     /// Bytes of a [`Record::Installed`].
     pub(super) const INSTALLED_SIZE: usize = KEY + 1;
+    /// Bytes of a [`Record::Member`].
+    pub(super) const MEMBER_SIZE: usize = KEY + 8;
+    /// Bytes of a [`Record::Caching`].
+    pub(super) const CACHING_SIZE: usize = KEY + 9;
 
     /// Bytes that it takes.
     pub(super) fn size(&self) -> usize {
@@ -273,6 +292,8 @@ impl Record {
             Record::CleanedInPlace => CleanedSegment::IN_PLACE_SIZE,
             Record::GroupRemoved => KEY,
             Record::Installed { .. } => Record::INSTALLED_SIZE,
+            Record::Member(_) => Record::MEMBER_SIZE,
+            Record::Caching(_) => Record::CACHING_SIZE,
         }
     }
 
@@ -377,6 +398,15 @@ impl Record {
             Record::Installed { is_in_place } => {
                 key(14);
                 out.push(u8::from(*is_in_place));
+            }
+            Record::Member(member) => {
+                key(15);
+                put(out, &[*member]);
+            }
+            Record::Caching(caching) => {
+                key(19);
+                out.push(u8::from(caching.is_on));
+                put(out, &[caching.lost_in]);
             }
         }
     }
@@ -502,6 +532,11 @@ fn decode_fields(kind: u8, fields: &mut Fields<'_>) -> Result<Record, &'static s
         14 => Record::Installed {
             is_in_place: fields.u8()? != 0,
         },
+        15 => Record::Member(fields.u64()?),
+        19 => Record::Caching(Caching {
+            is_on: fields.u8()? != 0,
+            lost_in: fields.term()?,
+        }),
         _ => return Err("a type of record"),
     })
 }

@@ -524,6 +524,8 @@ pub(super) fn any_record() -> impl Strategy<Value = Record> {
             })
         }),
         Just(Record::CleanedInPlace),
+        small().prop_map(Record::Member),
+        (any::<bool>(), small()).prop_map(|(is_on, lost_in)| Record::Caching(super::Caching { is_on, lost_in })),
         (0i64..20).prop_map(|offset| Record::DirtyFrom { offset }),
         (small(), 0i64..20).prop_map(|(term, start)| Record::Epoch(EpochStart { term, start })),
         Just(Record::GroupRemoved),

@@ -106,6 +106,11 @@ impl Cluster {
         self.broker(id).address
     }
 
+    /// Where it tells its metrics.
+    pub fn admin(&self, id: i32) -> SocketAddr {
+        self.broker(id).admin
+    }
+
     /// A new connection to a broker that runs.
     pub fn connect(&self, id: i32) -> Connection {
         Connection::open(self.address(id)).expect("a broker that runs takes connections")

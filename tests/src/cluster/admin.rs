@@ -13,17 +13,18 @@ use node::{DeleteRecordsError, Node, Partition, Place};
 use storage::journal::GroupId;
 use uuid::Uuid;
 
+use super::fragile::{FRAGILE, Fragile};
 use super::world::{Event, World};
 use crate::simulation::Broken;
 
 const CLUSTER: &str = "simulated-cluster";
 /// The topics that stay, and how many partitions each has.
-pub(super) const TOPICS: [(&str, i32); 3] = [("a", 2), ("b", 1), (CONSUMER_OFFSETS_TOPIC, 1)];
+pub(super) const TOPICS: [(&str, i32); 4] = [("a", 2), ("b", 1), (FRAGILE, 1), (CONSUMER_OFFSETS_TOPIC, 1)];
 /// This one keeps little: who was away for a while lacks files.
 const EXPIRING: &str = "b";
 /// This one is deleted and made anew.
 pub(super) const PASSING: &str = "c";
-/// Replicas of each partition.
+/// Replicas of a partition that moves, at most.
 const REPLICAS: usize = 3;
 const START: &str = "a start needs no operator";
 
@@ -45,6 +46,9 @@ impl World {
             return Ok(());
         }
         self.history.forget(id);
+        for other in self.members.iter().filter_map(|member| member.node.as_ref()) {
+            other.peers().leaders().forget_node(id);
+        }
         let refused_before = self.member(id).refusals();
         let started = self.member_mut(id).start(CLUSTER);
         self.say(|| format!("node {id} starts: {started:?}"));
@@ -135,10 +139,9 @@ impl World {
             _ = controller.propose(|image| register_broker(image, &registration));
         }
         if nodes.clone().all(|id| is_registered(&id)) && image.topic_count() == 0 {
-            let all: Vec<i32> = nodes.collect();
             _ = controller.propose(|image| Decision {
                 records: match image.topic_count() {
-                    0 => new_topics(&all),
+                    0 => self.new_topics(),
                     _ => Vec::new(),
                 },
                 response: (),
@@ -151,14 +154,13 @@ impl World {
     /// Deletes the topic that comes and goes, or makes it anew.
     pub(super) fn renew_topic(&mut self) {
         let Some(controller) = self.controller() else { return };
-        let all: Vec<i32> = (1..=self.options.nodes).collect();
         let new = Uuid::from_u128(1_000 + u128::from(self.now));
         let decided = controller.propose(|image| {
             let known = image.topic(PASSING).map(|topic| topic.id);
             let records = match known {
                 _ if image.topic_count() == 0 => Vec::new(),
                 Some(topic_id) => vec![Record::RemoveTopic(RemoveTopicRecord { topic_id })],
-                None => new_topic(PASSING, new, 1, &all),
+                None => self.new_topic(PASSING, new, 1),
             };
             Decision {
                 response: (!records.is_empty()).then_some(known),
@@ -210,7 +212,7 @@ impl World {
             Some(Ok(start)) => {
                 self.say(|| format!("{} begins at {start}", deletion.partition));
                 self.report.fault("records deleted");
-                self.history.delete(deletion.partition.id, epoch, start);
+                self.history.delete(&deletion.partition, epoch, start);
             }
             Some(Err(DeleteRecordsError::NotSynced)) => self.deletion = Some(deletion),
             _ => {}
@@ -222,7 +224,12 @@ impl World {
         let (topic, partitions) = TOPICS[self.random.below(TOPICS.len() as u64) as usize];
         let index = self.random.below(partitions as u64) as i32;
         // Where a disk may lose something, no partition rests on that one.
-        let least = if self.weak.is_some() { REPLICAS as u64 } else { 1 };
+        // Nor does what is cached: a power cut of one node is to lose nothing.
+        let least = if self.weak.is_some() || topic == FRAGILE {
+            REPLICAS as u64
+        } else {
+            1
+        };
         let count = self.random.between(least, REPLICAS as u64) as usize;
         let mut nodes: Vec<i32> = (1..=self.options.nodes).collect();
         let mut target = Vec::new();
@@ -264,19 +271,35 @@ pub(super) fn partitions_of(image: &Image) -> impl Iterator<Item = (&str, i32, &
     })
 }
 
-fn new_topics(nodes: &[i32]) -> Vec<Record> {
-    let topics = TOPICS.into_iter().zip(100u128..);
-    let topics = topics.flat_map(|((topic, partitions), id)| new_topic(topic, Uuid::from_u128(id), partitions, nodes));
-    topics.collect()
-}
+/// What topics are made of.
+impl World {
+    fn new_topics(&self) -> Vec<Record> {
+        let topics = TOPICS.into_iter().zip(100u128..);
+        let topics =
+            topics.flat_map(|((topic, partitions), id)| self.new_topic(topic, Uuid::from_u128(id), partitions));
+        topics.collect()
+    }
 
-fn new_topic(topic: &str, topic_id: Uuid, partitions: i32, nodes: &[i32]) -> Vec<Record> {
-    let mut records = vec![Record::Topic(TopicRecord {
-        name: topic.to_owned(),
-        topic_id,
-    })];
-    for (name, value) in [("retention.bytes", "3000"), ("segment.bytes", "1000")] {
-        if topic == EXPIRING {
+    fn new_topic(&self, topic: &str, topic_id: Uuid, partitions: i32) -> Vec<Record> {
+        let mut records = vec![Record::Topic(TopicRecord {
+            name: topic.to_owned(),
+            topic_id,
+        })];
+        let (configs, count): (&[_], _) = match (topic, self.fragile) {
+            (EXPIRING, _) => (
+                &[("retention.bytes", "3000"), ("segment.bytes", "1000")],
+                self.options.replicas,
+            ),
+            (FRAGILE, Fragile::Cached) => (
+                &[("retention.bytes", "9000"), ("write.caching", "true")],
+                self.options.replicas,
+            ),
+            (FRAGILE, Fragile::OfTwo) => (&[], 2),
+            // It has no keys to be compacted by.
+            (PASSING, _) => (&[("cleanup.policy", "delete")], self.options.replicas),
+            _ => (&[], self.options.replicas),
+        };
+        for &(name, value) in configs {
             records.push(Record::Config(ConfigRecord {
                 resource_type: ResourceType::Topic.code(),
                 resource_name: topic.to_owned(),
@@ -284,14 +307,14 @@ fn new_topic(topic: &str, topic_id: Uuid, partitions: i32, nodes: &[i32]) -> Vec
                 value: Some(value.to_owned()),
             }));
         }
+        for index in 0..partitions {
+            let mut replicas: Vec<i32> = (1..=self.options.nodes).collect();
+            replicas.rotate_left((index % self.options.nodes) as usize);
+            replicas.truncate(count);
+            records.push(Record::Partition(
+                Assignment::created(&replicas, &replicas).record(topic_id, index),
+            ));
+        }
+        records
     }
-    for index in 0..partitions {
-        let mut replicas = nodes.to_vec();
-        replicas.rotate_left(index as usize % nodes.len());
-        replicas.truncate(REPLICAS);
-        records.push(Record::Partition(
-            Assignment::created(&replicas, &replicas).record(topic_id, index),
-        ));
-    }
-    records
 }

@@ -8,6 +8,7 @@ use node::{METADATA_TOPIC_ID, Node, Partition, Trouble, TroubleKind};
 use storage::journal::GroupId;
 
 use super::admin::{PASSING, partitions_of};
+use super::fragile::FRAGILE;
 use super::member::Member;
 use super::world::World;
 use crate::simulation::Broken;
@@ -38,16 +39,34 @@ impl World {
             }
         }
         self.producers.retain(|producer| producer.topic != PASSING);
+        self.go_on("not all are acknowledged")?;
+        if self.gone.is_none()
+            && self.random.percent(40)
+            && let Some(id) = self.spare_node()
+        {
+            self.say(|| format!("the disk of node {id} fills up, and stays full"));
+            self.report.fault("a disk that stays full");
+            let room = self.random.between(0, 3) * 700;
+            self.member_mut(id).fill_disk(room);
+            self.member_mut(id).is_ill = true;
+            self.producers.retain(|producer| producer.topic != FRAGILE);
+            self.run_until(self.now + 200)?;
+            self.go_on("a full disk holds the others up")?;
+            self.member_mut(id).heal_disk();
+        }
+        self.producers.clear();
+        self.wait_until("not equal", |world| world.are_equal())
+    }
+
+    /// Waits until all producers and groups have been answered some more times.
+    fn go_on(&mut self, what: &str) -> Result<(), Broken> {
         let before: Vec<u64> = self.producers.iter().map(|producer| producer.acknowledged).collect();
         let commits = self.groups.acknowledged;
-        let what = "not all are acknowledged";
         self.wait_until(what, |world| {
             let mut producers = world.producers.iter().zip(&before);
             world.groups.acknowledged >= commits + GOES_ON
                 && producers.all(|(producer, before)| producer.acknowledged >= before + GOES_ON)
-        })?;
-        self.producers.clear();
-        self.wait_until("not equal", |world| world.are_equal())
+        })
     }
 
     fn wait_until(&mut self, what: &str, is_so: impl Fn(&World) -> bool) -> Result<(), Broken> {
@@ -62,44 +81,48 @@ impl World {
         Ok(())
     }
 
-    /// A node never comes back, if all that it holds is held by two others, too; whether it was lost.
+    /// A node never comes back, if one can be spared; whether it was lost.
     fn lose_a_node(&mut self) -> bool {
-        let Some(controller) = self.controller() else {
-            return false;
-        };
+        self.gone = self.spare_node();
+        if let Some(id) = self.gone {
+            self.stop(id, "gone for good", |member, _| member.cut_power());
+        }
+        self.gone.is_some()
+    }
+
+    /// Some node, if all that it holds is held by two others, too.
+    fn spare_node(&mut self) -> Option<i32> {
+        let controller = self.controller()?;
         let id = match self.weak {
             Some(weak) => weak,
             None => 1 + self.random.below(self.members.len() as u64) as i32,
         };
         let image = controller.image();
         let can_go =
-            |known: &Assignment| !known.is_changing() && (known.replicas.len() == 3 || !known.replicas.contains(&id));
-        if !self.have_all_disks(&image)
-            || !controller.has_metadata_voters()
-            || !partitions_of(&image).all(|(_, _, known)| can_go(known))
-        {
-            return false;
-        }
-        drop(image);
-        self.stop(id, "gone for good", |member, _| member.cut_power());
-        self.gone = Some(id);
-        true
+            |known: &Assignment| !known.is_changing() && (known.replicas.len() >= 3 || !known.replicas.contains(&id));
+        let is_spared = self.have_all_disks(&image)
+            && controller.has_metadata_voters()
+            && partitions_of(&image).all(|(_, _, known)| can_go(known));
+        is_spared.then_some(id)
     }
 
     /// What people do: they move replicas away from where they are lost, and start one anew whose partitions say that only this
     /// helps.
     fn attend(&mut self) {
+        if self.may_need_operator() {
+            self.recover();
+        }
         if let Some(controller) = self.controller() {
             let image = controller.image();
             let lost = partitions_of(&image).filter_map(|(topic, index, known)| {
-                let lost = known.target().find(|id| self.is_lost(*id, topic, index, known))?;
+                let lost = known.target().find(|id| self.gone == Some(*id))?;
                 Some((topic.to_owned(), index, lost))
             });
             let lost: Vec<_> = lost.collect();
             drop(image);
             for (topic, index, lost) in lost {
                 let others: Vec<i32> = (1..=self.options.nodes).filter(|id| *id != lost).collect();
-                if others.len() >= 3 {
+                if others.len() >= 3 || topic == FRAGILE {
                     self.reassign_to(&topic, index, &others);
                 }
             }
@@ -116,14 +139,6 @@ impl World {
                 });
             }
         }
-    }
-
-    /// Whether people have to give a replica up: its node is gone, or its log is damaged, and a change of the members waits for it.
-    fn is_lost(&self, id: i32, topic: &str, index: i32, known: &Assignment) -> bool {
-        let node = self.member(id).node.as_ref();
-        let trouble = || node?.topics().partition(topic, index)?.trouble();
-        let is_damaged = || trouble().is_some_and(|it| it.kind == TroubleKind::Damaged);
-        self.gone == Some(id) || (known.is_changing() && is_damaged())
     }
 
     /// Whether all changes are over, and each partition is the same on all its nodes that are there.
@@ -210,12 +225,10 @@ impl World {
     }
 }
 
-/// Whether these replicas have the same, and know all of it to be committed; but for those that are damaged, as only the weak node's
-/// may be.
-fn are_equal(mut replicas: Vec<Arc<Partition>>) -> bool {
-    replicas.retain(|it| it.trouble().is_none_or(|trouble| trouble.kind != TroubleKind::Damaged));
+/// Whether these replicas have the same, and know all of it to be committed. One that is damaged has to be made anew.
+fn are_equal(replicas: Vec<Arc<Partition>>) -> bool {
     let ends = |it: &Arc<Partition>| (it.reader().high_watermark().offset, it.reader().end_offset());
     let mut ends = replicas.iter().map(ends);
     let first = ends.next().unwrap_or_default();
-    first.0 == first.1 && ends.all(|it| it == first)
+    replicas.iter().all(|it| it.out_of_service().is_none()) && first.0 == first.1 && ends.all(|it| it == first)
 }

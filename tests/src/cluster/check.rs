@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
+use consensus::Durability;
 use node::{Node, Partition};
 use storage::disk::read_exact_at;
 use storage::journal::GroupId;
@@ -40,7 +41,10 @@ impl From<&BatchHeader> for Seen {
     }
 }
 
-/// Of one partition.
+/// A partition, and the member with which it was founded anew, or 0: each time its history goes another way.
+type Line = (GroupId, u64);
+
+/// Of one line.
 #[derive(Debug, Default)]
 struct Log {
     committed: BTreeMap<i64, Seen>,
@@ -49,6 +53,29 @@ struct Log {
     leaders: BTreeMap<i32, i32>,
     /// What was answered as deleted, and the epoch of the leader that did.
     deleted: (i32, i64),
+    /// How many power cuts there had been when each epoch began.
+    cuts_before: BTreeMap<i32, usize>,
+    /// Nobody may have seen some of its batches: the cleaner or retention came first.
+    has_gaps: bool,
+}
+
+impl Log {
+    /// A leader of batches that are cached has begun its epoch at `end`. What was committed behind that is lost, which takes
+    /// power cuts of so many nodes since it was written. Answers how many batches it is.
+    fn lose_cached(&mut self, end: i64, epoch: i32, power_cuts: &[i32], needed: usize) -> Result<u64, String> {
+        let lost: Vec<_> = self.committed.extract_if(end.., |_, seen| seen.epoch < epoch).collect();
+        for (base, seen) in &lost {
+            let before = self.cuts_before.get(&seen.epoch).copied().unwrap_or(0);
+            let nodes: BTreeSet<_> = power_cuts[before..].iter().collect();
+            if nodes.len() < needed {
+                return Err(format!(
+                    "{seen:?} at {base} is lost in epoch {epoch}, and only {nodes:?} have lost their power"
+                ));
+            }
+        }
+        self.acknowledged.split_off(&end);
+        Ok(lost.len() as u64)
+    }
 }
 
 /// What a replica shows.
@@ -65,18 +92,55 @@ struct Looked {
 /// Of all.
 #[derive(Debug, Default)]
 pub(super) struct History {
-    logs: BTreeMap<GroupId, Log>,
+    logs: BTreeMap<Line, Log>,
+    /// The line of each member.
+    lines: BTreeMap<(GroupId, u64), Line>,
+    /// The nodes that have lost their power, in order.
+    power_cuts: Vec<i32>,
+    /// Committed batches that this has cost.
+    pub(super) lost: u64,
     /// What each node's logs were when they were looked at last, in its present life.
-    looked: BTreeMap<(i32, GroupId), Looked>,
+    looked: BTreeMap<(u64, GroupId), Looked>,
 }
 
 impl History {
-    pub(super) fn newest_epoch(&self, group: GroupId) -> i32 {
-        let log = self.logs.get(&group);
+    pub(super) fn line_of(&self, replica: &Partition) -> Line {
+        self.lines
+            .get(&(replica.id, replica.member()))
+            .copied()
+            .unwrap_or((replica.id, 0))
+    }
+
+    pub(super) fn cut_power(&mut self, id: i32) {
+        self.power_cuts.push(id);
+    }
+
+    pub(super) fn has_power_cuts(&self) -> bool {
+        !self.power_cuts.is_empty()
+    }
+
+    /// A replica is to found its group anew, as `member`: what it has shown and synced stays.
+    pub(super) fn refound(&mut self, survivor: &Partition, member: u64) {
+        let before = self.logs.entry(self.line_of(survivor)).or_default();
+        let mut committed = before.committed.clone();
+        committed
+            .retain(|_, seen| seen.end <= survivor.reader().high_watermark().offset && survivor.is_synced_to(seen.end));
+        self.logs.insert(
+            (survivor.id, member),
+            Log {
+                committed,
+                has_gaps: true,
+                ..Log::default()
+            },
+        );
+    }
+
+    pub(super) fn newest_epoch(&self, replica: &Partition) -> i32 {
+        let log = self.logs.get(&self.line_of(replica));
         log.and_then(|log| log.leaders.keys().next_back().copied()).unwrap_or(0)
     }
 
-    pub(super) fn acknowledge(&mut self, group: GroupId, base: i64, crc: u32) -> Result<(), Broken> {
+    pub(super) fn acknowledge(&mut self, group: Line, base: i64, crc: u32) -> Result<(), Broken> {
         let log = self.logs.entry(group).or_default();
         if let Some(other) = log.acknowledged.insert(base, crc).filter(|other| *other != crc) {
             return Err(Broken::new(
@@ -88,28 +152,29 @@ impl History {
     }
 
     /// Records below `start` were deleted by the leader of `epoch`.
-    pub(super) fn delete(&mut self, group: GroupId, epoch: i32, start: i64) {
-        let deleted = &mut self.logs.entry(group).or_default().deleted;
+    pub(super) fn delete(&mut self, leader: &Partition, epoch: i32, start: i64) {
+        let deleted = &mut self.logs.entry(self.line_of(leader)).or_default().deleted;
         *deleted = (deleted.0.max(epoch), deleted.1.max(start));
     }
 
     /// A node begins a new life.
     pub(super) fn forget(&mut self, node_id: i32) {
-        self.looked.retain(|(id, _), _| *id != node_id);
+        self.looked
+            .retain(|(member, _), _| consensus::node_of(*member) != Some(node_id));
     }
 
     /// Looks at what is new in a node's committed logs, and at what it leads.
-    pub(super) fn look(&mut self, id: i32, node: &Node, is_damaged: bool) -> Result<(), Broken> {
+    pub(super) fn look(&mut self, node: &Node, is_damaged: bool) -> Result<(), Broken> {
         let topics = node.topics().load_full();
         for partition in topics.partitions().chain([node.metadata_partition()]) {
-            self.look_at(id, partition, is_damaged)?;
+            self.look_at(node, partition, is_damaged)?;
         }
         Ok(())
     }
 
-    fn look_at(&mut self, id: i32, partition: &Partition, is_damaged: bool) -> Result<(), Broken> {
-        let reader = partition.reader();
-        let looked = self.looked.entry((id, partition.id)).or_default();
+    fn look_at(&mut self, node: &Node, partition: &Partition, is_damaged: bool) -> Result<(), Broken> {
+        let (id, reader) = (node.meta().node_id, partition.reader());
+        let looked = self.looked.entry((partition.member(), partition.id)).or_default();
         let before = *looked;
         *looked = Looked {
             mark: reader.high_watermark(),
@@ -121,8 +186,21 @@ impl History {
         if now == before {
             return Ok(());
         }
-        let log = self.logs.entry(partition.id).or_default();
+        let line = *self.lines.entry((partition.id, partition.member())).or_insert_with(|| {
+            let refounded = node.image().partition(partition.id).and_then(|known| known.refounded());
+            let own = refounded.filter(|it| consensus::epoch_of(it.member) <= consensus::epoch_of(partition.member()));
+            (partition.id, own.map_or(0, |it| it.member))
+        });
+        let log = self.logs.entry(line).or_default();
+        log.has_gaps |= partition.settings().log.compact;
         if let Some(epoch) = now.leads {
+            if partition.settings().durability == Durability::Written && log.leaders.range(epoch..).next().is_none() {
+                // One that was founded anew has a single voter at first.
+                let needed = if line.1 == 0 { 2 } else { 1 };
+                let lost = log.lose_cached(reader.end_offset(), epoch, &self.power_cuts, needed);
+                self.lost += lost.map_err(|what| Broken::new(STAYS, format!("{partition}: {what}")))?;
+                log.cuts_before.insert(epoch, self.power_cuts.len());
+            }
             let leader = *log.leaders.entry(epoch).or_insert(id);
             if leader != id {
                 return Err(Broken::new(
@@ -152,7 +230,8 @@ impl History {
                 }
             },
         };
-        for (base, mut seen) in new {
+        let whole_from = whole_from(partition);
+        for (base, mut seen) in new.into_iter().filter(|(base, _)| *base >= whole_from) {
             // The epoch lies outside of the checksum: whether a disk has changed it nobody can tell.
             let known = log.committed.get(&base).filter(|_| is_damaged);
             seen.epoch = known.map_or(seen.epoch, |known| known.epoch);
@@ -170,7 +249,7 @@ impl History {
 
     /// In the end: a replica has all that anybody has ever shown as committed, from its first segment on, and its bytes are good.
     pub(super) fn check_whole(&self, id: i32, partition: &Partition) -> Result<(), Broken> {
-        let Some(log) = self.logs.get(&partition.id) else {
+        let Some(log) = self.logs.get(&self.line_of(partition)) else {
             return Ok(());
         };
         let wrong = |what: String| Err(Broken::new(SHOWN_STAYS, format!("{partition} of node {id}: {what}")));
@@ -188,7 +267,7 @@ impl History {
                 found.insert(header.base_offset, Seen::from(&header));
             }
         }
-        for (base, seen) in log.committed.range(first..) {
+        for (base, seen) in log.committed.range(first.max(whole_from(partition))..) {
             if found.get(base) != Some(seen) {
                 return wrong(format!(
                     "at {base} there is {:?}, and {seen:?} was committed",
@@ -202,7 +281,7 @@ impl History {
     /// In the end: all that was acknowledged is there, and nothing lies twice at one place. Answers how much it is.
     pub(super) fn check_acknowledged(&self, exists: impl Fn(GroupId) -> bool) -> Result<u64, Broken> {
         let mut count = 0;
-        for (group, log) in self.logs.iter().filter(|(group, _)| exists(**group)) {
+        for (group, log) in self.logs.iter().filter(|(group, _)| exists(group.0)) {
             for (base, crc) in &log.acknowledged {
                 count += 1;
                 let seen = log.committed.get(base);
@@ -215,7 +294,7 @@ impl History {
             }
             let (mut end, mut sent) = (0, BTreeSet::new());
             for (base, seen) in &log.committed {
-                if *base != end {
+                if *base != end && !log.has_gaps {
                     return Err(Broken::new(
                         EQUAL,
                         format!("{group:?}: a batch at {base}, and the one before it ends at {end}"),
@@ -233,6 +312,14 @@ impl History {
             }
         }
         Ok(count)
+    }
+}
+
+/// From where on the cleaner has changed no batch.
+fn whole_from(partition: &Partition) -> i64 {
+    match partition.settings().log.compact {
+        true => partition.reader().first_uncleaned(),
+        false => 0,
     }
 }
 

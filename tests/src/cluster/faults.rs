@@ -7,6 +7,7 @@ use node::metadata::image::{Image, Partition as Assignment};
 use storage::disk::simulated::Fault;
 
 use super::admin::partitions_of;
+use super::fragile::{FRAGILE, Fragile};
 use super::member::{DATA, Member};
 use super::world::{Event, World};
 use crate::simulation::Random;
@@ -86,12 +87,12 @@ impl World {
     fn lose_disk(&mut self, id: i32) {
         let Some(controller) = self.controller() else { return };
         let image = controller.image();
-        let is_whole = |known: &Assignment| !known.is_changing() && known.replicas.len() == 3;
+        let is_whole = |known: &Assignment| !known.is_changing() && known.replicas.len() >= 3;
         let may_go = self.weak.is_none_or(|weak| weak == id)
             && self.have_all_disks(&image)
             && image.topic_count() > 0
             && controller.has_metadata_voters()
-            && partitions_of(&image).all(|(_, _, known)| is_whole(known));
+            && partitions_of(&image).all(|(topic, _, known)| topic == FRAGILE || is_whole(known));
         drop(image);
         if may_go {
             let mut random = Random::new(self.random.next());
@@ -181,8 +182,13 @@ impl World {
         self.say(|| format!("node {id}: {how}"));
         self.report.fault(how);
         self.disconnect_all(id);
-        let cut = self.random.percent(50);
+        // A write that was reported is over, and no kill cuts it.
+        let cut = self.random.percent(50) && self.fragile != Fragile::Cached;
+        let caches = self.member(id).lost_caches;
         stop(self.member_mut(id), cut);
+        if self.member(id).lost_caches > caches {
+            self.history.cut_power(id);
+        }
         let after = self.random.between(1, 3_000);
         self.at(self.now + after, Event::Start(id));
     }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use broker::coordinator::{CoordinatorSettings, Coordinators};
 use broker::group::GroupConfig;
-use node::{FlushPass, Node, OpenNode, Place, read_meta, write_meta};
+use node::{CleanRound, CleanerSettings, FlushPass, Node, OpenNode, Place, read_meta, write_meta};
 use storage::disk::simulated::{CrashOptions, Fault, Keep};
 use storage::disk::{Disk, SimulatedDisk};
 use uuid::Uuid;
@@ -19,6 +19,13 @@ pub(super) const DATA: &str = "/data";
 const PASSES_AT_ONCE: usize = 2;
 /// How much a clock may be fast or slow, in thousandths.
 const DRIFT: u64 = 50;
+const CLEANER: CleanerSettings = CleanerSettings {
+    map_bytes: 24 * 32,
+    load_factor: 0.9,
+    io_bytes: 2_000,
+    max_decompressed: 1 << 20,
+    secret: (1, 2),
+};
 
 fn new_disk(random: &mut Random) -> SimulatedDisk {
     let disk = SimulatedDisk::new(random.next());
@@ -57,6 +64,10 @@ pub(super) struct Member {
     name_errors: u64,
     /// Disks that it has lost.
     pub(super) lost_disks: u64,
+    /// How often it has lost what was not synced.
+    pub(super) lost_caches: u64,
+    /// What the cleaner is at.
+    cleaning: Option<CleanRound>,
 }
 
 impl Member {
@@ -78,6 +89,8 @@ impl Member {
             is_damaged: false,
             name_errors: 0,
             lost_disks: 0,
+            lost_caches: 0,
+            cleaning: None,
         }
     }
 
@@ -132,7 +145,7 @@ impl Member {
             new_cluster_id: cluster_id.to_owned(),
             settings: Arc::new(SimulatedSettings),
             metadata_settings: metadata_settings(),
-            reserve_bytes: 0,
+            reserve_bytes: 2_048,
             retention_interval_ms: 2_000,
             max_cached_bytes: 10_000,
         };
@@ -199,6 +212,8 @@ impl Member {
             coordinators.housekeep();
             node.retry_refused();
             node.scrubber().run(random.between(1, 2_000), 0);
+            let round = self.cleaning.take().or_else(|| node.cleaner().begin(&CLEANER));
+            self.cleaning = round.and_then(|round| node.cleaner().step(round, random.between(500, 20_000)).0);
         }
     }
 
@@ -235,6 +250,7 @@ impl Member {
 
     fn end_process(&mut self) {
         self.passes.clear();
+        self.cleaning = None;
         (self.coordinators, self.node) = (None, None);
     }
 
@@ -246,6 +262,9 @@ impl Member {
                     node.flusher().sync(&mut pass);
                 }
                 node.flusher().end(pass);
+            }
+            if let Some(round) = self.cleaning.take() {
+                node.cleaner().abandon(round);
             }
             coordinators.stop();
             node.stop();
@@ -263,6 +282,7 @@ impl Member {
     }
 
     pub(super) fn cut_power(&mut self) {
+        self.lost_caches += 1;
         self.name_errors = self.struck(&NAME_ERRORS);
         self.end_process();
         self.disk.crash(CrashOptions {

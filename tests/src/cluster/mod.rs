@@ -2,7 +2,7 @@
 //!
 //! The nodes are the broker's own code, without its sockets. Producers write to whoever leads; everything fails, alone and
 //! together: nodes are killed, lose their power, are cut off and paused; disks refuse and hang; connections delay and break. A
-//! majority of each partition's replicas keeps its disk.
+//! majority of each partition's replicas keeps its disk, but for one topic that is [`fragile`].
 //!
 //! Checked all along: one leader in a term; what one node shows as committed at an offset, all do; what was acknowledged stays,
 //! once. When the faults are over, all take batches again, and become equal.
@@ -12,6 +12,7 @@ mod calm;
 mod check;
 mod damage;
 mod faults;
+mod fragile;
 mod install;
 mod link;
 mod member;
@@ -28,6 +29,8 @@ use world::World;
 pub struct Options {
     /// Nodes.
     pub nodes: i32,
+    /// Replicas of each partition, in the beginning.
+    pub replicas: usize,
     /// Whether replicas move from node to node all the time.
     pub moves: bool,
     /// Simulated milliseconds with faults.
@@ -37,11 +40,13 @@ pub struct Options {
 }
 
 impl Options {
-    /// What is run of a seed where nobody says: three nodes, or four between which replicas move.
+    /// What is run of a seed where nobody says: three nodes, four between which replicas move, or five that all have everything.
     pub fn of(seed: u64) -> Self {
         let moves = !seed.is_multiple_of(2);
+        let replicas = if seed % 10 == 8 { 5 } else { 3 };
         Options {
-            nodes: if moves { 4 } else { 3 },
+            nodes: if moves { 4 } else { replicas as i32 },
+            replicas,
             moves,
             ..Options::default()
         }
@@ -52,6 +57,7 @@ impl Default for Options {
     fn default() -> Self {
         Options {
             nodes: 3,
+            replicas: 3,
             moves: false,
             faulty_ms: 8_000,
             is_verbose: false,

@@ -83,7 +83,7 @@ impl World {
             let fate = is_there.then(|| waiting.partition.fate(waiting.end));
             if fate == Some(Fate::Committed) {
                 let batch = producer.batch.take().expect("one is waiting");
-                let (group, base_offset) = (waiting.partition.id, waiting.base_offset);
+                let (group, base_offset) = (self.history.line_of(&waiting.partition), waiting.base_offset);
                 producer.sequence += batch.header.record_count;
                 producer.acknowledged += 1;
                 producer.waiting = None;
@@ -122,7 +122,7 @@ impl World {
             // One that was deposed and does not know it yet may not have what the others have acknowledged.
             Err(AppendError::Log(LogError::Sequence(error))) => {
                 let epoch = partition.leader_epoch().unwrap_or(0);
-                return match epoch < self.history.newest_epoch(partition.id) {
+                return match epoch < self.history.newest_epoch(&partition) {
                     true => Ok("deposed"),
                     false => Err(Broken::new(
                         "an idempotent producer's batches follow each other",

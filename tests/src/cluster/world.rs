@@ -8,6 +8,7 @@ use node::{Partition, TroubleKind};
 use super::Options;
 use super::admin::{Deletion, PASSING, TOPICS};
 use super::check::History;
+use super::fragile::{FRAGILE, Fragile};
 use super::link::{Link, Parcel};
 use super::member::Member;
 use super::offsets::Groups;
@@ -59,6 +60,7 @@ pub(super) struct World {
     pub(super) is_faulty: bool,
     /// The node whose disk may lose what it has synced, and whatever a failed sync covered.
     pub(super) weak: Option<i32>,
+    pub(super) fragile: Fragile,
     pub(super) deletion: Option<Deletion>,
     /// A node that never comes back.
     pub(super) gone: Option<i32>,
@@ -73,7 +75,10 @@ impl World {
         for (topic, partitions) in TOPICS.into_iter().filter(|(topic, _)| !topic.starts_with("__")) {
             for index in 0..partitions {
                 let id = producers.len() as i64;
-                producers.push(Producer::new(1_000 + id, topic, index));
+                // One that is idempotent would stop where records are lost.
+                if topic != FRAGILE {
+                    producers.push(Producer::new(1_000 + id, topic, index));
+                }
                 producers.push(Producer::new(-1, topic, index));
             }
         }
@@ -81,6 +86,11 @@ impl World {
         let weak = random
             .percent(40)
             .then(|| random.between(1, options.nodes as u64) as i32);
+        let fragile = if random.percent(65) {
+            Fragile::Cached
+        } else {
+            Fragile::OfTwo
+        };
         let mut world = World {
             options,
             members: (1..=options.nodes).map(|id| Member::new(id, &mut random)).collect(),
@@ -94,6 +104,7 @@ impl World {
             now: 0,
             is_faulty: true,
             weak,
+            fragile,
             deletion: None,
             gone: None,
             report: Report {
@@ -175,6 +186,11 @@ impl World {
         }
         let acknowledged = self.history.check_acknowledged(|group| self.exists(group))?;
         *self.report.outcomes.entry("acknowledged").or_default() += acknowledged;
+        *self
+            .report
+            .outcomes
+            .entry("batches that power cuts took from all caches")
+            .or_default() += self.history.lost;
         Ok(())
     }
 
@@ -234,6 +250,9 @@ impl World {
             Event::Administer => {
                 self.at(self.now + 50, Event::Administer);
                 self.administer();
+                if self.is_faulty && self.random.percent(10) {
+                    self.recover();
+                }
                 Ok(())
             }
             Event::Reassign => {
@@ -293,7 +312,7 @@ impl World {
         act(member, &mut self.random);
         let is_damaged = member.is_damaged;
         self.send(id);
-        self.history.look(id, &node, is_damaged)
+        self.history.look(&node, is_damaged)
     }
 
     /// Whether a node says of some partition what it has no reason for.

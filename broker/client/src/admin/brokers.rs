@@ -1,10 +1,13 @@
-//! AlterPartitionReassignments 0, ListPartitionReassignments 0, UnregisterBroker 0: where replicas are, and who is in the cluster.
+//! AlterPartitionReassignments 0, ListPartitionReassignments 0, UnregisterBroker 0, ElectLeaders 2: where replicas are, and who is in the
+//! cluster.
 
 use std::collections::BTreeMap;
 
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::{
-    AlterPartitionReassignmentsRequest, BrokerId, ListPartitionReassignmentsRequest, UnregisterBrokerRequest,
+    AlterPartitionReassignmentsRequest, BrokerId, ElectLeadersRequest, ListPartitionReassignmentsRequest,
+    UnregisterBrokerRequest,
 };
 
 use super::offsets::TopicPartition;
@@ -12,7 +15,41 @@ use crate::cluster::{Cluster, Effect};
 use crate::error::{ClientError, check};
 use crate::topic_name;
 
+/// The tagged field of an unclean ElectLeaders request by which Weir is told to accept a loss: the id of the broker whose logs the
+/// partitions go on with, i32.
+pub const SURVIVOR_TAG: i32 = 10_003;
+
+/// The type of such an election.
+const UNCLEAN: i8 = 1;
+
 impl Cluster {
+    /// Has partitions of a topic whose majority is lost go on with the logs that one of Weir's brokers has. What only others have is
+    /// lost.
+    pub async fn recover(&self, topic: &str, partitions: &[i32], survivor: i32) -> Result<(), ClientError> {
+        let named = TopicPartitions::default()
+            .with_topic(topic_name(topic))
+            .with_partitions(partitions.to_vec());
+        let request = ElectLeadersRequest::default()
+            .with_election_type(UNCLEAN)
+            .with_timeout_ms(self.timeout_ms())
+            .with_topic_partitions(Some(vec![named]))
+            .with_unknown_tagged_field(SURVIVOR_TAG, survivor.to_be_bytes().to_vec().into());
+        self.retry(Effect::Change, async || {
+            let answer = self.controller().await?.call(&request).await?;
+            check(answer.error_code, None, || format!("topic {topic}"))?;
+            for partition in answer
+                .replica_election_results
+                .iter()
+                .flat_map(|it| &it.partition_result)
+            {
+                let subject = || format!("{topic}-{}", partition.partition_id);
+                check(partition.error_code, partition.error_message.as_deref(), subject)?;
+            }
+            Ok(())
+        })
+        .await
+    }
+
     /// Gives partitions these replicas, the preferred leader first. It goes on when this has returned.
     pub async fn reassign(&self, targets: &[(TopicPartition, Vec<i32>)]) -> Result<(), ClientError> {
         let mut topics: BTreeMap<&str, Vec<ReassignablePartition>> = BTreeMap::new();

@@ -8,6 +8,7 @@ mod log_dirs;
 mod offsets;
 mod topics;
 
+pub use brokers::SURVIVOR_TAG;
 pub use cluster_info::{ApiRange, ClusterInfo, Feature};
 pub use configs::{ConfigChange, ConfigEntry, ConfigSource, Resource, ResourceKind};
 pub use groups::{Committed, GroupDescription, GroupMember, ListedGroup};

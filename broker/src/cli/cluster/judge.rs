@@ -292,7 +292,11 @@ fn of_partition(facts: &Facts, topic: &str, partition: &Partition) -> Option<Fin
     if let Some(trouble) = facts.disks.troubles.get(&name) {
         let kind = trouble.kind.to_string();
         let detail = format!("{kind}: {}", trouble.reason);
-        let told = finding(Severity::Problem, &kind, detail, &trouble.step());
+        let step = match trouble.kind == node::TroubleKind::Damaged && replicas > 1 {
+true => "look at that disk. The replica is made anew once the others have a leader; if they get none, `weir cluster recover`".to_owned(),
+false => trouble.step(),
+};
+        let told = finding(Severity::Problem, &kind, detail, &step);
         return told.map(|told| Finding {
             cause: trouble.cause().to_owned(),
             ..told

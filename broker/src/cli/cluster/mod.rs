@@ -4,6 +4,7 @@ mod drain;
 mod health;
 mod judge;
 mod ready;
+mod recover;
 mod replace;
 pub(super) mod status;
 
@@ -46,6 +47,11 @@ enum ClusterCommand {
     Replace(replace::ReplaceArgs),
     /// Have other nodes take over what a node leads and holds, as far as they can
     Drain(drain::DrainArgs),
+    /// Have partitions whose majority is lost for good go on with the replica that has most
+    ///
+    /// Records that only the lost replicas had are gone, and their offsets are given again. Without --accept-loss it only says what
+    /// it would do. Where the cluster has no controller any more, begin with --data-dir.
+    Recover(recover::RecoverArgs),
 }
 
 #[derive(Debug, Serialize)]
@@ -140,6 +146,7 @@ pub(super) fn run(args: &ClusterCommandArgs) -> Result<(), ToolError> {
         Some(ClusterCommand::Status(args)) => return status::run(args),
         Some(ClusterCommand::Replace(args)) => return replace::run(args),
         Some(ClusterCommand::Drain(args)) => return drain::run(args),
+        Some(ClusterCommand::Recover(args)) => return recover::run(args),
         None => {}
     }
     block_on(async {

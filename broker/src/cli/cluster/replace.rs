@@ -57,7 +57,7 @@ pub(super) fn run(args: &ReplaceArgs) -> Result<(), ToolError> {
         };
         if !node.lives && node.needed_by.is_empty() && !node.not_spread.is_empty() {
             let question = format!(
-                "{} never get a leader again without the data of node {}, even where another node has their records. Give it up?",
+                "{} get no leader without the data of node {}, unless `weir cluster recover` has them go on with what is left. Give it up?",
                 named(&node.not_spread),
                 args.node
             );

@@ -40,12 +40,35 @@ pub(in crate::cli) struct Node {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::cli) struct Lacking {
-    topic: String,
-    partition: i32,
-    leader: Option<i32>,
-    replicas: Vec<i32>,
+    pub(super) topic: String,
+    pub(super) partition: i32,
+    pub(super) leader: Option<i32>,
+    pub(super) replicas: Vec<i32>,
     in_sync: Vec<i32>,
     moving: bool,
+    /// The replicas that cannot go on, the one that has most first.
+    #[serde(default)]
+    pub(super) stranded: Vec<Stranded>,
+}
+
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Stranded {
+    pub(super) node: i32,
+    pub(super) end: i64,
+    pub(super) damaged: bool,
+}
+
+impl Lacking {
+    pub(super) fn name(&self) -> String {
+        format!("{}-{}", self.topic, self.partition)
+    }
+
+    fn remark(&self) -> Cell {
+        match self.stranded.iter().find(|it| it.damaged) {
+            Some(damaged) => Cell::bad(format!("damaged on node {}", damaged.node)),
+            None => Cell::plain(if self.moving { "replicas move" } else { "" }),
+        }
+    }
 }
 
 /// Some names, and how many more there are.
@@ -97,11 +120,11 @@ impl Report for Status {
             let row = |it: &Lacking| {
                 let leader = it.leader.map_or_else(|| Cell::bad("none"), Cell::plain);
                 vec![
-                    Cell::strong(format!("{}-{}", it.topic, it.partition)),
+                    Cell::strong(it.name()),
                     leader,
                     Cell::plain(list(&it.replicas)),
                     Cell::plain(list(&it.in_sync)),
-                    Cell::plain(if it.moving { "replicas move" } else { "" }),
+                    it.remark(),
                 ]
             };
             let columns = ["partition", "leader", "replicas", "in sync", ""];

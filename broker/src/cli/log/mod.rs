@@ -14,6 +14,8 @@ mod tests;
 
 pub use args::{LogArgs, LogCommand, RepairArgs, VerifyArgs};
 pub use dump::DumpArgs;
+pub(super) use owner::give_to_owner;
+pub(super) use target::Target;
 
 use super::error::ToolError;
 

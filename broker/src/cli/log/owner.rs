@@ -8,7 +8,7 @@ use std::path::Path;
 const NOT_OURS: &str = "lost+found";
 
 /// Gives what root has made in a directory, and below, to the directory's owner: the broker could not open it.
-pub(super) fn give_to_owner(dir: &Path) -> io::Result<()> {
+pub(in crate::cli) fn give_to_owner(dir: &Path) -> io::Result<()> {
     let owner = std::fs::metadata(dir)?;
     match rustix::process::geteuid().is_root() && owner.uid() != 0 {
         true => give(dir, owner.uid(), owner.gid()),

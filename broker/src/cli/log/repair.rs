@@ -78,8 +78,9 @@ fn repair(files: &LogFiles, group: GroupId, journal: &Journal, plan: &RepairPlan
 /// Who gives up records that others have counted on would vote as if it still had them.
 fn shared(name: &str) -> String {
     format!(
-        "{name} is damaged here, and other nodes have a replica of it: nothing is to be given up. Start the broker as it is, take \
-         this replica away with Kafka's kafka-reassign-partitions.sh (from 1,2,3 to 1,2), and add it again: then it is made anew"
+        "{name} is damaged here, and other nodes have a replica of it: nothing is to be given up. Start the broker as it is: it \
+         makes this replica anew from the others. If they have no leader, `weir cluster recover` comes first; if it is the metadata, \
+         `weir cluster replace`"
     )
 }
 

@@ -18,10 +18,10 @@ use node::{
 const MAX_DESCRIPTORS: usize = 64;
 
 /// A data directory, locked, and what is meant of it.
-pub(super) struct Target {
-    pub(super) disk: Arc<dyn Disk>,
-    pub(super) data_dir: PathBuf,
-    meta: Meta,
+pub(in crate::cli) struct Target {
+    pub(in crate::cli) disk: Arc<dyn Disk>,
+    pub(in crate::cli) data_dir: PathBuf,
+    pub(in crate::cli) meta: Meta,
     /// The partition that was named; all of them, where none was.
     only: Option<String>,
     _lock: DirLock,
@@ -76,7 +76,7 @@ impl Target {
     }
 
     /// To be changed.
-    pub(super) fn open_to_repair(path: &Path) -> Result<Self, String> {
+    pub(in crate::cli) fn open_to_repair(path: &Path) -> Result<Self, String> {
         Self::with(RealDisk::new(MAX_DESCRIPTORS), path, DirLock::acquire)
     }
 

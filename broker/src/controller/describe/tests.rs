@@ -306,6 +306,7 @@ fn a_partition_without_a_reachable_leader_says_so() {
         replicas: None,
         removing_replicas: None,
         adding_replicas: None,
+        renewal: None,
     };
     cluster.image = cluster
         .image

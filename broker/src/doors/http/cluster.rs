@@ -1,7 +1,7 @@
 //! How the cluster stands, `/cluster`, as the node that is asked knows it.
 
 use axum::response::Response;
-use node::peers::{NodeStanding, PartitionName, PartitionStanding, Standing};
+use node::peers::{NodeStanding, PartitionName, PartitionStanding, Standing, Stranded};
 use serde_json::{Value, json};
 
 use super::answer::json as answer;
@@ -44,5 +44,14 @@ fn partition(partition: &PartitionStanding) -> Value {
         "replicas": partition.replicas,
         "in_sync": partition.in_sync,
         "moving": partition.is_moving,
+        "stranded": partition.stranded.iter().map(stranded).collect::<Vec<_>>(),
+    })
+}
+
+fn stranded(replica: &Stranded) -> Value {
+    json!({
+        "node": consensus::node_of(replica.member),
+        "end": replica.end,
+        "damaged": replica.is_damaged,
     })
 }

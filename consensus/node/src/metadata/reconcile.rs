@@ -1,14 +1,14 @@
 //! Makes this node's partitions those that the committed metadata says: opens, closes, removes, configures.
 
-use std::collections::BTreeMap;
+mod remove;
+
 use std::io;
-use std::path::{Path, PathBuf};
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use consensus::{FOUNDER, Replica, Role, member_of};
 use parking_lot::Mutex;
-use storage::journal::{CleanedSegment, GroupId, JournalError, Record};
+use storage::journal::{CleanedSegment, GroupId, JournalError};
 use storage::log::{LogError, LogFiles, StopKind};
 use storage::planted::{Bug, is_planted};
 
@@ -18,10 +18,9 @@ use super::log::MetadataError;
 use crate::flush::{Flusher, Urgency};
 use crate::follow::{Errand, Errands, Follower};
 use crate::ground::Ground;
-use crate::partition::directory::{self, DELETE_SUFFIX};
 use crate::partition::installed;
 use crate::partition::open::OpenPartition;
-use crate::partition::{Held, Partition, PartitionSettings, Topics, Tries};
+use crate::partition::{Held, Partition, PartitionSettings, Tries};
 use crate::peers::{Manifest, Office, Peers};
 use crate::say;
 use crate::start::data_dir::Place;
@@ -54,6 +53,8 @@ pub(crate) struct Reconciler {
     /// Held while committed metadata is applied.
     pub(crate) applying: Mutex<()>,
     pub(crate) tries: Mutex<Tries>,
+    /// Whether some replica, or its directory, may still have to make way for its successor.
+    pub(crate) has_predecessors: AtomicBool,
     /// This boot's id, while the journal has an earlier one because some partition could not be read yet.
     pub(crate) boot_to_note: Mutex<Option<String>>,
 }
@@ -115,6 +116,7 @@ impl Reconciler {
         }
         self.remove_topics(&before, &after);
         self.remove_left(&after);
+        self.make_way(&after);
         self.open_topics(&after, false, Some(&before));
         self.configure(&before, &after);
         self.metadata.publish(after);
@@ -149,117 +151,6 @@ impl Reconciler {
         }
     }
 
-    fn remove_topics(&self, before: &Image, after: &Image) {
-        let gone = || before.topics().filter(|topic| after.topic_by_id(topic.id).is_none());
-        if gone().next().is_none() {
-            return;
-        }
-        // First, so that whoever misses a partition finds out that it was deleted.
-        self.metadata.deleted.lock().extend(gone().map(|topic| topic.id));
-        let mut removed = BTreeMap::new();
-        self.held
-            .topics
-            .update(|topics| removed.extend(gone().filter_map(|topic| Some((topic.id, topics.remove(topic.id)?)))));
-        for topic in gone() {
-            let Some(local) = removed.remove(&topic.id) else {
-                continue;
-            };
-            self.peers.leaders().forget(topic.id);
-            for partition in local.partitions.values() {
-                partition.close();
-                self.remove_directory(partition, after);
-            }
-            if let Some(observer) = self.observer.get() {
-                observer.removed(&topic.name, topic.id);
-            }
-        }
-    }
-
-    /// Removes the replicas that this node is not to have any more: others have all that was in them. Those that get company are
-    /// told.
-    fn remove_left(&self, image: &Image) {
-        if image.brokers().nth(1).is_none() {
-            return;
-        }
-        let topics = self.held.topics.load_full();
-        let mut left = Vec::new();
-        for partition in topics.partitions() {
-            let topic = image.topic_by_id(partition.id.topic_id);
-            let Some(in_image) = topic.and_then(|topic| topic.partition(partition.id.partition)) else {
-                continue;
-            };
-            let epoch = in_image.replica_epoch(self.node_id);
-            if epoch.map(|epoch| member_of(self.node_id, epoch)) != Some(partition.member) {
-                left.push(partition.clone());
-            } else if in_image.is_shared() && !partition.has_company() {
-                partition.keep_company(&self.errands);
-                partition.set_settings(partition.settings().clone());
-            }
-        }
-        if left.is_empty() {
-            return;
-        }
-        let of_left = |topics: &mut Topics| left.iter().for_each(|partition| topics.remove_partition(partition.id));
-        self.held.topics.update(of_left);
-        for partition in left {
-            say::info!(%partition, "other nodes hold this partition now: its replica here is removed");
-            partition.close();
-            self.remove_directory(&partition, image);
-        }
-    }
-
-    fn remove_directory(&self, partition: &Partition, image: &Image) {
-        let dir = partition.reader().files().dir.clone();
-        let topic = image.topic_by_id(partition.id.topic_id);
-        let in_image = topic.and_then(|topic| topic.partition(partition.id.partition));
-        let epoch = in_image.and_then(|known| known.replica_epoch(self.node_id));
-        let is_elsewhere =
-            in_image.is_some() && epoch.map(|epoch| member_of(self.node_id, epoch)) != Some(partition.member);
-        assert!(
-            is_elsewhere || self.metadata.deleted.lock().contains(&partition.id.topic_id),
-            "{partition} was to be removed, and the metadata says neither that it was deleted nor that others hold it"
-        );
-        if is_elsewhere {
-            // The next replica here is another member. Before its directory has this name nothing is left of this one.
-            let gone = self.ground.journal.append(&[(partition.id, Record::GroupRemoved)]);
-            if let Err(error) = gone.and_then(|_| self.ground.journal.sync()) {
-                say::warn!(%partition, %error, "cannot note that a replica is gone");
-            }
-        }
-        if self.is_partitions_own(partition, &dir) {
-            let id = partition.id.topic_id.simple();
-            let aside = PathBuf::from(format!("{}.{id}{DELETE_SUFFIX}", dir.display()));
-            if let Err(error) = self.ground.disk.rename(&dir, &aside) {
-                // As on an overlay filesystem, where it is in a lower layer. Its name is to be free at once.
-                say::info!(dir = %dir.display(), reason = %error, "the directory of a deleted topic cannot be renamed, and is removed");
-                if let Err(error) = self.ground.disk.remove_dir_all(&dir) {
-                    say::warn!(dir = %dir.display(), %error, "cannot remove the directory of a deleted topic");
-                }
-            }
-            self.removals.remove_dir(partition, aside);
-        }
-        let now = self.ground.clock.monotonic_ms();
-        if let Err(error) = self
-            .ground
-            .journal
-            .append_lazily(&[(partition.id, Record::GroupRemoved)], now)
-        {
-            say::warn!(%partition, %error, "cannot note that a partition is gone");
-        }
-    }
-
-    /// Whether the directory of a partition's name is its own, and not one that was there before and kept it from being made.
-    fn is_partitions_own(&self, partition: &Partition, dir: &Path) -> bool {
-        match directory::topic_id_of(&*self.ground.disk, dir) {
-            Ok(Some(id)) => id == partition.id.topic_id,
-            Ok(None) | Err(_) => {
-                let known = self.ground.journal.group(partition.id);
-                known.is_some_and(|known| known.synced_mark.is_some())
-                    || directory::has_no_records(&*self.ground.disk, dir).is_ok_and(|is_so| is_so)
-            }
-        }
-    }
-
     /// Puts files that a partition's leader has sent in the place of its log. `false`: the log has all that by now, or somebody is
     /// at it.
     pub(crate) fn install(
@@ -274,7 +165,9 @@ impl Reconciler {
         };
         // What it has beyond the offer may have been answered already.
         let may_go = |replica: &Replica| {
-            !matches!(replica.role(), Role::Leader(_)) && !replica.has_entry(manifest.index, manifest.term)
+            manifest.is_for(partition.member)
+                && !matches!(replica.role(), Role::Leader(_))
+                && !replica.has_entry(manifest.index, manifest.term)
         };
         // While the flusher has it, it is not left alone.
         if partition.queued.load(Ordering::Acquire) || !partition.close_if(may_go) {
@@ -283,7 +176,7 @@ impl Reconciler {
         self.held.topics.update(|topics| topics.remove_partition(group));
         let dir = partition.reader().files().dir.clone();
         let known = self.ground.journal.group(group).unwrap_or_default();
-        let records: Vec<_> = installed::records(known.hard_state, manifest, segments)
+        let records: Vec<_> = installed::records(&known, manifest, segments)
             .map(|it| (group, it))
             .collect();
         let journal = &self.ground.journal;
@@ -316,6 +209,7 @@ impl Reconciler {
     pub(crate) fn open_missing(&self) {
         let _nothing_changes = self.applying.lock();
         let image = self.metadata.image_full();
+        self.tend_successions(&image);
         let open = self.held.topics.load().partitions().count();
         if open < self.count_here(&image) || self.tries.lock().has_unopened() {
             self.open_topics(&image, false, None);
@@ -436,11 +330,12 @@ impl Reconciler {
     /// Whether the image is of a time when the cluster knew this node's disk. One from before, when the node had another, says what was
     /// on that: to make it anew would be to vote without its memory.
     fn knows_disk(&self, image: &Image) -> bool {
-        self.place.is_none_or(|place| {
-            let known = image.broker(self.node_id).and_then(|broker| broker.directory);
-            // The founder notes its own later.
-            known.map_or(place.first == place.own, |known| known.id == place.directory)
-        })
+        is_planted(Bug::EmptyDiskVotes)
+            || self.place.is_none_or(|place| {
+                let known = image.broker(self.node_id).and_then(|broker| broker.directory);
+                // The founder notes its own later.
+                known.map_or(place.first == place.own, |known| known.id == place.directory)
+            })
     }
 
     /// The partitions of the image that have a replica on this node: topic, index, and what the image knows of it.
@@ -572,7 +467,8 @@ impl Reconciler {
                 .iter()
                 .map(|&node| member_of(node, FOUNDER))
                 .collect(),
-            is_shared: in_image.is_shared(),
+            is_in_cluster: self.place.is_some(),
+            refounded: in_image.refounded(),
             journal: &self.ground.journal,
             flush_queue,
             counters,

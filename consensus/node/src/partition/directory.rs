@@ -27,28 +27,38 @@ const STRAYS_TAG: i32 = 10_002;
 
 /// Clears a directory out of the way: it is removed if its topic was deleted, else kept under another name.
 pub(crate) fn move_aside(disk: &dyn Disk, dir: &Path, id: Option<Uuid>, is_deleted: bool) -> io::Result<()> {
-    let id = id.unwrap_or_default().simple();
-    let name = |suffix: &str| PathBuf::from(format!("{}.{id}{suffix}", dir.display()));
+    let id = id.unwrap_or_default();
     if is_deleted {
         // Nobody reads there any more. By that name the next start knows what a removal that is cut short has left.
-        let aside = name(DELETE_SUFFIX);
+        let aside = name_aside(dir, id, DELETE_SUFFIX);
         return match disk.rename(dir, &aside) {
             Ok(()) => disk.remove_dir_all(&aside),
             Err(_) => disk.remove_dir_all(dir),
         };
     }
+    let aside = stray_name(disk, dir, id);
+    say::error!(
+        dir = %dir.display(), kept = %aside.display(),
+        "the metadata has no topic for this directory, nor says that one was deleted: it is kept under another name"
+    );
+    move_dir(disk, dir, &aside)
+}
+
+/// What a partition's directory is called once it is out of use.
+pub(crate) fn name_aside(dir: &Path, topic_id: Uuid, suffix: &str) -> PathBuf {
+    PathBuf::from(format!("{}.{}{suffix}", dir.display(), topic_id.simple()))
+}
+
+/// A free name under which a directory is kept for the operator.
+pub(super) fn stray_name(disk: &dyn Disk, dir: &Path, topic_id: Uuid) -> PathBuf {
+    let name = |suffix: &str| name_aside(dir, topic_id, suffix);
     let is_free = |aside: &PathBuf| {
         disk.list(aside)
             .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
     };
     let numbered = (2..MOST_OF_A_NAME).map(|number| name(&format!(".{number}{STRAY_SUFFIX}")));
     let mut names = std::iter::once(name(STRAY_SUFFIX)).chain(numbered);
-    let aside = names.find(is_free).unwrap_or_else(|| name(STRAY_SUFFIX));
-    say::error!(
-        dir = %dir.display(), kept = %aside.display(),
-        "the metadata has no topic for this directory, nor says that one was deleted: it is kept under another name"
-    );
-    move_dir(disk, dir, &aside)
+    names.find(is_free).unwrap_or_else(|| name(STRAY_SUFFIX))
 }
 
 /// Whether a directory has only what a log makes before there are records, and a filesystem by itself.

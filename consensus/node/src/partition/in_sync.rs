@@ -143,6 +143,13 @@ impl Partition {
         self.company.in_sync.seen.lock().followers.clone()
     }
 
+    /// While this replica leads: the followers' nodes, and how many committed batches each lacks.
+    pub fn lags(&self) -> Vec<(i32, u64)> {
+        let lags = self.lock_replica().lags().into_iter();
+        lags.filter_map(|(member, lag)| Some((consensus::node_of(member)?, lag)))
+            .collect()
+    }
+
     /// The nodes whose replicas follow this one, and had everything a moment ago.
     pub fn full_followers(&self, now_ms: u64) -> Vec<i32> {
         let followers = self.seen_followers();

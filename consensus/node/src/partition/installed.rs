@@ -9,7 +9,8 @@ use std::sync::Arc;
 
 use storage::disk::Disk;
 use storage::journal::{
-    Anchor, Checkpoint, CleanedSegment, GroupId, HardState, Journal, JournalError, Record, SyncedMark,
+    Anchor, Caching, Checkpoint, CleanedSegment, GroupId, GroupState, HardState, Journal, JournalError, Record,
+    SyncedMark,
 };
 use storage::log::{LogError, install_dir};
 
@@ -18,14 +19,14 @@ use crate::peers::Manifest;
 
 /// The journal's records of a log that consists of such files.
 pub(crate) fn records(
-    known: HardState,
+    known: &GroupState,
     manifest: &Manifest,
     segments: Vec<CleanedSegment>,
-) -> impl Iterator<Item = Record> {
+) -> impl Iterator<Item = Record> + use<> {
     let Manifest { end, index, term, .. } = *manifest;
     // What this replica has promised counts on; and it never goes back behind the term of what it has.
-    let hard_state = match known.term >= term {
-        true => known,
+    let hard_state = match known.hard_state.term >= term {
+        true => known.hard_state,
         false => HardState { term, vote: 0 },
     };
     let anchor = Anchor {
@@ -54,6 +55,8 @@ pub(crate) fn records(
     let has_segments = !segments.is_empty();
     [Record::GroupRemoved, Record::HardState(hard_state)]
         .into_iter()
+        .chain(known.member.map(Record::Member))
+        .chain(known.caching.map(|it| Record::Caching(Caching { is_on: false, ..it })))
         .chain(epochs)
         .chain(segments.into_iter().map(Record::Cleaned))
         .chain(has_segments.then_some(Record::CleanedInPlace))
@@ -129,8 +132,12 @@ mod tests {
             producers: Bytes::new(),
             producers_from: 0,
         };
-        let promised = |known: HardState| {
-            let mut all = records(known, &manifest, Vec::new());
+        let promised = |hard_state: HardState| {
+            let known = GroupState {
+                hard_state,
+                ..GroupState::default()
+            };
+            let mut all = records(&known, &manifest, Vec::new());
             all.find_map(|record| match record {
                 Record::HardState(state) => Some(state),
                 _ => None,

@@ -9,6 +9,7 @@ mod located;
 pub(crate) mod open;
 mod peers;
 mod reads;
+pub(crate) mod succession;
 mod topics;
 mod tries;
 mod visible;
@@ -35,6 +36,7 @@ use crate::follow::{Follower, Seat};
 use crate::peers::Peers;
 use crate::say;
 use crate::trouble::{Trouble, TroubleKind};
+use crate::upkeep::TICK_MS;
 use waiters::Waiters;
 
 pub use commit::Commit;
@@ -193,6 +195,11 @@ impl Partition {
         usize::try_from(self.made_at.load(Ordering::Acquire)).ok()
     }
 
+    /// The replica here, as Raft knows it: see [`consensus::member_of`].
+    pub fn member(&self) -> u64 {
+        self.member
+    }
+
     /// The log, for readers.
     pub fn reader(&self) -> &Arc<LogReader> {
         &self.reader
@@ -205,22 +212,14 @@ impl Partition {
 
     /// Whether a batch counts once it is synced, or once it is written.
     pub(crate) fn durability(&self) -> Durability {
-        self.durability_by(&self.settings.load())
-    }
-
-    /// Among several replicas it has to be synced: one that forgets what it has reported could let a committed batch be lost.
-    fn durability_by(&self, settings: &PartitionSettings) -> Durability {
-        match self.has_company() {
-            true => Durability::Synced,
-            false => settings.durability,
-        }
+        self.settings.load().durability
     }
 
     /// Puts new settings in force.
     pub fn set_settings(&self, settings: Arc<PartitionSettings>) {
         let mut replica = self.lock_replica();
         let log = settings.log.clone();
-        let durability = self.durability_by(&settings);
+        let durability = settings.durability;
         self.settings.store(settings);
         let result = replica
             .with_log(|held| held.set_config(log))
@@ -503,12 +502,16 @@ impl Partition {
     /// Whether the flusher has to come by at once: something waits for a sync.
     pub(crate) fn wants_flush(&self) -> bool {
         // A closed partition's flushes take nothing: it would come round for ever.
-        if self.is_closed() || !self.lock_replica().needs_flush() {
-            return false;
-        }
+        !self.is_closed() && self.is_flush_due(&self.lock_replica())
+    }
+
+    /// The same for who holds the replica. A follower that caches counts the time in ticks.
+    fn is_flush_due(&self, replica: &Replica) -> bool {
         let settings = self.settings.load();
-        self.durability_by(&settings) == Durability::Synced
-            || self.unflushed.load(Ordering::Relaxed) >= settings.flush_messages
+        match self.unflushed.load(Ordering::Relaxed) >= settings.flush_messages {
+            true => replica.needs_flush(),
+            false => replica.is_flush_due((settings.flush_ms / TICK_MS).max(1)),
+        }
     }
 
     /// At the end of a flush: whether there is to be another one.

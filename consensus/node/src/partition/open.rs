@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use consensus::{Durability, OpenReplica, Replica, ReplicaError};
+use consensus::{OpenReplica, Replica, ReplicaError};
 use parking_lot::Mutex;
 use storage::disk::{is_lost, write_all_at};
 use storage::journal::{GroupId, GroupState, Journal};
@@ -14,6 +14,7 @@ use uuid::Uuid;
 use super::{Partition, PartitionSettings, directory, installed};
 use crate::flush::FlushCounters;
 use crate::flush::FlushQueue;
+use crate::metadata::image::Refounded;
 use crate::peers::Peers;
 use crate::say;
 use crate::topic_id;
@@ -28,8 +29,10 @@ pub(crate) struct OpenPartition<'a> {
     pub(crate) member: u64,
     /// Those with which the group was founded.
     pub(crate) founders: Vec<u64>,
-    /// Whether others have replicas, or are to have some.
-    pub(crate) is_shared: bool,
+    /// Whether the node is one of several: then another member may take this one's place.
+    pub(crate) is_in_cluster: bool,
+    /// Where the group was founded anew.
+    pub(crate) refounded: Option<Refounded>,
     pub(crate) journal: &'a Arc<Journal>,
     pub(crate) flush_queue: &'a Arc<FlushQueue>,
     pub(crate) counters: &'a Arc<FlushCounters>,
@@ -62,8 +65,8 @@ impl OpenPartition<'_> {
 
     /// Opens the partition. Damage, and a disk that refuses, put it out of service and leave the others alone. Answers as
     /// well whether its log was read, so that what the last stop may have torn is known.
-    pub(crate) fn run(self) -> (Partition, bool) {
-        let (replica, was_read) = match self.open() {
+    pub(crate) fn run(mut self) -> (Partition, bool) {
+        let (replica, was_read) = match self.succeed().and_then(|()| self.open()) {
             Ok(replica) => (replica, true),
             Err(error) => {
                 let reader = self.recovery().unavailable(reason_of(&error));
@@ -83,7 +86,7 @@ impl OpenPartition<'_> {
     }
 
     /// An error says nothing of what is on the disk.
-    fn open(&self) -> Result<Replica, ReplicaError> {
+    pub(super) fn open(&self) -> Result<Replica, ReplicaError> {
         if self.state.is_installing {
             let placed = installed::put_in_place(&self.files.disk, self.journal, self.id, &self.files.dir);
             placed.map_err(|error| ReplicaError::Unavailable(error.to_string()))?;
@@ -115,11 +118,8 @@ impl OpenPartition<'_> {
                 journal: self.journal.clone(),
                 state: &self.state,
                 recovered,
-                durability: match self.is_shared {
-                    false => self.settings.durability,
-                    // As `Partition::durability` says.
-                    true => Durability::Synced,
-                },
+                stop: self.stop,
+                durability: self.settings.durability,
                 max_uncommitted_bytes: self.settings.max_uncommitted_bytes,
             })
         };

@@ -216,7 +216,7 @@ impl Partition {
                 company.waiting_bytes.fetch_sub(bytes, Ordering::Relaxed);
                 _ = replica.step(message, came_ms);
             }
-            let (has_failed, needs_flush) = (replica.role() == Role::Down, replica.needs_flush());
+            let (has_failed, needs_flush) = (replica.role() == Role::Down, self.is_flush_due(&replica));
             drop(replica);
             if is_tick {
                 self.tick_reads();
@@ -292,7 +292,9 @@ impl Partition {
         let asked = self.with_replica(|replica| {
             let mut others = replica.membership().voters;
             others.retain(|member| {
-                let is_wanted = to.is_none_or(|to| consensus::node_of(*member) == Some(to));
+                let may_lead =
+                    |node| to.is_none_or(|to| node == to) && !self.company.peers.full_disks.has(node, now_ms);
+                let is_wanted = consensus::node_of(*member).is_some_and(may_lead);
                 *member != self.member && is_wanted && is_there(*member)
             });
             if others.is_empty() {

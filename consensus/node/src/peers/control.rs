@@ -58,11 +58,14 @@ impl Node {
             return;
         }
         self.tell_alive();
+        self.tell_stranded();
+        self.tend_full_disk();
         self.tend_members();
         self.follow_starts();
         if !self.is_controller() {
             return;
         }
+        self.renew_damaged();
         let (now_ms, own) = (self.ground.clock.monotonic_ms(), self.meta.node_id);
         let image = self.image();
         if self.office.0.swap(false, Ordering::AcqRel) {
@@ -109,13 +112,11 @@ impl Node {
             if partition.established_epoch().is_none() {
                 continue;
             }
-            let topic = image.topic_by_id(partition.id.topic_id);
-            let wanted = topic.and_then(|topic| topic.partition(partition.id.partition));
+            let wanted = image.partition(partition.id);
             let Some(wanted) = wanted.filter(|wanted| wanted.is_changing()) else {
                 continue;
             };
-            let member = |node| Some(member_of(node, wanted.replica_epoch(node)?));
-            let mut target: Vec<u64> = wanted.target().filter_map(member).collect();
+            let mut target: Vec<u64> = wanted.target().filter_map(|node| wanted.member(node)).collect();
             target.sort_unstable();
             let epoch = wanted.partition_epoch;
             let is_settled = partition.tend_members(&target, epoch, now_ms);
@@ -142,7 +143,7 @@ impl Node {
         }
     }
 
-    fn decide(&self, what: &str, decide: impl FnOnce(&Image) -> crate::metadata::Decision<()>) {
+    pub(super) fn decide(&self, what: &str, decide: impl FnOnce(&Image) -> crate::metadata::Decision<()>) {
         if let Err(error) = self.propose(decide)
             && let Some(repeated) = self.may_say(what, &error)
         {

@@ -75,11 +75,13 @@ impl Node {
                 if node_of(message.message.from) != Some(from) {
                     return;
                 }
-                if let Some(partition) = self.partition_of(group) {
+                if let Some(partition) = self.partition_of(group).filter(|it| self.make_room(it, &message)) {
                     partition.deliver(message, self.ground.clock.wall_ms());
                 }
             }
             Frame::Leads(led) => self.peers.leaders().told(from, led),
+            Frame::Stranded(stranded) => self.told_stranded(from, stranded),
+            Frame::Full => self.peers.full_disks.told(from, self.ground.clock.monotonic_ms()),
             Frame::Lacking(group) => self.lacks(group, from),
             Frame::HandOver(group, to) => self.asked_to_hand_over(group, to),
             Frame::Settled(group, partition_epoch) => self.settled(group, partition_epoch),
@@ -104,7 +106,7 @@ impl Node {
         let all = self.tell_all.0.swap(false, Ordering::AcqRel);
         let mut led = Vec::new();
         self.held.each(|partition| {
-            if partition.has_company() {
+            if partition.has_company() && !self.rests(partition) {
                 partition.tick(now_ms);
             }
             // Those without other replicas, too: clients ask any node for them.

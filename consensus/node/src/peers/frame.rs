@@ -13,6 +13,8 @@ use crc32c::crc32c;
 use storage::journal::GroupId;
 use uuid::Uuid;
 
+use super::Stranded;
+
 /// The most bytes of a frame: a message names at most 1 MiB of batches, but for one that is larger.
 pub const MAX_FRAME: usize = 160 << 20;
 /// Bytes of a frame before its length counts.
@@ -28,6 +30,8 @@ const ALIVE: u8 = 3;
 const SETTLED: u8 = 4;
 const LACKING: u8 = 5;
 const HAND_OVER: u8 = 6;
+const STRANDED: u8 = 7;
+const FULL: u8 = 8;
 
 /// What one node tells another.
 #[derive(Debug)]
@@ -45,6 +49,10 @@ pub enum Frame {
     Lacking(GroupId),
     /// Who gets it is to hand the lead of a partition over to this node.
     HandOver(GroupId, i32),
+    /// These replicas of who sends it cannot go on.
+    Stranded(Vec<Stranded>),
+    /// The disk of who sends it takes no records.
+    Full,
 }
 
 /// A partition that a node leads.
@@ -82,6 +90,8 @@ pub(crate) enum Post {
     Settled(GroupId, i32),
     Lacking(GroupId),
     HandOver(GroupId, i32),
+    Stranded(Vec<Stranded>),
+    Full,
 }
 
 impl Post {
@@ -98,6 +108,8 @@ impl Post {
                 batches = message.batches;
             }
             Post::Leads(led) => led.iter().for_each(|led| put_led(&mut head, led)),
+            Post::Stranded(all) => all.iter().for_each(|stranded| stranded.put(&mut head)),
+            Post::Full => {}
             Post::Alive(applied) => head.put_i64(applied),
             Post::Lacking(group) => put_group(&mut head, group),
             Post::Settled(group, number) | Post::HandOver(group, number) => {
@@ -123,6 +135,8 @@ impl Post {
             Post::Settled(..) => SETTLED,
             Post::Lacking(_) => LACKING,
             Post::HandOver(..) => HAND_OVER,
+            Post::Stranded(_) => STRANDED,
+            Post::Full => FULL,
         }
     }
 }
@@ -147,13 +161,9 @@ impl Frame {
                 let group = get_group(&mut head)?;
                 Some(Frame::Raft(group, PeerMessage::decode(head, bytes)?))
             }
-            LEADS => {
-                let mut led = Vec::new();
-                while !head.is_empty() {
-                    led.push(get_led(&mut head)?);
-                }
-                Some(Frame::Leads(led))
-            }
+            LEADS => get_all(head, get_led).map(Frame::Leads),
+            STRANDED => get_all(head, Stranded::get).map(Frame::Stranded),
+            FULL if head.is_empty() => Some(Frame::Full),
             ALIVE if head.len() == 8 => Some(Frame::Alive(head.get_i64())),
             LACKING if head.len() == GROUP => Some(Frame::Lacking(get_group(&mut head)?)),
             HAND_OVER if head.len() == GROUP + 4 => Some(Frame::HandOver(get_group(&mut head)?, head.get_i32())),
@@ -163,12 +173,17 @@ impl Frame {
     }
 }
 
-fn put_group(out: &mut BytesMut, group: GroupId) {
+/// Reads one after the other, up to the end.
+fn get_all<T>(mut head: Bytes, get: impl Fn(&mut Bytes) -> Option<T>) -> Option<Vec<T>> {
+    std::iter::from_fn(|| (!head.is_empty()).then(|| get(&mut head))).collect()
+}
+
+pub(super) fn put_group(out: &mut BytesMut, group: GroupId) {
     out.put_slice(group.topic_id.as_bytes());
     out.put_i32(group.partition);
 }
 
-fn get_group(head: &mut Bytes) -> Option<GroupId> {
+pub(super) fn get_group(head: &mut Bytes) -> Option<GroupId> {
     if head.len() < GROUP {
         return None;
     }

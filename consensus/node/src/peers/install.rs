@@ -58,6 +58,11 @@ impl Manifest {
         }
     }
 
+    /// Whether it is of a group that has this member: what was offered to the one before may be of a history that was given up.
+    pub(crate) fn is_for(&self, member: u64) -> bool {
+        consensus::is_member(&self.members, member)
+    }
+
     /// As bytes.
     pub fn encode(&self) -> Bytes {
         let mut out = BytesMut::new();
@@ -143,7 +148,7 @@ impl Node {
         let partition = self.held.topics.partition_by_id(group.topic_id, group.partition)?;
         let lacks_it = |replica: &mut Replica| Ok(!replica.has_entry(manifest.index, manifest.term));
         let is_installing = self.ground.journal.group(group).is_some_and(|it| it.is_installing);
-        if is_installing || partition.with_replica(lacks_it) != Some(true) {
+        if is_installing || !manifest.is_for(partition.member) || partition.with_replica(lacks_it) != Some(true) {
             return None;
         }
         let dir = &partition.reader().files().dir;

@@ -1,6 +1,7 @@
 //! Who leads which partition, by what the leaders tell all nodes. Clients are sent where it says; nothing of Raft rests on it.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::RwLock;
 use storage::journal::GroupId;
@@ -23,12 +24,15 @@ pub struct KnownLeader {
 
 /// What the leaders have told.
 #[derive(Debug, Default)]
-pub struct Leaders(RwLock<BTreeMap<GroupId, KnownLeader>>);
+pub struct Leaders {
+    known: RwLock<BTreeMap<GroupId, KnownLeader>>,
+    elections: AtomicU64,
+}
 
 impl Leaders {
     /// A node leads these. The highest epoch counts.
     pub(crate) fn told(&self, node_id: i32, led: Vec<Led>) {
-        let mut known = self.0.write();
+        let mut known = self.known.write();
         for Led {
             group,
             epoch,
@@ -45,24 +49,39 @@ impl Leaders {
                 in_sync,
                 indispensable,
             };
-            known.insert(group, leader);
+            if known.insert(group, leader).is_some_and(|before| before.epoch < epoch) {
+                self.elections.fetch_add(1, Ordering::Relaxed);
+            }
         }
+    }
+
+    /// How often a partition that had had a leader has elected one, as far as this node has heard.
+    pub fn elections(&self) -> u64 {
+        self.elections.load(Ordering::Relaxed)
     }
 
     /// The leader of a partition.
     pub fn of(&self, group: GroupId) -> Option<KnownLeader> {
-        let known = self.0.read();
+        let known = self.known.read();
         known.get(&group).filter(|known| !known.in_sync.is_empty()).cloned()
     }
 
     /// Whether a partition has ever had a leader: one that has none now is not being made.
     pub fn has_had(&self, group: GroupId) -> bool {
-        self.0.read().contains_key(&group)
+        self.known.read().contains_key(&group)
+    }
+
+    /// The last term in which a partition is known to have had one.
+    pub(super) fn last_term(&self, group: GroupId) -> u64 {
+        self.known
+            .read()
+            .get(&group)
+            .map_or(0, |known| known.epoch.max(0) as u64)
     }
 
     /// A node has begun anew: it leads nothing of what it has told.
     pub fn forget_node(&self, node_id: i32) {
-        for known in self.0.write().values_mut().filter(|known| known.node_id == node_id) {
+        for known in self.known.write().values_mut().filter(|known| known.node_id == node_id) {
             // On another disk its terms begin anew.
             (known.in_sync, known.epoch) = ([].into(), 0);
         }
@@ -70,7 +89,7 @@ impl Leaders {
 
     /// The topic was deleted.
     pub(crate) fn forget(&self, topic_id: Uuid) {
-        self.0.write().retain(|group, _| group.topic_id != topic_id);
+        self.known.write().retain(|group, _| group.topic_id != topic_id);
     }
 }
 
@@ -104,6 +123,7 @@ mod tests {
         leaders.told(2, led(4).into_iter().map(Led::lost).collect());
         assert_eq!(leaders.of(group), None);
         leaders.told(2, led(5));
+        assert_eq!(leaders.elections(), 2);
         leaders.forget(group.topic_id);
         assert_eq!(leaders.of(group), None);
     }

@@ -5,13 +5,16 @@
 mod control;
 mod exchange;
 mod frame;
+mod full_disk;
 mod hand_over;
 mod install;
 mod leaders;
 mod outbox;
 mod quorum;
+mod rescue;
 mod sessions;
 mod standing;
+mod stranded;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,8 +31,11 @@ pub use install::Manifest;
 pub use leaders::{KnownLeader, Leaders};
 pub use outbox::Outbox;
 pub use quorum::QuorumMember;
+pub(crate) use rescue::Renewed;
 pub use sessions::{Session, Sessions};
 pub use standing::{NodeStanding, PartitionName, PartitionStanding, Standing};
+pub(crate) use stranded::Strand;
+pub use stranded::Stranded;
 
 /// What a node knows of the others.
 #[derive(Debug, Default)]
@@ -37,6 +43,7 @@ pub struct Peers {
     /// The ways to those that are connected.
     outboxes: ArcSwap<BTreeMap<i32, Arc<Outbox>>>,
     leaders: Leaders,
+    pub(crate) full_disks: full_disk::FullDisks,
 }
 
 impl Peers {

@@ -11,6 +11,7 @@ use consensus::Outbound;
 use parking_lot::{Condvar, Mutex};
 use storage::journal::GroupId;
 
+use super::Stranded;
 use super::frame::{Led, Post};
 
 /// Appends that may wait.
@@ -82,6 +83,14 @@ impl Outbox {
 
     pub(crate) fn push_hand_over(&self, group: GroupId, to: i32) {
         self.push(Post::HandOver(group, to));
+    }
+
+    pub(crate) fn push_stranded(&self, stranded: Vec<Stranded>) {
+        self.push(Post::Stranded(stranded));
+    }
+
+    pub(crate) fn push_full(&self) {
+        self.push(Post::Full);
     }
 
     fn push(&self, post: Post) {

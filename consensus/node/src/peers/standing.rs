@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use storage::journal::GroupId;
 
+use super::Stranded;
 use super::leaders::KnownLeader;
 use crate::metadata::decide::{Refusal, RefusalKind};
 use crate::metadata::image::{Image, Partition};
@@ -63,6 +64,8 @@ pub struct PartitionStanding {
     pub in_sync: Vec<i32>,
     /// Its replicas are being changed.
     pub is_moving: bool,
+    /// Its replicas that cannot go on, the one that has most first.
+    pub stranded: Vec<Stranded>,
 }
 
 /// What is known of the cluster.
@@ -70,6 +73,7 @@ struct Known<'a> {
     image: &'a Image,
     leader_of: &'a dyn Fn(GroupId) -> Option<KnownLeader>,
     lives: &'a dyn Fn(i32) -> bool,
+    stranded: &'a dyn Fn(GroupId, &Partition) -> Vec<Stranded>,
 }
 
 /// How the cluster stands by what is known of it.
@@ -145,6 +149,7 @@ fn count(
         replicas,
         in_sync,
         is_moving: partition.is_changing(),
+        stranded: (known.stranded)(group, partition),
     })
 }
 
@@ -186,7 +191,7 @@ fn refuse_to_give_up(node: &NodeStanding) -> Option<Refusal> {
     };
     let message = format!(
         "without the data of node {id} no majority has all of {}{more}: bring back other nodes first, or wait until they have \
-         caught up (`weir cluster status`)",
+         caught up (`weir cluster status`). If they are lost as well: `weir cluster recover`",
         named.join(", ")
     );
     Some(Refusal::new(RefusalKind::Limit, message))
@@ -195,14 +200,21 @@ fn refuse_to_give_up(node: &NodeStanding) -> Option<Refusal> {
 impl Node {
     /// How the cluster stands, as far as this node has heard.
     pub fn standing(&self) -> Standing {
-        let now_ms = self.clock().monotonic_ms();
-        let own = self.meta().node_id;
-        let is_heard = |id| self.sessions.was_heard(id, HEARD_MS, now_ms);
         standing(&Known {
             image: &self.image(),
             leader_of: &|group| self.leader_of(group),
-            lives: &|id| id == own || is_heard(id),
+            lives: &|id| self.lives(id),
+            stranded: &|group, known| self.survivors(group, known),
         })
+    }
+
+    fn lives(&self, node_id: i32) -> bool {
+        node_id == self.meta().node_id || self.sessions.was_heard(node_id, HEARD_MS, self.clock().monotonic_ms())
+    }
+
+    /// Who leads a partition, unless its node is not heard any more.
+    pub(super) fn living_leader(&self, group: GroupId) -> Option<KnownLeader> {
+        self.leader_of(group).filter(|leader| self.lives(leader.node_id))
     }
 
     /// Who leads a partition. A node that is alone is told nothing, and leads what it has.
@@ -281,6 +293,7 @@ mod tests {
                 image: &image,
                 leader_of: &leader_of,
                 lives: &|id| id != dead,
+                stranded: &|_, _| Vec::new(),
             });
             assert_eq!(standing.lacking[0].in_sync, [1, 2]);
             standing.nodes[2].clone()

@@ -5,31 +5,32 @@
 
 pub(crate) mod data_dir;
 pub mod host_limits;
+mod metadata;
 mod strays;
 
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
-use consensus::{FOUNDER, ReplicaError, member_of};
+use consensus::ReplicaError;
 use parking_lot::Mutex;
 use storage::disk::Disk;
-use storage::journal::{GroupId, Journal, JournalError, RecoveredJournal};
-use storage::log::{LogFiles, StopKind};
-use uuid::Uuid;
+use storage::journal::{Journal, JournalError, RecoveredJournal};
+use storage::log::{LogError, StopKind};
 
-use crate::flush::{FlushCounters, FlushQueue, Flusher, Urgency};
+use crate::flush::{Flusher, Urgency};
 use crate::follow::Errands;
 use crate::ground::Ground;
 use crate::metadata::known::Metadata;
-use crate::metadata::log::{MetadataError, TOPIC, TOPIC_ID};
+use crate::metadata::log::{MetadataError, TOPIC};
 use crate::metadata::reconcile::{ApplyMetadata, Reconciler};
-use crate::partition::open::OpenPartition;
-use crate::partition::{Held, Partition, PartitionSettings, TopicMap};
-use crate::peers::{Peers, Sessions, TellAll};
+use crate::partition::{Held, PartitionSettings, TopicMap};
+use crate::peers::{Renewed, Sessions, Strand, TellAll};
 use crate::trouble::{Trouble, TroubleKind};
 use crate::upkeep::{Cleaner, Idle, Removals, Retention, Room, Schedule, Scrubber, Segments};
 use crate::{Clock, Node, TopicSettings, say};
-use data_dir::{DataDirError, Meta, Place};
+use data_dir::{DataDirError, Meta};
+use metadata::OpenMetadata;
+pub use metadata::RecoverMetadata;
 
 /// What it takes to start a node.
 pub struct OpenNode {
@@ -85,6 +86,17 @@ pub enum StartError {
          start again; else restart the machine first, so that nothing is read from memory that the disk does not have"
     )]
     Sync(std::io::Error),
+    /// What a node among several cannot do without is damaged.
+    #[error(
+        "{reason}. This node is one of a cluster, so put no copy back and repair nothing: say `weir cluster replace {node_id}`, and start it \
+         with an empty --data-dir. It takes its replicas over from the others"
+    )]
+    ToBeReplaced {
+        /// `node.id`.
+        node_id: i32,
+        /// What is damaged.
+        reason: String,
+    },
     /// Partitions without a journal.
     #[error(
         "{0} has partitions and no journal, which says what of them is whole: restore the data directory, its journal \
@@ -99,6 +111,24 @@ pub enum StartError {
         /// The system's answer.
         source: std::io::Error,
     },
+}
+
+impl StartError {
+    /// What is damaged, without what a node by itself can do about it.
+    fn damage(&self) -> Option<String> {
+        match self {
+            StartError::Damaged(Trouble { reason, .. })
+            | StartError::Metadata(MetadataError::Content { reason, .. }) => {
+                Some(format!("the cluster's metadata is damaged here: {reason}"))
+            }
+            StartError::Metadata(error @ MetadataError::Log(LogError::Damaged(_))) => Some(error.to_string()),
+            StartError::Journal(error @ (JournalError::Damaged { .. } | JournalError::NoWholeGeneration { .. })) => {
+                Some(error.to_string())
+            }
+            StartError::JournalLost(dir) => Some(format!("{} has partitions and no journal", dir.display())),
+            _ => None,
+        }
+    }
 }
 
 impl From<Trouble> for StartError {
@@ -117,6 +147,15 @@ impl OpenNode {
     /// Starts the node: on return every partition that is not quarantined takes batches.
     pub fn run(self) -> Result<Arc<Node>, StartError> {
         let meta = data_dir::open(&*self.disk, &self.data_dir, self.node_id, &self.new_cluster_id)?;
+        let (node_id, is_in_cluster) = (meta.node_id, meta.place.is_some());
+        self.start(meta)
+            .map_err(|error| match error.damage().filter(|_| is_in_cluster) {
+                Some(reason) => StartError::ToBeReplaced { node_id, reason },
+                None => error,
+            })
+    }
+
+    fn start(self, meta: Meta) -> Result<Arc<Node>, StartError> {
         let (journal, recovered) = Journal::open(self.disk.clone(), &self.data_dir)?;
         let boot_id = self.disk.boot_id(&self.data_dir).map_err(|source| StartError::Io {
             path: "the boot id".into(),
@@ -144,10 +183,14 @@ impl OpenNode {
 
     /// The parts, with the metadata's own partition open and no other.
     fn assemble(self, ground: Arc<Ground>, meta: Meta, stop: StopKind) -> Result<Node, StartError> {
-        let (queue, counters) = (Arc::new(FlushQueue::default()), Arc::default());
-        let (peers, errands) = (Arc::<Peers>::default(), Arc::<Errands>::default());
-        let shared = (&queue, &counters, &peers);
-        let metadata = self.open_metadata(&ground.journal, shared, &meta, stop);
+        let shared = OpenMetadata::default();
+        let (metadata, _) = shared
+            .opening(&ground, &meta, self.metadata_settings.clone(), stop)
+            .run();
+        let OpenMetadata {
+            queue, counters, peers, ..
+        } = shared;
+        let errands = Arc::<Errands>::default();
         if let Some(trouble) = metadata.trouble() {
             return Err(trouble.into());
         }
@@ -180,6 +223,7 @@ impl OpenNode {
             observer: OnceLock::new(),
             applying: Mutex::new(()),
             tries: Mutex::default(),
+            has_predecessors: meta.place.is_some().into(),
             boot_to_note: Mutex::default(),
         };
         Ok(Node {
@@ -189,6 +233,8 @@ impl OpenNode {
             tell_all: TellAll::default(),
             lacking: Mutex::default(),
             office: Arc::default(),
+            strand: Strand::default(),
+            renewed: Renewed::default(),
             meta,
             reconciler: Arc::new(reconciler),
             retention: Retention::new(held.clone(), flusher.clone(), removals.clone(), segments.clone()),
@@ -226,44 +272,6 @@ impl OpenNode {
             true => Err(StartError::JournalLost(self.data_dir.clone())),
             false => Ok(()),
         }
-    }
-
-    fn open_metadata(
-        &self,
-        journal: &Arc<Journal>,
-        (flush_queue, counters, peers): (&Arc<FlushQueue>, &Arc<FlushCounters>, &Arc<Peers>),
-        meta: &Meta,
-        stop: StopKind,
-    ) -> Partition {
-        let id = GroupId {
-            topic_id: TOPIC_ID,
-            partition: 0,
-        };
-        let own = member_of(meta.node_id, FOUNDER);
-        let place = meta.place.unwrap_or(Place {
-            directory: Uuid::nil(),
-            first: own,
-            own,
-        });
-        let opening = OpenPartition {
-            topic: TOPIC.into(),
-            id,
-            files: LogFiles::new(self.disk.clone(), self.data_dir.join(format!("{TOPIC}-0"))),
-            settings: Arc::new(self.metadata_settings.clone()),
-            member: place.own,
-            founders: vec![place.first],
-            is_shared: meta.place.is_some(),
-            journal,
-            flush_queue,
-            counters,
-            peers,
-            state: journal.group(id).unwrap_or_default(),
-            stop,
-            now_ms: self.clock.wall_ms(),
-            is_filesystem_synced: false,
-            deleted: &Mutex::default(),
-        };
-        opening.run().0
     }
 }
 

@@ -18,5 +18,5 @@ pub(crate) use idle::Idle;
 pub(crate) use removals::Removals;
 pub(crate) use retention::Retention;
 pub(crate) use room::Room;
-pub(crate) use schedule::Schedule;
+pub(crate) use schedule::{Schedule, TICK_MS};
 pub(crate) use segments::Segments;

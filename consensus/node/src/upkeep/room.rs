@@ -31,6 +31,11 @@ impl Room {
         self.left.load(Ordering::Relaxed) <= 0
     }
 
+    /// Whether no more than the reserve's `part`th part is left.
+    pub(crate) fn is_down_to(&self, part: u64) -> bool {
+        self.left.load(Ordering::Relaxed) <= -((self.reserve_bytes - self.reserve_bytes / part) as i64)
+    }
+
     /// So many bytes were written.
     pub(crate) fn take(&self, bytes: usize) {
         self.left.fetch_sub(bytes as i64, Ordering::Relaxed);

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Raft's clock ticks this often; and so often the members of the metadata's group are seen to.
-const TICK_MS: u64 = 100;
+pub(crate) const TICK_MS: u64 = 100;
 /// Progress is noted in the journal this often.
 const MARKS_MS: u64 = 200;
 /// How often the rarer things are looked at.

@@ -114,11 +114,13 @@ impl Scrubber {
             return;
         };
         let mut at = Scrub::of_segment(suspected.at.segment_base);
+        // What a leader cannot send is never committed.
+        let led = partition.leader_epoch().filter(|_| partition.has_company());
         while !at.is_past(suspected.at) {
             if self.is_ending.load(Ordering::Relaxed) {
                 return; // whoever reads there next will meet it again
             }
-            match self.read_on(partition, &mut at, SUSPECTED_BYTES) {
+            match self.read_on(partition, &mut at, SUSPECTED_BYTES, led) {
                 Ok((_, true)) => {}
                 Ok((_, false)) => break,
                 Err(error) => {
@@ -132,7 +134,7 @@ impl Scrubber {
 
     /// Reads on in one partition; the good bytes, and whether this round is over for it.
     fn scrub_partition(&self, partition: &Arc<Partition>, round: &mut Round, budget: u64) -> (u64, bool) {
-        match self.read_on(partition, &mut round.at, budget) {
+        match self.read_on(partition, &mut round.at, budget, None) {
             Ok((bytes, goes_on)) => (bytes, !goes_on),
             Err(error) => {
                 round.refusals += 1;
@@ -142,15 +144,22 @@ impl Scrubber {
         }
     }
 
-    /// Reads on in one partition, and quarantines it where it is damaged; the good bytes, and whether there are more.
-    fn read_on(&self, partition: &Arc<Partition>, at: &mut Scrub, budget: u64) -> Result<(u64, bool), LogError> {
+    /// Reads on in one partition, and quarantines it where it is damaged; the good bytes, and whether there are more. While
+    /// this node leads in the epoch `led` nothing is cut, and what is not committed yet is judged, too.
+    fn read_on(
+        &self,
+        partition: &Arc<Partition>,
+        at: &mut Scrub,
+        budget: u64,
+        led: Option<i32>,
+    ) -> Result<(u64, bool), LogError> {
         let synced = partition.with_replica(|replica| Ok(replica.synced_end())).flatten();
         let Some(synced) = synced.filter(|_| !partition.is_closed()) else {
             return Ok((0, false));
         };
         let reader = partition.reader();
         let committed = reader.high_watermark();
-        let limit = if committed.offset < synced.offset {
+        let limit = if committed.offset < synced.offset && led.is_none() {
             committed
         } else {
             synced
@@ -160,6 +169,9 @@ impl Scrubber {
             Scrubbed::End(bytes) => (bytes, false),
             Scrubbed::Damaged(damage, end) => {
                 let _no_replacement = self.segments.change();
+                if led.is_some() && led != partition.leader_epoch() {
+                    return Ok((0, false));
+                }
                 if !at.is_current(reader) {
                     return Ok((0, true));
                 }

@@ -65,6 +65,7 @@ fn open(disk: &SimulatedDisk, stop: StopKind, durability: Durability) -> Node {
         journal: journal.clone(),
         state: &state,
         recovered,
+        stop,
         durability,
         max_uncommitted_bytes: 1 << 20,
     })

@@ -14,6 +14,7 @@ mod give_up;
 mod reassign;
 mod refusal;
 mod register_broker;
+mod renew;
 mod settings;
 mod topic_ids;
 
@@ -25,6 +26,7 @@ pub use give_up::{GivenUp, give_up};
 pub use reassign::{reassign, settle};
 pub use refusal::{Refusal, RefusalKind};
 pub use register_broker::{Registration, admit, is_out, note_founder, register_broker, set_fenced};
+pub use renew::renew;
 pub use settings::{InternalTopicSettings, Settings};
 pub use topic_ids::TopicIds;
 

@@ -31,6 +31,7 @@ pub fn reassign(partition: &Partition, group: GroupId, target: &[i32]) -> Option
         replicas: Some(target.iter().copied().chain(rest()).collect()),
         removing_replicas: Some(rest().collect()),
         adding_replicas: Some(target.iter().filter(is_new).copied().collect()),
+        renewal: None,
     }))
 }
 
@@ -48,6 +49,7 @@ pub fn settle(image: &Image, group: GroupId, partition_epoch: i32) -> Decision<(
             replicas: Some(partition.target().collect()),
             removing_replicas: Some(Vec::new()),
             adding_replicas: Some(Vec::new()),
+            renewal: None,
         })
     });
     Decision {

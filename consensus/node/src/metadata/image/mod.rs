@@ -19,12 +19,13 @@ mod tests;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use storage::journal::GroupId;
 use uuid::Uuid;
 
 pub use broker::Broker;
 pub use builder::{ImageBuilder, ImageError};
 pub use config::{ConfigResource, Overrides, ResourceType, config_bytes};
-pub use topic::{Moved, Partition, Topic};
+pub use topic::{Moved, Partition, Refounded, Topic};
 
 use shared_map::SharedMap;
 
@@ -93,6 +94,11 @@ impl Image {
     /// The topic of that id.
     pub fn topic_by_id(&self, id: Uuid) -> Option<&Arc<Topic>> {
         self.topics.get(&id)
+    }
+
+    /// The partition of that group.
+    pub fn partition(&self, group: GroupId) -> Option<&Partition> {
+        self.topic_by_id(group.topic_id)?.partition(group.partition)
     }
 
     /// All topics, ordered by name.

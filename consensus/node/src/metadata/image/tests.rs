@@ -122,6 +122,7 @@ fn a_change_of_leader_begins_an_epoch() {
             replicas: None,
             removing_replicas: None,
             adding_replicas: None,
+            renewal: None,
         })
     };
     let after = some_image()
@@ -169,6 +170,7 @@ fn a_record_that_does_not_fit_is_an_error() {
         replicas: None,
         removing_replicas: None,
         adding_replicas: None,
+        renewal: None,
     };
     assert!(matches!(
         apply(Record::PartitionChange(change)),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use crate::metadata::record::{PartitionChangeRecord, PartitionRecord, Record, TopicRecord};
+use crate::metadata::record::{PartitionChangeRecord, PartitionRecord, Record, Renewal, TopicRecord};
 
 /// A topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,6 +48,17 @@ pub struct Moved {
     pub founders: Vec<i32>,
     /// For each of its replicas the epoch in which the node was given it: see [`consensus::member_of`].
     pub epochs: Vec<u32>,
+    /// How it was founded anew the last time, if ever.
+    pub refounded: Option<Refounded>,
+}
+
+/// How a group whose majority was lost began anew.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Refounded {
+    /// Its only member then, which kept the log that its node had.
+    pub member: u64,
+    /// Its first term, at the least.
+    pub term: u64,
 }
 
 impl Topic {
@@ -113,7 +124,25 @@ impl Partition {
         Some(self.moved.as_ref().map_or(0, |moved| moved.epochs[place]))
     }
 
-    /// A node has lost its disk: it is given its replica anew.
+    /// A node's replica, as Raft knows it; `None` where it has none.
+    pub fn member(&self, node: i32) -> Option<u64> {
+        Some(consensus::member_of(node, self.replica_epoch(node)?))
+    }
+
+    /// How its group was founded anew the last time, if ever.
+    pub fn refounded(&self) -> Option<Refounded> {
+        self.moved.as_ref()?.refounded
+    }
+
+    /// All replicas are other members from now on, and all but the survivor's have to join.
+    fn refound(&mut self, survivor: i32, term: u64) {
+        let epoch = self.partition_epoch as u32;
+        self.moved_mut().epochs.fill(epoch);
+        self.moved_mut().refounded = self.member(survivor).map(|member| Refounded { member, term });
+        self.adding_replicas = self.target().filter(|node| *node != survivor).collect();
+    }
+
+    /// A node has lost its disk, or what it had of this partition: it is given its replica anew.
     pub(super) fn replace(&mut self, node: i32) {
         if let Some(place) = self.replicas.iter().position(|known| *known == node) {
             self.partition_epoch = self.partition_epoch.saturating_add(1);
@@ -133,6 +162,7 @@ impl Partition {
             Box::new(Moved {
                 founders: replicas.to_vec(),
                 epochs: vec![0; replicas.len()],
+                refounded: None,
             })
         })
     }
@@ -175,6 +205,11 @@ impl Partition {
             self.leader_epoch = self.leader_epoch.saturating_add(1);
         }
         self.partition_epoch = next_epoch;
+        match record.renewal {
+            Some(Renewal::Replica { node }) => self.replace(node),
+            Some(Renewal::Group { node, term }) => self.refound(node, term),
+            None => {}
+        }
     }
 }
 

@@ -30,7 +30,7 @@ use bytes::Bytes;
 pub use broker::{BrokerEndpoint, Directory, RegisterBrokerRecord, UnregisterBrokerRecord};
 pub use config::ConfigRecord;
 pub use feature::FeatureLevelRecord;
-pub use partition::{PartitionChangeRecord, PartitionRecord};
+pub use partition::{PartitionChangeRecord, PartitionRecord, Renewal};
 pub use producer_ids::ProducerIdsRecord;
 pub use topic::{RemoveTopicRecord, TopicRecord};
 pub use wire::MAX_STRING_LEN;

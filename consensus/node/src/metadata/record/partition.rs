@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::wire::{Reader, Writer};
 use super::{Body, RecordError};
-use crate::metadata::image::Moved;
+use crate::metadata::image::{Moved, Refounded};
 
 /// A partition was created.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,8 +35,10 @@ pub struct PartitionRecord {
     pub moved: Option<Box<Moved>>,
 }
 
-/// Our own tag, far from Kafka's.
+/// Our own tags, far from Kafka's.
 const MOVED: u32 = 10_000;
+const RENEWED: u32 = 10_001;
+const REFOUNDED: u32 = 10_002;
 
 impl Body for PartitionRecord {
     const API_KEY: u32 = 3;
@@ -61,7 +63,15 @@ impl Body for PartitionRecord {
                     out.i32_array(&moved.founders);
                     out.i32_array(&epochs);
                 });
-                out.tagged_fields(&[(MOVED, value)]);
+                let mut fields = vec![(MOVED, value)];
+                if let Some(Refounded { member, term }) = moved.refounded {
+                    let value = encoded(|out| {
+                        out.i64(member as i64);
+                        out.i64(term as i64);
+                    });
+                    fields.push((REFOUNDED, value));
+                }
+                out.tagged_fields(&fields);
             }
         }
         Ok(())
@@ -90,7 +100,16 @@ impl Body for PartitionRecord {
                 let founders = value.i32_array()?;
                 let epochs: Vec<u32> = value.i32_array()?.into_iter().map(|epoch| epoch as u32).collect();
                 // One for each replica, or it says nothing.
-                record.moved = (epochs.len() == replicas).then(|| Box::new(Moved { founders, epochs }));
+                record.moved = (epochs.len() == replicas).then(|| {
+                    Box::new(Moved {
+                        founders,
+                        epochs,
+                        refounded: None,
+                    })
+                });
+            } else if let (REFOUNDED, Some(moved)) = (tag, &mut record.moved) {
+                let (member, term) = (value.i64()? as u64, value.i64()? as u64);
+                moved.refounded = Some(Refounded { member, term });
             }
             Ok(())
         })?;
@@ -115,6 +134,25 @@ pub struct PartitionChangeRecord {
     pub removing_replicas: Option<Vec<i32>>,
     /// New replicas about to be added.
     pub adding_replicas: Option<Vec<i32>>,
+    /// What begins anew: in tagged fields of our own.
+    pub renewal: Option<Renewal>,
+}
+
+/// What of a partition begins anew.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Renewal {
+    /// A damaged replica: it is made anew from the others.
+    Replica {
+        /// Its node.
+        node: i32,
+    },
+    /// The group, whose majority is lost.
+    Group {
+        /// The node whose log it begins with.
+        node: i32,
+        /// Its first term, at the least.
+        term: u64,
+    },
 }
 
 /// The stored leader that means "as before".
@@ -141,6 +179,16 @@ impl Body for PartitionChangeRecord {
         list(2, &self.replicas, &mut fields);
         list(3, &self.removing_replicas, &mut fields);
         list(4, &self.adding_replicas, &mut fields);
+        fields.extend(self.renewal.map(|renewal| match renewal {
+            Renewal::Replica { node } => (RENEWED, encoded(|out| out.i32(node))),
+            Renewal::Group { node, term } => {
+                let value = encoded(|out| {
+                    out.i32(node);
+                    out.i64(term as i64);
+                });
+                (REFOUNDED, value)
+            }
+        }));
         out.tagged_fields(&fields);
         Ok(())
     }
@@ -154,6 +202,7 @@ impl Body for PartitionChangeRecord {
             replicas: None,
             removing_replicas: None,
             adding_replicas: None,
+            renewal: None,
         };
         input.tagged_fields(|tag, field| {
             match tag {
@@ -162,6 +211,11 @@ impl Body for PartitionChangeRecord {
                 2 => record.replicas = field.nullable_i32_array()?,
                 3 => record.removing_replicas = field.nullable_i32_array()?,
                 4 => record.adding_replicas = field.nullable_i32_array()?,
+                RENEWED => record.renewal = Some(Renewal::Replica { node: field.i32()? }),
+                REFOUNDED => {
+                    let (node, term) = (field.i32()?, field.i64()? as u64);
+                    record.renewal = Some(Renewal::Group { node, term });
+                }
                 _ => {}
             }
             Ok(())

@@ -85,6 +85,7 @@ pub(in crate::metadata) fn any_record() -> impl Strategy<Value = Record> {
                     replicas,
                     removing_replicas,
                     adding_replicas,
+                    renewal: None,
                 })
             },
         );
@@ -180,6 +181,7 @@ fn a_partition_change_carries_its_fields_as_tags() {
         replicas: None,
         removing_replicas: None,
         adding_replicas: None,
+        renewal: None,
     });
     let mut expected = vec![1, 5, 0, 0, 0, 0, 1];
     expected.extend([0; 16]);

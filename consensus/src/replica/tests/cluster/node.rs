@@ -155,6 +155,7 @@ impl Node {
             journal: journal.clone(),
             state: &state,
             recovered,
+            stop,
             durability,
             max_uncommitted_bytes: 20_000,
         });

@@ -1,0 +1,94 @@
+//! The gauges and counters of a node among several, read when somebody scrapes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use node::peers::PartitionStanding;
+use node::{Node, Partition};
+
+use super::collect::MAX_SERIES;
+use crate::metrics::{Collector, Kind, TextWriter};
+
+/// Reads how a node stands with the others.
+pub(super) struct ClusterCollector(pub(super) Arc<Node>);
+
+impl Collector for ClusterCollector {
+    fn collect(&self, out: &mut TextWriter) {
+        let topics = self.0.topics().load_full();
+        let led: Vec<_> = topics.partitions().filter(|it| it.leader_epoch().is_some()).collect();
+        self.collect_counts(out, &led);
+        self.collect_peers(out, &led);
+        let leaders = self.0.peers().leaders();
+        let help = "Times that a partition of the cluster has elected its next leader, as this node has heard";
+        out.single(
+            "weir_leader_elections_total",
+            Kind::Counter,
+            help,
+            leaders.elections() as f64,
+        );
+        out.family(
+            "weir_in_sync_replicas",
+            Kind::Gauge,
+            "Replicas in sync of a partition that this node leads",
+        );
+        for partition in led.iter().take(MAX_SERIES) {
+            let in_sync = leaders.of(partition.id).map_or(1, |known| known.in_sync.len());
+            let index = partition.id.partition.to_string();
+            out.sample(&[("topic", &partition.topic), ("partition", &index)], in_sync as f64);
+        }
+    }
+}
+
+impl ClusterCollector {
+    fn collect_counts(&self, out: &mut TextWriter, led: &[&Arc<Partition>]) {
+        let (own, lacking) = (self.0.meta().node_id, self.0.standing().lacking);
+        let is_short = |it: &&PartitionStanding| it.leader == Some(own) && it.in_sync.len() < it.replicas.len();
+        for (name, help, count) in [
+            (
+                "weir_controller_active",
+                "1 on the node that decides on the metadata",
+                usize::from(self.0.is_controller()),
+            ),
+            ("weir_partitions_led", "Partitions that this node leads", led.len()),
+            (
+                "weir_partitions_under_replicated",
+                "Partitions that this node leads with a replica that is not in sync",
+                lacking.iter().filter(is_short).count(),
+            ),
+            (
+                "weir_partitions_under_min_isr",
+                "Partitions that this node leads with fewer replicas in sync than min.insync.replicas",
+                led.iter().filter(|it| it.lacks_replicas()).count(),
+            ),
+            (
+                "weir_partitions_without_leader",
+                "Partitions of the cluster of which this node knows no leader",
+                lacking.iter().filter(|it| it.leader.is_none()).count(),
+            ),
+        ] {
+            out.single(name, Kind::Gauge, help, count as f64);
+        }
+    }
+
+    fn collect_peers(&self, out: &mut TextWriter, led: &[&Arc<Partition>]) {
+        let mut lags: BTreeMap<i32, u64> = self.0.image().brokers().map(|broker| (broker.id, 0)).collect();
+        lags.remove(&self.0.meta().node_id);
+        for (node, lag) in led.iter().flat_map(|partition| partition.lags()) {
+            lags.entry(node).and_modify(|sum| *sum += lag);
+        }
+        let help = "Committed batches that another node lacks of the partitions that this one leads";
+        out.family("weir_replication_lag_batches", Kind::Gauge, help);
+        for (node, lag) in &lags {
+            out.sample(&[("node", &node.to_string())], *lag as f64);
+        }
+        let connected = self.0.peers().connected();
+        out.family(
+            "weir_peer_connected",
+            Kind::Gauge,
+            "1 while this node has a connection to that one",
+        );
+        for node in lags.keys() {
+            out.sample(&[("node", &node.to_string())], f64::from(connected.contains(node)));
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! A replica becomes another member of its group, on the same disk: it was damaged, or the group was founded anew.
+//!
+//! The journal says whose the log is. If that is not the member that the metadata names, the log goes aside, its new name synced,
+//! and then the journal forgets it, and names the new member, in one write. Only the replica with which a group is founded anew keeps
+//! its log. A start goes on from any point.
+
+use std::io;
+use std::path::Path;
+
+use consensus::{ReplicaError, epoch_of};
+use storage::disk::{Disk, move_dir};
+use storage::journal::Record;
+use storage::log::StopKind;
+use storage::planted::{Bug, is_planted};
+use uuid::Uuid;
+
+use super::directory::{has_no_records, name_aside, stray_name};
+use super::open::OpenPartition;
+use crate::metadata::image::Image;
+use crate::say;
+
+/// Suffix of the directory of a damaged replica, which is kept until the new one has everything.
+const DAMAGED_SUFFIX: &str = "-damaged";
+
+impl OpenPartition<'_> {
+    /// Sees to it that directory and journal are those of the member that is to be opened.
+    pub(super) fn succeed(&mut self) -> Result<(), ReplicaError> {
+        if !self.is_in_cluster || self.state.member == Some(self.member) {
+            return Ok(());
+        }
+        let own = Record::Member(self.member);
+        match (self.state.member, self.refounded) {
+            (_, Some(refounded)) if refounded.member == self.member => self.refound(refounded.term),
+            (Some(before), refounded) if !is_planted(Bug::SuccessorKeepsLog) => {
+                let is_left_out = refounded.is_some_and(|it| epoch_of(before) < epoch_of(it.member));
+                self.put_aside(is_left_out).map_err(|error| {
+                    ReplicaError::Unavailable(format!("rename {}: {error}", self.files.dir.display()))
+                })?;
+                self.note(vec![Record::GroupRemoved, own])
+            }
+            // It is synced with the first of its promises, and before any metadata that names a successor.
+            _ => Ok(self.journal.append(&[(self.id, own)]).map(drop)?),
+        }
+    }
+
+    /// Makes this replica the group's only member, in `term` or later.
+    pub(crate) fn refound(&mut self, term: u64) -> Result<(), ReplicaError> {
+        let replica = self.open()?;
+        say::warn!(dir = %self.files.dir.display(), end = replica.reader().end_offset(), "the partition begins anew with this replica's log");
+        let is_read = replica.damage().is_none();
+        self.note(replica.refound(&self.state, self.member, term))?;
+        if is_read {
+            self.stop = StopKind::Killed;
+        }
+        Ok(())
+    }
+
+    fn note(&mut self, records: Vec<Record>) -> Result<(), ReplicaError> {
+        let records: Vec<_> = records.into_iter().map(|record| (self.id, record)).collect();
+        self.journal.append(&records)?;
+        self.journal.sync()?;
+        self.state = self.journal.group(self.id).unwrap_or_default();
+        self.is_filesystem_synced = false;
+        Ok(())
+    }
+
+    /// A log that was left out when its group was founded anew may have the only copy of what was lost: it is for the operator to
+    /// remove.
+    fn put_aside(&self, is_left_out: bool) -> io::Result<()> {
+        let (disk, dir) = (&*self.files.disk, &self.files.dir);
+        let damaged = name_aside(dir, self.id.topic_id, DAMAGED_SUFFIX);
+        match has_no_records(disk, dir) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Ok(true) => disk.remove_dir_all(dir)?,
+            // This one was still being made in the place of that one.
+            _ if !is_left_out && disk.list(&damaged).is_ok() => disk.remove_dir_all(dir)?,
+            _ => {
+                let kept = if is_left_out {
+                    stray_name(disk, dir, self.id.topic_id)
+                } else {
+                    damaged
+                };
+                say::warn!(dir = %dir.display(), kept = %kept.display(), "this replica is made anew from its leader");
+                move_dir(disk, dir, &kept)?;
+            }
+        }
+        disk.sync_dir(dir.parent().unwrap_or(Path::new(".")))
+    }
+}
+
+/// Removes the directories of damaged replicas whose successors have everything. Whether any is left.
+pub(crate) fn remove_damaged(disk: &dyn Disk, data_dir: &Path, image: &Image) -> io::Result<bool> {
+    let mut is_any_left = false;
+    for entry in disk.list(data_dir)? {
+        let Some((topic_id, index)) = damaged_of(&entry.name) else {
+            continue;
+        };
+        let known = image.topic_by_id(topic_id).and_then(|topic| topic.partition(index));
+        match known.is_some_and(|known| known.is_changing()) {
+            true => is_any_left = true,
+            false => disk.remove_dir_all(&data_dir.join(&entry.name))?,
+        }
+    }
+    Ok(is_any_left)
+}
+
+/// Topic and partition of `<topic>-<number>.<topic id>-damaged`.
+fn damaged_of(name: &str) -> Option<(Uuid, i32)> {
+    let (partition, id) = name.strip_suffix(DAMAGED_SUFFIX)?.rsplit_once('.')?;
+    Some((Uuid::try_parse(id).ok()?, partition.rsplit_once('-')?.1.parse().ok()?))
+}

@@ -1,0 +1,77 @@
+//! A node whose disk is full, or refuses records: others lead in its place, and it follows as far as it has room.
+
+use std::collections::BTreeMap;
+
+use consensus::{PeerMessage, Replica};
+use parking_lot::Mutex;
+
+use crate::partition::Partition;
+use crate::{METADATA_TOPIC_ID, Node};
+
+/// So long it counts that a node has said so.
+const TOLD_MS: u64 = 3_000;
+/// Followers take records until this part of the reserve is left: where all disks are full, what the leaders have taken is still
+/// committed, and deletions behind it.
+const KEPT_FROM_FOLLOWERS: u64 = 2;
+/// With this part of it, the journal may be refused at any moment.
+const AS_GOOD_AS_NONE: u64 = 1_024;
+
+/// When each node has last said that it takes no records, on the monotonic clock.
+#[derive(Debug, Default)]
+pub(crate) struct FullDisks(Mutex<BTreeMap<i32, u64>>);
+
+impl FullDisks {
+    pub(super) fn told(&self, node_id: i32, now_ms: u64) {
+        self.0.lock().insert(node_id, now_ms);
+    }
+
+    /// Whether this node is to be given nothing to lead.
+    pub(crate) fn has(&self, node_id: i32, now_ms: u64) -> bool {
+        self.0
+            .lock()
+            .get(&node_id)
+            .is_some_and(|told_ms| now_ms < told_ms + TOLD_MS)
+    }
+}
+
+impl Node {
+    /// Hands over what cannot be written here, and tells the others: to be called each second.
+    pub(super) fn tend_full_disk(&self) {
+        let (is_full, now_ms) = (self.is_full(), self.ground.clock.monotonic_ms());
+        let mut is_refused = false;
+        self.held.each(|partition| {
+            if partition.has_company() && (is_full || partition.reader().refuses_writes()) {
+                is_refused = true;
+                if partition.leader_epoch().is_none() {
+                    return;
+                }
+                match self.rests(partition) {
+                    true => _ = partition.with_replica(Replica::resign),
+                    false => _ = partition.hand_over(None, now_ms),
+                }
+            }
+        });
+        if is_refused {
+            self.peers.each(|_, outbox| outbox.push_full());
+        }
+    }
+
+    /// Whether a replica is to hear nothing and do nothing for now. One whose vote the journal refuses fails, and that of the
+    /// metadata would stay so until a restart.
+    pub(super) fn rests(&self, partition: &Partition) -> bool {
+        partition.id.topic_id == METADATA_TOPIC_ID && self.room.is_down_to(AS_GOOD_AS_NONE)
+    }
+
+    /// Takes room for what a message brings; `false` where there is none, and it is to be dropped.
+    pub(super) fn make_room(&self, partition: &Partition, message: &PeerMessage) -> bool {
+        let bytes: usize = message.batches.iter().map(|batch| batch.len()).sum();
+        if bytes == 0 || partition.topic.starts_with("__") {
+            return !self.rests(partition);
+        }
+        let has_room = !self.room.is_down_to(KEPT_FROM_FOLLOWERS);
+        if has_room {
+            self.room.take(bytes);
+        }
+        has_room
+    }
+}

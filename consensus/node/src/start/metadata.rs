@@ -1,0 +1,113 @@
+//! The metadata's own replica: how it is opened, and how it begins anew when most of its voters are lost for good.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use consensus::{FOUNDER, TERMS_SKIPPED, member_of};
+use parking_lot::Mutex;
+use storage::disk::Disk;
+use storage::journal::{GroupId, Journal};
+use storage::log::{LogFiles, StopKind};
+use uuid::Uuid;
+
+use super::data_dir::Meta;
+use super::{StartError, stop_kind};
+use crate::SystemClock;
+use crate::config::metadata_partition;
+use crate::flush::{FlushCounters, FlushQueue};
+use crate::ground::Ground;
+use crate::metadata::log::{TOPIC, TOPIC_ID};
+use crate::partition::PartitionSettings;
+use crate::partition::open::OpenPartition;
+use crate::peers::Peers;
+
+/// What the metadata's replica is opened with, and shares with those that follow.
+#[derive(Default)]
+pub(super) struct OpenMetadata {
+    pub(super) queue: Arc<FlushQueue>,
+    pub(super) counters: Arc<FlushCounters>,
+    pub(super) peers: Arc<Peers>,
+    deleted: Mutex<BTreeSet<Uuid>>,
+}
+
+impl OpenMetadata {
+    pub(super) fn opening<'a>(
+        &'a self,
+        ground: &'a Ground,
+        meta: &Meta,
+        settings: PartitionSettings,
+        stop: StopKind,
+    ) -> OpenPartition<'a> {
+        let id = GroupId {
+            topic_id: TOPIC_ID,
+            partition: 0,
+        };
+        let alone = member_of(meta.node_id, FOUNDER);
+        let (member, first) = meta.place.map_or((alone, alone), |place| (place.own, place.first));
+        OpenPartition {
+            topic: TOPIC.into(),
+            id,
+            files: LogFiles::new(ground.disk.clone(), ground.data_dir.join(format!("{TOPIC}-0"))),
+            settings: Arc::new(settings),
+            member,
+            founders: vec![first],
+            is_in_cluster: meta.place.is_some(),
+            refounded: None,
+            journal: &ground.journal,
+            flush_queue: &self.queue,
+            counters: &self.counters,
+            peers: &self.peers,
+            state: ground.journal.group(id).unwrap_or_default(),
+            stop,
+            now_ms: ground.clock.wall_ms(),
+            is_filesystem_synced: false,
+            deleted: &self.deleted,
+        }
+    }
+}
+
+/// The data directory of a node among several, which has stopped.
+pub struct RecoverMetadata {
+    /// The disk.
+    pub disk: Arc<dyn Disk>,
+    /// The directory, locked by the caller.
+    pub data_dir: PathBuf,
+    /// Whose it is.
+    pub meta: Meta,
+}
+
+impl RecoverMetadata {
+    /// Says how much of the metadata it has. With `refounds` that is the metadata from now on, and this node its only voter: the
+    /// other nodes follow it unless they have more.
+    pub fn run(self, refounds: bool) -> Result<consensus::Reach, StartError> {
+        let RecoverMetadata { disk, data_dir, meta } = self;
+        if Journal::inspect(&*disk, &data_dir)?.is_none() {
+            return Err(StartError::JournalLost(data_dir));
+        }
+        let (journal, recovered) = Journal::open(disk.clone(), &data_dir)?;
+        let boot_id = disk.boot_id(&data_dir).map_err(|source| StartError::Io {
+            path: "the boot id".into(),
+            source,
+        })?;
+        let ground = Ground {
+            disk,
+            data_dir,
+            clock: Arc::new(SystemClock::default()),
+            journal: Arc::new(journal),
+            repeats: Mutex::default(),
+        };
+        let shared = OpenMetadata::default();
+        let opening = |stop| shared.opening(&ground, &meta, metadata_partition(), stop);
+        let (metadata, _) = opening(stop_kind(&recovered, &boot_id)).run();
+        if let Some(trouble) = metadata.trouble() {
+            return Err(trouble.into());
+        }
+        let reach = metadata.lock_replica().reach().unwrap_or_default();
+        drop(metadata);
+        if refounds {
+            opening(StopKind::Killed).refound(reach.term + TERMS_SKIPPED)?;
+        }
+        Ok(reach)
+    }
+}
