@@ -67,5 +67,9 @@ caught! {
     install_before_sync: InstallBeforeSync in 0..200,
     decided_on_lost_records: DecidedOnLostRecords in 0..1_000,
     waiter_by_offset: WaiterByOffset in 250..1_000,
+    loss_forgotten: LossForgotten in 0..1_000,
+    leader_not_told_of_loss: LeaderNotToldOfLoss in 0..1_000,
+    successor_keeps_log: SuccessorKeepsLog in 0..1_000,
+    dedupe_lost_at_failover: DedupeLostAtFailover in 0..1_000,
     deposed_coordinator_answers: DeposedCoordinatorAnswers in 110..1_000,
 }

@@ -21,7 +21,7 @@ use std::ops::Bound;
 pub use room::ProducerRoom;
 pub use snapshot::SnapshotError;
 
-use crate::record_batch::BatchHeader;
+use crate::record_batch::{BatchHeader, TimestampType};
 use room::Share;
 
 /// Batches of each producer that are kept to recognise repeats; a Java client has at most this many in flight.
@@ -328,7 +328,11 @@ impl ProducerStates {
             last_sequence: header.last_sequence(),
             last_offset: header.last_offset(),
             offset_delta: header.last_offset_delta,
-            timestamp: append_timestamp,
+            // A follower gets it later than the leader has stamped it.
+            timestamp: match header.attributes.timestamp_type() {
+                TimestampType::LogAppendTime => header.max_timestamp,
+                TimestampType::CreateTime => append_timestamp,
+            },
         });
         if header.attributes.is_transactional() {
             entry.transaction_first_offset.get_or_insert(header.base_offset);

@@ -37,6 +37,19 @@ fn with(batches: &[(i64, i16, i32, i32, i64)]) -> ProducerStates {
 }
 
 #[test]
+fn a_batch_is_remembered_with_the_time_that_its_leader_has_stamped() {
+    let log_append_time = 8;
+    let stamped = BatchHeader {
+        max_timestamp: 943,
+        ..with_attributes(1, 0, 0, 1, 0, log_append_time)
+    };
+    let mut states = ProducerStates::new(LIMIT);
+    states.record(&stamped, 951);
+    let (_, entry) = states.iter().next().unwrap();
+    assert_eq!((entry.batches()[0].timestamp, entry.last_timestamp), (943, 951));
+}
+
+#[test]
 fn sequences_follow_one_another() {
     let states = with(&[(7, 0, 0, 10, 0), (7, 0, 10, 1, 10)]);
     assert_eq!(states.check(&header(7, 0, 11, 5, 0)), Ok(SequenceCheck::New));

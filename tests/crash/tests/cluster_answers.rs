@@ -418,3 +418,22 @@ fn who_may_have_been_deposed_answers_nothing_that_could_be_old() {
     }
     cluster.stop();
 }
+
+#[test]
+fn a_broker_that_hears_no_other_sends_clients_to_them() {
+    let cluster = Cluster::start(3, |_| Vec::new());
+    create_topic(cluster.any(), "apart", (3, 3), &[]);
+    cluster.await_topic(1, "apart", "all are in sync", |topic| {
+        topic.partitions.len() == 3 && topic.partitions.iter().all(|it| it.isr_nodes.len() == 3)
+    });
+    cluster.pause(2);
+    cluster.pause(3);
+    // By then no replica follows anybody.
+    std::thread::sleep(Duration::from_secs(3));
+    cluster.await_topic(1, "apart", "others may lead", |topic| {
+        topic.partitions.iter().all(|it| it.leader_id.0 > 1)
+    });
+    cluster.resume(2);
+    cluster.resume(3);
+    cluster.stop();
+}

@@ -8,7 +8,7 @@ use node::{METADATA_TOPIC_ID, Node, Partition, Trouble, TroubleKind};
 use storage::journal::GroupId;
 
 use super::admin::{PASSING, partitions_of};
-use super::fragile::FRAGILE;
+use super::fragile::{FRAGILE, Fragile};
 use super::member::Member;
 use super::world::World;
 use crate::simulation::Broken;
@@ -40,6 +40,10 @@ impl World {
         }
         self.producers.retain(|producer| producer.topic != PASSING);
         self.go_on("not all are acknowledged")?;
+        if self.fragile == Fragile::Cached && self.random.percent(60) {
+            self.cut_caches()?;
+            self.go_on("not all are acknowledged after a power cut")?;
+        }
         if self.gone.is_none()
             && self.random.percent(40)
             && let Some(id) = self.spare_node()

@@ -6,7 +6,8 @@ use consensus::node_of;
 use node::metadata::Decision;
 use storage::journal::GroupId;
 
-use super::world::World;
+use super::world::{Event, World};
+use crate::simulation::Broken;
 
 /// Its name; it has one partition.
 pub(super) const FRAGILE: &str = "d";
@@ -26,6 +27,26 @@ impl World {
     pub(super) fn may_need_operator(&self) -> bool {
         let has_lost = self.gone.is_some() || self.members.iter().any(|it| it.lost_disks > 0 || it.is_damaged);
         (has_lost || self.weak.is_some()) && (self.fragile == Fragile::OfTwo || self.history.has_power_cuts())
+    }
+
+    /// While batches flow, and one node lags a little: some lose their power and are back at once, and another may be killed.
+    pub(super) fn cut_caches(&mut self) -> Result<(), Broken> {
+        let lagging = self.random.between(1, self.options.nodes as u64) as i32;
+        let until = self.now + self.random.between(0, 150);
+        self.member_mut(lagging).paused_until = until;
+        self.run_until(until)?;
+        self.disconnect_all(lagging);
+        for id in 1..=self.options.nodes {
+            match self.random.below(4) {
+                0 => {}
+                1 => self.stop(id, "killed", |member, _| member.kill(false)),
+                _ => {
+                    self.lose_power(id);
+                    self.at(self.now + 1, Event::Start(id));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Founds it anew, if it has no leader. While things go wrong the operator is rash: those that are given up come back.

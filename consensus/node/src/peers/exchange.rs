@@ -43,6 +43,7 @@ impl Node {
 
     /// Another node has died, surely: whom it led elects another leader at once.
     pub fn peer_died(&self, node_id: i32) {
+        self.sessions.died(node_id);
         let image = self.image();
         self.held.each(|partition| {
             let leader = partition.known_leader();

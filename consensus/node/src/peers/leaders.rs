@@ -71,12 +71,9 @@ impl Leaders {
         self.known.read().contains_key(&group)
     }
 
-    /// The last term in which a partition is known to have had one.
-    pub(super) fn last_term(&self, group: GroupId) -> u64 {
-        self.known
-            .read()
-            .get(&group)
-            .map_or(0, |known| known.epoch.max(0) as u64)
+    /// Who has led a partition last, whether it still does or not.
+    pub(super) fn last(&self, group: GroupId) -> Option<KnownLeader> {
+        self.known.read().get(&group).cloned()
     }
 
     /// A node has begun anew: it leads nothing of what it has told.

@@ -3,6 +3,7 @@
 //! A node that is alone has none, and pays for none.
 
 mod control;
+mod cut_off;
 mod exchange;
 mod frame;
 mod full_disk;

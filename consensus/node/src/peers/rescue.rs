@@ -106,7 +106,8 @@ impl Node {
             .iter()
             .map(|it| it.reach.term)
             .chain(known.refounded().map(|it| it.term));
-        let term = terms.fold(self.peers.leaders().last_term(group), u64::max) + TERMS_SKIPPED;
+        let last_led = self.peers.leaders().last(group).map_or(0, |it| it.epoch.max(0) as u64);
+        let term = terms.fold(last_led, u64::max) + TERMS_SKIPPED;
         let chosen = survivors.iter().find(|it| node_of(it.member) == Some(node));
         let record = chosen.and_then(|it| renew(image, group, it.member, Renewal::Group { node, term }));
         record.ok_or_else(|| {

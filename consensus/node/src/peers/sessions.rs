@@ -9,12 +9,14 @@ use parking_lot::Mutex;
 pub struct Sessions(Mutex<BTreeMap<i32, Session>>);
 
 /// What a node has said last.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Session {
     /// On the monotonic clock.
     pub heard_ms: u64,
     /// The end of the metadata that it has applied.
     pub applied: i64,
+    /// Its process has ended since, surely.
+    pub has_died: bool,
 }
 
 impl Sessions {
@@ -22,8 +24,19 @@ impl Sessions {
         let session = Session {
             heard_ms: now_ms,
             applied,
+            has_died: false,
         };
         self.0.lock().insert(node_id, session);
+    }
+
+    /// The process of a node has ended.
+    pub(crate) fn died(&self, node_id: i32) {
+        self.0.lock().entry(node_id).or_default().has_died = true;
+    }
+
+    /// Whether it has.
+    pub(crate) fn has_died(&self, node_id: i32) -> bool {
+        self.of(node_id).is_some_and(|session| session.has_died)
     }
 
     /// What a node has said last.
@@ -37,7 +50,7 @@ impl Sessions {
         for node_id in nodes {
             let session = sessions.entry(node_id).or_insert(Session {
                 heard_ms: now_ms,
-                applied: 0,
+                ..Session::default()
             });
             session.heard_ms = now_ms;
         }
@@ -54,7 +67,7 @@ impl Sessions {
         let mut sessions = self.0.lock();
         let session = sessions.entry(node_id).or_insert(Session {
             heard_ms: now_ms,
-            applied: 0,
+            ..Session::default()
         });
         now_ms.saturating_sub(session.heard_ms) >= for_ms
     }

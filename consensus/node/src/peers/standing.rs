@@ -208,7 +208,7 @@ impl Node {
         })
     }
 
-    fn lives(&self, node_id: i32) -> bool {
+    pub(super) fn lives(&self, node_id: i32) -> bool {
         node_id == self.meta().node_id || self.sessions.was_heard(node_id, HEARD_MS, self.clock().monotonic_ms())
     }
 
