@@ -2,20 +2,22 @@
 """Measures Weir beside Apache Kafka, and beside a bare server: what the machine charges any broker. See README.md."""
 
 import argparse
+import math
 import signal
 import sys
 from pathlib import Path
 
-from runner import beside, install, machine, paths, publish, published, reached, reference, rows, table
+from runner import beside, cluster_rows, install, machine, paths, publish, published, reached, reference, rows, table
 from runner.choice import Choice, groups
 from runner.results import Results
 from runner.row import ALL, OTHER, Group
-from runner.servers import WeirOther
+from runner.servers import Weir, WeirOther
 from runner.session import Session
 from runner.summary import Summary
 from harness.process import Failure
 
 ROUNDS, SECONDS = 3, 3.0
+ALONE_SECONDS = 1.5
 
 
 def main() -> int:
@@ -24,9 +26,12 @@ def main() -> int:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     try:
         if options.list:
-            for group in _groups(options) if options.published else rows.GROUPS:
+            for group in _groups(options) if options.published else options.groups:
                 for row in group.rows:
                     print(f"{group.id(row):34} {group.medium:6} {', '.join(row.servers)}")
+            return 0
+        if options.report and options.for_cluster:
+            publish.publish_cluster(options.out, options.is_trial or options.quick)
             return 0
         if options.report:
             publish.publish(options.out)
@@ -40,18 +45,24 @@ def main() -> int:
 
 
 def _run(options: argparse.Namespace) -> int:
-    choice = Choice(_groups(options), options.servers, options.rounds, options.seconds, options.quick)
+    choice = Choice(_groups(options), options.servers, options.rounds, options.seconds, options.quick, options.cluster,
+                    options.minutes * 60)
     chosen = {name for group in choice.groups for row, name in choice.pairs(group, 0)}
     if not chosen:
         raise Failure("no row has these servers")
-    will_report = not (options.only or options.quick or options.is_trial)
+    will_report = not (options.only or options.quick or options.is_trial or options.for_cluster)
     if will_report:
         publish.warn_of_changes()
     install.prepare(options.build, chosen, {row.kind for group in choice.groups for row, _ in choice.pairs(group, 0)})
     results = Results(options.out)
-    results.machine = machine.describe()
-    session = Session(choice, results)
-    session.run(lambda group, say: say(_shown(group, Summary(results.all), session.run_id)))
+    results.machine = results.machine | machine.describe() | ({OTHER: options.other.name} if options.other else {})
+    session = Session(choice, results, options.commit)
+    try:
+        session.run(lambda group, say: say(_shown(group, Summary(results.all), session.run_id)))
+    finally:
+        # It says what is missing, so a run that broke off has one too.
+        if options.for_cluster and results.all:
+            publish.publish_cluster(options.out, options.is_trial or options.quick)
     print(f"saved in {options.out}")
     if will_report:
         publish.publish(options.out)
@@ -73,12 +84,12 @@ def _shown(group: Group, summary: Summary, run: str) -> str:
 def _groups(options: argparse.Namespace) -> list[Group]:
     """Groups by name, or rows by GROUP/ROW; a quick look and the published rows have their own."""
     wanted = list(published.ROWS) if options.published else [word for word in options.only.split(",") if word]
-    names = {group.name for group in rows.GROUPS} | {group.id(row) for group in rows.GROUPS for row in group.rows}
+    names = {group.name for group in options.groups} | {group.id(row) for group in options.groups for row in group.rows}
     unknown = [word for word in wanted if word not in names]
     if unknown:
         raise Failure(f"there is no group or row {', '.join(unknown)}; --list names them")
     return groups(lambda group, row: group.name in wanted or group.id(row) in wanted if wanted
-                  else row.is_quick or not options.quick)
+                  else row.is_quick or not options.quick, options.groups)
 
 
 def _options() -> argparse.Namespace:
@@ -86,6 +97,15 @@ def _options() -> argparse.Namespace:
     parser.add_argument("--quick", action="store_true", help="a look in less than two minutes: few rows, one round")
     parser.add_argument("--published", action="store_true",
                         help="the rows that RESULTS.md is published with, in about 40 minutes")
+    parser.add_argument("--cluster", action="store_true",
+                        help="three brokers of each kind, in about 15 minutes; writes CLUSTER.md, and not RESULTS.md")
+    parser.add_argument("--alone", type=Path, metavar="BINARY",
+                        help="one broker beside this earlier build, in about two minutes; adds that to CLUSTER.md")
+    parser.add_argument("--binaries", type=Path, nargs=2, metavar=("WEIR", "WEIR_BENCH"),
+                        help="run these, and build nothing (a trial, unless --commit says what they are)")
+    parser.add_argument("--commit", default="", help="the commit that --binaries were built from")
+    parser.add_argument("--minutes", type=float, default=math.inf,
+                        help="leave out rounds after the first where the run would take longer")
     parser.add_argument("--only", default="", metavar="GROUP[,GROUP/ROW]",
                         help="these groups or rows; --list names them")
     parser.add_argument("--servers", default="", metavar="NAME[,NAME]", help=f"of {', '.join(ALL)}; default all")
@@ -99,16 +119,30 @@ def _options() -> argparse.Namespace:
                         help="where measurements are saved (default target/bench/results; runs with other rounds or "
                              "seconds: target/bench/trial; --quick: target/bench/quick)")
     parser.add_argument("--report", action="store_true",
-                        help="only write RESULTS.md and charts from saved measurements")
+                        help="only write RESULTS.md and charts, or with --cluster CLUSTER.md, from saved measurements")
     parser.add_argument("--no-build", dest="build", action="store_false", help="run the binaries that are there")
     parser.add_argument("--list", action="store_true", help="name groups and rows, and end")
     options = parser.parse_args()
     if options.published and (options.only or options.quick or options.report):
         parser.error("--published names rows by itself: leave out --only, --quick and --report")
-    options.is_trial = options.rounds is not None or options.seconds is not None or options.other is not None
-    options.out = options.out or (paths.QUICK if options.quick else paths.TRIALS if options.is_trial else paths.RESULTS)
+    if sum(map(bool, (options.cluster, options.alone, options.published or options.other))) > 1:
+        parser.error("--cluster and --alone go neither together, nor with --published or --other")
+    if options.commit and not options.binaries:
+        parser.error("--commit says what --binaries were built from: name them")
+    if options.binaries:
+        if missing := [str(binary) for binary in options.binaries if not binary.is_file()]:
+            parser.error(f"there is no {', '.join(missing)}")
+        Weir.binary, paths.LOAD = (binary.resolve() for binary in options.binaries)
+        options.build = False
+    options.for_cluster = bool(options.cluster or options.alone)
+    options.groups = cluster_rows.GROUPS if options.cluster else (cluster_rows.ALONE,) if options.alone else rows.GROUPS
+    options.is_trial = (options.rounds is not None or options.seconds is not None or options.other is not None
+                        or bool(options.binaries and not options.commit))
+    options.other = options.other or options.alone
+    usual = paths.QUICK if options.quick else paths.TRIALS if options.is_trial else paths.RESULTS
+    options.out = options.out or (usual / paths.CLUSTER if options.for_cluster else usual)
     options.rounds = options.rounds or (1 if options.quick else ROUNDS)
-    options.seconds = options.seconds or (1.0 if options.quick else SECONDS)
+    options.seconds = options.seconds or (1.0 if options.quick else ALONE_SECONDS if options.alone else SECONDS)
     servers = tuple(name for name in options.servers.split(",") if name)
     if unknown := [name for name in servers if name not in ALL]:
         parser.error(f"there is no server {', '.join(unknown)}; there are {', '.join(ALL)}")

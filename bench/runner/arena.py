@@ -1,10 +1,12 @@
 """One medium and the servers that have their data on it. All run at the same time; only one is loaded at a time."""
 
+import shutil
 import time
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from . import media, servers
+from . import media, paths, sampler, servers
+from .cluster import NODES, Cluster, is_running, members, pids
 from .media import Medium
 from .probes import Probes
 from .warm import warm
@@ -17,6 +19,9 @@ KEPT = 500 * 10**6
 ROOM_SECONDS = 30
 # Less is no measurement.
 LEAST = 200 * 10**6
+# Clusters are quiet when together they use less than so many cores; that is waited for so long.
+QUIET_CORES = 0.25
+QUIET_SECONDS = 2
 
 
 @dataclass
@@ -28,7 +33,9 @@ class Arena:
     seconds: float
     # Medians so far, for a load that depends on another row's result: (row, server, metric) to a figure.
     median: object = None
-    servers: dict[str, Broker] = field(default_factory=dict)
+    # Whether each server is three brokers.
+    is_cluster: bool = False
+    servers: dict[str, Broker | Cluster] = field(default_factory=dict)
     probes: Probes = None
     count: int = 0
     _empty: dict[str, int] = field(default_factory=dict)
@@ -44,10 +51,10 @@ class Arena:
             server.kill()
         self.medium.close()
 
-    def server(self, name: str, say=print) -> Broker:
+    def server(self, name: str, say=print) -> Broker | Cluster:
         """A running server; the first time it is started and warmed."""
         if name not in self.servers:
-            server = self.own(name)
+            server = Cluster(name, self.directory(name)) if self.is_cluster else self.own(name)
             server.start()
             self.servers[name] = server
             say(f"{self.medium.name}: {warm(server, self.is_quick)}")
@@ -70,10 +77,30 @@ class Arena:
             time.sleep(0.1)
         return ""
 
+    def await_quiet(self) -> None:
+        """Three JVMs go on compiling after their load, on the cores that the next one needs."""
+        running = [pid for server in self.servers.values() if is_running(server) for pid in pids(server)]
+        end = time.monotonic() + QUIET_SECONDS
+        while self.is_cluster and time.monotonic() < end:
+            if sum(sampler.cores(running, 0.2)) < QUIET_CORES:
+                return
+
+    def keep_logs(self, name: str) -> None:
+        """Copies what a server has logged to where it outlives the run."""
+        for number, broker in enumerate(members(self.servers[name]) if name in self.servers else [], 1):
+            shutil.copy(broker.log, paths.LOGS / f"{name}-{number}.log")
+
+    def discard(self, name: str) -> None:
+        """Ends a server and removes its data; who needs it again gets a new one."""
+        server = self.servers.pop(name)
+        server.kill()
+        shutil.rmtree(server.data)
+        self._empty.pop(name, None)
+
     def restart_dead(self, say=print) -> None:
         """A server that has died under a load comes back for the next ones."""
         for name, server in list(self.servers.items()):
-            if server.process is None or server.process.poll() is not None:
+            if not is_running(server):
                 say(f"{name} ended by itself; it is started again")
                 server.kill()
                 server.start()
@@ -93,4 +120,4 @@ class Arena:
         if found < LEAST:
             room = f"{max(self.medium.room(), 0) / media.GB:.1f} GB"
             raise Failure(f"there is too little room on the {self.medium.name}: {room}")
-        return found
+        return found // len(NODES) if self.is_cluster else found

@@ -1,5 +1,6 @@
 """What a run measures, and how long that takes, about."""
 
+import math
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 
@@ -12,9 +13,9 @@ START_SECONDS = {"kafka": 35, "weir": 4, OTHER: 4, "weir-caching": 4, "floor": 4
 PROBE_SECONDS = {"tmpfs": 2.2, "disk": 4.4}
 
 
-def groups(is_wanted: Callable[[Group, Row], bool]) -> list[Group]:
+def groups(is_wanted: Callable[[Group, Row], bool], among: tuple[Group, ...] = rows.GROUPS) -> list[Group]:
     """The groups that have wanted rows, with these alone."""
-    found = [(group, tuple(row for row in group.rows if is_wanted(group, row))) for group in rows.GROUPS]
+    found = [(group, tuple(row for row in group.rows if is_wanted(group, row))) for group in among]
     return [replace(group, rows=wanted) for group, wanted in found if wanted]
 
 
@@ -27,6 +28,10 @@ class Choice:
     rounds: int
     seconds: float
     is_quick: bool
+    # Whether each server is three brokers.
+    is_cluster: bool = False
+    # Rounds after the first are left out where the run would take longer.
+    most_seconds: float = math.inf
 
     def pairs(self, group: Group, round_: int) -> list[tuple[Row, str]]:
         """The measurements of a round; every other one has the servers in reverse."""
@@ -54,6 +59,15 @@ class Choice:
         """One measurement."""
         return row.times * self.seconds + min(1, self.seconds / 2) + row.extra_seconds + self.seconds * len(row.probes)
 
+    def start(self, name: str) -> float:
+        """Starting and warming a server."""
+        return START_SECONDS[name] * (3 if self.is_cluster else 1)
+
+    def has_time(self, group: Group, spent: float) -> bool:
+        """Whether each group behind this one gets its first round in time, once so many seconds are spent."""
+        later = self.groups[self.groups.index(group) + 1:]
+        return spent + sum(map(replace(self, rounds=1).group, later)) <= self.most_seconds
+
     def warming(self, medium: str) -> float:
         """Warming the memory."""
         return BALLAST_SECONDS if self.warms(medium) else 0
@@ -68,6 +82,6 @@ class Choice:
         total = 0.0
         for medium in MEDIA:
             if groups := self.on(medium):
-                total += self.warming(medium) + sum(START_SECONDS[name] for name in self.running(groups))
+                total += self.warming(medium) + sum(self.start(name) for name in self.running(groups))
                 total += sum(map(self.group, groups))
         return total

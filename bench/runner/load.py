@@ -6,6 +6,7 @@ import subprocess
 import time
 
 from . import paths
+from .cluster import is_running, members, pids
 from harness.process import Failure, start, stop
 
 # A command has so long beyond what it measures: filling, creating thousands of partitions, ending.
@@ -67,32 +68,33 @@ def call(*arguments: object, seconds: float = PATIENCE_SECONDS) -> dict:
 
 
 def on(server) -> list[object]:
-    """The options that name a server and the process to be sampled."""
-    return ["--server", server.listens, "--pid", server.process.pid]
+    """The options that name a server and the processes to be sampled."""
+    return ["--server", server.listens, *(f"--pid={pid}" for pid in pids(server))]
 
 
 class Topic:
-    """A topic for one measurement: `with` creates it and deletes it."""
+    """A topic for one measurement: `with` creates it and deletes it. Each broker has a replica, unless fewer are named."""
 
     _count = 0
 
-    def __init__(self, server, partitions: int, **configs: str):
+    def __init__(self, server, partitions: int, replicas: int = 0, **configs: str):
         # Names of runs never meet: a server may still be deleting the last one's.
         Topic._count += 1
         self.name = f"bench-{int(time.time())}-{Topic._count}"
         self.partitions = partitions
         self._server = server
+        self._replicas = replicas or len(members(server))
         self._configs = configs
 
     def __enter__(self):
         named = [f"{key.replace('_', '.')}={value}" for key, value in self._configs.items()]
         configs = [word for config in named for word in ("--config", config)]
-        call("topic", "--server", self._server.listens, *self.options(), *configs)
+        call("topic", "--server", self._server.listens, *self.options(), "--replicas", self._replicas, *configs)
         return self
 
     def __exit__(self, *_) -> None:
         # A server that was ended meanwhile has nothing to delete.
-        if self._server.process is not None and self._server.process.poll() is None:
+        if is_running(self._server):
             call("delete-topic", "--server", self._server.listens, "--topic", self.name)
 
     def options(self) -> list[object]:

@@ -1,6 +1,6 @@
 """The end of the report: how it was measured, on what, and what its marks mean."""
 
-from . import rows, table
+from . import cluster_rows, rows, table
 from .results import Result
 from .summary import Summary
 
@@ -27,8 +27,12 @@ MACHINE = ("processor", "cores", "memory", "kernel", "disk", "Java")
 
 def text(results: list[Result], summary: Summary, machine: dict[str, str], doubts: dict[tuple[str, str], str]) -> str:
     """All of it; what there is nothing to say about is left out."""
-    return "\n\n".join(filter(None, [METHOD, _marks(results, doubts), _machine(results, machine), _probes(results),
-                                     _errors(summary)]))
+    return "\n\n".join(filter(None, [METHOD, _marks(results, doubts), circumstances(results, summary, machine)]))
+
+
+def circumstances(results: list[Result], summary: Summary, machine: dict[str, str]) -> str:
+    """The machine, what it does without a broker, and the measurements that failed."""
+    return "\n\n".join(filter(None, [_machine(results, machine), _probes(results), _errors(summary)]))
 
 
 def _marks(results: list[Result], doubts: dict[tuple[str, str], str]) -> str:
@@ -51,7 +55,7 @@ def _machine(results: list[Result], machine: dict[str, str]) -> str:
 def _probes(results: list[Result]) -> str:
     """What the machine could do without a broker, lowest to highest."""
     seen: dict[tuple[str, str, str], list[float]] = {}
-    media = {group.name: group.medium for group in rows.GROUPS}
+    media = {group.name: group.medium for group in (*rows.GROUPS, *cluster_rows.GROUPS, cluster_rows.ALONE)}
     for result in results:
         medium = media.get(result.row.partition("/")[0])
         for kind, found in result.probes.items():

@@ -1,5 +1,6 @@
 """What is shown of a measurement, and how: names, units, digits."""
 
+import math
 from dataclasses import dataclass
 
 
@@ -39,12 +40,15 @@ METRICS = {
     "p99_over_harmless": Metric("p99 / harmless", 2),
     "cleaned_mb_per_core_s": Metric("MB/s per core", 0, True),
     "left_mb": Metric("left MB", 0),
+    "least_held_percent": Metric("least held %", 0, True),
+    "copied_mb_per_s": Metric("copied MB/s", 0, True),
+    "kills": Metric("kills", 0),
 }
 
 
 def of(load: dict) -> dict[str, float]:
     """The metrics of one measurement; those that it does not have are missing."""
-    found = _rates(load) | _latencies(load) | _resources(load) | _special(load)
+    found = _rates(load) | _latencies(load) | _resources(load) | _special(load) | _replicated(load)
     return {name: value for name, value in found.items() if value is not None}
 
 
@@ -97,8 +101,21 @@ def _resources(load: dict) -> dict:
     return found
 
 
+def _replicated(load: dict) -> dict:
+    found = {}
+    if any(held := load.get("held_bytes", ())):
+        found["least_held_percent"] = 100 * min(held) / max(held)
+    if "copied_bytes" in load:
+        found["copied_mb_per_s"] = load["copied_bytes"] / load["copy_seconds"] / 1e6
+    if outages := sorted(load.get("outages_ms", ())):
+        found["kills"] = len(outages)
+        for name, percent in (("p50_ms", 50), ("p99_ms", 99), ("max_ms", 100)):
+            found[name] = outages[math.ceil(len(outages) * percent / 100) - 1]
+    return found
+
+
 def _special(load: dict) -> dict:
-    found = {name: load.get(name) for name in ("ready_ms", "first_ms", "cold_mb_per_s")}
+    found = {name: load.get(name) for name in ("ready_ms", "first_ms", "cold_mb_per_s", "idle_cpu_percent")}
     if "rss_anon" in load:
         found["memory_mb"] = load["rss_anon"] / 1e6
     if "log_bytes" in load:

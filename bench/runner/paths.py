@@ -10,10 +10,13 @@ TARGET = PROJECT / "target" / "bench"
 RESULTS = TARGET / "results"
 TRIALS = TARGET / "trial"
 QUICK = TARGET / "quick"
+# In each of them, those for CLUSTER.md lie apart.
+CLUSTER = "cluster"
 LOGS = TARGET / "logs"
 DISK = TARGET / "data"
 TMPFS = Path("/dev/shm")
 REPORT = BENCH / "RESULTS.md"
+CLUSTER_REPORT = BENCH / "CLUSTER.md"
 CHARTS = BENCH / "charts"
 PROFILE = BENCH / "PROFILE.md"
 LOAD = PROJECT / "target" / "release" / "weir-bench"

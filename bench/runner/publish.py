@@ -1,10 +1,10 @@
-"""Writes RESULTS.md and its charts from saved measurements: those of one commit, which others can build."""
+"""Writes the reports and charts from saved measurements: those of commits that others can build."""
 
 import shlex
 import sys
 from pathlib import Path
 
-from . import charts, commits, machine, paths, reached, report
+from . import charts, cluster_report, commits, machine, paths, reached, report
 from .results import Result, Results
 from .summary import Summary
 from harness.process import Failure
@@ -30,6 +30,18 @@ def publish(directory: Path) -> None:
     paths.REPORT.write_text(text)
     print(reached.overview(summary))
     print(f"wrote {paths.REPORT} and {paths.CHARTS}")
+
+
+def publish_cluster(directory: Path, is_trial: bool) -> None:
+    """CLUSTER.md. That of a trial, or of a tree with changes, is put beside the measurements instead."""
+    results = Results(directory)
+    if not (taken := cluster_report.newest(results.all)):
+        raise Failure("there are no saved results")
+    stays_aside = is_trial or any(result.commit.endswith(machine.CHANGES) for result in taken)
+    file = directory / paths.CLUSTER_REPORT.name if stays_aside else paths.CLUSTER_REPORT
+    file.write_text(cluster_report.text(taken, results.machine))
+    print(cluster_report.targets(Summary(taken)))
+    print(f"wrote {file}")
 
 
 def warn_of_changes() -> None:

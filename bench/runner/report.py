@@ -48,11 +48,12 @@ def _behind(groups: list[Group], summary: Summary, marks: dict[tuple[str, str], 
 
 def _group(group: Group, summary: Summary, marks: dict[tuple[str, str], str], drawn: list[Drawing]) -> str:
     charts = [f"![{each.title}]({paths.CHARTS.name}/{each.file})" for each in drawn if each.group == group.name]
-    return "\n\n".join([f"## {group.title}", f"`bench/run.py --only {group.name}`, {_rounds(group, summary)}:",
+    return "\n\n".join([f"## {group.title}", f"`bench/run.py --only {group.name}`, {rounds(group, summary)}:",
                         table.group(group, summary, marks), *charts])
 
 
-def _rounds(group: Group, summary: Summary) -> str:
+def rounds(group: Group, summary: Summary) -> str:
+    """How many a group has had, in words."""
     counts = {summary.rounds(group.id(row), server) for row in group.rows for server in row.servers} - {0}
     if not counts:
         return "no rounds"

@@ -37,9 +37,10 @@ class Row:
         """Its servers; where Weir is one, another build of it can be measured as well."""
         return tuple(name for server in self.servers for name in ((server, OTHER) if server == "weir" else (server,)))
 
-    def arguments(self) -> list[object]:
-        """The load as options of `weir-bench`."""
-        return [word for key, value in self.load.items() for word in (f"--{key.replace('_', '-')}", value)]
+    def arguments(self, *without: str) -> list[object]:
+        """The load as options of `weir-bench`, without what is meant for the kind itself."""
+        return [word for key, value in self.load.items() if key not in without
+                for word in (f"--{key.replace('_', '-')}", value)]
 
 
 # Columns of a group of loads; "rate" and "cpu" are the row's own.

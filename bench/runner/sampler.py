@@ -2,6 +2,7 @@
 
 import resource
 import threading
+import time
 from pathlib import Path
 
 from .machine import CLOCK_TICKS
@@ -13,6 +14,13 @@ def cpu(pid: int) -> tuple[float, float]:
     """User and system CPU seconds so far."""
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     return int(fields[11]) / CLOCK_TICKS, int(fields[12]) / CLOCK_TICKS
+
+
+def cores(pids: list[int], seconds: float) -> list[float]:
+    """How many cores each process uses in the next so many seconds."""
+    begin, before = time.monotonic(), [sum(cpu(pid)) for pid in pids]
+    time.sleep(seconds)
+    return [(sum(cpu(pid)) - used) / (time.monotonic() - begin) for pid, used in zip(pids, before)]
 
 
 def rss_anon(pid: int) -> int:
@@ -32,16 +40,16 @@ def written(pid: int) -> int:
 
 
 class Sampler:
-    """Over a `with` block: what the broker used, and what the children did that ended in it (the clients)."""
+    """Over a `with` block: what the brokers used together, and what the children did that ended in it (the clients)."""
 
-    def __init__(self, pid: int):
-        self._pid = pid
+    def __init__(self, *pids: int):
+        self._pids = pids
         self._peak = 0
         self._end = threading.Event()
         self._thread = threading.Thread(target=self._watch, daemon=True)
 
     def __enter__(self):
-        self._cpu, self._written = cpu(self._pid), written(self._pid)
+        self._cpu, self._written = self._used(), self._sum(written)
         self._children = resource.getrusage(resource.RUSAGE_CHILDREN)
         self._thread.start()
         return self
@@ -51,17 +59,24 @@ class Sampler:
         self._thread.join()
         if problem[0] is not None:
             return
-        user, system = cpu(self._pid)
+        user, system = self._used()
         children = resource.getrusage(resource.RUSAGE_CHILDREN)
         self.broker = {"user": user - self._cpu[0], "system": system - self._cpu[1], "rss_anon_peak": self._peak,
-                       "rss_anon": rss_anon(self._pid), "written": written(self._pid) - self._written}
+                       "rss_anon": self._sum(rss_anon), "written": self._sum(written) - self._written}
         self.client = {"user": children.ru_utime - self._children.ru_utime,
                        "system": children.ru_stime - self._children.ru_stime}
+
+    def _sum(self, figure) -> int:
+        return sum(map(figure, self._pids))
+
+    def _used(self) -> tuple[float, float]:
+        user, system = zip(*map(cpu, self._pids))
+        return sum(user), sum(system)
 
     def _watch(self) -> None:
         while True:
             try:
-                self._peak = max(self._peak, rss_anon(self._pid))
+                self._peak = max(self._peak, self._sum(rss_anon))
             except FileNotFoundError:
                 return
             if self._end.wait(INTERVAL_SECONDS):

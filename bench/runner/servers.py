@@ -1,6 +1,6 @@
 """The servers under load, each as its users start it.
 
-What differs from the defaults: there is one node; deleted topics give their room back after a second instead of a
+What differs from the defaults: there is one node, but in `cluster.py`; deleted topics give their room back after a second instead of a
 minute, because the next measurement needs it; and Weir has 20,000 file descriptors at most, whatever the machine would
 give.
 """
@@ -31,9 +31,9 @@ def kafka_java(main: str, *arguments: str, flags: list[str]) -> list[str]:
 class Kafka(brokers.Kafka):
     """Apache Kafka with the flags of its own start script."""
 
-    def fix_address(self) -> None:
+    def fix_address(self, ports: list[int] | None = None) -> None:
         """Chooses the address before the start, for who must know it then."""
-        self._ports = free_ports(2)
+        self._ports = ports or free_ports(2)
         self.listens = f"127.0.0.1:{self._ports[0]}"
 
     def _java(self, properties: Path) -> list[str]:
@@ -47,9 +47,9 @@ class Kafka(brokers.Kafka):
 class Weir(brokers.Weir):
     """Weir as it is by default: an answer to acks=all comes after the sync."""
 
-    def fix_address(self) -> None:
+    def fix_address(self, ports: list[int] | None = None) -> None:
         """Chooses the address before the start, for who must know it then."""
-        self.listens = f"127.0.0.1:{free_ports(1)[0]}"
+        self.listens = f"127.0.0.1:{(ports or free_ports(1))[0]}"
 
     def command(self) -> list[str]:
         files = min(MAX_FILES, resource.getrlimit(resource.RLIMIT_NOFILE)[1])

@@ -5,7 +5,7 @@ import time
 from . import kinds, machine, media
 from .arena import Arena
 from .ballast import Ballast, NoBallast
-from .choice import MEDIA, START_SECONDS, Choice
+from .choice import MEDIA, Choice
 from .progress import Progress, span
 from .results import Result, Results
 from .row import Group, Row
@@ -17,11 +17,12 @@ from harness.process import Failure
 class Session:
     """Runs a choice; each measurement is saved and shown when it is there, each group as a table."""
 
-    def __init__(self, choice: Choice, results: Results):
+    def __init__(self, choice: Choice, results: Results, commit: str = ""):
         self._choice = choice
         self._results = results
         self.run_id = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
-        self._commit = machine.commit()
+        self._commit = commit or machine.commit()
+        self._begin = time.monotonic()
         self.failed = 0
 
     def run(self, show) -> None:
@@ -36,7 +37,8 @@ class Session:
                     with Ballast() if self._choice.warms(name) else NoBallast() as ballast:
                         self._progress.done(self._choice.warming(name))
                         medium = media.medium(name, ballast)
-                        self._on(Arena(medium, self._choice.is_quick, self._choice.seconds, self._median), groups, show)
+                        self._on(Arena(medium, self._choice.is_quick, self._choice.seconds, self._median,
+                                       self._choice.is_cluster), groups, show)
         finally:
             self._progress.close()
 
@@ -47,15 +49,24 @@ class Session:
                     if name not in arena.servers:
                         self._progress.step(f"{arena.medium.name}: starting and warming {name}")
                         arena.server(name, self._progress.say)
-                        self._progress.done(START_SECONDS[name])
+                        self._progress.done(self._choice.start(name))
                 self._progress.step(f"{arena.medium.name}: probes of the machine")
                 arena.probes.take()
                 self._progress.done(arena.probes.cost())
-                for round_ in range(self._choice.rounds):
-                    for row, name in self._choice.pairs(group, round_):
-                        self._measure(arena, group, row, name, round_)
+                self._rounds(arena, group)
                 self._progress.close()
                 show(group, self._progress.say)
+
+    def _rounds(self, arena: Arena, group: Group) -> None:
+        last = 0.0
+        for round_ in range(self._choice.rounds):
+            begin, pairs = time.monotonic(), self._choice.pairs(group, round_)
+            if round_ and pairs and not self._choice.has_time(group, begin - self._begin + last):
+                self._progress.say(f"{group.name}: there is no time for round {round_ + 1}")
+                return
+            for row, name in pairs:
+                self._measure(arena, group, row, name, round_)
+            last = time.monotonic() - begin
 
     def _measure(self, arena: Arena, group: Group, row: Row, name: str, round_: int) -> None:
         id_ = group.id(row)
@@ -65,6 +76,7 @@ class Session:
             if row.has_rehearsal and (id_, name) not in arena.rehearsed:
                 kinds.KINDS[row.kind](arena, name, row)
                 arena.rehearsed.add((id_, name))
+            arena.await_quiet()
             arena.medium.ballast.fill()
             if row.probes:
                 # For as long as what is compared with it, so that it meets as much memory that nobody used of late.
@@ -74,6 +86,7 @@ class Session:
         except Failure as problem:
             error = str(problem)
             self.failed += 1
+            arena.keep_logs(name)
             arena.restart_dead(self._progress.say)
         result = Result(self.run_id, self._commit, id_, name, round_ + 1, round(time.time(), 1), load,
                         dict(arena.probes.latest), error)

@@ -42,7 +42,7 @@ def line(row: Row, result: Result) -> str:
         return f"{start} failed: {result.error.splitlines()[0]}"
     found = metrics.of(result.load)
     names = [row.rate, "p50_ms", "p99_ms", row.cpu, "client_cores", "ready_ms", "memory_mb", "kb_per_connection",
-             "idle_cpu_percent", "p99_over_alone", "p99_over_harmless", "cleaned_mb_per_core_s"]
+             "idle_cpu_percent", "p99_over_alone", "p99_over_harmless", "cleaned_mb_per_core_s", "copied_mb_per_s"]
     shown = [f"{metrics.show(name, found[name])} {METRICS[name].title}" for name in names if name in found]
     if found.get("errors"):
         shown.append(f"{found['errors']:.0f} ERRORS")

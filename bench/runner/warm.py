@@ -2,10 +2,13 @@
 
 import time
 
+from .cluster import Cluster
 from .load import Topic, call, on
 
 JVM_SECONDS = 25
 JVM_QUICK_SECONDS = 12
+# Three of them compile the same code on the same cores.
+JVMS_SECONDS = 75
 MAX_SECONDS = 90
 STEADY = 1.10
 READINGS = 3
@@ -22,11 +25,12 @@ MAX_BYTES = 10**9
 def warm(server, is_quick: bool) -> str:
     """Loads a server until its rate is steady; says how that went."""
     is_jvm = server.name == "kafka"
-    least = (JVM_QUICK_SECONDS if is_quick else JVM_SECONDS) if is_jvm else 0
+    read, seconds = (_cluster_reading, JVMS_SECONDS) if isinstance(server, Cluster) else (_reading, JVM_SECONDS)
+    least = (JVM_QUICK_SECONDS if is_quick else seconds) if is_jvm else 0
     begin = time.monotonic()
     readings: list[tuple[float, float]] = []
     while True:
-        readings.append(_reading(server, 1 if is_jvm else 0.5))
+        readings.append(read(server, 1 if is_jvm else 0.5))
         spent = time.monotonic() - begin
         # Nothing compiles the others while they run.
         if not is_jvm or (spent >= least and (is_quick or _is_steady(readings))):
@@ -43,6 +47,15 @@ def _reading(server, seconds: float) -> tuple[float, float]:
         produced = [call("produce", *topic.options(), *common, *load) for load in PRODUCES]
         fetched = [call("fetch", *topic.options(), *common, *load) for load in FETCHES]
     return _rate(produced[0]), _rate(fetched[0])
+
+
+def _cluster_reading(cluster: Cluster, seconds: float) -> tuple[float, float]:
+    """Requests a second with batches, and with single records. A cluster's rows only produce, with acks=all."""
+    common = [*on(cluster), "--warm-seconds", 0, "--max-bytes", MAX_BYTES // 3, "--acks", "all"]
+    with Topic(cluster, 6) as topic:
+        batches, _, singles = (call("produce", *topic.options(), *common, "--seconds", seconds * share,
+                                    *load[:load.index("--acks")]) for load, share in zip(PRODUCES, (2, 0.5, 2)))
+    return _rate(batches), _rate(singles)
 
 
 def _rate(load: dict) -> float:

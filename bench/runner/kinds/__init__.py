@@ -3,7 +3,7 @@
 the JSON of `weir-bench`'s loads where it is a load, else other figures under names that `metrics.py` knows.
 """
 
-from . import cold, compaction, native, noise, rdkafka, recovery, start, tools
+from . import cold, compaction, native, noise, rdkafka, recovery, replicated, start, tools
 
 KINDS = {
     "produce": native.produce,
@@ -19,6 +19,11 @@ KINDS = {
     "cold": cold.cold,
     "compaction": compaction.compaction,
     "noise": noise.noise,
+    "replicated_produce": replicated.produce,
+    "tenth": replicated.tenth,
+    "catch_up": replicated.catch_up,
+    "failover": replicated.failover,
+    "idle_partitions": replicated.idle,
 }
 
 # These start servers of their own; none of the arena's is needed.

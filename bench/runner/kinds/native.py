@@ -13,7 +13,7 @@ def produce(arena, name: str, row) -> dict:
     with Topic(server, row.partitions) as topic:
         # The first batches of a partition make its files: that is not what is measured.
         first = min(MAX_FIRST_SECONDS, row.partitions / FIRSTS_PER_SECOND)
-        return call("produce", *on(server), *topic.options(), *row.arguments(), *_times(arena, first=first),
+        return call("produce", *on(server), *topic.options(), *row.arguments(), *times(arena, first=first),
                     "--max-bytes", arena.max_bytes())
 
 
@@ -21,14 +21,14 @@ def fetch(arena, name: str, row) -> dict:
     server = arena.server(name)
     with Topic(server, row.partitions) as topic:
         fill(server, topic, FETCHED)
-        return call("fetch", *on(server), *topic.options(), *row.arguments(), *_times(arena))
+        return call("fetch", *on(server), *topic.options(), *row.arguments(), *times(arena))
 
 
 def end_to_end(arena, name: str, row) -> dict:
     server = arena.server(name)
     with Topic(server, 1) as topic:
         # A tail needs more samples than a mean.
-        return call("end-to-end", *on(server), "--topic", topic.name, *row.arguments(), *_times(arena, 2))
+        return call("end-to-end", *on(server), "--topic", topic.name, *row.arguments(), *times(arena, 2))
 
 
 def idle(arena, name: str, row) -> dict:
@@ -42,5 +42,6 @@ def fill(server, topic, payload: int, record_bytes: int = 1000) -> None:
          "--max-bytes", payload, seconds=700)
 
 
-def _times(arena, factor: float = 1, first: float = 0) -> list[object]:
+def times(arena, factor: float = 1, first: float = 0) -> list[object]:
+    """The options that say how long a load warms up, and how long it counts."""
     return ["--warm-seconds", min(1, arena.seconds / 2) + first, "--seconds", arena.seconds * factor]

@@ -3,6 +3,7 @@
 import re
 
 from .. import paths
+from ..cluster import pids
 from ..load import Topic
 from ..sampler import Sampler
 from ..servers import KAFKA_FLAGS, kafka_java
@@ -33,7 +34,7 @@ def produce(arena, name: str, row) -> dict:
     records = min(records, arena.max_bytes() // size)
     output = paths.LOGS / "perf-produce.log"
     output.unlink(missing_ok=True)
-    with Topic(server, PARTITIONS) as topic, Sampler(server.process.pid) as sampler:
+    with Topic(server, PARTITIONS) as topic, Sampler(*pids(server)) as sampler:
         run(kafka_java("org.apache.kafka.tools.ProducerPerformance", "--bootstrap-server", server.listens, "--topic",
                        topic.name, "--num-records", str(records), "--record-size", str(size), "--throughput",
                        str(throughput), *more, "--command-property", f"acks={row.load['acks']}",

@@ -30,9 +30,9 @@ pub struct Span {
     /// Threads of the load
     #[arg(long, default_value_t = 2)]
     pub threads: usize,
-    /// The broker's process, to tell what it uses
+    /// The broker's process, to tell what it uses; of several, what they use together
     #[arg(long)]
-    pub pid: Option<u32>,
+    pub pid: Option<Vec<u32>>,
 }
 
 /// What a load measured.
@@ -113,18 +113,34 @@ struct Moment {
 }
 
 impl Moment {
-    fn now(broker: Option<Process>) -> Result<Self, Problem> {
-        let broker = broker.map(|process| Ok::<_, Problem>((process.cpu()?, process.written()?)));
+    fn now(brokers: &[Process]) -> Result<Self, Problem> {
+        let (mut cpu, mut written) = (Cpu::default(), 0);
+        for broker in brokers {
+            let used = broker.cpu()?;
+            cpu.user += used.user;
+            cpu.system += used.system;
+            written += broker.written()?;
+        }
         Ok(Moment {
             at: Instant::now(),
             own: Process::own().cpu()?,
-            broker: broker.transpose()?,
+            broker: (!brokers.is_empty()).then_some((cpu, written)),
         })
     }
 }
 
 /// Runs the connections; with a rate, so many requests per second on the paced ones.
 pub(super) fn measure(connections: Vec<Connection>, rate: Option<f64>, span: &Span) -> Result<Report, Problem> {
+    measure_until(connections, rate, span, &|| false)
+}
+
+/// The same, and no longer than until something else is done.
+pub(super) fn measure_until(
+    connections: Vec<Connection>,
+    rate: Option<f64>,
+    span: &Span,
+    is_done: &dyn Fn() -> bool,
+) -> Result<Report, Problem> {
     let threads = span.threads.clamp(1, connections.len().max(1));
     let all_paced = connections
         .iter()
@@ -150,7 +166,7 @@ pub(super) fn measure(connections: Vec<Connection>, rate: Option<f64>, span: &Sp
                 })
             })
             .collect();
-        let watched = watch(&counts, span);
+        let watched = watch(&counts, span, is_done);
         counts.is_over.store(true, Ordering::Relaxed);
         let mut all = Latencies::new();
         for driver in drivers {
@@ -188,23 +204,23 @@ pub(super) fn measure(connections: Vec<Connection>, rate: Option<f64>, span: &Sp
 }
 
 /// Begins and ends what counts; the moments of both, and memory at the end and at most.
-fn watch(counts: &Counts, span: &Span) -> Result<(Moment, Moment, u64, u64), Problem> {
-    let broker = span.pid.map(Process::new);
+fn watch(counts: &Counts, span: &Span, is_done: &dyn Fn() -> bool) -> Result<(Moment, Moment, u64, u64), Problem> {
+    let brokers: Vec<Process> = span.pid.iter().flatten().copied().map(Process::new).collect();
     sleep_unless_over(counts, Duration::from_secs_f64(span.warm_seconds));
-    let begin = Moment::now(broker)?;
+    let begin = Moment::now(&brokers)?;
     counts.is_measuring.store(true, Ordering::Relaxed);
     let (mut memory, mut peak) = (0, 0);
     let is_enough = || {
         let bytes = counts.payload_bytes.load(Ordering::Relaxed);
-        span.max_bytes.is_some_and(|most| bytes >= most)
+        span.max_bytes.is_some_and(|most| bytes >= most) || is_done()
     };
     while begin.at.elapsed().as_secs_f64() < span.seconds && !is_enough() && !counts.is_over.load(Ordering::Relaxed) {
         std::thread::sleep(LOOK);
-        memory = broker.map_or(Ok(0), Process::rss_anon)?;
+        memory = brokers.iter().map(|broker| broker.rss_anon()).sum::<Result<u64, _>>()?;
         peak = peak.max(memory);
     }
     counts.is_measuring.store(false, Ordering::Relaxed);
-    Ok((begin, Moment::now(broker)?, memory, peak))
+    Ok((begin, Moment::now(&brokers)?, memory, peak))
 }
 
 fn sleep_unless_over(counts: &Counts, time: Duration) {

@@ -2,12 +2,15 @@
 //! the limit.
 
 mod admin;
+mod catch_up;
 mod connection;
 mod dialogue;
 mod end_to_end;
 mod engine;
+mod failover;
 mod fetch;
 mod idle;
+mod layout;
 mod measure;
 mod noise;
 pub mod plan;
@@ -41,6 +44,10 @@ pub(crate) enum Command {
     Noise(noise::Options),
     /// Starts a broker, and tells when it has answered
     Start(start::Options),
+    /// Kills a leader, and tells when records are taken again
+    Failover(failover::Options),
+    /// Gives a partition one more replica beside a load, and tells when it is in sync
+    CatchUp(catch_up::Options),
 }
 
 /// Why a load cannot go on.
@@ -86,5 +93,7 @@ pub(crate) fn run(command: Command) -> Result<(), Box<dyn Error>> {
         Command::Idle(options) => print(&options.run()?),
         Command::Noise(options) => print(&options.run()?),
         Command::Start(options) => print(&options.run()?),
+        Command::Failover(options) => print(&options.run()?),
+        Command::CatchUp(options) => print(&options.run()?),
     }
 }

@@ -88,6 +88,11 @@ pub struct EndToEndLoad {
 impl ProduceLoad {
     /// Runs it to its end.
     pub fn run(&self) -> Result<Report, Problem> {
+        measure(self.connect()?, self.rate, &self.span)
+    }
+
+    /// Its connections, on which nothing is asked yet.
+    pub(super) fn connect(&self) -> Result<Vec<Connection>, Problem> {
         let batch = Batch::new(self.record_bytes, self.batch_bytes, self.codec)?;
         let leaders = some(&self.leaders)?;
         let connections = self.connections.max(leaders.len());
@@ -103,8 +108,7 @@ impl ProduceLoad {
                 None => connection,
             })
         };
-        let connections: Result<Vec<_>, Problem> = (0..connections).map(open).collect();
-        measure(connections?, self.rate, &self.span)
+        (0..connections).map(open).collect()
     }
 }
 

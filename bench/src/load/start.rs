@@ -111,7 +111,7 @@ impl Options {
         until(&mut || admin.api_versions())?;
         let first_ms = began.elapsed().as_secs_f64() * 1e3;
         if self.create {
-            admin.create_topic(&self.target.topic, self.target.partitions, &[])?;
+            admin.create_topic(&self.target.topic, self.target.partitions, 1, &[])?;
         }
         // All at once, then those again that were refused.
         let mut left: Vec<i32> = picked.into_iter().collect();

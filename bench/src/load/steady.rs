@@ -7,6 +7,7 @@ use storage::compression::Codec;
 
 use super::Problem;
 use super::admin::Admin;
+use super::layout::Layout;
 use super::measure::{Report, Span};
 use super::plan::{FetchLoad, Leader, ProduceLoad};
 
@@ -24,11 +25,28 @@ pub(super) struct Target {
     pub(super) partitions: i32,
 }
 
+impl Target {
+    /// Who leads the partitions. A broker by itself is asked at the address that was given, whichever it advertises.
+    fn leaders(&self) -> Result<Vec<Leader>, Problem> {
+        let layout = Layout::ask(&mut Admin::connect(&self.server)?, &self.topic)?;
+        if layout.brokers.len() > 1 {
+            return layout.leaders(self.partitions);
+        }
+        Ok(vec![Leader {
+            server: self.server.clone(),
+            partitions: (0..self.partitions).map(|partition| (partition, 0)).collect(),
+        }])
+    }
+}
+
 /// Of the creation of a topic.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Topic {
     #[command(flatten)]
     target: Target,
+    /// Replicas of each partition
+    #[arg(long, default_value_t = 1)]
+    replicas: i16,
     /// A config of the topic
     #[arg(long, value_name = "KEY=VALUE", value_parser = key_value)]
     config: Vec<(String, String)>,
@@ -48,9 +66,18 @@ pub(super) struct Done {
 impl Topic {
     pub(super) fn run(&self) -> Result<Done, Problem> {
         let began = Instant::now();
-        let mut admin = Admin::connect(&self.target.server)?;
-        admin.create_topic(&self.target.topic, self.target.partitions, &self.config)?;
-        admin.await_ends(&self.target.topic, self.target.partitions)?;
+        let Target {
+            server,
+            topic,
+            partitions,
+        } = &self.target;
+        let mut admin = Admin::connect(server)?;
+        admin.create_topic(topic, *partitions, self.replicas, &self.config)?;
+        Layout::once_whole(&mut admin, topic, *partitions)?;
+        for leader in self.target.leaders()? {
+            let led: Vec<i32> = leader.partitions.iter().map(|(partition, _)| *partition).collect();
+            Admin::connect(&leader.server)?.await_ends_of(topic, &led)?;
+        }
         let seconds = began.elapsed().as_secs_f64();
         Ok(Done { seconds })
     }
@@ -99,7 +126,7 @@ fn acks(name: &str) -> Result<i16, String> {
 #[derive(Debug, clap::Args)]
 pub(crate) struct ProduceOptions {
     #[command(flatten)]
-    target: Target,
+    pub(super) target: Target,
     #[command(flatten)]
     records: Records,
     /// Bytes of a batch before compression; at least one record is in it
@@ -134,13 +161,14 @@ fn codec(name: &str) -> Result<Codec, String> {
 
 impl ProduceOptions {
     pub(super) fn run(&self) -> Result<Report, Problem> {
-        let all = (0..self.target.partitions).map(|partition| (partition, 0));
-        let load = ProduceLoad {
+        self.load()?.run()
+    }
+
+    /// The load, at the brokers that lead now.
+    pub(super) fn load(&self) -> Result<ProduceLoad, Problem> {
+        Ok(ProduceLoad {
             topic: self.target.topic.clone(),
-            leaders: vec![Leader {
-                server: self.target.server.clone(),
-                partitions: all.collect(),
-            }],
+            leaders: self.target.leaders()?,
             record_bytes: self.records.record_bytes,
             batch_bytes: self.batch_bytes,
             codec: self.codec,
@@ -149,8 +177,7 @@ impl ProduceOptions {
             in_flight: self.in_flight,
             rate: self.rate,
             span: self.span.clone(),
-        };
-        load.run()
+        })
     }
 }
 

@@ -1,0 +1,58 @@
+"""The rows of CLUSTER.md, in the order in which they run. What leaves a JVM cold, or ends it, comes last."""
+
+from dataclasses import replace
+
+from .row import LOAD, NO_FLOOR, OTHER, Group, Row
+from .rows import CACHING, SHAPES
+from .targets import KAFKA, Of, Target, at_least, at_most
+
+# Each broker leads two.
+PARTITIONS = 6
+BATCHES = SHAPES["16k"] | {"connections": PARTITIONS, "acks": "all"}
+
+
+def _row(name: str, kind: str, load: dict, *targets: Target, partitions: int = PARTITIONS, **more) -> Row:
+    """Weir is to reach the same with and without `write.caching`."""
+    both = tuple(replace(target, server=server) for target in targets for server in ("weir", CACHING))
+    return Row(name, kind, NO_FLOOR, load, partitions, both, is_quick=True, **more)
+
+
+def _produce(name: str, load: dict, factor: float, rate: str = "mb_per_s") -> Row:
+    return _row(name, "replicated_produce", load | {"acks": "all"}, at_least(rate, factor, KAFKA),
+                at_most("cpu_us", 1 / factor, KAFKA), rate=rate)
+
+
+def _perf(name: str, size: int, expected: int) -> Row:
+    return _row(name, "perf_produce", {"record_bytes": size, "acks": "all", "properties": (), "expected": expected},
+                at_least("records_per_s", 1.5, KAFKA), rate="records_per_s", cpu="cpu_s_per_gb", times=2, max_rounds=2)
+
+
+def _alone(shape: str, rate: str) -> Row:
+    # Rounds of one build differ by a tenth.
+    targets = (at_least(rate, 0.9, Of((OTHER,))), at_most("cpu_us", 1.1, Of((OTHER,))))
+    return Row(shape, "produce", ("weir",), SHAPES[shape] | {"acks": "all"}, 4, targets, rate=rate, is_quick=True)
+
+
+GROUPS = (
+    Group("produce", "Produce, native load", "tmpfs", (
+        _produce("16k", BATCHES, 5),
+        _produce("1m", SHAPES["1m"] | {"connections": PARTITIONS}, 3),
+        _produce("one-64x1", SHAPES["one-64x1"], 3, "requests_per_s")), (*LOAD, "least_held_percent")),
+    Group("tenth", "Latency at a tenth of the load", "tmpfs", (
+        _row("16k", "tenth", BATCHES | {"of": "produce/16k", "expected": 2000}, at_most("p99_ms", 1 / 3, KAFKA),
+             rate="requests_per_s", times=1.5, extra_seconds=0.5),), ("rate", "p50_ms", "p99_ms", "max_ms", "cpu")),
+    Group("perf", "Kafka's ProducerPerformance", "tmpfs", (_perf("100b", 100, 200_000), _perf("1k", 1000, 35_000))),
+    Group("catch-up", "An empty replica catches up", "tmpfs", (
+        _row("1.3gb", "catch_up", BATCHES | {"batch_bytes": 0, "rate": 500, "bytes": 13 * 10**8},
+             at_least("copied_mb_per_s", plus=300), at_most("p99_over_alone", plus=2), extra_seconds=8, max_rounds=2),),
+          ("copied_mb_per_s", "alone_p99_ms", "p99_ms", "p99_over_alone")),
+    Group("failover", "A leader is killed", "tmpfs", (
+        _row("kill", "failover", {"kills": {"kafka": 3, "weir": 100, CACHING: 20}}, at_most("p99_ms", plus=500),
+             times=0, extra_seconds=70, max_rounds=1),), ("kills", "p50_ms", "p99_ms", "max_ms")),
+    Group("idle", "Idle partitions", "tmpfs", (
+        _row("3000", "idle_partitions", {}, at_most("idle_cpu_percent", plus=10), at_most("memory_mb", plus=200),
+             partitions=3000, times=1.5, extra_seconds=20, max_rounds=1),), ("idle_cpu_percent", "memory_mb")),
+)
+
+ALONE = Group("alone", "One broker alone, beside an earlier build", "tmpfs", (
+    _alone("16k", "mb_per_s"), _alone("1m", "mb_per_s"), _alone("one-64x1", "requests_per_s")))

@@ -1,0 +1,71 @@
+//! A partition gets one more replica, beside a load that is measured before that and while the replica catches up.
+
+use std::time::{Duration, Instant};
+
+use serde::Serialize;
+
+use super::Problem;
+use super::admin::Admin;
+use super::layout::Layout;
+use super::measure::{self, Percentiles, measure_until};
+use super::steady::ProduceOptions;
+
+/// Of a catch-up.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// The topic whose partition 0 gets a replica, on a broker that has none
+    #[arg(long)]
+    grown: String,
+    #[command(flatten)]
+    live: ProduceOptions,
+}
+
+/// What was copied, and how the load fared.
+#[derive(Debug, Serialize)]
+pub(super) struct Report {
+    copied_records: i64,
+    /// From the request for the replica until it was in sync.
+    copy_seconds: f64,
+    /// The load before that.
+    alone: Percentiles,
+    #[serde(flatten)]
+    meanwhile: measure::Report,
+}
+
+impl Options {
+    pub(super) fn run(&self) -> Result<Report, Problem> {
+        let layout = Layout::once_whole(&mut Admin::connect(&self.live.target.server)?, &self.grown, 1)?;
+        let old = &layout.partitions[&0].replicas;
+        let new = layout.brokers.keys().find(|id| !old.contains(id));
+        let new = *new.ok_or(Problem::Unexpected("each broker has a replica already"))?;
+        let mut leader = Admin::connect(layout.leader_of(0)?)?;
+
+        let mut load = self.live.load()?;
+        let alone = load.run()?.latency_ms;
+        let copied_records = leader.await_ends(&self.grown, 1)?[0];
+        load.span.seconds = f64::INFINITY;
+        let connections = load.connect()?;
+        let copy = || {
+            std::thread::sleep(Duration::from_secs_f64(load.span.warm_seconds));
+            let began = Instant::now();
+            leader.reassign(&self.grown, 0, &[old.as_slice(), &[new]].concat())?;
+            Layout::once(&mut leader, &self.grown, "the new replica does not catch up", |now| {
+                now.partitions.get(&0).is_some_and(|it| it.in_sync.contains(&new))
+            })?;
+            Ok::<_, Problem>(began.elapsed().as_secs_f64())
+        };
+        std::thread::scope(|scope| {
+            let copying = scope.spawn(copy);
+            let meanwhile = measure_until(connections, load.rate, &load.span, &|| copying.is_finished())?;
+            let copied = copying
+                .join()
+                .map_err(|_| Problem::Unexpected("a thread of the load panicked"))?;
+            Ok(Report {
+                copied_records,
+                copy_seconds: copied?,
+                alone,
+                meanwhile,
+            })
+        })
+    }
+}
