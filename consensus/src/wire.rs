@@ -125,7 +125,9 @@ impl PeerMessage {
             if head.len() < len {
                 return None;
             }
-            let data = head.split_to(len);
+            // A copy: the entry stays in memory long after its frame, whose batches it would hold on to.
+            let data = Bytes::copy_from_slice(&head[..len]);
+            head.advance(len);
             let descriptor = Descriptor::decode(&data).filter(|_| entry_type == EntryType::EntryNormal);
             if let Some(descriptor) = descriptor {
                 let size = descriptor.size as usize;
@@ -215,6 +217,16 @@ mod tests {
             flipped[place] ^= 0xff;
             let _ = PeerMessage::decode(flipped.into(), batches.clone().into());
         }
+    }
+
+    #[test]
+    fn entries_do_not_hold_on_to_their_frame() {
+        let (sent, mut head) = (message(), BytesMut::new());
+        assert!(sent.encode(&mut head));
+        let head = head.freeze();
+        let read = PeerMessage::decode(head.clone(), sent.batches.concat().into());
+        let entries = read.expect("it is whole").message.take_entries();
+        assert!(entries.len() == 3 && head.is_unique());
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! The streams that this node sends on: one to each other node, made anew whenever it breaks.
 
-use std::io::{self, Write};
+mod parts;
+
+use std::io;
 use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,7 +23,7 @@ const HASTE: Duration = Duration::from_millis(10);
 /// So many of those.
 const MAX_HASTY: u32 = 20;
 /// A buffer that a large batch has made larger than this is given back.
-const USUAL_BUFFER: usize = 2 << 20;
+const USUAL_BUFFER: usize = 4 << 20;
 /// A connection ends when the other side has acknowledged nothing for so long.
 #[cfg(target_os = "linux")]
 const UNACKNOWLEDGED_MS: u32 = 3_000;
@@ -93,10 +95,11 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
 fn send(cluster: &Cluster, stream: &mut TcpStream, outbox: &Outbox) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     rustix::net::sockopt::set_tcp_user_timeout(&*stream, UNACKNOWLEDGED_MS)?;
-    let mut buffer = BytesMut::new();
+    let (mut buffer, mut in_files) = (BytesMut::new(), Vec::new());
     while !cluster.is_ending() {
-        if outbox.take(&mut buffer) {
-            stream.write_all(&buffer)?;
+        if outbox.take_in_parts(&mut buffer, &mut in_files) {
+            parts::send(stream, &buffer, &in_files)?;
+            in_files.clear();
             buffer.clear();
             if buffer.capacity() > USUAL_BUFFER {
                 buffer = BytesMut::new();

@@ -1,14 +1,15 @@
 //! What other nodes send, and ask.
 
+mod strangers;
+
 use std::collections::BTreeMap;
-use std::io::{self, Read};
+use std::io::{self, BufRead, BufReader, Read};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::Builder;
 use std::time::{Duration, Instant};
 
-use bytes::{Buf, BytesMut};
+use bytes::Bytes;
 use node::Node;
 use node::peers::{Frame, LENGTH, MAX_FRAME};
 use parking_lot::Mutex;
@@ -19,13 +20,14 @@ use super::call::{self, Answer, Question};
 use super::cluster::Cluster;
 use super::files;
 use super::hello::{self, Identity, Purpose};
+use strangers::{Place, Strangers};
 
-/// Connections that have not said who they are.
-const MAX_STRANGERS: usize = 64;
 /// Who was heard within this time lives: each says so every second.
 const LIVES: Duration = Duration::from_secs(3);
 /// Bytes that are read at once.
-const READ_BYTES: usize = 256 << 10;
+const READ_BYTES: usize = 64 << 10;
+/// Room that a frame gets before it has come: beyond, it grows with what arrives.
+const USUAL_FRAME: usize = 2 << 20;
 
 /// The streams that other nodes send on.
 #[derive(Debug, Default)]
@@ -59,30 +61,29 @@ impl Streams {
 
 /// Takes connections until the process ends.
 pub(super) fn run(cluster: &Arc<Cluster>, listener: &TcpListener) {
-    let strangers = Arc::new(AtomicUsize::new(0));
+    let strangers = Arc::<Strangers>::default();
     for stream in listener.incoming() {
         let Ok(stream) = stream else {
             cluster.pause(Duration::from_millis(50));
             continue;
         };
-        if cluster.is_ending() || strangers.fetch_add(1, Ordering::Relaxed) >= MAX_STRANGERS {
-            strangers.fetch_sub(1, Ordering::Relaxed);
+        if cluster.is_ending() {
             continue;
         }
-        let (cluster, counted) = (cluster.clone(), strangers.clone());
+        let Ok(place) = strangers.admit(&stream) else { continue };
+        let cluster = cluster.clone();
         let serve = move || {
-            if let Err(error) = greet(&cluster, stream, &counted) {
+            if let Err(error) = greet(&cluster, stream, place) {
                 tracing::debug!(%error, "a connection between nodes ended");
             }
         };
         if let Err(error) = Builder::new().name("weir-peer".to_owned()).spawn(serve) {
-            strangers.fetch_sub(1, Ordering::Relaxed);
             tracing::warn!(%error, "no thread for a connection between nodes");
         }
     }
 }
 
-fn greet(cluster: &Arc<Cluster>, mut stream: TcpStream, strangers: &AtomicUsize) -> io::Result<()> {
+fn greet(cluster: &Arc<Cluster>, mut stream: TcpStream, place: Place) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let greeted = hello::answer(
         &mut stream,
@@ -90,14 +91,14 @@ fn greet(cluster: &Arc<Cluster>, mut stream: TcpStream, strangers: &AtomicUsize)
         cluster.secret(),
         cluster.node().is_some(),
     );
-    strangers.fetch_sub(1, Ordering::Relaxed);
+    drop(place);
     let (peer, purpose) = match greeted {
         Ok(greeted) => greeted,
         Err(error) => {
             if error.kind() == io::ErrorKind::PermissionDenied {
                 let from = stream
                     .peer_addr()
-                    .map_or_else(|_| "somebody".to_owned(), |address| address.to_string());
+                    .map_or_else(|_| "somebody".to_owned(), |address| address.ip().to_string());
                 cluster.say_refused(&from, &error);
             }
             return Err(error);
@@ -138,7 +139,7 @@ fn greet(cluster: &Arc<Cluster>, mut stream: TcpStream, strangers: &AtomicUsize)
     // Messages get lost, but late ones never come behind newer ones.
     if let Some(reason) = cluster.streams().twin(&peer) {
         let error = io::Error::other(reason);
-        cluster.say_refused(&stream.peer_addr()?.to_string(), &error);
+        cluster.say_refused(&stream.peer_addr()?.ip().to_string(), &error);
         return Err(error);
     }
     let older = cluster.streams().0.lock().insert(peer.node_id, incoming.clone());
@@ -161,33 +162,41 @@ fn greet(cluster: &Arc<Cluster>, mut stream: TcpStream, strangers: &AtomicUsize)
 }
 
 fn receive(node: &Arc<Node>, peer: i32, stream: &mut TcpStream, incoming: &Incoming) -> io::Result<()> {
-    let mut buffer = BytesMut::new();
-    loop {
-        while let Some(length) = buffer.first_chunk::<LENGTH>() {
-            let length = u32::from_be_bytes(*length) as usize;
-            if length > MAX_FRAME {
-                return Err(io::Error::new(io::ErrorKind::InvalidData, "a frame that is too large"));
-            }
-            if buffer.len() < LENGTH + length {
-                break;
-            }
-            buffer.advance(LENGTH);
-            let frame = Frame::decode(buffer.split_to(length).freeze());
-            let frame = frame.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "bytes that are no frame"))?;
-            let is_newest = incoming.turn.lock();
-            if !*is_newest {
-                return Ok(());
-            }
-            node.receive(peer, frame);
-        }
-        buffer.reserve(READ_BYTES);
-        let start = buffer.len();
-        buffer.resize(start + READ_BYTES, 0);
-        let read = stream.read(&mut buffer[start..]);
-        buffer.truncate(start + *read.as_ref().unwrap_or(&0));
-        if read? == 0 {
-            return Ok(());
+    let mut stream = BufReader::with_capacity(READ_BYTES, stream);
+    let mut frames = Vec::new();
+    while !stream.fill_buf()?.is_empty() {
+        frames.push(read_frame(&mut stream)?);
+        while has_frame(stream.buffer()) {
+            frames.push(read_frame(&mut stream)?);
         }
         *incoming.heard.lock() = Some(Instant::now());
+        let is_newest = incoming.turn.lock();
+        if !*is_newest {
+            break;
+        }
+        node.receive_all(peer, frames.drain(..));
     }
+    Ok(())
+}
+
+/// Whether the next frame can be read without a wait.
+fn has_frame(bytes: &[u8]) -> bool {
+    let parts = bytes.split_first_chunk::<LENGTH>();
+    parts.is_some_and(|(length, rest)| rest.len() >= u32::from_be_bytes(*length) as usize)
+}
+
+/// Each frame has memory of its own: one that waits for its replica holds on to no other.
+fn read_frame(stream: &mut impl BufRead) -> io::Result<Frame> {
+    let mut length = [0; LENGTH];
+    stream.read_exact(&mut length)?;
+    let length = u32::from_be_bytes(length) as usize;
+    if length > MAX_FRAME {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "a frame that is too large"));
+    }
+    let mut bytes = Vec::with_capacity(length.min(USUAL_FRAME));
+    if stream.take(length as u64).read_to_end(&mut bytes)? < length {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
+    Frame::decode(Bytes::from(bytes))
+        .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "bytes that are no frame"))
 }

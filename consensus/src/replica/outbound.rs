@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use raft::ProgressState;
 use raft::eraftpb::{Entry, Message, MessageType};
 use storage::log::{LogReader, Slice};
+use storage::record_batch::{BatchHeader, HEADER_LEN};
 
 use super::membership::in_own_form;
 use super::peer::{PeerMessage, is_batch, names};
@@ -16,6 +18,12 @@ use crate::raft_log::{CatchUp, CaughtUp};
 
 /// About what a message takes beside its batches.
 const HEAD: usize = 128;
+/// Appends become one up to so many bytes,
+const JOINED_BYTES: usize = 1 << 20;
+/// and so many entries.
+const JOINED_ENTRIES: usize = 128;
+/// From so many bytes on it costs less to send batches from their files than to read them.
+const UNREAD_FROM: usize = 32 << 10;
 
 /// A message whose batches are still to be read.
 #[derive(Debug)]
@@ -24,6 +32,10 @@ pub struct Outbound {
     reader: Arc<LogReader>,
     /// Where the batch of each entry that names one stands, if that is known.
     places: Vec<Option<Slice>>,
+    /// The bytes of those batches.
+    bytes: usize,
+    /// The member has taken what it was sent before.
+    is_flowing: bool,
 }
 
 impl Outbound {
@@ -39,23 +51,72 @@ impl Outbound {
 
     /// About the bytes that it has on its way.
     pub fn size(&self) -> usize {
-        let named = self
-            .message
-            .entries
-            .iter()
-            .filter_map(|entry| Descriptor::decode(&entry.data));
-        HEAD + named.map(|descriptor| descriptor.size as usize).sum::<usize>()
+        HEAD + self.bytes
+    }
+
+    /// Takes in the append that comes next, if that goes on where this one ends; else it is given back. Together they are what the
+    /// leader could have sent in the place of the second.
+    pub fn join(&mut self, mut next: Outbound) -> Option<Outbound> {
+        let fits = next.bytes == 0 || self.bytes == 0 || self.bytes + next.bytes <= JOINED_BYTES;
+        let fits = fits && self.message.entries.len() + next.message.entries.len() <= JOINED_ENTRIES;
+        if !fits || !Arc::ptr_eq(&self.reader, &next.reader) || !goes_on(&self.message, &next.message) {
+            return Some(next);
+        }
+        self.message.commit = next.message.commit;
+        for entry in next.message.take_entries() {
+            self.message.entries.push(entry);
+        }
+        self.places.append(&mut next.places);
+        self.bytes += next.bytes;
+        self.is_flowing &= next.is_flowing;
+        None
+    }
+
+    /// The message without its batches, and where these lie, if they are to be sent from there. Only the last header is looked at,
+    /// which any cut would have taken. The member checks each batch: where it drops the message it refuses the next one, and what
+    /// is sent after a refusal is [read](Self::read), so that damage here is found.
+    pub fn unread(&self) -> Option<(PeerMessage, Slice)> {
+        if !self.is_flowing || self.bytes < UNREAD_FROM {
+            return None;
+        }
+        let whole = self.in_one_piece()?;
+        let entry = self.message.entries.iter().rfind(|entry| is_batch(entry))?;
+        let header = Slice {
+            len: HEADER_LEN as u64,
+            ..self.places.last()?.clone()?
+        };
+        let header = BatchHeader::parse(&header.read().ok()?).ok()?;
+        if Descriptor::of(&header) != Descriptor::decode(&entry.data)? || header.leader_epoch as u64 != entry.term {
+            return None;
+        }
+        let (message, batches) = (self.message.clone(), Vec::new());
+        Some((PeerMessage { message, batches }, whole))
+    }
+
+    /// All its batches, if they are known to lie behind each other in one file.
+    fn in_one_piece(&self) -> Option<Slice> {
+        let (first, others) = self.places.split_first()?;
+        others.iter().try_fold(first.clone()?, |mut whole, next| {
+            let next = next.as_ref()?;
+            let follows = Arc::ptr_eq(&whole.file, &next.file) && whole.position + whole.len == next.position;
+            whole.len += next.len;
+            follows.then_some(whole)
+        })
     }
 
     /// The message with its batches, each checked. `None` where one cannot be read, or was overruled meanwhile: then it stays
     /// here, and Raft sends it again.
     pub fn read(self) -> Option<PeerMessage> {
+        let mut whole = self.in_one_piece().and_then(|all| all.read().ok()).map(Bytes::from);
         let mut batches = Vec::with_capacity(self.places.len());
         let named = self.message.entries.iter().filter(|entry| is_batch(entry));
         for (entry, place) in named.zip(self.places) {
             let descriptor = Descriptor::decode(&entry.data)?;
             let find = || self.reader.read_for_replica(descriptor.base_offset).ok().flatten();
-            let bytes: Bytes = place.or_else(find)?.read().ok()?.into();
+            let bytes = match &mut whole {
+                Some(whole) => whole.split_to(descriptor.size as usize),
+                None => place.or_else(find)?.read().ok()?.into(),
+            };
             if !names(&descriptor, entry.term, &bytes) {
                 // What is committed is overruled by nobody. One who leads on a damaged log would keep it from all that lag.
                 let is_committed = descriptor.base_offset < self.reader.high_watermark().offset;
@@ -74,6 +135,28 @@ impl Outbound {
     }
 }
 
+/// Whether both are of this type, and of the same talk between two members.
+fn are_both(kind: MessageType, first: &Message, next: &Message) -> bool {
+    let is_plain = |it: &Message| it.msg_type == kind && !it.reject && it.context.is_empty();
+    is_plain(first) && is_plain(next) && (first.from, first.to, first.term) == (next.from, next.to, next.term)
+}
+
+/// Whether an append begins where the one before it ends.
+fn goes_on(first: &Message, next: &Message) -> bool {
+    are_both(MessageType::MsgAppend, first, next) && first.index + first.entries.len() as u64 == next.index
+}
+
+/// Of answers that accept, one behind the other, the last says it all.
+fn drop_outdone(messages: &mut Vec<Message>) {
+    messages.dedup_by(|next, first| {
+        let is_outdone = are_both(MessageType::MsgAppendResponse, first, next) && first.index <= next.index;
+        if is_outdone {
+            std::mem::swap(first, next);
+        }
+        is_outdone
+    });
+}
+
 impl Replica {
     /// Whether there are messages for the peers.
     pub fn has_outbound(&self) -> bool {
@@ -88,7 +171,8 @@ impl Replica {
     /// The messages for the peers. Read and send them in this order.
     pub fn take_outbound(&mut self) -> Vec<Outbound> {
         self.run(|core| {
-            let messages = std::mem::take(&mut core.outbound);
+            let mut messages = std::mem::take(&mut core.outbound);
+            drop_outdone(&mut messages);
             Ok(messages.into_iter().map(|message| core.placed(message)).collect())
         })
         .unwrap_or_default()
@@ -116,12 +200,18 @@ impl Core {
         to_be_sent(&mut message);
         message.entries.iter_mut().for_each(in_own_form);
         let named = message.entries.iter().filter(|entry| is_batch(entry));
+        let descriptors = named.clone().filter_map(|entry| Descriptor::decode(&entry.data));
+        let bytes = descriptors.map(|descriptor| descriptor.size as usize).sum();
+        let progress = self.node.raft.prs().get(message.to);
+        let is_flowing = progress.is_some_and(|it| it.state == ProgressState::Replicate);
         let places = named.map(|entry| self.place_of(entry)).collect();
         let reader = self.node.store().log.reader().clone();
         Outbound {
             message,
             reader,
             places,
+            bytes,
+            is_flowing,
         }
     }
 
@@ -139,3 +229,6 @@ impl Core {
         })
     }
 }
+
+#[cfg(test)]
+mod tests;

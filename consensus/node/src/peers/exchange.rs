@@ -67,6 +67,12 @@ impl Node {
         });
     }
 
+    /// Takes what has come from another node at once: the answers leave together.
+    pub fn receive_all(&self, from: i32, frames: impl Iterator<Item = Frame>) {
+        self.peers
+            .together(|| frames.for_each(|frame| self.receive(from, frame)));
+    }
+
     /// Takes what another node has sent.
     pub fn receive(&self, from: i32, frame: Frame) {
         match frame {
@@ -103,7 +109,7 @@ impl Node {
         }
         let all = self.tell_all.0.swap(false, Ordering::AcqRel);
         let mut led = Vec::new();
-        self.held.each(|partition| {
+        let tick = |partition: &Arc<Partition>| {
             if partition.has_company() {
                 partition.tick(now_ms);
             }
@@ -111,7 +117,8 @@ impl Node {
             if self.meta.place.is_some() {
                 led.extend(partition.lead_to_tell(self.meta.node_id, now_ms, all));
             }
-        });
+        };
+        self.peers.together(|| self.held.each(tick));
         if led.is_empty() {
             return;
         }

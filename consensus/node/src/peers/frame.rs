@@ -11,6 +11,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use consensus::{Outbound, PeerMessage};
 use crc32c::crc32c;
 use storage::journal::GroupId;
+use storage::log::Slice;
 use uuid::Uuid;
 
 /// The most bytes of a frame: a message names at most 1 MiB of batches, but for one that is larger.
@@ -105,14 +106,24 @@ impl Post {
                 head.put_i32(number);
             }
         }
-        let len = AROUND_HEAD + head.len() + batches.iter().map(Bytes::len).sum::<usize>();
-        out.reserve(LENGTH + len);
-        out.put_u32(len as u32);
-        out.put_u8(kind);
-        out.put_u32(head.len() as u32);
-        out.put_slice(&head);
-        out.put_u32(crc32c(&head));
+        put_head(out, kind, &head, batches.iter().map(Bytes::len).sum());
         batches.iter().for_each(|batch| out.put_slice(batch));
+    }
+
+    /// The same, but batches that need not be read are left in their file: they are to follow what is written.
+    pub(crate) fn write_in_parts(self, out: &mut BytesMut) -> Option<Slice> {
+        if let Post::Raft(group, outbound) = &self
+            && let Some((message, slice)) = outbound.unread()
+        {
+            let mut head = BytesMut::with_capacity(256);
+            put_group(&mut head, *group);
+            return message.encode(&mut head).then(|| {
+                put_head(out, RAFT, &head, slice.len as usize);
+                slice
+            });
+        }
+        self.write(out);
+        None
     }
 
     fn kind(&self) -> u8 {
@@ -161,6 +172,15 @@ impl Frame {
             _ => None,
         }
     }
+}
+
+/// All of a frame but its batches, which have so many bytes.
+fn put_head(out: &mut BytesMut, kind: u8, head: &[u8], batches: usize) {
+    out.put_u32((AROUND_HEAD + head.len() + batches) as u32);
+    out.put_u8(kind);
+    out.put_u32(head.len() as u32);
+    out.put_slice(head);
+    out.put_u32(crc32c(head));
 }
 
 fn put_group(out: &mut BytesMut, group: GroupId) {

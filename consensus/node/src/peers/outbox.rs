@@ -1,16 +1,20 @@
 //! What waits to be sent to one other node.
 //!
-//! Heartbeats, votes and answers go first; appends keep their order, else each that overtakes another is refused. Loss is always
-//! allowed: Raft sends again. While nobody is connected nothing is kept.
+//! Heartbeats, votes and answers go first; the appends of a group keep their order, else each that overtakes another is refused, and
+//! those that wait together become one. Groups take turns: one that catches up holds no other back. Loss is always allowed: Raft sends
+//! again. While nobody is connected nothing is kept.
 
-use std::collections::VecDeque;
+use std::cell::Cell;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::BytesMut;
 use consensus::Outbound;
 use parking_lot::{Condvar, Mutex};
 use storage::journal::GroupId;
+use storage::log::Slice;
 
+use super::Peers;
 use super::frame::{Led, Post};
 
 /// Appends that may wait.
@@ -22,6 +26,28 @@ const MAX_BYTES: usize = 64 << 20;
 /// Bytes that are sent at once.
 const SENT_AT_ONCE: usize = 1 << 20;
 
+/// So many messages wake who sends them, though more are being gathered.
+const GATHERED: usize = 256;
+
+thread_local! {
+    /// Whether this thread is within [`Peers::together`]. It is the thread's own, so that one that hangs holds nobody back.
+    static GATHERS: Cell<bool> = const { Cell::new(false) };
+}
+
+impl Peers {
+    /// Does something that makes many messages. Who sends them is woken at its end, and not for each.
+    pub(crate) fn together(&self, act: impl FnOnce()) {
+        let before = GATHERS.replace(true);
+        act();
+        GATHERS.set(before);
+        self.each(|_, outbox| {
+            if !outbox.queue.lock().is_empty() {
+                outbox.filled.notify_one();
+            }
+        });
+    }
+}
+
 /// The way to another node.
 #[derive(Debug, Default)]
 pub struct Outbox {
@@ -32,7 +58,12 @@ pub struct Outbox {
 #[derive(Debug, Default)]
 struct Queue {
     quick: VecDeque<Post>,
-    appends: VecDeque<(GroupId, Outbound)>,
+    /// Of the groups that have some.
+    appends: BTreeMap<GroupId, VecDeque<Outbound>>,
+    /// Those groups, in the order of their turns.
+    turns: VecDeque<GroupId>,
+    /// How many appends there are.
+    waiting: usize,
     /// Of the batches that `appends` name.
     bytes: usize,
     is_closed: bool,
@@ -46,7 +77,7 @@ impl Outbox {
         let mut queue = self.queue.lock();
         // Appends that pile up must not keep heartbeats and votes of other groups back.
         let is_full = match outbound.is_append() {
-            true => queue.bytes >= MAX_BYTES || queue.appends.len() >= MAX_WAITING,
+            true => queue.bytes >= MAX_BYTES || queue.waiting >= MAX_WAITING,
             false => queue.quick.len() >= MAX_QUICK,
         };
         if queue.is_closed || is_full {
@@ -54,14 +85,14 @@ impl Outbox {
             return;
         }
         match outbound.is_append() {
-            true => {
-                queue.bytes += outbound.size();
-                queue.appends.push_back((group, outbound));
-            }
+            true => queue.push_append(group, outbound),
             false => queue.quick.push_back(Post::Raft(group, outbound)),
         }
+        let wakes = !GATHERS.get() || queue.quick.len() + queue.waiting >= GATHERED;
         drop(queue);
-        self.filled.notify_one();
+        if wakes {
+            self.filled.notify_one();
+        }
     }
 
     pub(crate) fn push_alive(&self, applied: i64) {
@@ -95,13 +126,33 @@ impl Outbox {
 
     /// Writes what waits as frames into `out`, about a megabyte at most; whether there was anything.
     pub fn take(&self, out: &mut BytesMut) -> bool {
-        let mut any = false;
-        while out.len() < SENT_AT_ONCE {
+        self.take_by(|post| {
+            post.write(out);
+            out.len()
+        })
+    }
+
+    /// The same for who can send from files: large batches are not read, but named with their place in `out`.
+    pub fn take_in_parts(&self, out: &mut BytesMut, in_files: &mut Vec<(usize, Slice)>) -> bool {
+        let mut unread = 0;
+        self.take_by(|post| {
+            if let Some(slice) = post.write_in_parts(out) {
+                unread += slice.len as usize;
+                in_files.push((out.len(), slice));
+            }
+            out.len() + unread
+        })
+    }
+
+    /// `write` says how many bytes there are by now.
+    fn take_by(&self, mut write: impl FnMut(Post) -> usize) -> bool {
+        let (mut any, mut bytes) = (false, 0);
+        while bytes < SENT_AT_ONCE {
             let Some(post) = self.queue.lock().next() else {
                 break;
             };
             // Without the lock: it reads from the disk.
-            post.write(out);
+            bytes = write(post);
             any = true;
         }
         any
@@ -135,11 +186,39 @@ impl Outbox {
 }
 
 impl Queue {
+    fn push_append(&mut self, group: GroupId, outbound: Outbound) {
+        let appends = self.appends.entry(group).or_default();
+        let apart = match appends.back_mut() {
+            Some(last) => {
+                let before = last.size();
+                let apart = last.join(outbound);
+                self.bytes += last.size() - before;
+                apart
+            }
+            None => {
+                self.turns.push_back(group);
+                Some(outbound)
+            }
+        };
+        if let Some(outbound) = apart {
+            self.bytes += outbound.size();
+            self.waiting += 1;
+            appends.push_back(outbound);
+        }
+    }
+
     fn next(&mut self) -> Option<Post> {
         if let Some(post) = self.quick.pop_front() {
             return Some(post);
         }
-        let (group, outbound) = self.appends.pop_front()?;
+        let group = self.turns.pop_front()?;
+        let appends = self.appends.get_mut(&group).expect("who has a turn has appends");
+        let outbound = appends.pop_front().expect("a group goes with its last append");
+        match appends.is_empty() {
+            true => _ = self.appends.remove(&group),
+            false => self.turns.push_back(group),
+        }
+        self.waiting -= 1;
         self.bytes -= outbound.size();
         Some(Post::Raft(group, outbound))
     }

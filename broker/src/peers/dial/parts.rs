@@ -1,0 +1,95 @@
+//! Frames on their way into a socket: bytes from memory, and between them batches from their files.
+
+use std::io::{self, Read, Write};
+use std::net::TcpStream;
+
+use storage::log::Slice;
+
+/// Bytes that are read at once where the system does not send a file by itself.
+const PIECE: u64 = 256 << 10;
+
+/// Sends the bytes, and each slice at its place among them.
+pub(super) fn send(stream: &mut TcpStream, bytes: &[u8], in_files: &[(usize, Slice)]) -> io::Result<()> {
+    let mut sent = 0;
+    for (at, slice) in in_files {
+        let mut rest = slice.clone();
+        let before = send_uncopied(stream, &bytes[sent..*at], &mut rest)?;
+        stream.write_all(before)?;
+        send_copied(stream, rest)?;
+        sent = *at;
+    }
+    stream.write_all(&bytes[sent..])
+}
+
+/// Sends `before`, then as much of `rest` as the system sends by itself. Answers what is left of `before`.
+#[cfg(target_os = "linux")]
+fn send_uncopied<'b>(stream: &TcpStream, mut before: &'b [u8], rest: &mut Slice) -> io::Result<&'b [u8]> {
+    use rustix::net::SendFlags;
+
+    let Ok(Some(file)) = rest.file.descriptor() else {
+        return Ok(before);
+    };
+    let flags = SendFlags::MORE | SendFlags::NOSIGNAL;
+    while !before.is_empty() {
+        before = &before[rustix::io::retry_on_intr(|| rustix::net::send(stream, before, flags))?..];
+    }
+    // Whether an error is the file's or the socket's shows when the rest is copied.
+    while rest.len > 0
+        && let Ok(sent @ 1..) = rustix::fs::sendfile(stream, &*file, Some(&mut rest.position), rest.len as usize)
+    {
+        rest.len -= sent as u64;
+    }
+    Ok(before)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn send_uncopied<'b>(_: &TcpStream, before: &'b [u8], _: &mut Slice) -> io::Result<&'b [u8]> {
+    Ok(before)
+}
+
+/// Zeroes stand for what was cut meanwhile, or cannot be read: the frame keeps its length, the other node drops that one message, and
+/// no other group notices.
+fn send_copied(stream: &mut TcpStream, mut rest: Slice) -> io::Result<()> {
+    while rest.len > 0 {
+        let len = rest.len.min(PIECE);
+        let piece = Slice { len, ..rest.clone() };
+        let Ok(bytes) = piece.read() else {
+            return io::copy(&mut io::repeat(0).take(rest.len), stream).map(drop);
+        };
+        stream.write_all(&bytes)?;
+        rest.position += len;
+        rest.len -= len;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use storage::disk::{Disk, RealDisk};
+
+    use super::*;
+
+    #[test]
+    fn batches_stand_in_their_places_and_a_cut_one_keeps_its_length() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("log"), "0123456789").unwrap();
+        let disk = RealDisk::new(100);
+        let file = disk.open(&dir.path().join("log")).unwrap();
+        let slice = |position, len| Slice {
+            file: file.clone(),
+            position,
+            len,
+        };
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        send(&mut stream, b"abc", &[(1, slice(2, 3)), (2, slice(10, 2))]).unwrap();
+        send_copied(&mut stream, slice(7, 2)).unwrap();
+        drop(stream);
+        assert_eq!(
+            io::read_to_string(listener.accept().unwrap().0).unwrap(),
+            "a234b\0\0c78"
+        );
+    }
+}

@@ -1,0 +1,139 @@
+//! Two replicas, and what goes from one to the other.
+
+use std::io::IoSlice;
+use std::path::Path;
+
+use storage::compression::Codec;
+use storage::disk::{Disk, SimulatedDisk};
+use storage::journal::{GroupId, GroupState, Journal};
+use storage::log::{LogFiles, Recovery, StopKind};
+use storage::record_batch::BatchBuilder;
+use uuid::Uuid;
+
+use super::*;
+use crate::{Durability, OpenReplica};
+
+struct Member {
+    replica: Replica,
+    journal: Arc<Journal>,
+}
+
+impl Member {
+    fn new(member: u64) -> Self {
+        let disk = Arc::new(SimulatedDisk::new(member));
+        disk.create_dir_all(Path::new("data")).unwrap();
+        let journal = Arc::new(Journal::open(disk.clone(), Path::new("data")).unwrap().0);
+        let state = GroupState::default();
+        let recovery = Recovery {
+            files: LogFiles::new(disk, "data/topic-0".into()),
+            config: Arc::default(),
+            group: &state,
+            stop: StopKind::Clean,
+            now_ms: 0,
+            is_filesystem_synced: false,
+        };
+        let replica = Replica::open(OpenReplica {
+            group: GroupId {
+                topic_id: Uuid::from_u128(7),
+                partition: 0,
+            },
+            member,
+            voters: &[1, 2],
+            journal: journal.clone(),
+            state: &state,
+            recovered: recovery.run().unwrap(),
+            durability: Durability::Synced,
+            max_uncommitted_bytes: 1 << 30,
+        });
+        Member {
+            replica: replica.unwrap(),
+            journal,
+        }
+    }
+
+    /// Takes messages, syncs, and says what it has to say then.
+    fn hear(&mut self, messages: Vec<Outbound>) -> Vec<Outbound> {
+        for message in messages {
+            self.replica.step(message.read().unwrap(), 0).unwrap();
+        }
+        while let Some(flush) = self.replica.take_flush(false) {
+            flush.log.iter().for_each(|log| log.sync().unwrap());
+            self.journal.sync().unwrap();
+            self.replica.flushed(&flush, Ok(())).unwrap();
+        }
+        self.replica.take_outbound()
+    }
+
+    /// Appends a record of so many bytes, and answers the message that brings it.
+    fn append(&mut self, len: usize) -> Outbound {
+        let mut builder = BatchBuilder::new(Codec::None);
+        builder.push(0, None, Some(&vec![7; len]), &[]);
+        let bytes = builder.build();
+        self.replica
+            .append(&BatchHeader::parse(&bytes).unwrap(), &bytes, 0)
+            .unwrap();
+        self.replica.take_outbound().remove(0)
+    }
+}
+
+/// A leader and its follower.
+fn group() -> (Member, Member) {
+    let (mut leader, mut follower) = (Member::new(1), Member::new(2));
+    for _ in 0..30 {
+        leader.replica.tick().unwrap();
+        let mut sent = leader.hear(Vec::new());
+        while !sent.is_empty() {
+            sent = leader.hear(follower.hear(sent));
+        }
+    }
+    assert!(leader.replica.is_writable());
+    (leader, follower)
+}
+
+#[test]
+fn appends_become_one_only_where_they_follow_each_other_and_fit() {
+    let (mut leader, mut follower) = group();
+    let [mut first, second, third, large] = [10, 20, 30, JOINED_BYTES].map(|len| leader.append(len));
+    let third = first.join(third).expect("one is missing between them");
+    assert!(first.join(second).is_none() && first.join(third).is_none());
+    let large = first.join(large).expect("it is too much");
+    let answers = follower.hear(vec![first, large]);
+    assert_eq!(answers.len(), 1, "the last answer says it all");
+    leader.hear(answers);
+    assert_eq!(leader.replica.reader().high_watermark().offset, 4);
+}
+
+#[test]
+fn appends_of_two_terms_stay_apart() {
+    let (mut leader, _) = group();
+    let [mut first, mut second] = [10, 20].map(|len| leader.append(len));
+    second.message.term += 1;
+    assert!(first.join(second).is_some());
+}
+
+#[test]
+fn batches_are_sent_from_their_file_unless_they_were_cut() {
+    let (mut leader, _) = group();
+    let [mut first, second, third] = [10, UNREAD_FROM, UNREAD_FROM].map(|len| leader.append(len));
+    assert!(first.unread().is_none() && first.join(second).is_none());
+    let (_, slice) = first.unread().unwrap();
+    assert_eq!(slice.read().unwrap(), first.read().unwrap().batches.concat());
+    slice.file.set_len(slice.position + slice.len).unwrap();
+    assert!(third.unread().is_none() && third.read().is_none());
+}
+
+#[test]
+fn damage_that_was_sent_unread_is_not_taken_and_is_read_the_next_time() {
+    let (mut leader, mut follower) = group();
+    let (mut message, slice) = leader.append(UNREAD_FROM).unread().unwrap();
+    slice
+        .file
+        .write_at(&[IoSlice::new(b"?")], slice.position + 1000)
+        .unwrap();
+    message.batches = vec![slice.read().unwrap().into()];
+    follower.replica.step(message, 0).unwrap();
+    let refusal = follower.hear(vec![leader.append(10)]);
+    assert_eq!(follower.replica.reader().end_offset(), 0);
+    let again = leader.hear(refusal).remove(0);
+    assert!(again.size() > UNREAD_FROM && again.unread().is_none() && again.read().is_none());
+}
