@@ -138,7 +138,12 @@ impl Blocks {
 fn append_block(context: &Context, remembered: &BTreeSet<i64>) -> Result<(ProducerIdBlock, BatchEnd), ResponseError> {
     let node_id = context.config.load().node_id;
     let proposal = context.node.propose(|image| {
-        let allocated = allocate_producer_ids(image, node_id, PRODUCER_ID_BLOCK_SIZE, remembered);
+        let epoch = context
+            .cluster
+            .as_ref()
+            .and(context.node.metadata_partition().leader_epoch())
+            .unwrap_or(0);
+        let allocated = allocate_producer_ids(image, node_id, epoch, PRODUCER_ID_BLOCK_SIZE, remembered);
         match allocated {
             Ok(decision) => Decision {
                 records: decision.records,

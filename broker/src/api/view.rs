@@ -88,13 +88,13 @@ impl PartitionLeaders for LocalLeaders<'_> {
             if leader.is_none() && self.can_be_led(partition) {
                 told = told.min(made_at.unwrap_or(told));
             }
-            let unheard = || {
-                self.node.unheard_leader(local?.id, partition).map(|it| LeaderAndEpoch {
+            let likely = || {
+                self.node.likely_leader(local?.id, partition).map(|it| LeaderAndEpoch {
                     leader: it.node_id,
                     epoch: it.epoch,
                 })
             };
-            leaders.push(leader.or_else(unheard).unwrap_or(NO_LEADER));
+            leaders.push(leader.or_else(likely).unwrap_or(NO_LEADER));
         }
         // Its partitions go one by one.
         if !is_led && self.node.is_deleted(topic.id) {

@@ -152,6 +152,8 @@ fn greet(cluster: &Arc<Cluster>, mut stream: TcpStream, place: Place) -> io::Res
         *older.turn.lock() = false;
     }
     let ended = receive(&node, peer.node_id, &mut stream, &incoming);
+    // The list of streams keeps the socket open, and nobody reads it any more.
+    _ = incoming.stream.shutdown(Shutdown::Both);
     *incoming.heard.lock() = None;
     let is_newest = *incoming.turn.lock();
     if is_newest {

@@ -23,6 +23,8 @@ pub(super) struct Cache {
     pub(super) noted_at: JournalPosition,
     /// The index of the last batch that was taken in this life.
     pub(super) last_batch: u64,
+    /// The same of those that have counted without a sync.
+    pub(super) counted: u64,
     /// No change of the members stands behind this index.
     pub(super) last_change: u64,
     /// Ticks since a batch came.
@@ -38,6 +40,7 @@ impl Cache {
             noted,
             noted_at,
             last_batch: 0,
+            counted: 0,
             last_change,
             idle_ticks: 0,
             dirty_ticks: 0,
@@ -47,6 +50,7 @@ impl Cache {
     /// The entries from `index` on are gone.
     pub(super) fn cut(&mut self, index: u64) {
         self.last_batch = self.last_batch.min(index - 1);
+        self.counted = self.counted.min(index - 1);
         self.last_change = self.last_change.min(index - 1);
     }
 
@@ -123,7 +127,7 @@ impl Core {
         }
     }
 
-    /// At each tick: the journal is told when all is synced, and nothing has come for a while or is to count before its sync. While
+    /// At each tick: the journal is told when all is synced that has counted, and nothing has come for a while or is to count before its sync. While
     /// that is not durable a power cut casts a doubt too many.
     pub(super) fn tick_cache(&mut self) {
         if !self.cache.noted.is_on {
@@ -131,8 +135,8 @@ impl Core {
         }
         self.cache.dirty_ticks += u64::from(self.node.store().log.is_dirty());
         self.cache.idle_ticks += 1;
-        let is_over = self.cache.idle_ticks > IDLE_TICKS || self.durability == Durability::Synced;
-        if is_over && self.synced.0 >= self.cache.last_batch {
+        let is_over = self.cache.idle_ticks > IDLE_TICKS || !self.may_cache();
+        if is_over && self.synced.0 >= self.cache.counted {
             self.note_caching(false);
         }
     }

@@ -1,8 +1,10 @@
 //! Elections with replicas that may have lost batches which they had reported: see [`caching`](super::caching).
 //!
 //! Such a replica cannot tell whether a candidate has all that is committed. Its vote says in which term it may have lost some,
-//! and counts for a candidate with an entry of a later one. Else it counts only together with the votes of all voters: then the
-//! longest log wins, and nothing is lost that any of them still has. So no replica ever has to take back what it has shown.
+//! and counts for a candidate that has led that term, or has an entry of a later one. Else it counts only together with
+//! the votes of all voters: then the longest log wins, and nothing is lost that any of them still has.
+//!
+//! Invariant: no replica ever has to take back what it has shown.
 
 use std::collections::BTreeSet;
 
@@ -18,12 +20,14 @@ pub(super) struct Ballot {
     /// Whether they are pre-votes, and the term.
     of: Option<(MessageType, u64)>,
     granted: BTreeSet<u64>,
+    /// The last term that it has led in this life: of that it has all.
+    led: u64,
 }
 
 impl Core {
     /// Whether this replica's log may lack what was lost in that term.
     fn may_lack(&self, lost_in: u64) -> bool {
-        lost_in > 0 && self.node.raft.raft_log.last_term() <= lost_in
+        lost_in > self.ballot.led && self.node.raft.raft_log.last_term() <= lost_in
     }
 
     /// Has its answers say that it is in doubt, if it is.
@@ -46,6 +50,9 @@ impl Core {
                 .try_for_each(|vote| self.node.step(vote));
         }
         let raft = &self.node.raft;
+        if raft.state == StateRole::Leader {
+            self.ballot.led = raft.term;
+        }
         let ends_term = message.msg_type == MessageType::MsgAppendResponse
             && raft.state == StateRole::Leader
             && message.term == raft.term + 1

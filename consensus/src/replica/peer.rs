@@ -138,7 +138,9 @@ impl Core {
             MessageType::MsgTimeoutNow => self.node.raft.state != StateRole::Leader && !self.is_persisted(),
             _ => false,
         };
-        if message.msg_type == MessageType::MsgHeartbeat && message.commit > self.node.store().last() {
+        // A leader whose term is over has to hear that.
+        let is_heartbeat = message.msg_type == MessageType::MsgHeartbeat && message.term >= self.node.raft.term;
+        if is_heartbeat && message.commit > self.node.store().last() {
             // Raft would not survive it: a tail that was reported to that leader is gone.
             tracing::error!(group = ?self.group, commit = message.commit, "a leader has committed more than is here");
             return false;

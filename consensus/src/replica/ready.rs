@@ -201,6 +201,9 @@ impl Core {
             if last_batch > held || !self.is_synced(journal) {
                 break;
             }
+            if last_batch > self.synced.0 {
+                self.cache.counted = last_batch;
+            }
             let front = self.unpersisted.pop_front().expect("just seen");
             self.outbound.extend(front.messages);
             any = true;

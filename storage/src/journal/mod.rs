@@ -52,6 +52,7 @@ mod group_state;
 mod record;
 mod recovery;
 mod rewrite;
+mod witness;
 
 #[cfg(test)]
 mod crash_tests;
@@ -110,7 +111,7 @@ pub struct Journal {
     dir: PathBuf,
     state: Mutex<State>,
     /// Held during a sync: one at a time, the next one finds its work done. Taken before `state`, never while it is held.
-    syncing: Mutex<()>,
+    syncing: Mutex<witness::Witness>,
 }
 
 #[derive(Debug)]
@@ -221,7 +222,7 @@ impl Journal {
     /// meanwhile. A failed sync poisons the journal until the node restarts.
     pub fn sync(&self) -> Result<JournalPosition, JournalError> {
         let wanted = self.state.lock().sound()?.written();
-        let _one_at_a_time = self.syncing.lock();
+        let witness = self.syncing.lock();
         let mut state = self.state.lock();
         if state.sound()?.synced >= wanted {
             return Ok(JournalPosition(state.synced));
@@ -229,6 +230,9 @@ impl Journal {
         let covers = state.begin_sync();
         drop(state);
         let result = covers.file.sync_data();
+        if result.is_ok() {
+            witness.tell(covers.generation, covers.len);
+        }
         self.state.lock().end_sync(covers, result)
     }
 

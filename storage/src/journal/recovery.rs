@@ -74,7 +74,7 @@ pub(super) fn open(disk: Arc<dyn Disk>, data_dir: &Path) -> Result<(Journal, Rec
             disk,
             dir,
             state: Mutex::new(state),
-            syncing: Mutex::new(()),
+            syncing: Mutex::default(),
         },
         recovered,
     ))

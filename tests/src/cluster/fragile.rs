@@ -32,6 +32,11 @@ impl World {
     /// While batches flow, and one node lags a little: some lose their power and are back at once, and another may be killed.
     pub(super) fn cut_caches(&mut self) -> Result<(), Broken> {
         let lagging = self.random.between(1, self.options.nodes as u64) as i32;
+        if self.random.percent(30) {
+            // Or it alone loses its power, and the leader may stay.
+            self.lose_power(lagging);
+            return Ok(());
+        }
         let until = self.now + self.random.between(0, 150);
         self.member_mut(lagging).paused_until = until;
         self.run_until(until)?;

@@ -84,8 +84,8 @@ impl Cluster {
         .await
     }
 
-    /// The partitions whose replicas are being changed.
-    pub async fn reassigned(&self) -> Result<Vec<TopicPartition>, ClientError> {
+    /// The partitions whose replicas are being changed, each with the brokers that are to lose theirs.
+    pub async fn reassigned(&self) -> Result<BTreeMap<TopicPartition, Vec<i32>>, ClientError> {
         let request = ListPartitionReassignmentsRequest::default()
             .with_timeout_ms(self.timeout_ms())
             .with_topics(None);
@@ -99,7 +99,12 @@ impl Cluster {
                 topic
                     .partitions
                     .iter()
-                    .map(|it| name(&it.partition_index))
+                    .map(|it| {
+                        (
+                            name(&it.partition_index),
+                            it.removing_replicas.iter().map(|id| id.0).collect(),
+                        )
+                    })
                     .collect::<Vec<_>>()
             });
             Ok(partitions.collect())

@@ -145,6 +145,18 @@ fn plan(node: i32, topics: &[Topic], nodes: &[Node], tables: &BTreeSet<String>) 
     (moved, stay)
 }
 
+/// The topics as they will be when the moves are over that are under way.
+fn after_moves(mut topics: Vec<Topic>, leaving: &BTreeMap<TopicPartition, Vec<i32>>) -> Vec<Topic> {
+    for topic in &mut topics {
+        for partition in &mut topic.partitions {
+            if let Some(leaving) = leaving.get(&(topic.name.clone(), partition.index)) {
+                partition.replicas.retain(|id| !leaving.contains(id));
+            }
+        }
+    }
+    topics
+}
+
 pub(super) fn run(args: &DrainArgs) -> Result<(), ToolError> {
     block_on(async {
         let cluster = args.cluster.connect().await?;
@@ -159,6 +171,7 @@ pub(super) fn run(args: &DrainArgs) -> Result<(), ToolError> {
                 known.join(", ")
             )));
         }
+        let topics = after_moves(topics, &cluster.reassigned().await?);
         let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
         let tables = cluster.setting_of_topics(&names, "kv.enable").await.unwrap_or_default();
         let tables = tables
@@ -184,10 +197,10 @@ pub(super) fn run(args: &DrainArgs) -> Result<(), ToolError> {
             let mut said = 0;
             loop {
                 let left = cluster.reassigned().await?;
-                let left = left
-                    .iter()
-                    .filter(|it| targets.iter().any(|(target, _)| target == *it))
-                    .count();
+                let is_awaited = |(name, leaving): &(&TopicPartition, &Vec<i32>)| {
+                    leaving.contains(&args.node) || targets.iter().any(|(target, _)| target == *name)
+                };
+                let left = left.iter().filter(is_awaited).count();
                 if left == 0 {
                     break;
                 }
@@ -248,6 +261,14 @@ mod tests {
     fn planned(replicas: &[&[i32]], nodes: &[Node]) -> (Vec<Vec<i32>>, Vec<String>) {
         let (moved, stay) = plan(2, &[topic(replicas)], nodes, &BTreeSet::new());
         (moved.into_iter().map(|it| it.replicas).collect(), stay)
+    }
+
+    #[test]
+    fn a_replica_that_is_leaving_is_not_called_back() {
+        let leaving = BTreeMap::from([(("t".to_owned(), 0), vec![4])]);
+        let topics = after_moves(vec![topic(&[&[1, 2, 4]])], &leaving);
+        let (moved, _) = plan(2, &topics, &[node(1, None), node(3, None)], &BTreeSet::new());
+        assert_eq!(moved[0].replicas, [1, 3]);
     }
 
     #[test]

@@ -34,13 +34,17 @@ pub struct ProducerIdsExhausted {
 }
 
 /// The next block of producer ids for a broker. None of the ids in it is in `remembered`: those that partitions know.
+/// `epoch`: that of a cluster's controller, else 0. Metadata that was founded anew skips terms, and so the blocks that it may have lost.
 pub fn allocate_producer_ids(
     image: &Image,
     broker_id: i32,
+    epoch: i32,
     size: u32,
     remembered: &BTreeSet<i64>,
 ) -> Result<Decision<ProducerIdBlock>, ProducerIdsExhausted> {
-    let mut first = image.next_producer_id();
+    let mut first = image
+        .next_producer_id()
+        .max((i64::from(epoch) / consensus::TERMS_SKIPPED as i64) << 32);
     for id in remembered.range(first..) {
         if id - first >= i64::from(size) {
             break;
@@ -60,4 +64,20 @@ pub fn allocate_producer_ids(
         records: vec![record],
         response: ProducerIdBlock { first, size },
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn metadata_that_was_founded_anew_gives_no_id_that_a_lost_block_may_have_had() {
+        let first = |epoch| {
+            allocate_producer_ids(&Image::empty("c"), 1, epoch, 10, &BTreeSet::new())
+                .unwrap()
+                .response
+                .first
+        };
+        assert_eq!([7, 1_007, 2_500].map(first), [0, 1 << 32, 2 << 32]);
+    }
 }

@@ -49,8 +49,22 @@ pub(crate) fn name_aside(dir: &Path, topic_id: Uuid, suffix: &str) -> PathBuf {
     PathBuf::from(format!("{}.{}{suffix}", dir.display(), topic_id.simple()))
 }
 
+/// Keeps a log, if it is there, for the operator: the partition whose directory is `dir` was founded anew without it.
+pub(crate) fn keep_left_out(disk: &dyn Disk, log: &Path, dir: &Path, topic_id: Uuid) -> io::Result<()> {
+    if disk
+        .list(log)
+        .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+    {
+        return Ok(());
+    }
+    let kept = stray_name(disk, dir, topic_id);
+    say::warn!(kept = %kept.display(), "the partition has gone on without this log, which may have records that were given up");
+    move_dir(disk, log, &kept)?;
+    disk.sync_dir(dir.parent().unwrap_or(Path::new(".")))
+}
+
 /// A free name under which a directory is kept for the operator.
-pub(super) fn stray_name(disk: &dyn Disk, dir: &Path, topic_id: Uuid) -> PathBuf {
+fn stray_name(disk: &dyn Disk, dir: &Path, topic_id: Uuid) -> PathBuf {
     let name = |suffix: &str| name_aside(dir, topic_id, suffix);
     let is_free = |aside: &PathBuf| {
         disk.list(aside)

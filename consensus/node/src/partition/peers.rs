@@ -200,6 +200,7 @@ impl Partition {
                 company.ticks.store(false, Ordering::SeqCst);
                 return;
             }
+            let end = self.reader.end_offset();
             let is_tick = company.ticks.swap(false, Ordering::SeqCst);
             if is_tick {
                 _ = replica.tick();
@@ -216,6 +217,8 @@ impl Partition {
                 company.waiting_bytes.fetch_sub(bytes, Ordering::Relaxed);
                 _ = replica.step(message, came_ms);
             }
+            self.unflushed
+                .fetch_add((self.reader.end_offset() - end).max(0) as u64, Ordering::Relaxed);
             let (has_failed, needs_flush) = (replica.role() == Role::Down, self.is_flush_due(&replica));
             drop(replica);
             if is_tick {

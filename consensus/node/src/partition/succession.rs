@@ -5,16 +5,16 @@
 //! its log. A start goes on from any point.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use consensus::{ReplicaError, epoch_of};
+use consensus::ReplicaError;
 use storage::disk::{Disk, move_dir};
 use storage::journal::Record;
 use storage::log::StopKind;
 use storage::planted::{Bug, is_planted};
 use uuid::Uuid;
 
-use super::directory::{has_no_records, name_aside, stray_name};
+use super::directory::{has_no_records, keep_left_out, name_aside};
 use super::open::OpenPartition;
 use crate::metadata::image::Image;
 use crate::say;
@@ -29,13 +29,20 @@ impl OpenPartition<'_> {
             return Ok(());
         }
         let own = Record::Member(self.member);
-        match (self.state.member, self.refounded) {
-            (_, Some(refounded)) if refounded.member == self.member => self.refound(refounded.term),
-            (Some(before), refounded) if !is_planted(Bug::SuccessorKeepsLog) => {
-                let is_left_out = refounded.is_some_and(|it| epoch_of(before) < epoch_of(it.member));
-                self.put_aside(is_left_out).map_err(|error| {
-                    ReplicaError::Unavailable(format!("rename {}: {error}", self.files.dir.display()))
-                })?;
+        let dir = self.files.dir.clone();
+        let refused = |error| ReplicaError::Unavailable(format!("rename {}: {error}", dir.display()));
+        let is_left_out = self
+            .refounded
+            .zip(self.state.member)
+            .is_some_and(|(it, before)| it.leaves_out(before));
+        if is_left_out {
+            // It may have more than any replica that is sound.
+            keep_left_out(&*self.files.disk, &self.damaged_dir(), &dir, self.id.topic_id).map_err(refused)?;
+        }
+        match self.refounded {
+            Some(refounded) if refounded.member == self.member => self.refound(refounded.term),
+            _ if self.state.member.is_some() && !is_planted(Bug::SuccessorKeepsLog) => {
+                self.put_aside(is_left_out).map_err(refused)?;
                 self.note(vec![Record::GroupRemoved, own])
             }
             // It is synced with the first of its promises, and before any metadata that names a successor.
@@ -64,24 +71,21 @@ impl OpenPartition<'_> {
         Ok(())
     }
 
-    /// A log that was left out when its group was founded anew may have the only copy of what was lost: it is for the operator to
-    /// remove.
+    fn damaged_dir(&self) -> PathBuf {
+        name_aside(&self.files.dir, self.id.topic_id, DAMAGED_SUFFIX)
+    }
+
     fn put_aside(&self, is_left_out: bool) -> io::Result<()> {
-        let (disk, dir) = (&*self.files.disk, &self.files.dir);
-        let damaged = name_aside(dir, self.id.topic_id, DAMAGED_SUFFIX);
+        let (disk, dir, damaged) = (&*self.files.disk, &self.files.dir, self.damaged_dir());
         match has_no_records(disk, dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Ok(true) => disk.remove_dir_all(dir)?,
+            _ if is_left_out => keep_left_out(disk, dir, dir, self.id.topic_id)?,
             // This one was still being made in the place of that one.
-            _ if !is_left_out && disk.list(&damaged).is_ok() => disk.remove_dir_all(dir)?,
+            _ if disk.list(&damaged).is_ok() => disk.remove_dir_all(dir)?,
             _ => {
-                let kept = if is_left_out {
-                    stray_name(disk, dir, self.id.topic_id)
-                } else {
-                    damaged
-                };
-                say::warn!(dir = %dir.display(), kept = %kept.display(), "this replica is made anew from its leader");
-                move_dir(disk, dir, &kept)?;
+                say::warn!(dir = %dir.display(), kept = %damaged.display(), "this replica is made anew from its leader");
+                move_dir(disk, dir, &damaged)?;
             }
         }
         disk.sync_dir(dir.parent().unwrap_or(Path::new(".")))

@@ -10,9 +10,9 @@ use crate::{Leader, Node};
 const NAMED_MS: u64 = 2_000;
 
 impl Node {
-    /// Who may lead a partition of which this node knows no leader: one of those that it does not hear, if with them a majority may
-    /// be there. Its epoch is the last one known, so that a client that knows of a later one stays with that.
-    pub fn unheard_leader(&self, group: GroupId, known: &Partition) -> Option<Leader> {
+    /// Who may lead a partition whose replica here knows no leader: who has said so last, else one of those that are not heard, if
+    /// with them a majority may be there. The epoch is the last one known, so that a client that knows of a later one stays with that.
+    pub fn likely_leader(&self, group: GroupId, known: &Partition) -> Option<Leader> {
         let last = self.peers.leaders().last(group)?;
         let own = self.meta.node_id;
         let is_out = |id: i32| {
@@ -20,6 +20,12 @@ impl Node {
                 || (self.living_leader(self.held.metadata.id).is_some()
                     && self.image().broker(id).is_none_or(|it| it.fenced))
         };
+        if last.node_id != own && !last.in_sync.is_empty() && !is_out(last.node_id) {
+            return Some(Leader {
+                node_id: last.node_id,
+                epoch: last.epoch,
+            });
+        }
         let may_run: Vec<i32> = known
             .replicas
             .iter()
@@ -31,10 +37,7 @@ impl Node {
             return None;
         }
         let turn = (self.ground.clock.monotonic_ms() / NAMED_MS) as usize;
-        let node_id = match unheard.contains(&last.node_id) {
-            true => last.node_id,
-            false => unheard[turn % unheard.len()],
-        };
+        let node_id = unheard[turn % unheard.len()];
         Some(Leader {
             node_id,
             epoch: last.epoch,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use consensus::{Offer, Replica, node_of};
+use storage::disk::NoRoom;
 use storage::journal::{CleanedSegment, EpochStart, GroupId};
 use storage::log::{IncomingLog, LogError, install_dir};
 
@@ -152,6 +153,18 @@ impl Node {
             return None;
         }
         let dir = &partition.reader().files().dir;
+        let bytes = manifest
+            .segments
+            .iter()
+            .fold(0u64, |sum, (_, _, size)| sum.saturating_add(*size));
+        if !self.room.has_for(bytes) {
+            // What an earlier try has left takes room, too.
+            self.drop_incoming(group);
+            return Some(Err(LogError::Full {
+                path: dir.clone(),
+                room: NoRoom::Device,
+            }));
+        }
         let (producers, from) = (&manifest.producers, manifest.producers_from);
         let now_ms = self.ground.clock.wall_ms();
         Some(IncomingLog::begin(&self.ground.disk, dir, producers, from, now_ms))

@@ -45,17 +45,7 @@ impl Renewed {
 /// Sorts the replicas of a group so that the one which has most comes first. A damaged one does only if more of it can be read
 /// than any other has.
 fn best_first(survivors: &mut [Stranded]) {
-    let sound = survivors.iter().filter(|it| !it.is_damaged).map(|it| it.end).max();
-    survivors.sort_by_key(|it| {
-        let has_more = it.is_damaged && Some(it.end) > sound;
-        std::cmp::Reverse((
-            has_more,
-            !it.is_damaged,
-            it.reach.last_term,
-            it.reach.last_index,
-            it.end,
-        ))
-    });
+    survivors.sort_by_key(|it| std::cmp::Reverse((it.reach.last_term, it.end, !it.is_damaged, it.reach.last_index)));
 }
 
 impl Node {
@@ -129,15 +119,15 @@ mod tests {
 
     #[test]
     fn the_survivor_with_the_newest_entry_is_the_best_unless_a_damaged_one_has_more() {
-        // The term of each one's last entry, 0 where it is damaged, and its end.
-        let best = |all: &[(u64, i64)]| {
-            let survivor = |(&(last_term, end), member): (&(u64, i64), u64)| Stranded {
+        // The term of each one's last entry, negative where it is damaged, and its end.
+        let best = |all: &[(i64, i64)]| {
+            let survivor = |(&(last_term, end), member): (&(i64, i64), u64)| Stranded {
                 group: GROUP,
                 member,
-                is_damaged: last_term == 0,
+                is_damaged: last_term < 0,
                 reach: Reach {
-                    last_term,
-                    last_index: end as u64 * last_term.min(1),
+                    last_term: last_term.unsigned_abs(),
+                    last_index: 0,
                     term: 9,
                 },
                 end,
@@ -152,8 +142,9 @@ mod tests {
             2,
             "what a deposed leader had more was never committed"
         );
-        assert_eq!(best(&[(0, 60), (2, 60)]), 2);
-        assert_eq!(best(&[(2, 5), (0, 40), (0, 60)]), 3);
+        assert_eq!(best(&[(-2, 60), (2, 60)]), 2);
+        assert_eq!(best(&[(-2, 90), (3, 60)]), 2);
+        assert_eq!(best(&[(2, 5), (-2, 40), (-2, 60)]), 3);
     }
 
     #[test]

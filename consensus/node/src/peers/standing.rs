@@ -44,7 +44,7 @@ pub struct NodeStanding {
     pub replicas: usize,
     /// Partitions with three replicas and more that would have no leader without it now.
     pub needed_by: Vec<PartitionName>,
-    /// Partitions with one or two replicas, which have no leader without it.
+    /// Partitions with one or two replicas, which have no leader without it; and those of which none is left.
     pub not_spread: Vec<PartitionName>,
 }
 
@@ -139,7 +139,14 @@ fn count(
     let replicas: Vec<i32> = partition.target().collect();
     // Without a leader nobody knows who could be one.
     let indispensable = led.as_ref().map_or(&partition.replicas, |led| &led.indispensable);
-    need(nodes, indispensable, &name, replicas.len() >= REDUNDANT_FROM);
+    // With all of them gone it can only begin anew, on an empty node in the place of one.
+    let is_any_left = partition.replicas.iter().any(|id| (known.lives)(*id));
+    need(
+        nodes,
+        indispensable,
+        &name,
+        is_any_left && replicas.len() >= REDUNDANT_FROM,
+    );
     let in_sync = led.as_ref().map_or(&[][..], |led| &led.in_sync);
     let in_sync: Vec<i32> = replicas.iter().copied().filter(|id| in_sync.contains(id)).collect();
     let lacks = in_sync.len() < replicas.len() || partition.is_changing();
@@ -271,6 +278,18 @@ mod tests {
             .map(|(replicas, index)| Record::Partition(Partition::created(replicas, replicas).record(topic_id, index)));
         let records: Vec<Record> = (1..=3).map(broker).chain([topic]).chain(partitions).collect();
         Image::empty("c").after(&records, 9, 1).expect("it fits")
+    }
+
+    #[test]
+    fn a_node_is_given_up_where_no_replica_is_left_to_recover_from() {
+        let image = image(&[&[3, 4, 5]]);
+        let known = Known {
+            image: &image,
+            leader_of: &|_| None,
+            lives: &|id| id < 3,
+            stranded: &|_, _| Vec::new(),
+        };
+        assert_eq!(standing(&known).nodes[2].not_spread, [("t".into(), 0)]);
     }
 
     #[test]

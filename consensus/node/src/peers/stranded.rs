@@ -25,7 +25,7 @@ pub struct Stranded {
     pub group: GroupId,
     /// The replica.
     pub member: u64,
-    /// Whether it is damaged: then it knows no more than its term and where its good batches end.
+    /// Whether it is damaged: then all is said of its good batches, and it knows no index.
     pub is_damaged: bool,
     /// How far it has come in Raft.
     pub reach: Reach,
@@ -121,7 +121,8 @@ impl Node {
             if is_damaged || (reach.is_some() && now_ms >= since_ms + LEADERLESS_MS) {
                 let by_journal = || Reach {
                     term: self.ground.journal.group(group).map_or(0, |it| it.hard_state.term),
-                    ..Reach::default()
+                    last_term: partition.end().epoch.max(0) as u64,
+                    last_index: 0,
                 };
                 stranded.push(Stranded {
                     group,

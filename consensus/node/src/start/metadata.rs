@@ -86,6 +86,7 @@ impl RecoverMetadata {
             return Err(StartError::JournalLost(data_dir));
         }
         let (journal, recovered) = Journal::open(disk.clone(), &data_dir)?;
+        journal.keep_witness()?;
         let boot_id = disk.boot_id(&data_dir).map_err(|source| StartError::Io {
             path: "the boot id".into(),
             source,

@@ -164,6 +164,9 @@ impl OpenNode {
         if recovered.is_new {
             self.check_new()?;
         }
+        if meta.place.is_some() {
+            journal.keep_witness()?;
+        }
         let ground = Arc::new(Ground {
             disk: self.disk.clone(),
             data_dir: self.data_dir.clone(),

@@ -54,7 +54,20 @@ pub(super) fn remove(
             continue;
         }
         let left = partitions().find(|(topic, index)| format!("{}-{index}", topic.name) == entry.name);
-        let left = left.map(|(topic, _)| topic.id);
+        let is_left_out = |topic: &Topic, index: usize| {
+            let group = GroupId {
+                topic_id: topic.id,
+                partition: index as i32,
+            };
+            let member = recovered.groups.get(&group).and_then(|state| state.member);
+            topic.partitions[index]
+                .refounded()
+                .zip(member)
+                .is_some_and(|(it, member)| it.leaves_out(member))
+        };
+        let left = left
+            .filter(|(topic, index)| !is_left_out(topic, *index))
+            .map(|(topic, _)| topic.id);
         clear_up(ground, &entry.name, &|id| deleted.contains(&id) || left == Some(id));
     }
     let gone: Vec<_> = recovered

@@ -462,7 +462,7 @@ fn decide_change(
             }
             decision.records
         }
-        Change::ProducerIds => match allocate_producer_ids(context.image, 1, 1000, &BTreeSet::new()) {
+        Change::ProducerIds => match allocate_producer_ids(context.image, 1, 0, 1000, &BTreeSet::new()) {
             Ok(decision) => {
                 after.next_producer_id += 1000;
                 decision.records

@@ -25,7 +25,7 @@ fn a_broker_registers_once_and_again_when_its_address_changes() {
 fn blocks_of_producer_ids_follow_each_other() {
     let mut cluster = Cluster::of(1);
     let block = |cluster: &mut Cluster| {
-        let decision = allocate_producer_ids(&cluster.image, 1, 1000, &BTreeSet::new()).unwrap();
+        let decision = allocate_producer_ids(&cluster.image, 1, 0, 1000, &BTreeSet::new()).unwrap();
         cluster.apply(decision)
     };
     assert_eq!(block(&mut cluster), ProducerIdBlock { first: 0, size: 1000 });
@@ -44,7 +44,7 @@ fn producer_ids_that_partitions_know_are_passed_over() {
     let cluster = Cluster::of(1);
     let first = |remembered: &[i64]| {
         let remembered = remembered.iter().copied().collect();
-        let decision = allocate_producer_ids(&cluster.image, 1, 1000, &remembered);
+        let decision = allocate_producer_ids(&cluster.image, 1, 0, 1000, &remembered);
         decision.map(|decision| decision.response.first)
     };
     assert_eq!(first(&[1000, i64::MAX]), Ok(0));
@@ -63,8 +63,8 @@ fn the_last_producer_ids_are_not_overrun() {
     });
     let image = cluster.image.after(&[record], 1, 1).unwrap();
     assert_eq!(
-        allocate_producer_ids(&image, 1, 1000, &BTreeSet::new()),
+        allocate_producer_ids(&image, 1, 0, 1000, &BTreeSet::new()),
         Err(ProducerIdsExhausted { next, size: 1000 })
     );
-    assert!(allocate_producer_ids(&image, 1, 999, &BTreeSet::new()).is_ok());
+    assert!(allocate_producer_ids(&image, 1, 0, 999, &BTreeSet::new()).is_ok());
 }

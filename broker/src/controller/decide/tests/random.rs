@@ -100,7 +100,8 @@ fn serve(cluster: &mut Cluster, request: Request) {
             cluster.decide(|context, ids| auto_create_topics(context, names.iter().map(|name| &**name), ids));
         }
         Request::ProducerIds => {
-            let decision = allocate_producer_ids(&cluster.image, 1, PRODUCER_ID_BLOCK_SIZE, &BTreeSet::new()).unwrap();
+            let decision =
+                allocate_producer_ids(&cluster.image, 1, 0, PRODUCER_ID_BLOCK_SIZE, &BTreeSet::new()).unwrap();
             cluster.apply(decision);
         }
         Request::Register(id, port) => {

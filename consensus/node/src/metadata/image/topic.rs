@@ -61,6 +61,13 @@ pub struct Refounded {
     pub term: u64,
 }
 
+impl Refounded {
+    /// Whether a member is of the group as it was before: its log may have the only copy of what was given up.
+    pub fn leaves_out(self, member: u64) -> bool {
+        consensus::epoch_of(member) < consensus::epoch_of(self.member)
+    }
+}
+
 impl Topic {
     /// The partition of that index.
     pub fn partition(&self, index: i32) -> Option<&Partition> {

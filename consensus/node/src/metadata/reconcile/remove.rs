@@ -81,6 +81,14 @@ impl Reconciler {
             is_elsewhere || self.metadata.deleted.lock().contains(&partition.id.topic_id),
             "{partition} was to be removed, and the metadata says neither that it was deleted nor that others hold it"
         );
+        let refounded = in_image.and_then(|known| known.refounded());
+        let is_left_out = refounded.is_some_and(|it| it.leaves_out(partition.member));
+        if is_left_out
+            && let Err(error) = directory::keep_left_out(&*self.ground.disk, &dir, &dir, partition.id.topic_id)
+        {
+            say::warn!(%partition, %error, "a log is put aside at the next start");
+            return;
+        }
         if is_elsewhere {
             // The next replica here is another member. Before its directory has this name nothing is left of this one.
             let gone = self.ground.journal.append(&[(partition.id, Record::GroupRemoved)]);
@@ -88,7 +96,7 @@ impl Reconciler {
                 say::warn!(%partition, %error, "cannot note that a replica is gone");
             }
         }
-        if self.is_partitions_own(partition, &dir) {
+        if !is_left_out && self.is_partitions_own(partition, &dir) {
             let aside = directory::name_aside(&dir, partition.id.topic_id, DELETE_SUFFIX);
             if let Err(error) = self.ground.disk.rename(&dir, &aside) {
                 // As on an overlay filesystem, where it is in a lower layer. Its name is to be free at once.
