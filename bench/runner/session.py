@@ -83,6 +83,8 @@ class Session:
                 arena.probes.take(row.probes, self._choice.seconds)
                 arena.medium.ballast.fill()
             load = kinds.KINDS[row.kind](arena, name, row)
+            if load.get("requests") == 0:
+                raise Failure("no request was answered while it was measured")
         except Failure as problem:
             error = str(problem)
             self.failed += 1

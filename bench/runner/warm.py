@@ -8,7 +8,7 @@ from .load import Topic, call, on
 JVM_SECONDS = 25
 JVM_QUICK_SECONDS = 12
 # Three of them compile the same code on the same cores.
-JVMS_SECONDS = 75
+JVMS_SECONDS = 70
 MAX_SECONDS = 90
 STEADY = 1.10
 READINGS = 3
@@ -54,7 +54,7 @@ def _cluster_reading(cluster: Cluster, seconds: float) -> tuple[float, float]:
     common = [*on(cluster), "--warm-seconds", 0, "--max-bytes", MAX_BYTES // 3, "--acks", "all"]
     with Topic(cluster, 6) as topic:
         batches, _, singles = (call("produce", *topic.options(), *common, "--seconds", seconds * share,
-                                    *load[:load.index("--acks")]) for load, share in zip(PRODUCES, (2, 0.5, 2)))
+                                    *load[:load.index("--acks")]) for load, share in zip(PRODUCES, (4, 1, 4)))
     return _rate(batches), _rate(singles)
 
 

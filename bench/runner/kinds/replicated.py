@@ -12,6 +12,8 @@ from harness.process import Failure
 IDLE_SETTLE_SECONDS = 3
 # Kills fall anywhere between two ticks of a broker's clock.
 JITTER_SECONDS = 0.1
+# A follower of Kafka's that asks for a new partition before its leader knows it waits so long: that is not what is measured.
+KAFKA_BACKOFF_SECONDS = 1
 RECORD_BYTES = 1000
 # A quick look has this part of the kills, the partitions and the bytes.
 QUICK = 10
@@ -21,7 +23,7 @@ def produce(arena, name: str, row) -> dict:
     """At full rate. A majority may answer while the third broker lags, so it is noted how much that one has."""
     cluster = arena.server(name)
     with Topic(cluster, row.partitions) as topic:
-        load = call("produce", *on(cluster), *topic.options(), *row.arguments(), *times(arena),
+        load = call("produce", *on(cluster), *topic.options(), *row.arguments(), *_times(arena, name, row),
                     "--max-bytes", arena.max_bytes())
         held = [sum(map(media.size, broker.data.glob(f"{topic.name}-*"))) for broker in members(cluster)]
     return load | {"held_bytes": held}
@@ -33,7 +35,7 @@ def tenth(arena, name: str, row) -> dict:
     rate = (arena.median(row.load["of"], "kafka", "requests_per_s") or row.load["expected"]) / 10
     with Topic(cluster, row.partitions) as topic:
         return call("produce", *on(cluster), *topic.options(), *row.arguments("of", "expected"), "--rate", rate,
-                    *times(arena, row.times))
+                    *_times(arena, name, row))
 
 
 def catch_up(arena, name: str, row) -> dict:
@@ -75,6 +77,10 @@ def idle(arena, name: str, row) -> dict:
         memory = max(map(sampler.rss_anon, pids(cluster)))
         arena.discard(name)
     return {"idle_cpu_percent": 100 * max(cores), "rss_anon": memory}
+
+
+def _times(arena, name: str, row) -> list[object]:
+    return times(arena, row.times, first=KAFKA_BACKOFF_SECONDS if name == "kafka" else 0)
 
 
 def _sized(arena, count: int) -> int:
