@@ -24,7 +24,8 @@ def _produce(name: str, load: dict, factor: float, rate: str = "mb_per_s") -> Ro
 
 def _perf(name: str, size: int, expected: int) -> Row:
     return _row(name, "perf_produce", {"record_bytes": size, "acks": "all", "properties": (), "expected": expected},
-                at_least("records_per_s", 1.5, KAFKA), rate="records_per_s", cpu="cpu_s_per_gb", times=2, max_rounds=2)
+                at_least("records_per_s", 1.5, KAFKA), rate="records_per_s", cpu="cpu_s_per_gb", times=2, extra_seconds=4,
+                max_rounds=2)
 
 
 def _alone(shape: str, rate: str) -> Row:

@@ -56,7 +56,7 @@ class Target:
     def check(self, summary: Summary, row: str) -> "Verdict":
         value = summary.median(row, self.server, self.metric)
         base = self.of.figure(summary, row, self.server, self.metric) if self.of else 0
-        if value is None or base is None:
+        if value is None or base is None or (base == 0 and not self.plus):
             return Verdict(self, None, None)
         limit = self.factor * base + self.plus
         reached = value <= limit if self.is_most else value >= limit

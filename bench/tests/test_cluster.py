@@ -43,6 +43,10 @@ class Cluster(unittest.TestCase):
         lines = self.report(result("produce/16k", "kafka", load(1000), run=OLD), result("produce/16k", "weir", load(9000)))
         self.assertIn(["produce/16k", "MB/s ≥ 5 × kafka", "", "not known", "not known"], lines)
 
+    def test_there_is_no_ratio_to_nothing(self) -> None:
+        lines = self.report(result("produce/16k", "kafka", load(0)), result("produce/16k", "weir", load(9000)))
+        self.assertIn(["produce/16k", "MB/s ≥ 5 × kafka", "0", "not known", "not known"], lines)
+
     def test_refused_requests_are_named(self) -> None:
         self.report(result("produce/1m", "weir", load(9000) | {"errors": 3, "error_code": 6}))
         self.assertIn("3 requests were refused, the last with error 6", paths.CLUSTER_REPORT.read_text())
