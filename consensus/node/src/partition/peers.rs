@@ -251,7 +251,8 @@ impl Partition {
     pub(crate) fn tend(self: &Arc<Self>) {
         self.take_in();
         self.read_on();
-        while let Some(Some(lacking)) = self.with_replica(|replica| Ok(replica.take_catch_up())) {
+        // One read, then other groups have their turn: who lets go of the replica asks again while more is wanted.
+        if let Some(Some(lacking)) = self.with_replica(|replica| Ok(replica.take_catch_up())) {
             let read = lacking.read();
             self.with_replica(|replica| replica.caught_up(read));
         }
