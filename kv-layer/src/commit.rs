@@ -13,9 +13,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use consensus::BatchEnd;
+use consensus::{AppendError, BatchEnd};
 use model::{Error, Result};
 use node::{Commit, Committed};
+use serde::{Deserialize, Serialize};
 use storage::record_batch::{BatchHeader, ProducedBatch};
 
 use crate::Table;
@@ -34,7 +35,7 @@ pub const MOST_BYTES_TOGETHER: usize = 16 << 20;
 /// Bytes of one batch, unless one record has more.
 const MAX_BATCH_BYTES: usize = 1 << 20;
 /// What a record has beside key and value, and a batch beside its records, at most.
-const FRAME_BYTES: usize = 128;
+pub(crate) const FRAME_BYTES: usize = 128;
 
 /// One write of one row.
 #[derive(Debug, Clone)]
@@ -50,7 +51,7 @@ pub struct Write {
 }
 
 /// What has to hold of a row that is written.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OnlyIf {
     /// Nothing.
     Always,
@@ -65,7 +66,7 @@ pub enum OnlyIf {
 }
 
 /// What became of a write.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
     /// It is the record at this offset.
     Written(i64),
@@ -74,7 +75,7 @@ pub enum Outcome {
     /// The condition does not hold: the row is at this offset, or there is none.
     Refused(Option<i64>),
     /// Another row has the same in this unique index.
-    Taken(Arc<str>),
+    Taken(#[serde(with = "crate::spread::name")] Arc<str>),
 }
 
 /// What writes rest on that are done all or not at all, beside their own conditions.
@@ -100,7 +101,7 @@ impl From<Vec<(Bytes, OnlyIf)>> for RestsOn {
 pub struct Decided {
     /// What becomes of it.
     pub outcome: Outcome,
-    rests_on: Option<BatchEnd>,
+    pub(crate) rests_on: Option<BatchEnd>,
     /// Something was appended in the same go: once that is committed no other leader can have written before. Else one may have.
     is_appended: bool,
     /// The epoch in which it was decided on, where other nodes may lead.
@@ -215,13 +216,26 @@ impl Table {
     /// Appends the rows of a commit over several partitions, which has happened and holds them. They are a batch; answers the
     /// outcome of the first.
     pub(crate) async fn append_held(self: &Arc<Self>, rows: &Bytes) -> Result<Decided> {
+        self.append_held_in(rows, None, || true).await
+    }
+
+    /// The same in this epoch alone, and only if it `may_be`, which is asked under the gate.
+    pub(crate) async fn append_held_in(
+        self: &Arc<Self>,
+        rows: &Bytes,
+        epoch: Option<i32>,
+        may_be: impl Fn() -> bool,
+    ) -> Result<Decided> {
         let header = BatchHeader::parse(rows).map_err(unavailable)?;
         let batch = ProducedBatch {
             header,
             bytes: rows.clone(),
         };
         loop {
-            let append = |led| self.node.append_past_gate(&self.partition, &batch, led);
+            let append = |led| match may_be() {
+                true => self.node.append_past_gate(&self.partition, &batch, epoch.or(led)),
+                false => Err(AppendError::NotLeader),
+            };
             match self.append_all(&batch, false, append) {
                 Ok(appended) => {
                     let end = appended.end();

@@ -9,13 +9,14 @@ use node::metadata::decide::{
     Registration, TopicIds, create_topic, is_table, register_broker, says_table,
 };
 use node::metadata::image::{Image, Overrides, ResourceType};
-use node::metadata::record::Record;
+use node::metadata::record::{Record, RemoveTopicRecord};
 use node::metadata::topic_name::{TABLE_COMMITS_TOPIC, is_internal_topic};
 use node::{Committed, Node};
 use uuid::Uuid;
 
 use crate::MOST_BYTES_TOGETHER;
 use crate::layout::{KEYS, Layout, VALUES, check_change};
+use crate::spread::DECISIONS;
 
 /// The setting that lists the indexes.
 const INDEXES: &str = "kv.indexes";
@@ -117,7 +118,19 @@ impl Definer {
     /// Makes the topic as a table of one partition, and waits until it takes records. An existing one has to be a table. Either
     /// gets these indexes, beside those that it has. Of the cluster's own topics only [`TABLE_COMMITS_TOPIC`] is one.
     async fn define(&self, node: &Node, topic: &str, made: &Made) -> Result<()> {
-        self.propose(node, |context| decide(context, topic, made)).await
+        let is_for_cluster = topic == TABLE_COMMITS_TOPIC && node.meta().place.is_some();
+        if is_for_cluster {
+            // That of a node that was alone has one replica, and nothing stands in it any more.
+            let remove = |context: &Context<'_>| {
+                let old = context.image.topic(topic).filter(|old| old.id != DECISIONS.topic_id);
+                Ok(Vec::from_iter(old.map(|old| {
+                    Record::RemoveTopic(RemoveTopicRecord { topic_id: old.id })
+                })))
+            };
+            self.propose(node, remove).await?;
+        }
+        self.propose(node, |context| decide(context, topic, made, is_for_cluster))
+            .await
     }
 
     /// Gives a topic other settings, whether it is a table or not.
@@ -197,10 +210,11 @@ impl Definer {
     }
 }
 
-fn decide(context: &Context<'_>, topic: &str, made: &Made) -> Result<Vec<Record>, Refusal> {
+/// `is_for_cluster`: it is the topic for the decisions of several nodes.
+fn decide(context: &Context<'_>, topic: &str, made: &Made, is_for_cluster: bool) -> Result<Vec<Record>, Refusal> {
     match context.image.topic(topic) {
         _ if is_internal_topic(topic) && topic != TABLE_COMMITS_TOPIC => Err(own_topic(topic)),
-        None => create(context, topic, made),
+        None => create(context, topic, made, is_for_cluster),
         Some(_) if is_table(context.image, topic) && made.is_given => Ok(Vec::new()),
         Some(_) if is_table(context.image, topic) => add_indexes(context, topic, &made.indexes),
         Some(_) => Err(no_table(topic)),
@@ -221,7 +235,7 @@ fn alter<'a>(
     decide::configure(context, &mut room, ResourceType::Topic, topic, overrides, changed)
 }
 
-fn create(context: &Context<'_>, topic: &str, made: &Made) -> Result<Vec<Record>, Refusal> {
+fn create(context: &Context<'_>, topic: &str, made: &Made, is_for_cluster: bool) -> Result<Vec<Record>, Refusal> {
     let mut configs: Overrides = TABLE.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
     if made.keys != KeyFormat::default() {
         configs.insert(KEYS.to_owned(), made.keys.to_string());
@@ -238,24 +252,32 @@ fn create(context: &Context<'_>, topic: &str, made: &Made) -> Result<Vec<Record>
     let new = NewTopic {
         name: topic.to_owned(),
         partitions: Some(1),
-        replicas: Some(replicas(context)),
+        replicas: Some(replicas(context, is_for_cluster)),
         configs,
         ..NewTopic::default()
     };
     let existing = decide::assignment::limited_partitions(context.image);
-    let mut random = Uuid::new_v4;
+    let mut random = || {
+        if is_for_cluster {
+            DECISIONS.topic_id
+        } else {
+            Uuid::new_v4()
+        }
+    };
     let mut ids = TopicIds::new(context.image, &mut random);
     let made = create_topic(context, &new, existing, &mut ConfigRoom::new(context), &mut ids);
     made.map(|MadeTopic { records, .. }| records)
 }
 
 /// As many as other topics get, as far as there are nodes.
-fn replicas(context: &Context<'_>) -> i16 {
+fn replicas(context: &Context<'_>, is_for_cluster: bool) -> i16 {
     let nodes = context.image.brokers().filter(|broker| broker.has_registered()).count();
     let nodes = i16::try_from(nodes).unwrap_or(i16::MAX).max(1);
     match context.settings.default_replication_factor {
         // Any one node may be lost then.
         NOT_SAID if nodes >= 3 => 3,
+        // All tables depend on it.
+        wanted if is_for_cluster && nodes >= 3 => wanted.clamp(3, nodes),
         wanted => wanted.clamp(1, nodes),
     }
 }

@@ -1,5 +1,5 @@
 //! Rows that a commit over several partitions is about to write: until all of them are in their tables, nobody else writes one
-//! or reads one.
+//! or reads one. In a cluster, where its partitions are not checked at one moment, nobody writes what it has read either.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -63,6 +63,16 @@ pub(crate) struct Holds {
     /// To be seen without the lock.
     are_there: AtomicBool,
     of_rows: Mutex<HashMap<KeyHash, Held>>,
+    /// Taken inside the lock of `of_rows`.
+    read: Mutex<Read>,
+}
+
+/// What commits have read.
+#[derive(Debug, Default)]
+struct Read {
+    rows: HashMap<KeyHash, Arc<Hold>>,
+    /// One that has searched holds all rows, also those that are not there.
+    all: Option<Arc<Hold>>,
 }
 
 /// A row that is held, as it is about to be.
@@ -86,14 +96,28 @@ impl Holds {
             let before = of_rows.insert(row, held);
             assert!(before.is_none(), "two commits hold one row");
         }
-        self.are_there.store(!of_rows.is_empty(), Ordering::Release);
+        self.are_there.fetch_or(!of_rows.is_empty(), Ordering::AcqRel);
+    }
+
+    /// The same of rows that were read, and of all after a search. Others can read them still.
+    pub(crate) fn take_read(&self, rows: impl Iterator<Item = KeyHash>, has_searched: bool, hold: &Arc<Hold>) {
+        let _of_rows = self.of_rows.lock();
+        let mut read = self.read.lock();
+        assert!(read.all.is_none(), "nothing is agreed to while a search is held");
+        read.rows.extend(rows.map(|row| (row, hold.clone())));
+        read.all = has_searched.then(|| hold.clone());
+        self.are_there.store(true, Ordering::Release);
     }
 
     /// Lets go of all rows of one commit.
     fn release(&self, hold: &Arc<Hold>) {
         let mut of_rows = self.of_rows.lock();
         of_rows.retain(|_, held| !Arc::ptr_eq(&held.hold, hold));
-        self.are_there.store(!of_rows.is_empty(), Ordering::Release);
+        let mut read = self.read.lock();
+        read.rows.retain(|_, held| !Arc::ptr_eq(held, hold));
+        read.all.take_if(|held| Arc::ptr_eq(held, hold));
+        let are_there = !of_rows.is_empty() || !read.rows.is_empty() || read.all.is_some();
+        self.are_there.store(are_there, Ordering::Release);
     }
 
     /// Whether any row is held.
@@ -107,7 +131,14 @@ impl Holds {
             return None;
         }
         let of_rows = self.of_rows.lock();
-        rows.find_map(|row| of_rows.get(&row).map(|held| held.hold.clone()))
+        let read = self.read.lock();
+        let of_row = |row| of_rows.get(&row).map(|held| &held.hold).or_else(|| read.rows.get(&row));
+        read.all.as_ref().or_else(|| rows.find_map(of_row)).cloned()
+    }
+
+    /// What is about to write a row.
+    fn of_written(&self, row: KeyHash) -> Option<Arc<Hold>> {
+        self.of_rows.lock().get(&row).map(|held| held.hold.clone())
     }
 
     /// What holds a row that is about to have such a key and value, and whether that is sure. Where there are more than so many bytes to
@@ -156,7 +187,7 @@ impl Table {
         if !self.holds.are_there() || is_planted(Bug::HeldRowRead) {
             return Ok(());
         }
-        match self.holds.of_any(std::iter::once(self.keydir.hash(key))) {
+        match self.holds.of_written(self.keydir.hash(key)) {
             Some(hold) => hold.over().await,
             None => Ok(()),
         }
@@ -164,7 +195,7 @@ impl Table {
 
     /// Whether a commit is about to write this row.
     pub(crate) fn is_held(&self, key: &[u8]) -> bool {
-        self.holds.are_there() && self.holds.of_any(std::iter::once(self.keydir.hash(key))).is_some()
+        self.holds.are_there() && self.holds.of_written(self.keydir.hash(key)).is_some()
     }
 
     /// The same for all rows that are held now.

@@ -22,7 +22,7 @@ pub struct Layout {
     pub values: Values,
     /// How the partition of a key is found.
     partitioner: Partitioner,
-    partitions: i32,
+    pub(crate) partitions: i32,
 }
 
 impl Layout {

@@ -32,6 +32,7 @@ mod search;
 mod secret;
 mod slots;
 mod sought;
+mod spread;
 mod stored;
 mod table;
 mod tables;
@@ -60,9 +61,12 @@ pub use model::{
 pub use scan::Scan;
 pub use search::Search;
 pub use slots::Keys;
+pub use spread::{Lost, Network, Task};
 pub use table::{Row, Setup, Table};
 pub use tables::{Controller, ServedAt, Tables};
-pub use topic::{GivenTo, LedNow, Rows, Settling, Stats, Topic, Turn, TurnMark, TurnPause, check_together, commit_all};
+pub use topic::{
+    GivenTo, LedNow, Moment, Rows, Settling, Stats, Topic, Turn, TurnMark, TurnPause, check_together, commit_all,
+};
 pub use unique::UniqueState;
 pub use walk::Walk;
 pub use watch::Watch;

@@ -9,13 +9,22 @@ use storage::log::Segment;
 use storage::record_batch::ProducedBatch;
 
 use crate::Table;
+use crate::spread::{Post, append_past};
 
 /// The follower and the gate of a table's partition.
-pub(crate) struct Link(Weak<Table>);
+pub(crate) struct Link(Weak<Table>, Weak<Post>);
 
 impl Link {
     pub(crate) fn new(table: &Arc<Table>) -> Self {
-        Link(Arc::downgrade(table))
+        Link(
+            Arc::downgrade(table),
+            table.post.as_ref().map(Arc::downgrade).unwrap_or_default(),
+        )
+    }
+
+    /// The gate of a partition in a cluster, as long as its table is not open.
+    pub(crate) fn without_table(post: &Arc<Post>) -> Arc<dyn Gate> {
+        Arc::new(Link(Weak::new(), Arc::downgrade(post)))
     }
 }
 
@@ -50,7 +59,7 @@ impl Gate for Link {
     fn append(&self, partition: &Partition, batch: &ProducedBatch, now_ms: i64) -> Result<Append, AppendError> {
         match self.0.upgrade() {
             Some(table) if !table.is_retired() => table.append(batch, now_ms),
-            _ => partition.append_past(self, batch, now_ms),
+            _ => append_past(&self.1, self, partition, batch, now_ms),
         }
     }
 }

@@ -70,15 +70,21 @@ impl Table {
     /// The same for who compares rows with what is there. Only under the gate.
     pub(crate) fn take_office_to_check(&self) -> Result<Option<i32>, Put> {
         let led = self.take_office()?;
+        self.check_fenced()?;
         match self.has_company() && !self.knows_window() {
             true => Err(Put::Off),
             false => Ok(led),
         }
     }
 
+    /// Whether it has all rows of transactions that earlier leaders have agreed to.
+    pub(crate) fn check_fenced(&self) -> Result<(), Put> {
+        self.post.as_ref().map_or(Ok(()), |post| post.check_fenced())
+    }
+
     /// Waits until rows can be written here; an error if another node leads.
     pub(crate) async fn in_office(&self) -> Result<()> {
-        while self.has_company() && !self.knows_window() {
+        while self.has_company() && !self.knows_window() || self.check_fenced().is_err() {
             let taken = {
                 let _gate = self.gate.lock();
                 self.take_office_to_check()

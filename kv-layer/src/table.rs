@@ -33,6 +33,8 @@ use crate::lists::Lists;
 use crate::memory::{Memory, Share};
 use crate::office;
 use crate::own::Own;
+use crate::spread::Post;
+use crate::spread::planted::Mistake;
 use crate::unique::Uniques;
 use crate::window::Window;
 
@@ -81,6 +83,8 @@ pub struct Table {
     pub(crate) uniques: Uniques,
     pub(crate) window: Mutex<Window>,
     pub(crate) holds: Holds,
+    /// In a cluster.
+    pub(crate) post: Option<Arc<Post>>,
     /// From the check of a write until it is appended: nothing comes between.
     pub(crate) gate: Mutex<()>,
     pub(crate) queue: Queue,
@@ -121,6 +125,16 @@ impl Table {
     /// Makes the table of a partition that has a replica here: of the lists of keys beside its log, and of the log where these say
     /// nothing. Both are read on the caller's thread.
     pub async fn open(node: &Arc<Node>, partition: &Arc<Partition>, setup: Setup) -> Result<Arc<Table>> {
+        Self::open_at(node, partition, setup, None).await
+    }
+
+    /// The same with the partition's post.
+    pub(crate) async fn open_at(
+        node: &Arc<Node>,
+        partition: &Arc<Partition>,
+        setup: Setup,
+        post: Option<Arc<Post>>,
+    ) -> Result<Arc<Table>> {
         let reader = partition.reader().clone();
         let table = Arc::new_cyclic(|table: &std::sync::Weak<Table>| Table {
             node: node.clone(),
@@ -132,6 +146,7 @@ impl Table {
             uniques: Uniques::opening(&setup.indexes),
             window: Mutex::default(),
             holds: Holds::default(),
+            post,
             gate: Mutex::default(),
             queue: Queue::default(),
             applied: AtomicI64::new(reader.start_offset()),
@@ -202,6 +217,9 @@ impl Table {
     pub(crate) fn retire(&self) {
         let _nobody_writes = self.gate.lock();
         self.is_retired.store(true, Ordering::Release);
+        if let Some(post) = &self.post {
+            post.end_term();
+        }
     }
 
     /// Whether it takes writes, and can be read: no rows of a decided commit are missing.
@@ -253,7 +271,12 @@ impl Table {
 
     /// Whether a row with this end is none any more.
     pub(crate) fn has_ended(&self, ends_ms: Option<i64>) -> bool {
-        ends_ms.is_some_and(|ends_ms| ends_ms <= self.now_ms())
+        ends_ms.is_some_and(|ends_ms| self.ends_by_clock() && ends_ms <= self.now_ms())
+    }
+
+    /// Whether a row is gone when its time has come. Among several replicas it is when the leader has deleted it.
+    pub(crate) fn ends_by_clock(&self) -> bool {
+        !self.has_company() || Mistake::EndedByOwnClock.is_planted()
     }
 
     /// Whether the window has all that is appended and not in the table.

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use model::{Error, Index, Result};
 use node::config::NodeConfig;
 use node::metadata::decide::is_table;
-use node::metadata::image::{Image, Overrides, ResourceType};
+use node::metadata::image::{Image, Overrides, ResourceType, Topic};
 use node::metadata::topic_name::{TABLE_COMMITS_TOPIC, is_internal_topic};
 use node::{Node, Partition, TopicObserver};
 use parking_lot::Mutex;
@@ -25,6 +25,7 @@ use crate::across::{Commits, Open as OpenCommits};
 use crate::block_on::block_on;
 use crate::define::{Definer, Definition, Made, has_unique, indexes_of, no_table, own_topic};
 use crate::index::Over;
+use crate::spread::{DECISIONS, Post, Spread, on_own_thread};
 use crate::unique::Shut;
 use crate::worker::Worker;
 use crate::{Layout, Memory, SECRET_LEN, Setup, Table, secret};
@@ -56,6 +57,8 @@ pub struct Tables {
     /// Those over several partitions, from the first one on.
     commits: tokio::sync::Mutex<Option<Arc<Commits>>>,
     open_commits: Arc<Mutex<OpenCommits>>,
+    /// Those of a cluster.
+    pub(crate) spread: OnceLock<Arc<Spread>>,
     /// Who changes the metadata where another node decides on it.
     controller: OnceLock<Arc<dyn Controller>>,
     /// Nobody knows yet what was decided before the start.
@@ -113,9 +116,10 @@ impl Tables {
     /// Those of a node with this configuration.
     pub fn new(node: Arc<Node>, config: &NodeConfig) -> Self {
         let bound = config.settings().optional_int("weir.tables.memory.bytes");
-        // Among several nodes nothing is decided there: who was alone before has what he had decided then.
+        // Who was alone before has what he had decided then.
         let own = [node.meta().node_id];
         let log = node.image().topic(TABLE_COMMITS_TOPIC).cloned();
+        let log = log.filter(|log| log.id != DECISIONS.topic_id);
         let is_unsure = log.is_some_and(|log| log.partitions.iter().all(|it| *it.replicas == own));
         Tables {
             definer: Definer::new(node.meta().node_id, config.settings().clone()),
@@ -125,6 +129,7 @@ impl Tables {
             secret: Arc::default(),
             commits: tokio::sync::Mutex::default(),
             open_commits: Arc::default(),
+            spread: OnceLock::new(),
             controller: OnceLock::new(),
             is_unsure: AtomicBool::new(is_unsure),
             kept: Mutex::default(),
@@ -139,7 +144,7 @@ impl Tables {
     }
 
     /// Waits until this node has the metadata as it is now.
-    async fn know_newest(&self) {
+    pub(crate) async fn know_newest(&self) {
         let metadata = self.node.metadata_partition();
         if let Some(readable) = metadata.readable() {
             // Where nobody leads it, what is known here has to do.
@@ -285,20 +290,24 @@ impl Tables {
         }
     }
 
-    fn partitions(&self, topic: &str) -> Result<Option<Vec<Arc<Partition>>>> {
-        if is_internal_topic(topic) {
-            return Err(Error::invalid(own_topic(topic).message));
-        }
+    /// The id of a table's topic, and how its rows lie in it; `None` where there is no such topic.
+    pub(crate) fn layout_of(&self, topic: &str) -> Result<Option<(Uuid, Layout)>> {
         let image = self.node.image();
-        let Some(known) = image.topic(topic) else {
+        Ok(table_in(&image, topic)?.map(|known| (known.id, Layout::of(&image, topic))))
+    }
+
+    /// The table of one partition.
+    pub(crate) async fn table_of(&self, partition: &Arc<Partition>) -> Result<Arc<Table>> {
+        self.check_sure()?;
+        let opening = self.open(partition, &self.node.image().clone())?;
+        when_open(opening, partition).await
+    }
+
+    fn partitions(&self, topic: &str) -> Result<Option<Vec<Arc<Partition>>>> {
+        let image = self.node.image();
+        let Some(known) = table_in(&image, topic)? else {
             return Ok(None);
         };
-        if !is_table(&image, topic) {
-            return Err(Error::Invalid {
-                field: None,
-                reason: no_table(topic).message,
-            });
-        }
         let open = |index| {
             let partition = self.node.topics().partition(topic, index);
             partition.ok_or_else(|| match self.is_clustered() {
@@ -327,6 +336,7 @@ impl Tables {
         if opened.len() == opened.capacity() {
             opened.retain(|_, known| known.stays(known.serves()));
         }
+        let post = self.post_of(partition);
         let (tell, table) = watch::channel(None);
         let node = self.node.clone();
         let secret = self.secret.clone();
@@ -356,36 +366,39 @@ impl Tables {
         let is_checked = has_unique(image, &partition.topic);
         // Nobody gets past before the table is there to check him, nor where it cannot be opened.
         let shut = {
-            let (node, partition) = (node.clone(), partition.clone());
+            let (node, partition, post) = (node.clone(), partition.clone(), post.clone());
             move || {
                 if is_checked {
-                    partition.set_gate(Some(Arc::new(Shut::new(&node))));
+                    partition.set_gate(Some(Arc::new(Shut::new(&node, post.as_ref()))));
                 }
             }
         };
         shut();
-        let open = move || {
+        let open = async move {
             setup.secret = *secret.get_or_init(|| secret::of(&node));
-            let opened = block_on(open(&node, &partition, setup));
-            let indexes = indexes.lock();
-            match &opened {
-                // Somebody may have shut the partition meanwhile: the table does that itself.
-                Ok(table) => {
-                    table.guard();
-                    table.set_unique(&indexes);
-                    table.list_indexes(&indexes);
-                    table.remove_unlisted();
+            let opened = open(&node, &partition, setup, post).await;
+            {
+                let indexes = indexes.lock();
+                match &opened {
+                    // Somebody may have shut the partition meanwhile: the table does that itself.
+                    Ok(table) => {
+                        table.guard();
+                        table.set_unique(&indexes);
+                        table.list_indexes(&indexes);
+                        table.remove_unlisted();
+                    }
+                    Err(_) => shut(),
                 }
-                Err(_) => shut(),
+                tell.send_replace(Some(opened.clone()));
             }
-            tell.send_replace(Some(opened.clone()));
-            drop(indexes);
             if let Ok(table) = opened {
-                block_on(table.tend_unique());
+                table.tend_unique().await;
             }
         };
-        // The whole log is read: that is nothing for a thread that serves others.
-        let thread = Builder::new().name("weir-open".to_owned()).spawn(open);
+        let thread = match self.spread.get() {
+            Some(spread) => spread.network.spawn_long(Box::pin(open)),
+            None => on_own_thread(Box::pin(open)),
+        };
         thread.map_err(|error| Error::Unavailable(format!("no thread can be started: {error}")))?;
         opened.insert(known.partition.id, known);
         Ok(table)
@@ -395,6 +408,9 @@ impl Tables {
 /// A topic that is no table any more lets go of the memory that it took as one.
 impl TopicObserver for Tables {
     fn opened(&self, partition: &Arc<Partition>) {
+        if self.is_clustered() && is_table(&self.node.image(), &partition.topic) {
+            self.post_of(partition);
+        }
         self.keep_if_unsure(partition);
         self.close_if_owed(partition);
         let image = self.node.image().clone();
@@ -410,6 +426,13 @@ impl TopicObserver for Tables {
     }
 
     fn configured(&self, image: &Image) {
+        if self.is_clustered() {
+            let topics = self.node.topics().load_full();
+            let of_tables = topics
+                .partitions()
+                .filter(|partition| is_table(image, &partition.topic));
+            of_tables.for_each(|partition| _ = self.post_of(partition));
+        }
         let mut opened = self.opened.lock();
         let mut to_build = Vec::new();
         opened.retain(|_, known| {
@@ -461,6 +484,16 @@ impl TopicObserver for Tables {
     }
 }
 
+/// A topic, if it exists. One that is no table is refused.
+fn table_in<'i>(image: &'i Image, topic: &str) -> Result<Option<&'i Topic>> {
+    match image.topic(topic) {
+        _ if is_internal_topic(topic) => Err(Error::invalid(own_topic(topic).message)),
+        None => Ok(None),
+        Some(known) if is_table(image, topic) => Ok(Some(known)),
+        Some(_) => Err(Error::invalid(no_table(topic).message)),
+    }
+}
+
 async fn when_open(mut opening: Opening, partition: &Partition) -> Result<Arc<Table>> {
     let table = opening.wait_for(Option::is_some).await;
     let table = table.map_or(None, |table| table.clone());
@@ -474,10 +507,15 @@ async fn when_open(mut opening: Opening, partition: &Partition) -> Result<Arc<Ta
     })
 }
 
-async fn open(node: &Arc<Node>, partition: &Arc<Partition>, setup: Setup) -> Result<Arc<Table>> {
+async fn open(
+    node: &Arc<Node>,
+    partition: &Arc<Partition>,
+    setup: Setup,
+    post: Option<Arc<Post>>,
+) -> Result<Arc<Table>> {
     if partition.writable().await.is_err() {
         let reason = partition.out_of_service().unwrap_or_else(|| "it is gone".to_owned());
         return Err(Error::Unavailable(format!("{partition}: {reason}")));
     }
-    Table::open(node, partition, setup).await
+    Table::open_at(node, partition, setup, post).await
 }

@@ -7,20 +7,24 @@ use std::io;
 use std::net::TcpStream;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
-#[cfg(target_os = "linux")]
 use std::time::Duration;
 
 use model::{Error, Result};
 use tables::{Controller, Definition, Tables};
 
 use super::Cluster;
+use super::between_tables::{BetweenTables, GREETING};
 use super::call::{TableChange, connect};
 use super::hello::{self, Purpose};
+
+/// A node connects when it has something to ask.
+const SPEAKS_WITHIN: Duration = Duration::from_secs(30);
 
 /// What this node serves to clients.
 #[derive(Default)]
 pub(super) struct Served {
     pub(super) tables: OnceLock<Arc<Tables>>,
+    pub(super) between: OnceLock<Arc<BetweenTables>>,
     door: OnceLock<Door>,
 }
 
@@ -42,7 +46,18 @@ impl Cluster {
     pub(super) fn take_client(&self, stream: TcpStream) -> io::Result<()> {
         let door = self.served.door.get();
         let door = door.ok_or_else(|| io::Error::other("it is too early for clients"))?;
-        door(stream);
+        let mut first = [0];
+        stream.set_read_timeout(Some(SPEAKS_WITHIN))?;
+        stream.peek(&mut first)?;
+        stream.set_read_timeout(None)?;
+        match (first, self.served.between.get(), self.served.tables.get()) {
+            ([GREETING], Some(between), Some(tables)) => {
+                #[cfg(target_os = "linux")]
+                miss_silent(&stream)?;
+                between.serve(stream, tables.clone());
+            }
+            _ => door(stream),
+        }
         Ok(())
     }
 

@@ -3,6 +3,7 @@
 //! Each node dials each other. A connection is either a stream, on which only who dialled sends ([`dial`], [`listen`]), or a call,
 //! a question and its answer ([`call`]), or it has what clients ask ([`clients`]). Who is spoken to is proven by a common secret ([`hello`], [`secret`]).
 
+mod between_tables;
 mod call;
 mod clients;
 mod cluster;

@@ -255,6 +255,7 @@ async fn serve(
     observers.push(tables.clone());
     if let Some(cluster) = &cluster {
         tables.set_controller(Arc::new(ByCluster(cluster.clone())));
+        cluster.join_tables(&tables).map_err(ServeError::Threads)?;
     }
     node.set_observer(Arc::new(Observers::new(observers)));
     tokio::spawn(quotas::follow(watch, context.config.clone(), server.clone()));
@@ -343,6 +344,7 @@ async fn serve(
     let kept = tables.clone();
     let _ = tokio::task::spawn_blocking(move || kept.housekeep()).await;
     if let Some(cluster) = &cluster {
+        cluster.drain_tables().await;
         cluster.end();
     }
     // The pass that runs ends, and no other begins, before the node is stopped.

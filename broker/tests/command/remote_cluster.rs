@@ -10,6 +10,11 @@ use crate::starter::Weir;
 
 /// Three brokers, and a program's way to one after the other of them.
 async fn served() -> (Database, Vec<Weir>) {
+    served_from(tempfile::tempdir().unwrap()).await
+}
+
+/// The same where the first broker has this data directory.
+async fn served_from(data: tempfile::TempDir) -> (Database, Vec<Weir>) {
     static CLUSTERS: AtomicU8 = AtomicU8::new(0);
     let cluster = CLUSTERS.fetch_add(1, Ordering::Relaxed);
     // Nobody else has any of these addresses.
@@ -18,10 +23,12 @@ async fn served() -> (Database, Vec<Weir>) {
     let (nodes, folder) = (nodes.join(","), tempfile::tempdir().unwrap());
     let secret = folder.path().join("secret");
     std::fs::write(&secret, "a secret of three brokers").unwrap();
+    let mut data = Some(data);
     let start = |node: usize| {
+        let data = data.take().unwrap_or_else(|| tempfile::tempdir().unwrap());
         let (nodes, secret) = (nodes.clone(), secret.clone());
         std::thread::spawn(move || {
-            Weir::start_as(tempfile::tempdir().unwrap(), |command| {
+            Weir::start_as(data, |command| {
                 command.args(["--node-id", &node.to_string(), "--cluster", &nodes]);
                 command.arg("--cluster-secret-file").arg(secret);
                 command.args(["--set", "default.replication.factor=2"]);
@@ -42,6 +49,31 @@ async fn served() -> (Database, Vec<Weir>) {
         .collect();
     let db = Database::connect(addresses.join(",")).await.unwrap();
     (db, brokers.into())
+}
+
+/// Moves one from a counter of the first table to one of the second.
+async fn transfer(db: &Database, from: &'static str, to: &'static str) {
+    let work = async move |tx: weir::Transaction| {
+        tx.kv(from).increment("ana", -1).await?;
+        tx.kv(to).increment("ana", 1).await
+    };
+    db.transaction(work).await.unwrap();
+}
+
+#[tokio::test]
+async fn transactions_over_several_tables_go_on_when_a_node_has_become_one_of_three() {
+    let data = tempfile::tempdir().unwrap();
+    transfer(&Database::open(data.path()).unwrap(), "giro", "savings").await;
+    let (db, brokers) = served_from(data).await;
+    let at_each = brokers.iter().map(async |broker| {
+        let db = Database::connect(&*broker.kafka).await.unwrap();
+        transfer(&db, "giro", "savings").await;
+        transfer(&db, "savings", "shares").await;
+    });
+    futures_util::future::join_all(at_each).await;
+    for (table, balance) in [("giro", -4), ("savings", 1), ("shares", 3)] {
+        assert_eq!(db.kv(table).increment("ana", 0).await, Ok(balance));
+    }
 }
 
 run_all! { crate::remote_cluster::served();

@@ -15,24 +15,24 @@ const PART_LEN: usize = 16 + 4 + 8 + 4;
 
 /// A commit that has happened, though its rows may not be in their partitions yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Decision {
+pub(crate) struct Decision {
     /// Its rows have it in a header: nobody can guess it.
-    pub(super) mark: u64,
-    pub(super) parts: Vec<Part>,
+    pub(crate) mark: u64,
+    pub(crate) parts: Vec<Part>,
 }
 
 /// The rows of one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Part {
-    pub(super) partition: GroupId,
+pub(crate) struct Part {
+    pub(crate) partition: GroupId,
     /// They lie at or above this offset, if they are written.
-    pub(super) from: i64,
+    pub(crate) from: i64,
     /// A batch of them.
-    pub(super) rows: Bytes,
+    pub(crate) rows: Bytes,
 }
 
 impl Decision {
-    pub(super) fn encode(&self) -> Bytes {
+    pub(crate) fn encode(&self) -> Bytes {
         let len = self.parts.iter().map(|part| PART_LEN + part.rows.len()).sum::<usize>();
         let mut bytes = BytesMut::with_capacity(9 + len);
         bytes.put_u8(VERSION);
@@ -48,7 +48,7 @@ impl Decision {
     }
 
     /// `None` where a newer version has written it.
-    pub(super) fn decode(mut bytes: Bytes) -> Option<Self> {
+    pub(crate) fn decode(mut bytes: Bytes) -> Option<Self> {
         if bytes.remaining() < 9 || bytes.get_u8() != VERSION {
             return None;
         }

@@ -1,4 +1,5 @@
-//! Commits over several partitions: all of their rows are written, or none.
+//! Commits over several partitions: all of their rows are written, or none. This is how a node by itself does it; for a cluster see
+//! [`spread`](crate::spread).
 //!
 //! Order: all is checked, and the rows are held, under the gates of all partitions at once; what that rests on is committed; the
 //! decision is committed, in a log of its own: now it has happened; the rows are appended, committed and applied; the holds end,
@@ -8,7 +9,7 @@
 //! Invariant: from the check on until its rows are in their tables nobody else writes a row of a commit, or reads one. So a row that
 //! a start writes late is never the older one.
 
-mod decision;
+pub(crate) mod decision;
 mod open;
 mod recover;
 
@@ -28,7 +29,7 @@ use crate::unique::Encoded;
 use crate::{MOST_BYTES_TOGETHER, OnlyIf, Outcome, Table, Write};
 use decision::Decision;
 pub(crate) use open::{Commits, Open};
-pub(crate) use recover::FindTable;
+pub(crate) use recover::{FindTable, marks};
 
 /// The header that the rows of a decision have, with its mark.
 const COMMIT: &str = "commit";
@@ -66,12 +67,12 @@ enum Checked {
 }
 
 /// What is known of one part when it was checked.
-struct Grounds {
-    outcomes: Vec<Outcome>,
+pub(crate) struct Grounds {
+    pub(crate) outcomes: Vec<Outcome>,
     /// What that rests on, where it can still be lost.
     rests_on: Option<BatchEnd>,
     /// Whoever writes from now on writes at or above this offset.
-    from: i64,
+    pub(crate) from: i64,
 }
 
 impl Commits {
@@ -183,7 +184,7 @@ enum Failure {
 }
 
 /// Gives the written rows their offsets, from that of the first on; answers their end.
-fn number(outcomes: &mut [Outcome], first: Outcome) -> i64 {
+pub(crate) fn number(outcomes: &mut [Outcome], first: Outcome) -> i64 {
     let Outcome::Written(mut next) = first else {
         unreachable!("a batch of rows is written")
     };
@@ -238,7 +239,7 @@ fn check(parts: &[Part]) -> Result<Checked> {
 
 impl Part {
     /// Whether something does not hold, and what is known then. Only under the gate.
-    fn check(&self, unique: &Encoded) -> Result<(bool, Grounds), Put> {
+    pub(crate) fn check(&self, unique: &Encoded) -> Result<(bool, Grounds), Put> {
         let Part {
             table,
             reads,
@@ -247,7 +248,7 @@ impl Part {
         } = self;
         let keys = reads.iter().map(|(key, _)| key);
         let keys = keys.chain(writes.iter().map(|write| &write.key));
-        let hold = table.holds.of_any(keys.map(|key| table.keydir.hash(key)));
+        let hold = table.holds.of_any(keys.clone().map(|key| table.keydir.hash(key)));
         if let Some(hold) = hold.or_else(|| table.holds_value(unique)) {
             return Err(Put::Behind(hold));
         }
@@ -265,6 +266,10 @@ impl Part {
         table.look_at_last(searches)?;
         // One time for all: no row may end between them.
         let ends_now = table.now_ms();
+        let ended = table.deletions_before(keys, ends_now);
+        if !ended.is_empty() {
+            table.delete_ended(ended)?;
+        }
         let refused = match table.refuse(reads, writes, ends_now) {
             Some(refused) => Some(refused),
             None => {
@@ -297,7 +302,7 @@ async fn settle(parts: &[Part], grounds: &[Grounds]) -> Result<()> {
 }
 
 /// The rows that are to be written to one partition, as a batch; `None` where there are none.
-fn rows(part: &Part, outcomes: &[Outcome], mark: u64) -> Result<Option<Bytes>> {
+pub(crate) fn rows(part: &Part, outcomes: &[Outcome], mark: u64) -> Result<Option<Bytes>> {
     let mark = Bytes::from(format!("{mark:016x}"));
     let (mut batch, now_ms) = (BatchBuilder::new(Codec::None), part.table.node.clock().wall_ms());
     for (write, outcome) in part.writes.iter().zip(&outcomes[part.reads.len()..]) {

@@ -93,6 +93,11 @@ impl Open {
         self.commits.insert(id, parts);
     }
 
+    /// Whether nothing is left of any.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.commits.is_empty() && self.deleted.is_empty()
+    }
+
     /// Whether rows of a partition are not written yet.
     pub(crate) fn owes(&self, id: GroupId) -> bool {
         self.owes_from(id).is_some()

@@ -1,7 +1,7 @@
 //! Writes the rows that are missing of commits that have happened: after a kill or a power cut, and after a partition was out of
 //! service.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -127,7 +127,7 @@ impl Commits {
             .keep_uncleaned(Some(from.min(table.partition.uncleaned_from())));
         let written = marks(table, from, end)?;
         for (mark, part) in parts {
-            if !written.contains(&mark) || is_planted(Bug::DecisionCarriedOutTwice) {
+            if !written.contains_key(&mark) || is_planted(Bug::DecisionCarriedOutTwice) {
                 let appended = table.append_held(&part.rows).await?;
                 table.settled(appended).await?;
             }
@@ -151,9 +151,9 @@ impl Commits {
     }
 }
 
-/// The marks of all rows of commits that lie there.
-fn marks(table: &Table, mut from: i64, end: i64) -> Result<HashSet<u64>> {
-    let (mut marks, limit) = (HashSet::new(), table.reader.high_watermark());
+/// The marks of all rows of commits that lie there, each with the offset of its first row.
+pub(crate) fn marks(table: &Table, mut from: i64, end: i64) -> Result<HashMap<u64, i64>> {
+    let (mut marks, limit) = (HashMap::new(), table.reader.high_watermark());
     while from < end {
         let Some(slice) = table.reader.read(from, limit, READ_BYTES).map_err(unavailable)? else {
             break;
@@ -165,7 +165,9 @@ fn marks(table: &Table, mut from: i64, end: i64) -> Result<HashSet<u64>> {
                 let record = record.map_err(unavailable)?;
                 let mark = record.headers.iter().find(|header| header.key == COMMIT);
                 let mark = mark.and_then(|mark| str::from_utf8(mark.value.as_deref()?).ok());
-                marks.extend(mark.and_then(|mark| u64::from_str_radix(mark, 16).ok()));
+                if let Some(mark) = mark.and_then(|mark| u64::from_str_radix(mark, 16).ok()) {
+                    marks.entry(mark).or_insert(header.base_offset);
+                }
             }
             Ok(())
         })?;

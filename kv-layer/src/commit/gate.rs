@@ -13,7 +13,7 @@ use storage::planted::{Bug, is_planted};
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 
 use super::condition::unwritten;
-use super::{Decided, MAX_BATCH_BYTES, Outcome, RestsOn, Write};
+use super::{Decided, MAX_BATCH_BYTES, OnlyIf, Outcome, RestsOn, Write};
 use crate::Table;
 use crate::holds::Hold;
 use crate::keydir::KeyHash;
@@ -63,6 +63,19 @@ impl Queued {
         let reads = self.together.iter().flat_map(|rests_on| &rests_on.reads);
         let reads = reads.map(|(key, _)| key);
         reads.chain(self.writes.iter().map(|write| &write.key))
+    }
+
+    /// Of the rows of which its outcomes tell whether they are there.
+    fn keys_told_of(&self) -> impl Iterator<Item = &Bytes> {
+        let reads = self.together.iter().flat_map(|rests_on| &rests_on.reads);
+        let tells = |write: &&Write| match write.only_if {
+            OnlyIf::Ended(_) => false,
+            OnlyIf::Always => write.value.is_none(),
+            OnlyIf::Absent | OnlyIf::Present | OnlyIf::At(_) => true,
+        };
+        reads
+            .map(|(key, _)| key)
+            .chain(self.writes.iter().filter(tells).map(|write| &write.key))
     }
 
     fn decide(&self, decided: Result<Vec<Decided>, Put>) {
@@ -230,6 +243,7 @@ impl Table {
 
     /// Has those of its writes entered that may be, and answers what becomes of each.
     fn enter(&self, queued: &Queued, unique: &Encoded, ends_now: i64, entering: &mut Entering<'_>) -> Vec<Outcome> {
+        entering.put_all(&self.deletions_before(queued.keys_told_of(), ends_now));
         let mut decided = Vec::new();
         if let Some(RestsOn { reads, .. }) = &queued.together {
             if let Some(refused) = self.refuse(reads, &queued.writes, ends_now) {

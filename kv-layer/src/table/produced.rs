@@ -103,6 +103,9 @@ impl Table {
         if !self.is_open() {
             return Err(AppendError::NotReady);
         }
+        if let Some(post) = &self.post {
+            post.let_in()?;
+        }
         if self.holds.are_there() && !is_planted(Bug::HeldRowWritten) {
             let keys = rows().filter_map(|record| record.key.as_ref());
             match self.holds.of_any(keys.map(|key| self.keydir.hash(key))) {

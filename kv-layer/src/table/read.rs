@@ -19,7 +19,7 @@ impl Table {
     pub fn len(&self) -> Result<usize> {
         self.apply_to(self.reader.high_watermark().offset)?;
         // Those that have ended go soon.
-        let ended = match self.ends.are_there() {
+        let ended = match self.ends.are_there() && self.ends_by_clock() {
             true => self.ends.ended(self.now_ms(), usize::MAX).len(),
             false => 0,
         };

@@ -11,12 +11,13 @@ use node::{Gate, Partition};
 use storage::journal::GroupId;
 use storage::record_batch::ProducedBatch;
 
-use super::served::several_partitions;
 use super::{Tables, when_open};
 use crate::Table;
 use crate::across::{Commits, FindTable};
 use crate::block_on::block_on;
 use crate::define::{Definition, Made};
+use crate::link::Link;
+use crate::spread::DECISIONS;
 
 impl Tables {
     /// Writes what a commit over several partitions has decided, and a kill has kept from being written. To be called before anybody
@@ -31,7 +32,9 @@ impl Tables {
         if self.check_sure().is_ok() {
             return Ok(());
         }
-        self.commits().await?;
+        if self.has_own_log() {
+            self.commits().await?;
+        }
         self.is_unsure.store(false, Ordering::Release);
         self.release_kept();
         self.open_settled();
@@ -60,7 +63,7 @@ impl Tables {
                 Some(Some(Ok(table))) => table.guard(),
                 Some(_) => {}
                 None if open.owes(partition.id) => {}
-                None => partition.set_gate(None),
+                None => partition.set_gate(self.post_of(&partition).as_ref().map(Link::without_table)),
             }
         }
         self.open_unique(&self.node.image().clone());
@@ -86,11 +89,35 @@ impl Tables {
         }
     }
 
-    /// The same for who begins one. Among several nodes there are none: see [`Tables::is_clustered`].
+    /// The same for who begins one. Among several nodes it is [`spread`](crate::spread).
     pub(crate) async fn commits_to_begin(&self) -> Result<Arc<Commits>> {
         match self.is_clustered() {
             false => self.commits().await,
-            true => Err(several_partitions()),
+            true => Err(Error::Elsewhere(
+                "the rows lie in several partitions by now: try again".to_owned(),
+            )),
+        }
+    }
+
+    /// Whether the log of decisions is that of a node by itself: a cluster puts its own in its place.
+    fn has_own_log(&self) -> bool {
+        !self.is_clustered()
+            || self
+                .id_of(TABLE_COMMITS_TOPIC)
+                .is_some_and(|id| id != DECISIONS.topic_id)
+    }
+
+    /// An error as long as something is left of what this node has decided while it was alone.
+    pub(crate) fn end_commits_alone(&self) -> Result<()> {
+        self.check_sure()?;
+        match self.commits.try_lock() {
+            Ok(mut commits) if self.open_commits.lock().is_empty() => {
+                *commits = None;
+                Ok(())
+            }
+            _ => Err(Error::Elsewhere(
+                "a node is finishing the transactions of the time when it was alone".to_owned(),
+            )),
         }
     }
 
@@ -128,8 +155,8 @@ impl Tables {
                 self.open_settled();
             }
             // Their log may be in service again: then what was decided is carried out.
-            Some(_) => drop(block_on(self.commits())),
-            None => {}
+            Some(_) if self.has_own_log() => drop(block_on(self.commits())),
+            _ => {}
         }
     }
 

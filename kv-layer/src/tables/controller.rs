@@ -30,7 +30,7 @@ impl Tables {
         self.definer.change(&self.node, topic, change).await
     }
 
-    pub(super) async fn change(&self, topic: &str, change: &Definition) -> Result<bool> {
+    pub(crate) async fn change(&self, topic: &str, change: &Definition) -> Result<bool> {
         match self.controller.get() {
             Some(controller) if !self.node.is_controller() => controller.change(topic, change).await,
             _ => self.change_here(topic, change).await,

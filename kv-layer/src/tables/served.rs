@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use model::{Error, Result};
+use model::Result;
 use node::metadata::image::{Image, Topic};
 use storage::journal::GroupId;
 
@@ -56,10 +56,13 @@ impl Tables {
         Ok(self.led_at(known, partition_of(&image, known, key)?))
     }
 
-    /// Who can read and write these rows together: they have to lie in one partition. A search of a topic has no key.
-    pub fn written_together_at<'r>(&self, rows: impl Iterator<Item = (&'r str, Option<&'r [u8]>)>) -> Result<ServedAt> {
+    /// Who can read and write these rows together. A search of a topic has no key. `None`: they [lie apart](Tables::lie_apart).
+    pub fn written_together_at<'r>(
+        &self,
+        rows: impl Iterator<Item = (&'r str, Option<&'r [u8]>)>,
+    ) -> Result<Option<ServedAt>> {
         if !self.is_clustered() {
-            return Ok(ServedAt::Here);
+            return Ok(Some(ServedAt::Here));
         }
         let image = self.node.image();
         let mut places = BTreeSet::new();
@@ -71,13 +74,25 @@ impl Tables {
                 (None, _) => _ = places.insert((name, 0)),
             }
         }
-        match places.first() {
-            _ if places.len() > 1 => Err(several_partitions()),
-            Some((name, partition)) => Ok(image
-                .topic(name)
-                .map_or(ServedAt::Here, |known| self.led_at(known, *partition))),
-            None => Ok(ServedAt::Here),
-        }
+        Ok(match places.first() {
+            _ if places.len() > 1 => None,
+            Some((name, partition)) => Some(
+                image
+                    .topic(name)
+                    .map_or(ServedAt::Here, |known| self.led_at(known, *partition)),
+            ),
+            None => Some(ServedAt::Here),
+        })
+    }
+
+    /// Whether these rows lie in several partitions of a cluster. Any node can have their leaders read and write them together.
+    pub fn lie_apart<'r>(&self, rows: impl Iterator<Item = (&'r str, Option<&'r [u8]>)>) -> bool {
+        self.written_together_at(rows) == Ok(None)
+    }
+
+    /// The node that leads a partition, as far as is known here.
+    pub(crate) fn leader(&self, id: GroupId) -> Option<i32> {
+        self.leader_of(self.node.image().topic_by_id(id.topic_id)?, id.partition)
     }
 
     /// Who leads the first partition: he also knows how far its unique indexes are.
@@ -122,14 +137,6 @@ impl ServedAt {
             ServedAt::Here | ServedAt::Nowhere => None,
         }
     }
-}
-
-/// Why a transaction cannot be.
-pub(super) fn several_partitions() -> Error {
-    Error::invalid(
-        "in a cluster of several nodes a transaction is about one partition of one table, and these rows lie in several: write them one after \
-         the other, or keep them in one table of one partition",
-    )
 }
 
 /// The partition that has the row of a key.

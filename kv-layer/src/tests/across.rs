@@ -4,7 +4,6 @@
 //! commits rest on all rows of a table, and add one. The second table has a unique index. In some worlds the last one answers from
 //! memory: there a power cut may take single writes, but no commit.
 
-use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -16,8 +15,8 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 use consensus::AppendError;
 use model::{Condition, Error, FieldPath, Find, Index, Result, Revision, Searched, Values};
+use node::Partition;
 use node::metadata::topic_name::TABLE_COMMITS_TOPIC;
-use node::{CleanerSettings, Partition};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -28,79 +27,21 @@ use storage::disk::simulated::CrashOptions;
 use storage::journal::GroupId;
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch, Records};
 
+use super::diary::{Diary, KEYS, LAST_KEY};
 use super::history::{Logs, Operation, Place, Seen, check, check_whole};
-use super::life::{CACHED, Ground, TestClock, wait};
+use super::life::{CACHED, Ground, TestClock, clean, wait};
 use crate::across::{Commits, FindTable, Open, Part};
 use crate::index::Over;
 use crate::{Memory, OnlyIf, Outcome, Table, Write};
 
 const STEPS: usize = 500;
 const TABLES: usize = 3;
-const KEYS: u8 = 3;
 /// The table that has a unique index.
 const UNIQUE: usize = 1;
-/// Rows that are added come behind the others, up to this key.
-const LAST_KEY: u8 = 60;
 /// So many are at work at the same time.
 const AT_ONCE: usize = 6;
 /// Turns within which all who are at work come to an end.
 const TURNS: usize = 20_000;
-
-/// What happened until now.
-#[derive(Default)]
-struct Diary {
-    time: Cell<u64>,
-    values: Cell<u64>,
-    operations: RefCell<Vec<Operation>>,
-    added: Cell<u8>,
-}
-
-impl Diary {
-    /// The key of a row that there is not yet.
-    fn new_key(&self) -> Option<u8> {
-        self.added.set(self.added.get() + 1);
-        Some(KEYS + self.added.get()).filter(|key| *key <= LAST_KEY)
-    }
-
-    fn tick(&self) -> u64 {
-        self.time.set(self.time.get() + 1);
-        self.time.get()
-    }
-
-    fn value(&self) -> u64 {
-        self.values.set(self.values.get() + 1);
-        self.values.get()
-    }
-
-    /// Somebody begins something that writes this.
-    fn begin(&self, what: &'static str, writes: Vec<(Place, u64)>) -> usize {
-        let operation = Operation {
-            what,
-            begun: self.tick(),
-            ended: None,
-            reads: Vec::new(),
-            writes,
-        };
-        self.operations.borrow_mut().push(operation);
-        self.operations.borrow().len() - 1
-    }
-
-    fn reads(&self, operation: usize, reads: Vec<(Place, Seen)>) {
-        self.operations.borrow_mut()[operation].reads = reads;
-    }
-
-    fn ends(&self, operation: usize) {
-        let now = self.tick();
-        self.operations.borrow_mut()[operation].ended = Some(now);
-    }
-
-    /// It has written nothing, for it has seen this.
-    fn is_refused(&self, operation: usize, reads: Vec<(Place, Seen)>) {
-        self.operations.borrow_mut()[operation].writes.clear();
-        self.reads(operation, reads);
-        self.ends(operation);
-    }
-}
 
 struct TablesOf {
     all: Vec<Arc<Table>>,
@@ -312,19 +253,7 @@ impl World {
     }
 
     fn clean(&mut self, life: &Life) {
-        let settings = CleanerSettings {
-            map_bytes: 1 << 20,
-            load_factor: 0.9,
-            io_bytes: 64 << 10,
-            max_decompressed: 1 << 20,
-            secret: (1, 2),
-        };
-        let cleaner = life.ground.node.cleaner();
-        while let Some(mut round) = cleaner.begin(&settings) {
-            while let Some(more) = cleaner.step(round, 500).0 {
-                round = more;
-            }
-        }
+        clean(&life.ground.node);
     }
 
     /// The node ends, in one way or another, and a new one starts.

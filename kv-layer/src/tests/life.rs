@@ -9,7 +9,7 @@ use consensus::Durability;
 use model::{Index, Result};
 use node::config::{ConfiguredTopics, NodeConfig, Settings, metadata_partition};
 use node::metadata::image::Overrides;
-use node::{Clock, Node, OpenNode, PartitionSettings, TopicSettings};
+use node::{CleanerSettings, Clock, Node, OpenNode, PartitionSettings, TopicSettings};
 use storage::disk::SimulatedDisk;
 
 use crate::define::{Definer, Definition};
@@ -110,19 +110,7 @@ pub(crate) struct Ground {
 impl Ground {
     pub(crate) fn start(disk: &SimulatedDisk, clock: &Arc<TestClock>) -> Ground {
         let config = NodeConfig::new(Settings::default()).unwrap();
-        let open = OpenNode {
-            disk: Arc::new(disk.clone()),
-            data_dir: "/data".into(),
-            clock: clock.clone(),
-            node_id: 1,
-            new_cluster_id: "test".into(),
-            settings: Arc::new(SmallSegments(ConfiguredTopics::new(config.clone()))),
-            metadata_settings: metadata_partition(),
-            reserve_bytes: 0,
-            retention_interval_ms: 300_000,
-            max_cached_bytes: 64 << 20,
-        };
-        let node = open.run().unwrap();
+        let node = open_node(disk, clock, 1, &config);
         register_alone(&node).unwrap();
         while node.go_on() {}
         let definer = Definer::new(1, config.settings().clone());
@@ -159,6 +147,40 @@ impl Ground {
             indexes: indexes.to_vec(),
         };
         wait(node, Table::open(node, &partition, setup))
+    }
+}
+
+/// Opens a node on what a disk has.
+pub(crate) fn open_node(disk: &SimulatedDisk, clock: &Arc<TestClock>, node_id: i32, config: &NodeConfig) -> Arc<Node> {
+    let open = OpenNode {
+        disk: Arc::new(disk.clone()),
+        data_dir: "/data".into(),
+        clock: clock.clone(),
+        node_id,
+        new_cluster_id: "test".into(),
+        settings: Arc::new(SmallSegments(ConfiguredTopics::new(config.clone()))),
+        metadata_settings: metadata_partition(),
+        reserve_bytes: 0,
+        retention_interval_ms: 300_000,
+        max_cached_bytes: 64 << 20,
+    };
+    open.run().unwrap()
+}
+
+/// Has the cleaner do all that it can.
+pub(crate) fn clean(node: &Node) {
+    let settings = CleanerSettings {
+        map_bytes: 1 << 20,
+        load_factor: 0.9,
+        io_bytes: 64 << 10,
+        max_decompressed: 1 << 20,
+        secret: (1, 2),
+    };
+    let cleaner = node.cleaner();
+    while let Some(mut round) = cleaner.begin(&settings) {
+        while let Some(more) = cleaner.step(round, 500).0 {
+            round = more;
+        }
     }
 }
 

@@ -6,6 +6,8 @@
 //! `WEIR_SEEDS=10000` runs more seeds, `WEIR_SEED=7` one, with its events printed.
 
 mod across;
+mod cluster;
+mod diary;
 mod history;
 pub(crate) mod life;
 mod memory;
@@ -29,10 +31,15 @@ fn number(name: &str) -> Option<u64> {
 
 /// Runs a world with each seed; answers how many there were, and what they have answered together.
 fn run_all(run: fn(u64, bool) -> u64) -> (u64, u64) {
+    run_some(SEEDS, run)
+}
+
+/// The same with so many seeds, unless others are asked for.
+fn run_some(seeds: u64, run: fn(u64, bool) -> u64) -> (u64, u64) {
     let one = number("WEIR_SEED");
     let seeds = match one {
         Some(seed) => seed..seed + 1,
-        None => 0..number("WEIR_SEEDS").unwrap_or(SEEDS),
+        None => 0..number("WEIR_SEEDS").unwrap_or(seeds),
     };
     let (runs, mut answers) = (seeds.end - seeds.start, 0);
     for seed in seeds {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use model::{Commit, Error, Precondition, Result, Revision};
 
-use super::{Topic, of_key, stored, write};
+use super::{Topic, apart, of_key, stored, write};
 use crate::across::Part;
 use crate::commit::MOST_TOGETHER;
 use crate::{OnlyIf, Outcome, RestsOn, Write};
@@ -78,13 +78,16 @@ impl Topic {
 }
 
 /// A row that a commit is about, as it was asked for.
-struct Asked {
-    topic: usize,
-    partition: i32,
-    is_read: bool,
-    key: Bytes,
-    only_if: Precondition,
+pub(super) struct Asked {
+    pub(super) topic: usize,
+    pub(super) partition: i32,
+    pub(super) is_read: bool,
+    pub(super) key: Bytes,
+    pub(super) only_if: Precondition,
 }
+
+/// The outcomes of each part, with the place of its topic and its partition.
+pub(super) type OfParts = Vec<((usize, i32), Vec<Outcome>)>;
 
 /// Does all that is said of several topics, each named once, or nothing where something does not hold. Answers the new revisions of
 /// each in the order of its writes; none where there was nothing to delete. `keep` is what the tables need as long as they write: that
@@ -111,12 +114,15 @@ pub async fn commit_all(
         let reason = format!("a transaction has {MOST_SEARCHES} searches at most");
         return Err(Error::invalid(reason));
     }
-    let mut revisions: Vec<_> = commits
+    let revisions: Vec<_> = commits
         .iter()
         .map(|(_, commit)| vec![None; commit.writes.len()])
         .collect();
+    let mut absent = Vec::new();
     for (topic, commit) in &commits {
-        if !topic.exists().await? {
+        let is_absent = !topic.exists().await?;
+        absent.push(is_absent);
+        if is_absent {
             // No topic is made for what is refused.
             let reads = commit.reads.iter().map(|(key, revision)| (key, expected(revision)));
             let writes = commit.writes.iter().map(|write| (&write.key, write.only_if));
@@ -128,6 +134,10 @@ pub async fn commit_all(
     let Some(tables) = commits.first().map(|(topic, _)| topic.tables.clone()) else {
         return Ok(revisions);
     };
+    if commits.iter().any(|(topic, _)| topic.is_apart) {
+        let (asked, of_parts) = Box::pin(apart::commit(&tables, commits, &absent)).await?;
+        return told(asked, of_parts, revisions);
+    }
     let (mut asked, mut places, mut parts) = (Vec::new(), Vec::new(), Vec::new());
     for (place, (topic, commit)) in commits.into_iter().enumerate() {
         for (partition, part) in topic.part_of(commit, &mut asked, place).await? {
@@ -152,10 +162,19 @@ pub async fn commit_all(
             tables.worker.run(work).await?
         }
     };
-    let mut of_parts: BTreeMap<_, _> = places
+    told(asked, places.into_iter().zip(outcomes).collect(), revisions)
+}
+
+/// Fills in the revisions of what was written, or says why nothing was.
+fn told(
+    mut asked: Vec<Asked>,
+    of_parts: OfParts,
+    mut revisions: Vec<Vec<Option<Revision>>>,
+) -> Result<Vec<Vec<Option<Revision>>>> {
+    let of_parts = of_parts
         .into_iter()
-        .zip(outcomes.into_iter().map(Vec::into_iter))
-        .collect();
+        .map(|(place, outcomes)| (place, outcomes.into_iter()));
+    let mut of_parts: BTreeMap<_, _> = of_parts.collect();
     // In each part the reads come first, and both as they were asked for.
     asked.sort_by_key(|asked| !asked.is_read);
     // Who has read what is changed may run again: that counts more than a value that another row has.
@@ -209,12 +228,12 @@ impl Part {
 }
 
 /// As the table of this partition asks it. A revision of another partition is none of any row here.
-fn asked_of(only_if: Precondition, partition: i32) -> OnlyIf {
+pub(super) fn asked_of(only_if: Precondition, partition: i32) -> OnlyIf {
     write::asked(only_if, partition).unwrap_or(OnlyIf::At(-1))
 }
 
 /// What has to hold of a row that was read.
-fn expected(revision: &Option<Revision>) -> Precondition {
+pub(super) fn expected(revision: &Option<Revision>) -> Precondition {
     revision.map_or(Precondition::Absent, Precondition::At)
 }
 

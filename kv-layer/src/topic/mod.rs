@@ -1,5 +1,6 @@
 //! The rows of a topic, in whichever partition they lie: what embedded programs and the doors of a broker ask for.
 
+mod apart;
 mod commit;
 mod each;
 mod given;
@@ -24,6 +25,7 @@ use crate::define::Made;
 use crate::ends::EXPIRES;
 use crate::{Table, Tables, UniqueState, Watch};
 
+pub use apart::Moment;
 pub use commit::{check_together, commit_all};
 pub use given::GivenTo;
 pub use rows::Rows;
@@ -45,6 +47,8 @@ pub struct Topic {
     only_json: bool,
     /// See [`Topic::as_of_now`].
     is_fresh: bool,
+    /// See [`Topic::apart`].
+    is_apart: bool,
     found: Arc<Mutex<Option<Partitions>>>,
 }
 
@@ -61,6 +65,7 @@ impl Topic {
             given: Arc::default(),
             only_json: false,
             is_fresh: false,
+            is_apart: false,
             found: Arc::default(),
         }
     }
@@ -90,6 +95,9 @@ impl Topic {
 
     /// Whether the topic exists.
     pub async fn exists(&self) -> Result<bool> {
+        if self.is_apart {
+            return Ok(self.placed().await?.is_some());
+        }
         Ok(self.tables().await?.is_some())
     }
 
@@ -100,6 +108,11 @@ impl Topic {
 
     /// What its values are.
     pub fn values(&self) -> Values {
+        if self.is_apart
+            && let Ok(Some((_, layout))) = self.tables.layout_of(&self.name)
+        {
+            return layout.values;
+        }
         let found = self.found.lock();
         let first = found.as_ref().and_then(|tables| tables.first());
         first.map_or(self.wanted.values, |table| table.layout.values)
@@ -119,13 +132,16 @@ impl Topic {
 
     /// The row of a key as it will be when all is committed that is under way: for who changes it at that revision.
     pub async fn newest(&self, key: &[u8]) -> Result<Option<KvRow>> {
+        if self.is_apart {
+            return Box::pin(self.get_apart(key)).await;
+        }
         let Some(tables) = self.tables().await? else {
             return Ok(None);
         };
         let key = stored(&tables, key)?;
         let (partition, table) = of_key(&tables, &key);
         // What another leader has answered before is in it.
-        self.fresh(table).await?;
+        self.fresh(table, &key).await?;
         table.in_office().await?;
         Ok(table.newest(&key)?.map(|row| table.shown(row).of(partition)))
     }
@@ -364,21 +380,23 @@ impl Topic {
     }
 
     /// Waits until a table has all that anybody can have been told of.
-    async fn fresh(&self, table: &Table) -> Result<()> {
+    async fn fresh(&self, table: &Table, key: &[u8]) -> Result<()> {
         match self.is_fresh {
             true => Ok(()),
-            false => table.fresh().await,
+            false => table.current(Some(key)).await,
         }
     }
 
     /// The same of all tables of the topic, at the same time.
     pub(crate) async fn all_fresh(&self, tables: &[Arc<Table>]) -> Result<()> {
-        let shared = tables.iter().filter(|table| !self.is_fresh && table.has_company());
-        try_join_all(shared.map(|table| table.fresh())).await.map(drop)
+        let shared = tables
+            .iter()
+            .filter(|table| !self.is_fresh && (table.has_company() || table.post.is_some()));
+        try_join_all(shared.map(|table| table.current(None))).await.map(drop)
     }
 
     async fn readable(&self, table: &Table, key: &[u8]) -> Result<()> {
-        self.fresh(table).await?;
+        self.fresh(table, key).await?;
         table.released(key).await
     }
 

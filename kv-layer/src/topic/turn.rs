@@ -10,13 +10,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
-use model::{Error, Result};
+use model::{End, Error, Result, time};
 use storage::planted::{Bug, is_planted};
 
 use super::write::taken;
-use super::{Topic, of_key, stored};
+use super::{Moment, Topic, of_key, stored};
 use crate::across::Part;
 use crate::commit::{Decided, MOST_BYTES_TOGETHER, MOST_TOGETHER};
+use crate::spread::{Blob, Share, Transaction, Written};
 use crate::{OnlyIf, Outcome, Row, Table, Tables, Values, Write};
 
 /// With fewer writes a row is looked for among them one by one.
@@ -56,6 +57,10 @@ pub struct Turn {
     /// The partition that its rows lie in.
     partition: Option<i32>,
     is_wide: bool,
+    /// The rows that it sees, where they lie in several partitions of a cluster.
+    moment: Option<Moment>,
+    /// Only a leader knows which rows can be read, for transactions may hold some.
+    needs_leader: bool,
     /// Whether reads see what is not committed yet.
     sees_all: bool,
     /// Somebody is told of a row that nothing rests on.
@@ -107,14 +112,28 @@ impl Topic {
     pub async fn turn(&self, sees_all: bool, may_wait: bool) -> Result<Turn> {
         let tables = self.tables().await?;
         let all = tables.iter().flat_map(|tables| tables.iter());
-        for table in all.filter(|table| table.has_company()) {
+        let needs_leader = self.tables.have_spread();
+        for table in all.filter(|table| needs_leader || table.has_company()) {
             match table.partition.leader_epoch() {
                 Some(_) => table.in_office().await?,
+                None if needs_leader => {}
                 // It can be read, once it has all that others were told of.
                 None => table.fresh().await?,
             }
         }
-        Ok(self.turn_over(tables, sees_all, may_wait))
+        Ok(Turn {
+            needs_leader,
+            ..self.turn_over(tables, sees_all, may_wait)
+        })
+    }
+
+    /// Begins a turn whose rows [lie apart](Tables::lie_apart). It sees those of a [moment](Topic::moment); others are [`Pause::Cold`].
+    pub async fn turn_apart(&self, moment: Moment) -> Result<Turn> {
+        let turn = self.turn_over(self.tables().await?, false, false).wide();
+        Ok(Turn {
+            moment: Some(moment),
+            ..turn
+        })
     }
 
     /// Whether other nodes may write to it.
@@ -132,6 +151,8 @@ impl Topic {
             of_node: self.tables.clone(),
             partition: None,
             is_wide: false,
+            moment: None,
+            needs_leader: false,
             sees_all,
             has_told: false,
             may_wait,
@@ -161,6 +182,10 @@ impl Topic {
 
     /// Waits until all is committed that is appended by now.
     pub async fn settle_all(&self) -> Result<()> {
+        if self.is_apart {
+            // It reads nothing but what is committed.
+            return Ok(());
+        }
         let tables = self.tables().await?;
         let tables = tables.iter().flat_map(|tables| tables.iter());
         try_join_all(tables.map(|table| table.settle_all())).await.map(drop)
@@ -176,6 +201,9 @@ impl Turn {
 
     /// The row of a key, for who is only told of it.
     pub fn get(&mut self, key: &Bytes) -> Result<Option<Row>, Pause> {
+        if self.moment.is_some() {
+            return self.get_to_write(key);
+        }
         let key = &self.stored(key)?;
         if let Some(own) = self.own(key) {
             return Ok(own);
@@ -209,11 +237,16 @@ impl Turn {
         };
         let table = table.clone();
         self.stay_in(partition)?;
-        self.check_at_hand(&table, key)?;
+        if self.moment.is_none() {
+            self.check_at_hand(&table, key)?;
+        }
         if self.rests_on.len() == MOST_TOGETHER {
             return Err(Pause::Full);
         }
-        let row = table.newest(key)?;
+        let row = match &self.moment {
+            Some(moment) => moment.0.get(key).ok_or(Pause::Cold)?.clone(),
+            None => table.newest(key)?,
+        };
         let only_if = row.as_ref().map_or(OnlyIf::Absent, |row| OnlyIf::At(row.offset));
         self.rests_on.push((key.clone(), only_if));
         Ok(row)
@@ -345,6 +378,10 @@ impl Turn {
 
     /// The same over several partitions. Then it is settled, too.
     async fn decide_all(self) -> Result<Option<Settling>> {
+        if self.moment.is_some() && self.writes.is_empty() {
+            // It has happened at that moment.
+            return Ok(Some(Settling(None)));
+        }
         let tables = self.tables.as_deref().unwrap_or_default();
         let mut parts = BTreeMap::new();
         for (key, only_if) in self.rests_on {
@@ -366,9 +403,14 @@ impl Turn {
                 .collect()
         });
         let keys: Vec<Vec<_>> = keys.collect();
-        let commits = self.of_node.commits_to_begin().await?;
-        let work = async move { commits.commit(parts).await };
-        let outcomes = self.of_node.worker.run(work).await?;
+        let outcomes = match self.moment {
+            Some(_) => Box::pin(commit_apart(&self.of_node, parts)).await?,
+            None => {
+                let commits = self.of_node.commits_to_begin().await?;
+                let work = async move { commits.commit(parts).await };
+                self.of_node.worker.run(work).await?
+            }
+        };
         for (key, outcome) in keys.iter().flatten().zip(outcomes.iter().flatten()) {
             match outcome {
                 Outcome::Refused(_) => return Ok(None),
@@ -403,8 +445,13 @@ impl Turn {
 
     /// Whether the row can be read now.
     fn check_at_hand(&self, table: &Table, key: &[u8]) -> Result<(), Pause> {
-        match table.is_held(key) || !self.may_wait && !table.is_at_hand(key) {
-            true => Err(Pause::Cold),
+        // One whose time has come is deleted by that reading.
+        let is_slow = || !table.is_at_hand(key) || !table.ends_by_clock() && table.is_overdue(Some(key)) != Ok(false);
+        if table.is_held(key) || !self.may_wait && is_slow() {
+            return Err(Pause::Cold);
+        }
+        match self.needs_leader && table.check_fenced().is_err() {
+            true => Err(table.led_elsewhere().into()),
             false => Ok(()),
         }
     }
@@ -427,6 +474,26 @@ impl Turn {
             _ => Ok(()),
         }
     }
+}
+
+/// Has the leaders of the parts do all of them, or nothing.
+async fn commit_apart(tables: &Tables, parts: Vec<Part>) -> Result<Vec<Vec<Outcome>>> {
+    let mut transaction = Transaction::default();
+    for part in parts {
+        let mut share = Share::of(part.table.partition.id);
+        share
+            .reads
+            .extend(part.reads.into_iter().map(|(key, only_if)| (Blob(key), only_if)));
+        share.writes.extend(part.writes.into_iter().map(|write| Written {
+            key: Blob(write.key),
+            value: write.value.map(Blob),
+            only_if: write.only_if,
+            end: write.ends_ms.map_or(End::Never, |ends_ms| End::At(time(ends_ms))),
+        }));
+        transaction.shares.push(share);
+    }
+    let done = tables.spread()?.commit(transaction).await?;
+    Ok(done.into_iter().map(|done| done.outcomes).collect())
 }
 
 /// What a commit has in the partition of a key.

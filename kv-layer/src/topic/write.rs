@@ -132,6 +132,7 @@ impl Topic {
         loop {
             table.in_office().await?;
             let office = table.office();
+            table.released(&at).await?;
             // Also what is not committed yet: so many changes of one row share a sync.
             let newest = table.newest(&at)?.map(|row| table.shown(row).of(partition));
             let changed = match change(newest.as_ref()) {

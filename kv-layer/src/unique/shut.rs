@@ -7,13 +7,14 @@ use node::{Gate, Node, Partition};
 use storage::record_batch::ProducedBatch;
 
 use crate::define::has_unique;
+use crate::spread::{Post, append_past};
 
 /// A gate that lets only repeats in. The table puts its own in its place.
-pub(crate) struct Shut(Weak<Node>);
+pub(crate) struct Shut(Weak<Node>, Weak<Post>);
 
 impl Shut {
-    pub(crate) fn new(node: &Arc<Node>) -> Self {
-        Shut(Arc::downgrade(node))
+    pub(crate) fn new(node: &Arc<Node>, post: Option<&Arc<Post>>) -> Self {
+        Shut(Arc::downgrade(node), post.map(Arc::downgrade).unwrap_or_default())
     }
 }
 
@@ -21,7 +22,7 @@ impl Gate for Shut {
     fn append(&self, partition: &Partition, batch: &ProducedBatch, now_ms: i64) -> Result<Append, AppendError> {
         let is_asked = |node: Arc<Node>| has_unique(&node.image(), &partition.topic);
         if !self.0.upgrade().is_some_and(is_asked) {
-            return partition.append_past(self, batch, now_ms);
+            return append_past(&self.1, self, partition, batch, now_ms);
         }
         match partition.repeat_of(batch, now_ms)? {
             Some(repeat) => Ok(repeat),

@@ -166,7 +166,10 @@ impl Inner {
                 let (body, held) = client.body(request, transaction::MOST_BYTES).await?;
                 let asked = parsed(body, transaction::Asked::read).await?;
                 let topics = asked.topics()?.into_iter().map(|name| self.topic(&name, Values::Json));
-                let topics: Vec<_> = topics.collect();
+                let topics: Vec<_> = match self.tables.lie_apart(asked.rows()) {
+                    true => topics.map(Topic::apart).collect(),
+                    false => topics.collect(),
+                };
                 for topic in &topics {
                     self.check_exists(topic).await?;
                 }

@@ -215,7 +215,10 @@ impl Route {
                 None => Ok(ServedAt::Here),
             },
             Route::Together(rows) => {
-                tables.written_together_at(rows.iter().map(|(topic, key)| (topic.as_str(), key.as_deref())))
+                let at =
+                    tables.written_together_at(rows.iter().map(|(topic, key)| (topic.as_str(), key.as_deref())))?;
+                // Of rows that lie apart any node asks the leaders.
+                Ok(at.unwrap_or(ServedAt::Here))
             }
         }
     }

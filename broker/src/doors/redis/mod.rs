@@ -4,6 +4,7 @@
 //! stands in [`strings`], [`keys`], [`whole`] and [`talk`], as a decision on the [`rows`] that it sees. In a cluster [`route`] finds the node
 //! that has to do it, and [`others`] passes it on.
 
+mod apart;
 mod commands;
 mod expiry;
 mod glob;

@@ -5,6 +5,7 @@
 //! for a command answers it with [`ELSEWHERE`], does nothing, and ends the connection: so nothing that came behind it is done either.
 
 use std::collections::BTreeMap;
+use std::future::pending;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::net::tcp::ReadHalf;
 use tokio::time::timeout;
 
 use crate::peers::Cluster;
@@ -108,40 +110,53 @@ impl Connection {
         }
         commands.iter().for_each(|words| write(words, &mut sent));
         asked.is_in_doubt = true;
-        if self.stream.write_all(&sent).await.is_err() {
-            return None;
-        }
-        if !is_said {
-            self.next().await.ok()?;
-            self.said = Some((database.to_owned(), is_3));
-        }
-        for _ in commands {
-            let answer = self.next().await.ok()?;
-            if answer
-                .strip_prefix(b"-")
-                .is_some_and(|it| it.starts_with(ELSEWHERE.as_bytes()))
-            {
-                asked.is_in_doubt = false;
-                return None;
+        let (mut reader, mut writer) = self.stream.split();
+        // At the same time: the other node reads no more while its answers are not taken. Where it has gone, they say what was done.
+        let writing = async {
+            _ = writer.write_all(&sent).await;
+            pending().await
+        };
+        let reading = async {
+            if !is_said {
+                next(&mut reader, &mut self.read).await.ok()?;
+                self.said = Some((database.to_owned(), is_3));
             }
-            asked.answers.push(answer);
-        }
-        asked.is_in_doubt = false;
-        Some(self)
+            for _ in commands {
+                let answer = next(&mut reader, &mut self.read).await.ok()?;
+                if answer
+                    .strip_prefix(b"-")
+                    .is_some_and(|it| it.starts_with(ELSEWHERE.as_bytes()))
+                {
+                    asked.is_in_doubt = false;
+                    return None;
+                }
+                asked.answers.push(answer);
+            }
+            asked.is_in_doubt = false;
+            Some(())
+        };
+        let answered = tokio::select! { biased; never = writing => never, answered = reading => answered };
+        answered.map(|()| self)
     }
+}
 
-    /// The next answer.
-    async fn next(&mut self) -> io::Result<Bytes> {
-        loop {
-            if let Some(end) = end_of_first(&self.read) {
-                return Ok(self.read.split_to(end).freeze());
-            }
-            self.read.reserve(READ_BYTES);
-            if self.stream.read_buf(&mut self.read).await? == 0 {
-                return Err(io::ErrorKind::UnexpectedEof.into());
-            }
+/// The next answer, of which `read` may have a part.
+async fn next(reader: &mut ReadHalf<'_>, read: &mut BytesMut) -> io::Result<Bytes> {
+    loop {
+        if let Some(end) = end_of_first(read) {
+            return Ok(read.split_to(end).freeze());
+        }
+        read.reserve(READ_BYTES);
+        if reader.read_buf(read).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
         }
     }
+}
+
+/// The elements of an answer that is an array of so many.
+pub(super) fn elements(answer: &[u8], count: usize) -> Option<Vec<&[u8]>> {
+    let mut rest = answer.strip_prefix(format!("*{count}\r\n").as_bytes())?;
+    (0..count).map(|_| rest.split_off(..end_of_first(rest)?)).collect()
 }
 
 fn write(words: &[Bytes], out: &mut BytesMut) {
@@ -201,6 +216,24 @@ mod tests {
         drop(there);
         connection.stream.readable().await.unwrap();
         assert!(!connection.is_alive());
+    }
+
+    #[tokio::test]
+    async fn answers_are_taken_while_commands_are_still_being_sent() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let connection = Connection {
+            stream: TcpStream::connect(listener.local_addr().unwrap()).await.unwrap(),
+            read: BytesMut::new(),
+            said: Some(("0".to_owned(), false)),
+        };
+        // Each command is its own answer, and together they are more than sockets hold.
+        let (mut reader, mut writer) = listener.accept().await.unwrap().0.into_split();
+        tokio::spawn(async move { tokio::io::copy(&mut reader, &mut writer).await });
+        let (words, mut asked) = ([Bytes::from(vec![b'x'; 1 << 20])], Answered::default());
+        let commands = [&words[..]; 100];
+        let asking = connection.ask(("0", false), &commands, &mut asked);
+        assert!(timeout(Duration::from_secs(60), asking).await.unwrap().is_some());
+        assert_eq!(asked.answers.len(), commands.len());
     }
 
     #[test]

@@ -1,5 +1,5 @@
 //! Which node of a cluster does a command: the one that leads the partition of its keys. Others pass it on, and wait while a leader is
-//! elected.
+//! elected. What has keys in several partitions is done by any node that has the table ([`apart`](super::apart)).
 
 use std::slice;
 use std::time::{Duration, Instant};
@@ -8,11 +8,11 @@ use bytes::Bytes;
 use model::{Error, Values};
 use tables::ServedAt;
 
-use super::commands::Command;
+use super::commands::{Command, Does};
 use super::number;
-use super::others::{AT, Answered, ELSEWHERE, OFFSET};
+use super::others::{AT, Answered, ELSEWHERE, OFFSET, elements};
 use super::parse::Commands;
-use super::reply::Replies;
+use super::reply::{MOST_BYTES, Replies};
 use super::rows::{Halt, stored, told};
 use super::run::{Asked, Runner, TIME_ALLOWED};
 use super::session::{Queue, Watched};
@@ -33,6 +33,8 @@ struct Run {
     at: ServedAt,
     /// So many of them.
     count: usize,
+    /// It is one, whose keys lie in several partitions.
+    is_apart: bool,
 }
 
 impl Runner {
@@ -48,6 +50,15 @@ impl Runner {
                 }
             };
             match run.at {
+                ServedAt::Here if run.is_apart => {
+                    let words = commands.get(first);
+                    let keys = Command::of(words)
+                        .map(|command| self.keys(command, words))
+                        .unwrap_or_default();
+                    if Box::pin(self.turn_apart(&Asked::Commands(commands, first), keys, out)).await {
+                        return 1;
+                    }
+                }
                 ServedAt::Here => match self.turn(&Asked::Commands(commands, first), run.count, out).await {
                     // What is not committed yet only its leader knows, and this may read rows of other leaders, too.
                     0 => self.settle(out).await,
@@ -73,11 +84,23 @@ impl Runner {
     pub(super) async fn exec_in_cluster(&mut self, queue: &Queue, watched: &Watched, out: &mut Replies) {
         let begun = Instant::now();
         loop {
-            let at = match self.served_together(queue, watched) {
+            let named = queue
+                .commands
+                .iter()
+                .flat_map(|(command, words)| self.keys(command, words));
+            let keys: Vec<_> = named
+                .chain(watched.keys.iter().map(|(_, key, _)| key.clone()))
+                .collect();
+            let (at, is_apart) = match self.served_together(&keys) {
                 Ok(at) => at,
                 Err(error) => return out.error(&told(&error)),
             };
             match at {
+                ServedAt::Here if is_apart => {
+                    if Box::pin(self.turn_apart(&Asked::Exec(queue, watched), keys, out)).await {
+                        return;
+                    }
+                }
                 ServedAt::Here => {
                     if self.turn(&Asked::Exec(queue, watched), 1, out).await > 0 {
                         return;
@@ -94,13 +117,19 @@ impl Runner {
                         words.push(vec![Bytes::from_static(AT), key.clone(), offset.into()]);
                     }
                     words.push(vec![Bytes::from_static(b"MULTI")]);
-                    words.extend(queue.commands.iter().map(|(_, words)| words.clone()));
+                    words.extend(queue.commands.iter().map(|(command, words)| match command.does {
+                        // It keeps the place of what this node answers.
+                        Does::Talk(_) => vec![Bytes::from_static(b"PING")],
+                        _ => words.clone(),
+                    }));
                     words.push(vec![Bytes::from_static(b"EXEC")]);
                     let commands: Vec<&[Bytes]> = words.iter().map(Vec::as_slice).collect();
                     let answered = self.ask(node, &commands, begun, out).await;
                     match answered.answers.last() {
                         // It is for the client alone: the others say that each command was taken.
-                        Some(answer) if answered.answers.len() == commands.len() => return out.append(answer),
+                        Some(answer) if answered.answers.len() == commands.len() => {
+                            return self.answer_exec(queue, answer, out);
+                        }
                         _ if answered.is_in_doubt => return out.error(IN_DOUBT),
                         _ => {}
                     }
@@ -111,6 +140,22 @@ impl Runner {
                 return;
             }
             tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    /// Gives another node's answer to a transaction. If that was done, so is here what it says about this connection.
+    fn answer_exec(&mut self, queue: &Queue, answer: &[u8], out: &mut Replies) {
+        let Some(answers) = elements(answer, queue.commands.len()) else {
+            return out.append(answer);
+        };
+        let begin = out.len();
+        out.array(answers.len());
+        for ((command, words), answer) in queue.commands.iter().zip(answers) {
+            match command.does {
+                Does::Talk(_) if out.len() - begin > MOST_BYTES => out.error("ERR the answers have more than 32 MiB"),
+                Does::Talk(does) => self.talk(does, words, out),
+                _ => out.append(answer),
+            }
         }
     }
 
@@ -211,6 +256,7 @@ impl Runner {
         let mut run = Run {
             at: ServedAt::Here,
             count: 0,
+            is_apart: false,
         };
         for place in first..commands.len().min(first + AT_ONCE) {
             let words = commands.get(place);
@@ -219,8 +265,8 @@ impl Runner {
                 break;
             }
             match self.served(command, words) {
-                Ok(at) if run.count == 0 => run.at = at,
-                Ok(at) if at == run.at => {}
+                Ok(served) if run.count == 0 => (run.at, run.is_apart) = served,
+                Ok((at, false)) if at == run.at && !run.is_apart => {}
                 Err(error) if run.count == 0 => return Err(error),
                 _ => break,
             }
@@ -230,35 +276,41 @@ impl Runner {
         Ok(run)
     }
 
-    /// Who does a command on rows.
-    fn served(&self, command: &Command, words: &[Bytes]) -> Result<ServedAt, Error> {
-        let (tables, topic) = (&self.inner.tables, self.session.topic.name());
-        let escapes = self.session.topic.values() == Values::Bytes;
-        let keys: Vec<_> = command.keys(words).map(|key| stored(key, escapes)).collect();
+    /// The keys of a command, as the table has them.
+    fn keys(&self, command: &Command, words: &[Bytes]) -> Vec<Bytes> {
+        // The table may not have been looked at here.
+        let has_zero = command.keys(words).any(|key| key.contains(&0));
+        let escapes = has_zero && self.session.topic.clone().apart().values() == Values::Bytes;
+        command
+            .keys(words)
+            .map(|key| stored(key, escapes).into_owned())
+            .collect()
+    }
+
+    /// Who does a command on rows, and whether they lie apart.
+    fn served(&self, command: &Command, words: &[Bytes]) -> Result<(ServedAt, bool), Error> {
+        let (tables, keys) = (&self.inner.tables, self.keys(command, words));
         match &keys[..] {
-            [first, ..] if keys.len() == 1 || !command.flags.contains(&"write") => {
-                // Reads see any partition from there.
-                tables.written_at(topic, first)
+            // Reads see any partition from there, as long as no transaction goes over several.
+            [first, ..] if keys.len() == 1 || !command.flags.contains(&"write") && !tables.have_spread() => {
+                Ok((tables.written_at(self.session.topic.name(), first)?, false))
             }
-            keys => {
-                let rows = keys.iter().map(|key| (topic, Some(&key[..])));
-                tables.written_together_at(rows)
-            }
+            keys => self.served_together(keys),
         }
     }
 
-    fn served_together(&self, queue: &Queue, watched: &Watched) -> Result<ServedAt, Error> {
-        let topic = self.session.topic.name();
-        let escapes = self.session.topic.values() == Values::Bytes;
-        let named = queue.commands.iter().flat_map(|(command, words)| command.keys(words));
-        let mut keys: Vec<Bytes> = named.map(|key| stored(key, escapes).into_owned()).collect();
-        keys.extend(watched.keys.iter().map(|(_, key, _)| key.clone()));
+    fn served_together(&self, keys: &[Bytes]) -> Result<(ServedAt, bool), Error> {
+        let (tables, topic) = (&self.inner.tables, self.session.topic.name());
         if keys.is_empty() {
             // Nothing is asked of the table, but a turn needs one.
-            return Ok(self.inner.tables.read_at(topic));
+            return Ok((tables.read_at(topic), false));
         }
-        let rows = keys.iter().map(|key| (topic, Some(&key[..])));
-        self.inner.tables.written_together_at(rows)
+        Ok(
+            match tables.written_together_at(keys.iter().map(|key| (topic, Some(&key[..]))))? {
+                Some(at) => (at, false),
+                None => (tables.read_at(topic), true),
+            },
+        )
     }
 
     /// Has another node do some commands; how many it has. `None`: it does none for now.

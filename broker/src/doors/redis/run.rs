@@ -11,7 +11,7 @@ use bytes::Bytes;
 use model::{Error, Result};
 use tables::{LedNow, Settling, Topic, Turn, TurnPause, Values, breathe};
 
-use super::commands::{Command, Does, Flow};
+use super::commands::{Command, Does, Flow, Talk};
 use super::others::Others;
 use super::parse::Commands;
 use super::reply::{MOST_BYTES, Replies};
@@ -133,13 +133,8 @@ impl Runner {
         let done = match (command.does, &mut self.session.queue) {
             // It is about this connection, or about no rows at all: no other node is asked, and no table is needed.
             (Does::Talk(does), None) if self.others.is_some() => {
-                let begin = out.len();
-                let done = does(&mut self.inner.talker(&mut self.session.client), words, out);
-                let done = done.and_then(|()| check_length(out, begin));
-                if done.is_err() {
-                    out.truncate(begin);
-                }
-                done
+                self.talk(does, words, out);
+                return 1;
             }
             (Does::Rows(_), None) if self.others.is_some() => {
                 return self.turn_in_cluster(commands, first, out).await;
@@ -171,6 +166,17 @@ impl Runner {
         }
         answer(done, out);
         1
+    }
+
+    /// Answers a command that is about no rows.
+    pub(super) fn talk(&mut self, does: Talk, words: &[Bytes], out: &mut Replies) {
+        let begin = out.len();
+        let done = does(&mut self.inner.talker(&mut self.session.client), words, out);
+        let done = done.and_then(|()| check_length(out, begin));
+        if done.is_err() {
+            out.truncate(begin);
+        }
+        answer(done, out);
     }
 
     /// Takes what only other nodes say; whether it was that.
@@ -294,9 +300,21 @@ impl Runner {
     pub(super) async fn watch(&mut self, keys: &[Bytes]) -> Result<(), Halt> {
         let topic = self.session.topic.clone();
         if self.others.is_some() {
-            // What another node has answered before is there.
+            // A turn would need their leaders.
             let fresh = in_time(topic.clone().as_of_now()).await;
-            fresh.map_err(|error| Halt::Error(told(&error).into()))?;
+            let fresh = fresh.map_err(|error| Halt::Error(told(&error).into()))?;
+            let escapes = topic.values() == Values::Bytes;
+            let keys: Vec<_> = keys.iter().map(|key| stored(key, escapes).into_owned()).collect();
+            let offsets = read_in(&fresh, keys.clone()).await;
+            for (key, offset) in keys
+                .iter()
+                .zip(offsets.map_err(|error| Halt::Error(told(&error).into()))?)
+            {
+                if !self.session.watched.has(&topic, key) {
+                    self.session.watched.push(&topic, key, offset)?;
+                }
+            }
+            return Ok(());
         }
         for key in keys {
             let mut may_wait = false;
@@ -369,7 +387,7 @@ impl Runner {
                         (is_wide, most) = (true, 1);
                         continue;
                     }
-                    _ => "ERR too much at once: 10000 rows and 16 MiB are written together at most".to_owned(),
+                    _ => TOO_MUCH.to_owned(),
                 };
                 break (1, Some(refusal));
             }
@@ -388,10 +406,7 @@ impl Runner {
                 // Somebody has written a row meanwhile.
                 Ok(None) if begun.get_or_insert_with(Instant::now).elapsed() < TIME_ALLOWED => breathe().await,
                 Ok(None) => {
-                    break (
-                        1,
-                        Some("ERR others write these keys all the time: try again".to_owned()),
-                    );
+                    break (1, Some(CONTENDED.to_owned()));
                 }
                 Err(error @ (Error::Timeout | Error::Unavailable(_))) if is_wide => break (1, Some(in_doubt(&error))),
                 Err(Error::Elsewhere(_)) => break (0, None),
@@ -412,7 +427,7 @@ impl Runner {
     }
 
     /// Puts commands into a turn, and their answers behind the others. Tells how many, and why it was not one more.
-    fn fill(
+    pub(super) fn fill(
         &mut self,
         turn: &mut Turn,
         asked: &Asked<'_>,
@@ -501,13 +516,17 @@ impl Runner {
     }
 }
 
+pub(super) const TOO_MUCH: &str = "ERR too much at once: 10000 rows and 16 MiB are written together at most";
+
+pub(super) const CONTENDED: &str = "ERR others write these keys all the time: try again";
+
 const LOADING: &str = "LOADING the table is being read from its log, which goes on: try again soon";
 
 const NOT_KNOWN: &str = "ERR another node leads what was read before it was answered: what was to be written may have been: look before \
                          you repeat it";
 
 /// What was appended may still be written, whatever has happened.
-fn in_doubt(error: &Error) -> String {
+pub(super) fn in_doubt(error: &Error) -> String {
     format!("{}: it may have been written: look before you repeat it", told(error))
 }
 
@@ -526,7 +545,7 @@ fn answer(done: Result<(), Halt>, out: &mut Replies) {
     }
 }
 
-async fn in_time<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
+pub(super) async fn in_time<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     tokio::time::timeout(TIME_ALLOWED, work)
         .await
         .unwrap_or(Err(Error::Timeout))
@@ -632,19 +651,20 @@ fn keys_of(asked: &Asked<'_>, escapes: bool) -> (Vec<Bytes>, usize) {
     (keys, count)
 }
 
-/// Has rows read on threads that may wait for the disk: then they are in memory.
-async fn read_in(topic: &Topic, keys: Vec<Bytes>) -> Result<()> {
+/// Has rows read on threads that may wait for the disk: then they are in memory. Answers their offsets.
+async fn read_in(topic: &Topic, keys: Vec<Bytes>) -> Result<Vec<Option<i64>>> {
     let share = keys.len().div_ceil(READERS).max(1);
     let reading = keys.chunks(share).map(|keys| {
         let (topic, keys) = (topic.clone(), keys.to_vec());
         tokio::task::spawn_blocking(move || {
-            let mut keys = keys.iter();
-            keys.try_for_each(|key| tables::block_on(topic.get(key)).map(drop))
+            let offset = |key: &Bytes| Ok(tables::block_on(topic.get(key))?.map(|row| row.revision.offset));
+            keys.iter().map(offset).collect::<Result<Vec<_>>>()
         })
     });
+    let mut offsets = Vec::with_capacity(keys.len());
     for reading in reading.collect::<Vec<_>>() {
         let failed = || Error::Unavailable("rows could not be read: see the log".to_owned());
-        reading.await.unwrap_or_else(|_| Err(failed()))?;
+        offsets.extend(reading.await.unwrap_or_else(|_| Err(failed()))?);
     }
-    Ok(())
+    Ok(offsets)
 }

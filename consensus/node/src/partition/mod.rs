@@ -2,6 +2,7 @@
 
 mod commit;
 pub(crate) mod directory;
+mod for_tables;
 mod held;
 mod in_sync;
 pub(crate) mod installed;

@@ -3,6 +3,8 @@
 //!
 //! `WEIR_TABLE_KILLS` says how often a leader is killed.
 
+mod transactions;
+
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -367,12 +369,39 @@ fn a_table_of_several_partitions_is_one_at_each_node() {
             assert_eq!(redis.redis(&["DBSIZE"]).unwrap(), format!(":{}", 59 - node));
         }
     }
-    let both = r#"{"writes":[{"topic":"cities","key":"a","put":{}},{"topic":"towns","key":"b","put":{}}]}"#;
-    let (status, text) = ask(1, "POST /kv", both);
-    assert!(
-        status == 400 && text.contains("in a cluster of several nodes"),
-        "{status}: {text}"
-    );
+    for node in 0..3 {
+        let write = |table: &str, key: &str| {
+            format!(r#"{{"topic":"{table}","key":"{key}{node}","put":{{"n":9{node}}},"only_if":"absent"}}"#)
+        };
+        let commit = |search: &str, writes: &[String]| {
+            ask(
+                node,
+                "POST /kv",
+                &format!(r#"{{"searches":[{search}],"writes":[{}]}}"#, writes.join(",")),
+            )
+        };
+        let (_, found) = ask(node, "GET /kv/towns?limit=1&seen", "");
+        let seen = found
+            .split_once(r#""seen":["#)
+            .and_then(|(_, rest)| rest.split_once(']'))
+            .unwrap()
+            .0;
+        let search = format!(r#"{{"topic":"towns","where":"n = 9{node}","order":"land desc","seen":[{seen}]}}"#);
+        let (status, text) = commit(
+            &search,
+            &[
+                write("cities", "a"),
+                write("towns", "a"),
+                write(&format!("new{node}"), "a"),
+            ],
+        );
+        assert_eq!(status, 200, "{text}");
+        // The search would find a row by now, and that row is not absent.
+        assert_eq!(commit(&search, &[write("cities", "b")]).0, 412);
+        assert_eq!(commit("", &[write("cities", "b"), write("towns", "a")]).0, 412);
+        assert_eq!(ask((node + 1) % 3, &format!("GET /kv/cities/a{node}"), "").0, 200);
+        assert_eq!(ask((node + 1) % 3, &format!("GET /kv/cities/b{node}"), "").0, 404);
+    }
     cluster.stop();
 }
 

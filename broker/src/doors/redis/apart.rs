@@ -1,0 +1,63 @@
+//! A command or a transaction whose keys lie in several partitions of a cluster: it sees their rows as they were at one moment, and what it
+//! writes is committed by all of their leaders, if those rows are still the same.
+
+use std::time::Instant;
+
+use bytes::Bytes;
+use model::{Error, Result};
+use tables::{Moment, TurnPause};
+
+use super::reply::Replies;
+use super::rows::told;
+use super::run::{Asked, CONTENDED, Runner, TIME_ALLOWED, TOO_MUCH, in_doubt, in_time};
+
+impl Runner {
+    /// Answers one command, or a transaction, that has these keys. Whether it has: else another node is to be asked.
+    pub(super) async fn turn_apart(&mut self, asked: &Asked<'_>, mut keys: Vec<Bytes>, out: &mut Replies) -> bool {
+        // It comes after all that this client has asked for before.
+        self.settle(out).await;
+        if self.session.quits {
+            return true;
+        }
+        keys.sort_unstable();
+        keys.dedup();
+        let begin = out.len();
+        let refusal = match self.try_apart(asked, &keys, out).await {
+            Ok(None) => return true,
+            Ok(refusal) => refusal,
+            Err(Error::Elsewhere(_)) => None,
+            Err(error) => Some(told(&error)),
+        };
+        out.truncate(begin);
+        refusal.inspect(|refusal| out.error(refusal)).is_some()
+    }
+
+    /// Answers what the client is told in place of what was put into `out`, if anything.
+    async fn try_apart(&mut self, asked: &Asked<'_>, keys: &[Bytes], out: &mut Replies) -> Result<Option<String>> {
+        let (topic, begin, begun) = (self.session.topic.clone(), out.len(), Instant::now());
+        // What only writes needs no rows.
+        let mut reads = false;
+        while begun.elapsed() < TIME_ALLOWED {
+            out.truncate(begin);
+            let moment = match reads {
+                true => in_time(topic.moment(keys)).await?,
+                false => Moment::default(),
+            };
+            let mut turn = in_time(topic.turn_apart(moment)).await?;
+            match self.fill(&mut turn, asked, 1, out).1 {
+                None => match in_time(turn.decide()).await {
+                    Ok(Some(_)) => return Ok(None),
+                    // Somebody has written a row meanwhile.
+                    Ok(None) => {}
+                    Err(Error::Timeout) => return Ok(Some(in_doubt(&Error::Timeout))),
+                    Err(error) => return Err(error),
+                },
+                Some(TurnPause::Cold) if !reads => reads = true,
+                Some(TurnPause::Full) => return Ok(Some(TOO_MUCH.to_owned())),
+                Some(TurnPause::Refused(error)) => return Err(error),
+                Some(_) => return Err(Error::Elsewhere("the table has become another one".to_owned())),
+            }
+        }
+        Ok(Some(CONTENDED.to_owned()))
+    }
+}

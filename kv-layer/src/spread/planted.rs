@@ -1,0 +1,35 @@
+//! Mistakes that this crate's tests plant, to see that they are found. No other build has them.
+
+/// A rule that is left out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mistake {
+    /// The vote of a leader counts though another one has begun to serve.
+    NoFence,
+    /// A new leader serves without the rows that are owed.
+    OwedRowsLeftOut,
+    /// What a transaction has read can be written before it is decided.
+    ReadsNotHeld,
+    /// The same of what it has searched.
+    SearchesNotHeld,
+    /// A follower answers without asking what its leader holds.
+    FollowerReadsHeldRow,
+    /// Each replica hides rows by its own clock.
+    EndedByOwnClock,
+}
+
+#[cfg(test)]
+thread_local! {
+    pub(crate) static PLANTED: std::cell::Cell<Option<Mistake>> = const { std::cell::Cell::new(None) };
+}
+
+impl Mistake {
+    #[cfg(test)]
+    pub(crate) fn is_planted(self) -> bool {
+        PLANTED.get() == Some(self)
+    }
+
+    #[cfg(not(test))]
+    pub(crate) fn is_planted(self) -> bool {
+        false
+    }
+}

@@ -1,0 +1,52 @@
+//! Three nodes in one thread, each with its own disk and clock: Raft, the tables and their transactions as a broker has them. Questions
+//! between tables are delayed and lost; leaders hand over; nodes are cut off, killed, and lose power.
+//!
+//! Whatever happens, it could have happened one after the other ([`history`](super::history)), no transaction is there by half, a row that
+//! has ended does not come back, and once all is calm nothing stays held.
+
+mod clients;
+mod member;
+mod world;
+
+use std::panic::catch_unwind;
+
+use super::{SEEDS_TO_CATCH, run_some};
+use crate::spread::planted::{Mistake, PLANTED};
+use world::World;
+
+/// Runs of the test, small for CI.
+const SEEDS: u64 = 12;
+
+#[test]
+fn transactions_over_several_nodes_happen_one_after_the_other() {
+    let (runs, answers) = run_some(SEEDS, |seed, speaks| World::new(seed, speaks).run().0);
+    assert!(answers > 5 * runs, "hardly any transaction was answered");
+}
+
+#[test]
+fn a_seed_replays() {
+    assert!(World::new(1, false).run() == World::new(1, false).run());
+}
+
+#[test]
+fn mistakes_in_transactions_over_several_nodes_are_found() {
+    for mistake in [
+        Mistake::NoFence,
+        Mistake::OwedRowsLeftOut,
+        Mistake::ReadsNotHeld,
+        Mistake::SearchesNotHeld,
+        Mistake::FollowerReadsHeldRow,
+        Mistake::EndedByOwnClock,
+    ] {
+        PLANTED.set(Some(mistake));
+        let caught = (0..SEEDS_TO_CATCH).find(|seed| catch_unwind(|| World::new(*seed, false).run()).is_err());
+        PLANTED.set(None);
+        let seed = caught.unwrap_or_else(|| panic!("{mistake:?} was not found in {SEEDS_TO_CATCH} seeds"));
+        println!("{mistake:?} was found with seed {seed}");
+    }
+}
+
+#[test]
+fn a_cluster_without_such_transactions_asks_nothing_for_them() {
+    World::new(0, false).run_without_transactions();
+}
