@@ -7,9 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::{
-    AsStored, Commit, Condition, End, Error, Find, KeyFields, KvRow, Precondition, Result, RowWrite, Searched, Values,
-};
+use futures_util::future::join;
+use model::{Commit, Condition, End, Error, Find, KvRow, Precondition, Result, RowWrite, Searched, Values};
 use node::Committed;
 use rand::RngExt;
 use rand::rngs::StdRng;
@@ -17,7 +16,7 @@ use rand::seq::SliceRandom;
 use storage::compression::Codec;
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 
-use crate::tests::diary::{Diary, KEYS, LAST_KEY};
+use crate::tests::diary::{Diary, KEYS};
 use crate::tests::history::{Place, Seen};
 use crate::{Tables, Topic, commit_all};
 
@@ -61,7 +60,7 @@ impl Client {
     pub(super) async fn act(mut self) -> Result<()> {
         match self.random.random_range(0..100) {
             0..15 => self.transact().await,
-            15..18 => self.search_and_add().await,
+            15..18 => self.add_to_either().await,
             18..26 => self.lease().await,
             _ => self.act_on_one_row().await,
         }
@@ -147,25 +146,34 @@ impl Client {
         self.commit(commits, reads, &places[written]).await
     }
 
-    /// Adds a row to a table, and rests on all rows of another one.
-    async fn search_and_add(mut self) -> Result<()> {
-        let (table, find) = (self.random.random_range(0..2), Find::all(Condition::All));
-        let shape = AsStored::new(Values::Bytes, KeyFields::default());
-        let (page, looked) = self.topic(TABLES[table]).page_seen(&find, shape).await?;
+    /// Two at once add a row, each to one table if a search finds none such in the other one.
+    async fn add_to_either(self) -> Result<()> {
+        let Some(key) = self.known.diary.new_key() else {
+            return Ok(());
+        };
+        let (one, other) = join(self.add_unless_in(0, key), self.add_unless_in(1, key)).await;
+        one.and(other)
+    }
+
+    async fn add_unless_in(&self, table: usize, key: u8) -> Result<()> {
+        let topic = self.topic(TABLES[table]);
+        let ends = topic.ends().await?;
+        // The order of keys, which a search would use, is made on another thread.
+        if topic.has(&[key]).await? {
+            return Ok(());
+        }
         let mut commits = vec![Commit::default(); TABLES.len()];
-        commits[table]
-            .reads
-            .extend(page.rows.iter().map(|row| (row.key.clone(), Some(row.revision))));
         commits[table].searches.push(Searched {
-            find,
+            find: Find {
+                prefix: vec![key],
+                ..Find::all(Condition::All)
+            },
             until: None,
-            ends: looked.ends,
-            found: page.rows.iter().map(|row| row.revision).collect(),
+            ends,
+            found: Vec::new(),
         });
-        let row_of = |key: u8| page.rows.iter().find(|row| row.key[0] == key);
-        let reads = (0..=LAST_KEY).map(|key| ((table, key), seen(row_of(key)))).collect();
-        let added = self.known.diary.new_key().map(|key| (1 - table, key));
-        self.commit(commits, reads, added.as_slice()).await
+        self.commit(commits, vec![((table, key), seen(None))], &[(1 - table, key)])
+            .await
     }
 
     /// Writes every row in one transaction.

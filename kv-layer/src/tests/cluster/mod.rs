@@ -39,9 +39,18 @@ fn mistakes_in_transactions_over_several_nodes_are_found() {
         Mistake::EndedByOwnClock,
     ] {
         PLANTED.set(Some(mistake));
-        let caught = (0..SEEDS_TO_CATCH).find(|seed| catch_unwind(|| World::new(*seed, false).run()).is_err());
+        let failure = |seed| Some((seed, catch_unwind(|| World::new(seed, false).run()).err()?));
+        let caught = (0..SEEDS_TO_CATCH).find_map(failure);
         PLANTED.set(None);
-        let seed = caught.unwrap_or_else(|| panic!("{mistake:?} was not found in {SEEDS_TO_CATCH} seeds"));
+        let (seed, why) = caught.unwrap_or_else(|| panic!("{mistake:?} was not found in {SEEDS_TO_CATCH} seeds"));
+        let why = why.downcast::<String>().unwrap_or_default();
+        let is_seen_by_clients = ["came before the next", "is gone", "is back"]
+            .iter()
+            .any(|words| why.contains(words));
+        assert!(
+            is_seen_by_clients,
+            "{mistake:?} fails with seed {seed} for another reason"
+        );
         println!("{mistake:?} was found with seed {seed}");
     }
 }

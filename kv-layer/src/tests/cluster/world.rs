@@ -12,10 +12,11 @@ use node::metadata::Decision;
 use node::metadata::decide::{Registration, admit, register_broker};
 use node::metadata::image::{Partition as Assignment, ResourceType};
 use node::metadata::record::{BrokerEndpoint, ConfigRecord, Record, TopicRecord};
-use node::peers::Frame;
+use node::peers::{Frame, Manifest};
 use node::{Node, Place};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use storage::disk::read_exact_at;
 use storage::disk::simulated::{CrashOptions, Keep};
 use storage::journal::GroupId;
 use storage::record_batch::Records;
@@ -89,6 +90,7 @@ impl World {
         world.until("the metadata has its voters", |world| {
             world.node(1).has_metadata_voters()
         });
+        world.await_controller();
         world.make_tables();
         world
     }
@@ -263,6 +265,7 @@ impl World {
         }
         (1..=NODES).for_each(|id| self.send(id));
         self.read_logs();
+        (1..=self.members.len() as i32).for_each(|id| self.install(id));
     }
 
     fn send(&mut self, from: i32) {
@@ -326,6 +329,32 @@ impl World {
         }
     }
 
+    /// Gives a replica its leader's files, where the cleaner has removed what it lacks.
+    fn install(&mut self, id: i32) {
+        if let Some(node) = self.process(id).map(|process| process.node.clone())
+            && let Some((group, leader)) = node.next_install()
+            && self.reaches(id, leader)
+            && let Some(offer) = self.node(leader).offer(group)
+            && let manifest = Manifest::of(&offer)
+            && let Some(incoming) = node.begin_install(group, &manifest)
+        {
+            let mut incoming = incoming.unwrap();
+            for (&(base, end, size), segment) in manifest.segments.iter().zip(&offer.segments) {
+                let mut bytes = vec![0; size as usize];
+                read_exact_at(&**segment.file(), &mut bytes, 0).unwrap();
+                incoming.begin_segment(base, end, size).unwrap();
+                if size > 0 {
+                    incoming.write(&bytes).unwrap();
+                }
+            }
+            node.install(
+                group,
+                &manifest,
+                incoming.finish(manifest.end, &manifest.epochs).unwrap(),
+            );
+        }
+    }
+
     /// Notes what is committed, before any cleaner has it.
     fn read_logs(&mut self) {
         for process in self.members.iter().filter_map(|member| member.process.as_ref()) {
@@ -368,6 +397,11 @@ impl World {
         &self.members[id as usize - 1].process.as_ref().expect("it runs").node
     }
 
+    fn await_controller(&mut self) {
+        let decides = |node: &Node| node.is_controller() && node.metadata_partition().is_writable();
+        self.until("the controller takes changes", |world| decides(world.node(1)));
+    }
+
     fn add_member(&mut self, id: i32) {
         let (directory, first) = (Uuid::from_u128(0xd0 + id as u128), member_of(1, FOUNDER));
         let admitted = (id > 1).then(|| self.node(1).propose(|image| admit(image, id, directory)).unwrap());
@@ -375,7 +409,7 @@ impl World {
         let (seed, ahead_ms) = (self.random.random(), self.random.random_range(0..2_000));
         self.members
             .push(Member::new(id, Place { directory, first, own }, seed, ahead_ms));
-        self.until("there is a controller", |world| world.node(1).is_controller());
+        self.await_controller();
         let registration = Registration {
             node_id: id,
             incarnation_id: directory,
