@@ -9,8 +9,9 @@ import tempfile
 import time
 from pathlib import Path
 
-from harness import behind_proxy, brokers, paths, readme, suites
+from harness import behind_proxy, brokers, install, paths, readme, suites
 from harness.process import Failure
+from harness.replicated import matrix
 from harness.results import Results
 from harness.suite import Options, Run
 
@@ -26,6 +27,9 @@ def main() -> int:
     brokers.Weir.binary = options.weir.resolve()
     chosen = [suites.SUITES[name] for name in suites.SUITES if not options.suite or name in options.suite]
     try:
+        if options.cluster:
+            chosen = [suite for suite in chosen if suite.name in matrix.CLIENTS]
+            install.libs()
         for suite in chosen:
             suite.prepare()
         paths.RUNS.mkdir(parents=True, exist_ok=True)
@@ -42,23 +46,44 @@ def _run(options: argparse.Namespace, chosen: list, directory: Path) -> int:
     """Runs the suites and says what they found."""
     start = time.monotonic()
     results = Results()
-    settings = Options(options.check, options.records, options.volume or Options.volume, jobs=options.jobs)
-    for kind in _kinds(options):
+    settings = Options(options.check, options.records, options.volume or Options.volume, options.patience, options.jobs)
+    for kind in [] if options.cluster else _kinds(options):
         begin = time.monotonic()
         suites.run_all(chosen, Run(kind, directory / kind, settings, results))
         print(f"{kind}: {time.monotonic() - begin:.0f} s", flush=True)
-    failures = results.failures()
-    print(f"\n{results.table()}\n\n{results.summary()}, in {time.monotonic() - start:.0f} s")
+    replicated = _run_replicated(options, chosen, directory, settings)
+    failures = results.failures() + replicated.failures()
+    for part in (results, replicated):
+        if part.all:
+            print(f"\n{part.table()}\n\n{part.summary()}")
+    print(f"{len(failures)} failed, in {time.monotonic() - start:.0f} s")
     for failure in failures:
         print(f"FAIL {failure.broker} {failure.suite} {failure.check}: {failure.detail}")
     if failures or options.keep:
         print(f"logs and data are in {directory}")
     else:
         suites.remove(directory)
-    if failures or not results.all:
+    if failures or not (results.all or replicated.all):
         return 1
-    whole = options.broker == "both" and not options.suite and not options.check
-    return readme.check(results, options.readme) if whole else 0
+    return readme.check(results, options.readme) if options.broker == "both" and _is_whole(options) else 0
+
+
+def _run_replicated(options: argparse.Namespace, chosen: list, directory: Path, settings: Options) -> Results:
+    """Runs clients on three brokers: as asked for, or in a whole run one of each family on Weir."""
+    results = Results()
+    kind = "kafka" if options.broker == "kafka" else "weir"
+    modes = options.cluster or []
+    if _is_whole(options) and kind == "weir":
+        modes, chosen = matrix.MODES, [suites.SUITES[name] for name in matrix.FIRSTS]
+    for mode in dict.fromkeys(modes):
+        begin = time.monotonic()
+        matrix.run_all(chosen, mode, Run(kind, directory / f"{kind}-{mode}", settings, results))
+        print(f"{kind}, three brokers, {mode}: {time.monotonic() - begin:.0f} s", flush=True)
+    return results
+
+
+def _is_whole(options: argparse.Namespace) -> bool:
+    return not (options.suite or options.check or options.cluster)
 
 
 def _prove(options: argparse.Namespace, chosen: list, directory: Path) -> int:
@@ -104,6 +129,11 @@ def _options() -> argparse.Namespace:
                         help=f"records of each client's check produce.volume (default {Options.volume}, behind a proxy "
                              f"{behind_proxy.VOLUME})")
     parser.add_argument("--jobs", type=int, default=Options.jobs, help="suites that run at once (default %(default)s)")
+    parser.add_argument("--patience", type=int, default=Options.patience, metavar="SECONDS",
+                        help="how long a check waits for what must come (default %(default)s)")
+    parser.add_argument("--cluster", action="append", choices=matrix.MODES, metavar="MODE",
+                        help="run only the clients, on three brokers (Weir's, unless --broker kafka): steady, or with kills "
+                             "of a leader in each check; may be repeated")
     parser.add_argument("--proxy", action="append", choices=behind_proxy.MODES, metavar="MODE",
                         help="run suites behind a proxy that spoils records, one of " + ", ".join(behind_proxy.MODES)
                              + "; succeeds if each suite notices (with none: if it passes); may be repeated")
@@ -116,7 +146,10 @@ def _options() -> argparse.Namespace:
     parser.add_argument("--compare-with", type=Path, metavar="RUN",
                         help="with --broker weir: go by what Kafka answered in a run that was kept with --keep, its folder")
     parser.add_argument("--list", action="store_true", help="name the suites and end")
-    return parser.parse_args()
+    options = parser.parse_args()
+    if options.cluster and (options.proxy or not set(options.suite or []) <= set(matrix.CLIENTS)):
+        parser.error("--cluster goes without --proxy, and with these suites: " + ", ".join(matrix.CLIENTS))
+    return options
 
 
 if __name__ == "__main__":

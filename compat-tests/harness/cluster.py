@@ -8,7 +8,7 @@ from pathlib import Path
 
 from . import install, java
 from .brokers import CLUSTER_ID, COMMON, Broker, Kafka, Weir
-from .process import free_ports, run, start, stop
+from .process import reserved_ports, run, start, stop
 from .suite import Run, Suite
 
 NODES = (1, 2, 3)
@@ -34,21 +34,23 @@ class _KafkaMember(Kafka):
 class Cluster:
     """Three brokers that know each other."""
 
-    def __init__(self, kind: str, directory: Path):
+    def __init__(self, kind: str, directory: Path, common: dict[str, str] = SETTINGS):
         self.directory = directory
         directory.mkdir(parents=True, exist_ok=True)
-        # Of each node the one for the others, and for Kafka one for clients.
-        ports = free_ports(2 * len(NODES))
+        # Of each node the one for the others, and one for clients.
+        self._reserved = ExitStack()
+        ports = self._reserved.enter_context(reserved_ports(2 * len(NODES)))
         voters = ",".join(f"{node}@127.0.0.1:{port}" for node, port in zip(NODES, ports))
         self.brokers: dict[int, Broker] = {}
         for place, node in enumerate(NODES):
-            settings = SETTINGS | {"node.id": str(node), "controller.quorum.voters": voters, "broker.rack": f"rack-{node}"}
+            settings = common | {"node.id": str(node), "controller.quorum.voters": voters, "broker.rack": f"rack-{node}"}
             if kind == "weir":
                 secret = directory / "secret"
                 secret.write_text("a secret of three brokers")
                 secret.chmod(0o600)
                 settings |= {"weir.cluster.secret.file": str(secret)}
                 self.brokers[node] = Weir(directory / str(node), settings)
+                self.brokers[node].listens = f"127.0.0.1:{ports[len(NODES) + place]}"
             else:
                 broker = _KafkaMember(directory / str(node), settings)
                 broker._ports = [ports[len(NODES) + place], ports[place]]
@@ -56,6 +58,7 @@ class Cluster:
 
     def __enter__(self) -> "Cluster":
         with ExitStack() as started:
+            started.push(self._reserved)
             for broker in self.brokers.values():
                 started.callback(broker.kill)
                 broker.launch()

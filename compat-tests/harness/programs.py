@@ -1,16 +1,19 @@
 """Suites that are programs of their own, in any language; README.md says what they are given.
 
-They print two kinds of lines, fields between tabs:
+They print these kinds of lines, fields between tabs:
 
     PLAN   name                      each check that will run
     CHECK  name  ok|fail  ms  detail  how one ended
+    NEXT                             in turns: it waits for a line with the name of a check, or for the end of its input
 """
 
 import selectors
 import subprocess
 import threading
 import time
+from contextlib import suppress
 from pathlib import Path
+from typing import Protocol
 
 from .process import start, stop, tail
 from .results import Result, Results
@@ -22,20 +25,37 @@ WHOLE_PROGRAM = "(the program)"
 ending = threading.Event()
 
 
+class Turns(Protocol):
+    """Tells a program which check to run, one at a time, and has a say in each result."""
+
+    def begin(self, planned: list[str]) -> str | None:
+        """The next check, if there is one."""
+
+    def end(self, result: Result) -> Result:
+        """What counts, given what the program says."""
+
+
 def run_program(command: list[str], broker: str, suite: str, results: Results, log: Path, seconds: float,
-                environment: dict[str, str]) -> None:
+                environment: dict[str, str], turns: Turns | None = None) -> None:
     """Runs a suite, its results as they come; a planned check without a result has failed."""
-    process = start(command, log, stdout=subprocess.PIPE, env=environment)
+    process = start(command, log, stdout=subprocess.PIPE, stdin=subprocess.PIPE if turns else subprocess.DEVNULL,
+                    env=environment)
     planned: dict[str, bool] = {}
     end = time.monotonic() + seconds
     try:
         for line in _lines(process, end):
             fields = line.split("\t")
             if fields[0] == "PLAN" and len(fields) == 2:
-                planned[fields[1]] = False
+                # In turns it owes only the results that it is asked for.
+                planned[fields[1]] = turns is not None
+            elif fields == ["NEXT"] and turns:
+                if check := turns.begin(list(planned)):
+                    planned[check] = False
+                _tell(process, check)
             elif fields[0] == "CHECK" and len(fields) == 5:
                 planned[fields[1]] = True
-                results.add(Result(broker, suite, fields[1], fields[2] == "ok", int(fields[3]), fields[4]))
+                result = Result(broker, suite, fields[1], fields[2] == "ok", int(fields[3]), fields[4])
+                results.add(turns.end(result) if turns else result)
         code = process.wait(timeout=30) if time.monotonic() < end else None
     except subprocess.TimeoutExpired:
         code = None
@@ -48,6 +68,16 @@ def run_program(command: list[str], broker: str, suite: str, results: Results, l
     if code != 0 or not planned:
         results.add(Result(broker, suite, WHOLE_PROGRAM, False, 0,
                            f"exit code {code}; the end of {log}: {' / '.join(tail(log, 3).splitlines())}"))
+
+
+def _tell(process: subprocess.Popen, check: str | None) -> None:
+    """Names the next check, or ends the input. A program that has died shows by its exit code."""
+    with suppress(BrokenPipeError):
+        if check:
+            process.stdin.write(f"{check}\n".encode())
+            process.stdin.flush()
+        else:
+            process.stdin.close()
 
 
 def _lines(process: subprocess.Popen, end: float):

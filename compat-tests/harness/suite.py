@@ -8,7 +8,7 @@ from typing import Callable
 
 from . import brokers
 from .process import Failure
-from .programs import WHOLE_PROGRAM, run_program
+from .programs import WHOLE_PROGRAM, Turns, run_program
 from .results import Result, Results
 
 SUITE_SECONDS = 1800
@@ -80,12 +80,16 @@ class Run:
         """Runs the program's restart checks, which ask `control` to restart the broker."""
         self._program(suite, command, f"{suite}-restart.log", {"WEIR_COMPAT_CONTROL": control})
 
+    def program_in_turns(self, suite: str, command: list[str], log: str, turns: Turns) -> None:
+        """Runs the checks that `turns` names, in each of which a leader is killed."""
+        self._program(suite, command + self.options.filters, log, {"WEIR_COMPAT_KILLS": "1"}, turns)
+
     def _program(self, suite: str, command: list[str], log: str = "",
-                 environment: dict[str, str] | None = None) -> None:
+                 environment: dict[str, str] | None = None, turns: Turns | None = None) -> None:
         settings = {"WEIR_COMPAT_VOLUME": str(self.options.volume), "WEIR_COMPAT_PATIENCE": str(self.options.patience),
                     "WEIR_COMPAT_DIRECTORY": str(self.directory)}
         run_program(command, self.kind, suite, self.results, self.directory / (log or f"{suite}.log"), SUITE_SECONDS,
-                    os.environ | settings | (environment or {}))
+                    os.environ | settings | (environment or {}), turns)
 
 
 @dataclass(frozen=True)

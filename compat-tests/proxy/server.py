@@ -67,26 +67,28 @@ class Proxy:
 
     async def _requests(self, reader, writer, asked) -> None:
         while True:
-            frame = await _read(reader)
+            frame = await read_frame(reader)
             key, version, correlation = request_header(frame)
             if key == FETCH:
                 asked[correlation] = (key, version)
-            await _write(writer, self.spoiler.request(frame))
+            await write_frame(writer, self.spoiler.request(frame))
 
     async def _answers(self, reader, writer, asked) -> None:
         while True:
-            frame = await _read(reader)
+            frame = await read_frame(reader)
             known = asked.pop(struct.unpack_from(">i", frame)[0], None)
-            await _write(writer, self.spoiler.answer(frame, *known) if known else frame)
+            await write_frame(writer, self.spoiler.answer(frame, *known) if known else frame)
 
 
-async def _read(reader: asyncio.StreamReader) -> bytes:
+async def read_frame(reader: asyncio.StreamReader) -> bytes:
+    """A request or an answer, without its length."""
     length = struct.unpack(">i", await reader.readexactly(4))[0]
     if not 4 <= length <= MAX_FRAME:
         raise OSError(f"a frame of {length} bytes")
     return await reader.readexactly(length)
 
 
-async def _write(writer: asyncio.StreamWriter, frame: bytes) -> None:
+async def write_frame(writer: asyncio.StreamWriter, frame: bytes) -> None:
+    """Sends it behind its length."""
     writer.write(struct.pack(">i", len(frame)) + frame)
     await writer.drain()

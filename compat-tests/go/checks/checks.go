@@ -3,8 +3,10 @@
 package checks
 
 import (
+	"bufio"
 	"fmt"
 	"io"
+	"os"
 	"runtime"
 	"strings"
 	"sync"
@@ -41,6 +43,13 @@ func (c *Checks) Run(parallel int, filters []string) {
 			chosen = append(chosen, name)
 			c.line("PLAN", name)
 		}
+	}
+	if WithKills {
+		names := bufio.NewScanner(os.Stdin)
+		for c.line("NEXT"); names.Scan(); c.line("NEXT") {
+			c.runOne(names.Text())
+		}
+		return
 	}
 	queue := make(chan string)
 	var workers sync.WaitGroup

@@ -14,6 +14,9 @@ var Patience = patience()
 // ControlAddress is where a program asks for restarts of the broker; empty if it is not to.
 var ControlAddress = os.Getenv("WEIR_COMPAT_CONTROL")
 
+// WithKills is whether the runner kills a leader in each check. It then names the checks, one at a time.
+var WithKills = os.Getenv("WEIR_COMPAT_KILLS") != ""
+
 func patience() time.Duration {
 	if seconds, err := strconv.Atoi(os.Getenv("WEIR_COMPAT_PATIENCE")); err == nil {
 		return time.Duration(seconds) * time.Second

@@ -3,6 +3,7 @@
 package client
 
 import (
+	"strings"
 	"time"
 
 	"weir/compat/record"
@@ -12,7 +13,7 @@ import (
 type Client interface {
 	// Name is the prefix of the names of topics and groups.
 	Name() string
-	// Bootstrap is the broker's address.
+	// Bootstrap is the addresses of all brokers, with commas between them.
 	Bootstrap() string
 	Features() Features
 	// Code is the number of Kafka's error in an error of the library, -1 for an error of its own, 0 for none.
@@ -37,6 +38,9 @@ type Client interface {
 
 	Admin
 }
+
+// Addresses are those in a bootstrap.
+func Addresses(bootstrap string) []string { return strings.Split(bootstrap, ",") }
 
 // ExactReader is of libraries whose usual reader cannot tell null and empty apart, but another way of reading can.
 type ExactReader interface {

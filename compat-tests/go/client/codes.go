@@ -17,3 +17,7 @@ const (
 	GroupSubscribedToTopic   int16 = 86
 	InvalidRecord            int16 = 87
 )
+
+// LeadMoves are the errors while a lead is on its way to another broker: LEADER_NOT_AVAILABLE, NOT_LEADER_OR_FOLLOWER,
+// COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR and OFFSET_NOT_AVAILABLE.
+var LeadMoves = []int16{5, 6, 14, 15, 16, 78}

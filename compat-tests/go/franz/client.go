@@ -21,8 +21,8 @@ const metadataAge = 100 * time.Millisecond
 // common are the settings of every client. Where the broker restarts, one that closes a connection before its first answer is
 // stopping; by default the library takes it for one that wants SASL and tries no more.
 func common(bootstrap string) []kgo.Opt {
-	settings := []kgo.Opt{kgo.SeedBrokers(bootstrap), kgo.MetadataMinAge(metadataAge)}
-	if checks.ControlAddress != "" {
+	settings := []kgo.Opt{kgo.SeedBrokers(client.Addresses(bootstrap)...), kgo.MetadataMinAge(metadataAge)}
+	if checks.ControlAddress != "" || checks.WithKills {
 		settings = append(settings, kgo.AlwaysRetryEOF())
 	}
 	return settings

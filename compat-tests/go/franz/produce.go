@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"weir/compat/checks"
 	"weir/compat/client"
 	"weir/compat/record"
 )
@@ -34,7 +35,9 @@ func (c *Client) Producer(topic string, options client.ProducerOptions) (client.
 	if !options.ByKey {
 		settings = append(settings, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	}
-	if !options.Idempotent {
+	// Where leaders are killed, any other producer may double what it sends again, on Apache Kafka too.
+	idempotent := options.Idempotent || checks.WithKills && acks[options.Acks] == kgo.AllISRAcks()
+	if !idempotent {
 		settings = append(settings, kgo.DisableIdempotentWrite())
 	}
 	if options.BatchRecords > 0 {

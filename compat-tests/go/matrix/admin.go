@@ -1,6 +1,7 @@
 package matrix
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -32,17 +33,25 @@ func (c *Cluster) exists(topic string) bool {
 	return slices.Contains(checks.Must(c.Topics()), topic)
 }
 
-func (c *Cluster) node() int32 {
-	return checks.Must(c.DescribeCluster()).Nodes[0]
+// brokers describes the cluster, once all of them are there.
+func (c *Cluster) brokers() (found client.ClusterInfo) {
+	checks.Eventually("all brokers", func() bool {
+		found = checks.Must(c.DescribeCluster())
+		return len(found.Nodes) == c.replicas()
+	})
+	return found
 }
+
+func sorted[T cmp.Ordered](values []T) []T { return slices.Sorted(slices.Values(values)) }
 
 // createTopics: by count, by assignment, with configs; validating creates nothing.
 func (c *Cluster) createTopics() string {
 	counted, assigned, validated := c.Unique("counted"), c.Unique("assigned"), c.Unique("validated")
+	nodes := c.brokers().Nodes
 	for _, each := range []client.NewTopic{
-		{Name: counted, Partitions: 3, Replicas: 1, Configs: map[string]string{"retention.ms": "123456"}},
-		{Name: assigned, Assignment: [][]int32{{c.node()}, {c.node()}}},
-		{Name: validated, Partitions: 1, Replicas: 1, ValidateOnly: true},
+		{Name: counted, Partitions: 3, Replicas: c.replicas(), Configs: map[string]string{"retention.ms": "123456"}},
+		{Name: assigned, Assignment: [][]int32{nodes, nodes}},
+		{Name: validated, Partitions: 1, Replicas: c.replicas(), ValidateOnly: true},
 	} {
 		checks.OK(c.CreateTopic(each), "creating "+each.Name)
 	}
@@ -61,7 +70,7 @@ func (c *Cluster) deleteTopics() string {
 	checks.OK(c.DeleteTopic(topic), "deleting")
 	checks.Eventually("gone", func() bool { return !c.exists(topic) })
 	checks.Eventually("the name is free", func() bool {
-		err := c.CreateTopic(client.NewTopic{Name: topic, Partitions: 1, Replicas: 1})
+		err := c.CreateTopic(client.NewTopic{Name: topic, Partitions: 1, Replicas: c.replicas()})
 		checks.True(err == nil || c.Code(err) == client.TopicAlreadyExists, "creating again: %v", err)
 		return err == nil
 	})
@@ -80,20 +89,27 @@ func (c *Cluster) createPartitions() string {
 
 func (c *Cluster) describeTopics() string {
 	topic := c.Topic("describe", 3, nil)
-	node := c.node()
-	for index, found := range checks.Must(c.DescribeTopic(topic)) {
-		expected := client.Partition{ID: int32(index), Leader: node, Replicas: []int32{node}, ISR: []int32{node}}
-		checks.Equal(expected, found, "id, leader, replicas, in-sync ones")
+	nodes := sorted(c.brokers().Nodes)
+	var partitions []client.Partition
+	checks.Eventually("all partitions have a leader, and all replicas in sync", func() bool {
+		partitions = checks.Must(c.DescribeTopic(topic))
+		return !slices.ContainsFunc(partitions, func(each client.Partition) bool {
+			return !slices.Contains(nodes, each.Leader) || !slices.Equal(nodes, sorted(each.ISR))
+		})
+	})
+	checks.Equal(3, len(partitions), "partitions")
+	for index, found := range partitions {
+		checks.Equal(int32(index), found.ID, "id")
+		checks.Equal(nodes, sorted(found.Replicas), "replicas")
 	}
 	return "3 partitions"
 }
 
 func (c *Cluster) describeCluster() string {
-	found := checks.Must(c.DescribeCluster())
-	checks.Equal(1, len(found.Nodes), "nodes")
-	checks.Equal([]string{c.Bootstrap()}, found.Addresses, "addresses")
-	checks.Equal(found.Nodes[0], found.Controller, "controller")
-	return "1 node"
+	found := c.brokers()
+	checks.Equal(sorted(client.Addresses(c.Bootstrap())), sorted(found.Addresses), "addresses")
+	checks.True(slices.Contains(found.Nodes, found.Controller), "the controller is %d", found.Controller)
+	return fmt.Sprint("nodes ", found.Nodes)
 }
 
 func (c *Cluster) describeConfigs() string {
@@ -108,7 +124,7 @@ func (c *Cluster) describeConfigs() string {
 }
 
 func (c *Cluster) describeBroker() string {
-	found := checks.Must(c.BrokerConfigs(c.node()))
+	found := checks.Must(c.BrokerConfigs(c.brokers().Nodes[0]))
 	checks.Equal("false", found["auto.create.topics.enable"], "auto.create.topics.enable")
 	checks.Equal("1048588", found["message.max.bytes"], "message.max.bytes")
 	return fmt.Sprintf("%d settings", len(found))

@@ -80,7 +80,8 @@ func (c *Cluster) invalidConfig() string {
 func (c *Cluster) invalidShape() string {
 	topic := c.Topic("shape", 3, nil)
 	checks.Equal(client.InvalidReplicationFactor,
-		c.createCode(client.NewTopic{Name: c.Unique("shape-other"), Partitions: 1, Replicas: 3}), "three replicas")
+		c.createCode(client.NewTopic{Name: c.Unique("shape-other"), Partitions: 1, Replicas: c.replicas() + 2}),
+		"more replicas than brokers")
 	for _, count := range []int{2, 3} {
 		checks.Equal(client.InvalidPartitions, c.Code(c.CreatePartitions(topic, count)),
 			fmt.Sprintf("%d partitions where there are 3", count))

@@ -56,6 +56,9 @@ func Register(all *checks.Checks, cluster *Cluster, volume int) {
 	cluster.registerErrors(all)
 }
 
+// replicas is how many every topic has: one on each broker.
+func (c *Cluster) replicas() int { return len(client.Addresses(c.Bootstrap())) }
+
 // Unique is a name that no other run uses.
 func (c *Cluster) Unique(what string) string {
 	return fmt.Sprintf("%s-%s-%s", c.Client.Name(), what, c.run)
@@ -64,7 +67,7 @@ func (c *Cluster) Unique(what string) string {
 // Topic creates a topic, waits until its partitions answer, and returns its name.
 func (c *Cluster) Topic(what string, partitions int, configs map[string]string) string {
 	name := c.Unique(what)
-	checks.OK(c.CreateTopic(client.NewTopic{Name: name, Partitions: partitions, Replicas: 1, Configs: configs}),
+	checks.OK(c.CreateTopic(client.NewTopic{Name: name, Partitions: partitions, Replicas: c.replicas(), Configs: configs}),
 		"creating "+name)
 	c.awaitPartitions(name, partitions)
 	return name

@@ -206,7 +206,7 @@ func (c *Cluster) partitioner() string {
 func (c *Cluster) atOnce() string {
 	for index := range 20 {
 		topic := c.Unique(fmt.Sprintf("at-once-%d", index))
-		checks.OK(c.CreateTopic(client.NewTopic{Name: topic, Partitions: 1, Replicas: 1}), "creating")
+		checks.OK(c.CreateTopic(client.NewTopic{Name: topic, Partitions: 1, Replicas: c.replicas()}), "creating")
 		c.send(topic, record.Samples(1, 1, uint64(index)), client.ProducerOptions{})
 	}
 	return "20 topics"

@@ -32,7 +32,7 @@ func settings() *sarama.Config {
 
 // New connects to a broker.
 func New(bootstrap string) (*Client, error) {
-	connected, err := sarama.NewClient([]string{bootstrap}, settings())
+	connected, err := sarama.NewClient(client.Addresses(bootstrap), settings())
 	if err != nil {
 		return nil, err
 	}

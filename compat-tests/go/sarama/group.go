@@ -43,7 +43,7 @@ func groupSettings(options client.GroupOptions) *sarama.Config {
 
 // Consume is client.Client's.
 func (c *Client) Consume(options client.GroupOptions, count int) ([]record.Record, error) {
-	group, err := sarama.NewConsumerGroup([]string{c.bootstrap}, options.Group, groupSettings(options))
+	group, err := sarama.NewConsumerGroup(client.Addresses(c.bootstrap), options.Group, groupSettings(options))
 	if err != nil {
 		return nil, err
 	}
@@ -93,7 +93,7 @@ type member struct {
 
 // Member is client.Client's.
 func (c *Client) Member(options client.GroupOptions) (client.Member, error) {
-	group, err := sarama.NewConsumerGroup([]string{c.bootstrap}, options.Group, groupSettings(options))
+	group, err := sarama.NewConsumerGroup(client.Addresses(c.bootstrap), options.Group, groupSettings(options))
 	if err != nil {
 		return nil, err
 	}

@@ -13,7 +13,7 @@ func (c *Client) Commit(group, topic string, offsets []client.Offset) error {
 	config := settings()
 	config.Consumer.Offsets.AutoCommit.Enable = false
 	config.Consumer.Return.Errors = true
-	connected, err := sarama.NewClient([]string{c.bootstrap}, config)
+	connected, err := sarama.NewClient(client.Addresses(c.bootstrap), config)
 	if err != nil {
 		return err
 	}

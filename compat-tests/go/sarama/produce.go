@@ -45,7 +45,7 @@ func (c *Client) Producer(topic string, options client.ProducerOptions) (client.
 	if !options.ByKey {
 		config.Producer.Partitioner = sarama.NewManualPartitioner
 	}
-	made, err := sarama.NewSyncProducer([]string{c.bootstrap}, config)
+	made, err := sarama.NewSyncProducer(client.Addresses(c.bootstrap), config)
 	if err != nil {
 		return nil, err
 	}

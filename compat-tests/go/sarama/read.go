@@ -32,7 +32,7 @@ func (c *Client) Reader(topic string, starts map[int32]int64, options client.Rea
 	if options.ReadCommitted {
 		config.Consumer.IsolationLevel = sarama.ReadCommitted
 	}
-	consumer, err := sarama.NewConsumer([]string{c.bootstrap}, config)
+	consumer, err := sarama.NewConsumer(client.Addresses(c.bootstrap), config)
 	if err != nil {
 		return nil, err
 	}

@@ -36,7 +36,7 @@ type Client struct {
 func New(bootstrap string) (*Client, error) {
 	// What it knows of topics is this old at most; by default six seconds.
 	transport := &kafka.Transport{MetadataTTL: 200 * time.Millisecond}
-	address := kafka.TCP(bootstrap)
+	address := kafka.TCP(client.Addresses(bootstrap)...)
 	return &Client{bootstrap, address, transport,
 		&kafka.Client{Addr: address, Transport: transport, Timeout: checks.Patience}}, nil
 }

@@ -14,7 +14,7 @@ import (
 // Consume is client.Client's, by a Reader in a group.
 func (c *Client) Consume(options client.GroupOptions, count int) ([]record.Record, error) {
 	config := kafka.ReaderConfig{
-		Brokers: []string{c.bootstrap}, GroupID: options.Group, Topic: options.Topic, MaxWait: fetchWait,
+		Brokers: client.Addresses(c.bootstrap), GroupID: options.Group, Topic: options.Topic, MaxWait: fetchWait,
 		MaxBytes: fetchBytes, GroupBalancers: []kafka.GroupBalancer{kafka.RangeGroupBalancer{}},
 		HeartbeatInterval: 500 * time.Millisecond, StartOffset: startOffset(options),
 	}
@@ -60,7 +60,7 @@ type member struct {
 // Member is client.Client's, by a ConsumerGroup: a Reader does not say what it is assigned.
 func (c *Client) Member(options client.GroupOptions) (client.Member, error) {
 	config := kafka.ConsumerGroupConfig{
-		ID: options.Group, Brokers: []string{c.bootstrap}, Topics: []string{options.Topic},
+		ID: options.Group, Brokers: client.Addresses(c.bootstrap), Topics: []string{options.Topic},
 		GroupBalancers:    []kafka.GroupBalancer{kafka.RangeGroupBalancer{}},
 		HeartbeatInterval: 500 * time.Millisecond, SessionTimeout: options.Session,
 		JoinGroupBackoff: 200 * time.Millisecond, StartOffset: startOffset(options),
@@ -102,7 +102,7 @@ func (m *member) run(ctx context.Context) {
 // read reads one partition until the generation ends.
 func (m *member) read(ctx context.Context, generation *kafka.Generation, from kafka.PartitionAssignment) {
 	defer m.Revoke(int32(from.ID))
-	reader := kafka.NewReader(kafka.ReaderConfig{Brokers: []string{m.bootstrap}, Topic: m.topic, Partition: from.ID,
+	reader := kafka.NewReader(kafka.ReaderConfig{Brokers: client.Addresses(m.bootstrap), Topic: m.topic, Partition: from.ID,
 		MaxWait: fetchWait, MaxBytes: fetchBytes})
 	defer func() { _ = reader.Close() }()
 	if err := reader.SetOffset(from.Offset); err != nil {

@@ -25,7 +25,7 @@ func (c *Client) Reader(topic string, starts map[int32]int64, options client.Rea
 	r := &reader{client.NewInbox(), map[int32]*partition{}}
 	for number, start := range starts {
 		config := kafka.ReaderConfig{
-			Brokers: []string{c.bootstrap}, Topic: topic, Partition: int(number), MaxWait: fetchWait,
+			Brokers: client.Addresses(c.bootstrap), Topic: topic, Partition: int(number), MaxWait: fetchWait,
 			MinBytes: max(1, options.MinBytes), MaxBytes: options.MaxBytes, OffsetOutOfRangeError: true,
 		}
 		if config.MaxBytes == 0 {

@@ -1,9 +1,13 @@
 // Running checks and reporting them as the runner reads it: "PLAN name", then "CHECK name ok|fail ms detail".
 
+import { createInterface } from 'node:readline'
 import { isDeepStrictEqual } from 'node:util'
 
 // How long a check waits for something that must come; generous, as other work shares the machine.
 export const PATIENCE_MS = 1000 * Number(process.env.WEIR_COMPAT_PATIENCE ?? 300)
+
+// Whether the runner kills a leader in each check. It then names the checks, one at a time.
+export const WITH_KILLS = 'WEIR_COMPAT_KILLS' in process.env
 
 // The checks of one client, in the order in which they start. A check's body says in a few words what was compared, and
 // throws when the broker did something else.
@@ -19,6 +23,14 @@ export class Checks {
     const chosen = [...this.#bodies.keys()].filter(
       name => filters.length === 0 || filters.some(text => name.includes(text)))
     chosen.forEach(name => print('PLAN', name))
+    if (WITH_KILLS) {
+      print('NEXT')
+      for await (const name of createInterface({ input: process.stdin })) {
+        await this.#runOne(name)
+        print('NEXT')
+      }
+      return
+    }
     const worker = async () => {
       for (let name = chosen.shift(); name !== undefined; name = chosen.shift()) {
         await this.#runOne(name)

@@ -1,5 +1,7 @@
 // Admin calls on topics, configs and groups: what they answer and that they act.
 
+import { isDeepStrictEqual } from 'node:util'
+
 import kafkajs from 'kafkajs'
 
 import { equal, eventually, isTrue } from '../common/checks.js'
@@ -26,8 +28,19 @@ async function exists(cluster, topic) {
   return (await cluster.admin.listTopics()).includes(topic)
 }
 
-async function node(cluster) {
-  return (await cluster.admin.describeCluster()).brokers[0].nodeId
+// The cluster with its brokers by their ids, once all of them are there.
+async function described(cluster) {
+  let found
+  await eventually('all brokers', async () => {
+    found = await cluster.admin.describeCluster()
+    return found.brokers.length === cluster.replicas
+  })
+  found.brokers.sort((a, b) => a.nodeId - b.nodeId)
+  return found
+}
+
+async function nodes(cluster) {
+  return (await described(cluster)).brokers.map(({ nodeId }) => nodeId)
 }
 
 async function partitionsOf(cluster, topic) {
@@ -38,7 +51,7 @@ async function partitionsOf(cluster, topic) {
 // By count, by assignment, with configs; validating creates nothing.
 async function createTopics(cluster) {
   const [counted, assigned, validated] = ['counted', 'assigned', 'validated'].map(what => cluster.name(what))
-  const own = [await node(cluster)]
+  const own = await nodes(cluster)
   await cluster.create({ topic: counted, numPartitions: 3, configEntries: entries({ 'retention.ms': '123456' }) })
   await cluster.create({ topic: assigned, numPartitions: -1, replicationFactor: -1,
     replicaAssignment: [{ partition: 0, replicas: own }, { partition: 1, replicas: own }] })
@@ -75,19 +88,23 @@ async function createPartitions(cluster) {
 
 async function describeTopics(cluster) {
   const topic = await cluster.topic('describe', 3)
-  const own = await node(cluster)
-  const found = (await partitionsOf(cluster, topic)).map(({ partitionId, leader, replicas, isr }) =>
-    [partitionId, leader, replicas, isr])
-  equal([0, 1, 2].map(id => [id, own, [own], [own]]), found, 'id, leader, replicas, in-sync ones')
+  const all = await nodes(cluster)
+  const expected = [0, 1, 2].map(id => [id, true, all, all])
+  let found
+  await eventually(() => `id, whether led, replicas, in-sync ones: ${JSON.stringify(found)}`, async () => {
+    found = (await partitionsOf(cluster, topic)).map(({ partitionId, leader, replicas, isr }) =>
+      [partitionId, all.includes(leader), replicas.sort(), isr.sort()])
+    return isDeepStrictEqual(expected, found)
+  })
   return '3 partitions'
 }
 
 async function describeCluster(cluster) {
-  const { brokers, controller, clusterId } = await cluster.admin.describeCluster()
+  const { brokers, controller, clusterId } = await described(cluster)
   isTrue(Boolean(clusterId), 'no cluster id')
-  equal([cluster.bootstrap], brokers.map(({ host, port }) => `${host}:${port}`), 'addresses')
-  equal(brokers[0].nodeId, controller, 'controller')
-  return '1 node'
+  equal(cluster.bootstrap, brokers.map(({ host, port }) => `${host}:${port}`).join(), 'addresses')
+  isTrue(brokers.some(({ nodeId }) => nodeId === controller), `the controller is ${controller}`)
+  return `nodes ${brokers.map(({ nodeId }) => nodeId)}`
 }
 
 async function configs(cluster, type, name) {
@@ -110,7 +127,7 @@ async function describeConfigs(cluster) {
 }
 
 async function describeBroker(cluster) {
-  const found = await configs(cluster, ConfigResourceTypes.BROKER, String(await node(cluster)))
+  const found = await configs(cluster, ConfigResourceTypes.BROKER, String((await nodes(cluster))[0]))
   equal('false', found['auto.create.topics.enable'], 'auto.create.topics.enable')
   equal('1048588', found['message.max.bytes'], 'message.max.bytes')
   return `${Object.keys(found).length} settings`

@@ -4,7 +4,7 @@ import { randomBytes } from 'node:crypto'
 
 import kafkajs from 'kafkajs'
 
-import { PATIENCE_MS, equal, eventually, isTrue, sleep } from '../common/checks.js'
+import { PATIENCE_MS, WITH_KILLS, equal, eventually, isTrue, sleep } from '../common/checks.js'
 import { byPartition, numbered, same } from '../common/lines.js'
 import { CODECS } from './codecs.js'
 
@@ -16,10 +16,12 @@ const RETRY = { initialRetryTime: 100, maxRetryTime: 1000, retries: Math.ceil(PA
 const CONNECT_MS = 20_000
 // Of calls that must fail: what can be retried is not retried for long.
 const FEW = { initialRetryTime: 50, retries: 3 }
+// LEADER_NOT_AVAILABLE, NOT_LEADER_OR_FOLLOWER, the three errors of a coordinator that moves, OFFSET_NOT_AVAILABLE.
+const LEAD_MOVES = [5, 6, 14, 15, 16, 78]
 
 // A client; its own log is left out, as what must fail would fill it.
 export function connect(bootstrap, clientId = 'weir-compat') {
-  return new Kafka({ clientId, brokers: [bootstrap], logLevel: logLevel.NOTHING, retry: RETRY,
+  return new Kafka({ clientId, brokers: bootstrap.split(','), logLevel: logLevel.NOTHING, retry: RETRY,
     connectionTimeout: CONNECT_MS, requestTimeout: PATIENCE_MS })
 }
 
@@ -27,8 +29,28 @@ export function connect(bootstrap, clientId = 'weir-compat') {
 // told of, and each call fails as long as one of them is not there: a topic that one check has deleted, or that the broker
 // does not know yet, would fail the other checks, and calls at the same time can make it stay so.
 function afresh(kafka, options) {
-  const call = method => (...details) => once(kafka, options, admin => admin[method](...details))
+  const call = method => (...details) => withAdmin(kafka, options, admin => admin[method](...details))
   return new Proxy({}, { get: (_, method) => call(method) })
+}
+
+// Whether a dead leader explains an error: the broker is gone, or the lead is on its way to another.
+function isOfKill(problem) {
+  return /^KafkaJSConnection/.test(problem.name) || LEAD_MOVES.includes(code(problem)) ||
+    Boolean(problem.cause && isOfKill(problem.cause))
+}
+
+// kafkajs gives most admin calls up when their broker dies, whatever broker that is; so they are made again after a kill.
+async function withAdmin(kafka, options, use) {
+  const end = Date.now() + PATIENCE_MS
+  for (;;) {
+    try {
+      return await once(kafka, options, use)
+    } catch (problem) {
+      if (!WITH_KILLS || !isOfKill(problem) || Date.now() > end) throw problem
+      console.error(`again after ${problem}`)
+      await sleep(100)
+    }
+  }
 }
 
 async function once(kafka, options, use) {
@@ -64,6 +86,8 @@ export class Cluster {
 
   constructor(bootstrap) {
     this.bootstrap = bootstrap
+    // Of every topic: one on each broker, and the bootstrap names them all.
+    this.replicas = bootstrap.split(',').length
     this.kafka = connect(bootstrap)
     this.admin = afresh(this.kafka, {})
     this.impatient = afresh(this.kafka, { retry: FEW })
@@ -84,7 +108,7 @@ export class Cluster {
 
   create(topic, options = {}) {
     return this.impatient.createTopics({ waitForLeaders: false, timeout: PATIENCE_MS, ...options,
-      topics: [{ replicationFactor: 1, ...topic }] })
+      topics: [{ replicationFactor: this.replicas, ...topic }] })
   }
 
   // Waits until the partitions lead. Kafka answers CreateTopics before; with acks=0 records would be lost.
@@ -100,7 +124,7 @@ export class Cluster {
 
   // An admin client for calls that count on what the ones before have found.
   withAdmin(use) {
-    return once(this.kafka, {}, use)
+    return withAdmin(this.kafka, {}, use)
   }
 
   // A producer that obeys the records' partitions, unless the options say otherwise; `use` gets it and it is closed.

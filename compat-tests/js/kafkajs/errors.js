@@ -84,7 +84,7 @@ async function invalidConfig(cluster) {
 async function invalidShape(cluster) {
   const topic = await cluster.topic('shape', 3)
   equal(INVALID_REPLICATION_FACTOR, await codeOf(() => cluster.create({ topic: cluster.name('shape-other'),
-    numPartitions: 1, replicationFactor: 3 })), 'three replicas')
+    numPartitions: 1, replicationFactor: cluster.replicas + 2 })), 'more replicas than brokers')
   for (const count of [2, 3]) {
     equal(INVALID_PARTITIONS, await codeOf(() => cluster.impatient.createPartitions({
       topicPartitions: [{ topic, count }] })), `${count} partitions where there are 3`)

@@ -1,11 +1,12 @@
 """Running checks and reporting them as the runner reads it: "PLAN name", then "CHECK name ok|fail ms detail"."""
 
 import os
+import sys
 import threading
 import time
 import traceback
 from concurrent.futures import ThreadPoolExecutor
-from typing import Callable, Sequence
+from typing import Callable, Sequence, TypeVar
 
 # How long a check waits for something that must come; generous, as other work shares the machine.
 PATIENCE_SECONDS = int(os.environ.get("WEIR_COMPAT_PATIENCE", "300"))
@@ -13,8 +14,11 @@ PATIENCE_SECONDS = int(os.environ.get("WEIR_COMPAT_PATIENCE", "300"))
 # The checks of this kind run if the runner has said how the broker is restarted, and then no others.
 RESTART = "restart."
 WITH_RESTARTS = "WEIR_COMPAT_CONTROL" in os.environ
+# Whether the runner kills a leader in each check. It then names the checks, one at a time.
+WITH_KILLS = "WEIR_COMPAT_KILLS" in os.environ
 
 Body = Callable[[], str]
+T = TypeVar("T")
 
 
 class Checks:
@@ -34,6 +38,12 @@ class Checks:
                   and (not filters or any(text in name for text in filters))]
         for name in chosen:
             self._print("PLAN", name)
+        if WITH_KILLS:
+            self._print("NEXT")
+            for line in sys.stdin:
+                self._run(line.strip())
+                self._print("NEXT")
+            return
         with ThreadPoolExecutor(threads) as pool:
             for name in chosen:
                 pool.submit(self._run, name)
@@ -74,3 +84,25 @@ def eventually(what: str, condition: Callable[[], bool], seconds: float = PATIEN
     while not condition():
         true(time.monotonic() < end, f"not within {seconds} s: {what}")
         time.sleep(0.05)
+
+
+def awaited(what: str, look: Callable[[], T], is_good: Callable[[T], bool]) -> T:
+    """Looks until what is found is good, and returns that."""
+    end = time.monotonic() + PATIENCE_SECONDS
+    while not is_good(found := look()):
+        true(time.monotonic() < end, f"not within {PATIENCE_SECONDS} s: {what}; found {found!r}")
+        time.sleep(0.05)
+    return found
+
+
+def again(call: Callable[[], T], is_of_kill: Callable[[Exception], bool]) -> T:
+    """Where leaders are killed: makes a call again that met a dead one, and that the client leaves to the program."""
+    end = time.monotonic() + PATIENCE_SECONDS
+    while True:
+        try:
+            return call()
+        except Exception as problem:
+            if not (WITH_KILLS and is_of_kill(problem) and time.monotonic() < end):
+                raise
+            print(f"again after {problem!r}", file=sys.stderr)
+            time.sleep(0.1)

@@ -2,21 +2,26 @@
 
 import time
 import uuid
+from typing import Callable
 
 from confluent_kafka import (OFFSET_BEGINNING, Consumer, ConsumerGroupTopicPartitions, Message, Producer,
                              TopicPartition)
 from confluent_kafka.admin import AdminClient, NewTopic, OffsetSpec
 
-from .checks import PATIENCE_SECONDS, equal, eventually, true
+from .checks import PATIENCE_SECONDS, WITH_KILLS, awaited, equal, eventually, true
 from .lines import Record, line, numbered, same
+from .persistent import PersistentAdmin, PersistentConsumer
 
 
 class Cluster:
-    """One broker, reached as a client reaches it."""
+    """The brokers, reached as a client reaches them."""
 
     def __init__(self, bootstrap: str, prefix: str):
         self.bootstrap = bootstrap
-        self.admin = AdminClient({"bootstrap.servers": bootstrap})
+        # All brokers, by their ids; each has a replica of every topic.
+        self.addresses = bootstrap.split(",")
+        self.replicas = len(self.addresses)
+        self.admin = (PersistentAdmin if WITH_KILLS else AdminClient)({"bootstrap.servers": bootstrap})
         self._prefix = prefix
         self._run = uuid.uuid4().hex[:8]
 
@@ -27,7 +32,7 @@ class Cluster:
     def topic(self, what: str, partitions: int, configs: dict[str, str] | None = None) -> str:
         """Creates a topic, waits until its partitions answer, and returns its name."""
         name = self.name(what)
-        self.admin.create_topics([NewTopic(name, partitions, 1, config=configs or {})])[name].result()
+        self.admin.create_topics([NewTopic(name, partitions, self.replicas, config=configs or {})])[name].result()
         self.await_partitions(name, partitions)
         return name
 
@@ -45,6 +50,32 @@ class Cluster:
 
         eventually(f"{topic} leads", lead)
 
+    def nodes(self) -> list[int]:
+        """The ids of the brokers, once all of them are there."""
+        return awaited("all brokers", lambda: sorted(self.admin.list_topics(timeout=PATIENCE_SECONDS).brokers),
+                       lambda found: len(found) == self.replicas)
+
+    def expect_brokers(self, describe: Callable[[], tuple[list[tuple[int, str]], int]]) -> str:
+        """A client comes to tell the id and address of every broker, and one of them as the controller."""
+        nodes = self.nodes()
+        awaited(f"brokers {nodes} at {self.bootstrap}", describe,
+                lambda found: sorted(found[0]) == list(zip(nodes, self.addresses)) and found[1] in nodes)
+        return f"nodes {nodes}"
+
+    def expect_partitions(self, count: int, describe: Callable[[], list[tuple]]) -> str:
+        """A client comes to tell of each partition its number, a leader, and all brokers as replicas and as in sync."""
+        nodes = self.nodes()
+        awaited(f"{count} partitions on {nodes}", describe, lambda found: [
+            (number, leader in nodes, sorted(replicas), sorted(in_sync)) for number, leader, replicas, in_sync in found
+        ] == [(number, True, nodes, nodes) for number in range(count)])
+        return f"{count} partitions"
+
+    def count(self, topic: str) -> int:
+        """How many records of the topic can be read."""
+        numbers = self.admin.list_topics(topic, timeout=PATIENCE_SECONDS).topics[topic].partitions
+        ends = self.admin.list_offsets({TopicPartition(topic, number): OffsetSpec.latest() for number in numbers})
+        return sum(end.result().offset for end in ends.values())
+
     def committed(self, group: str, topic: str, partitions: int) -> dict[int, int]:
         """What a group has committed for each partition, -1 for nothing."""
         answer = self.admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])[group].result()
@@ -53,13 +84,16 @@ class Cluster:
 
     def producer(self, **configs) -> Producer:
         """Names of settings are written with underscores."""
+        if WITH_KILLS and configs.get("acks", "all") == "all":
+            # Any other producer may double and reorder what it sends again, on Apache Kafka too.
+            configs["enable_idempotence"] = True
         return Producer({"bootstrap.servers": self.bootstrap, "linger.ms": 5} | _dotted(configs))
 
     def consumer(self, **configs) -> Consumer:
         """Names of settings are written with underscores."""
         defaults = {"bootstrap.servers": self.bootstrap, "group.id": self.name("unused"), "enable.auto.commit": False,
                     "auto.offset.reset": "error"}
-        return Consumer(defaults | _dotted(configs))
+        return PersistentConsumer(defaults | _dotted(configs))
 
     def send(self, topic: str, records: list[Record], **configs) -> list[str]:
         """Produces to empty partitions, checks what was answered, and returns the lines to be read."""
@@ -84,7 +118,7 @@ class Cluster:
         expected = self.send(topic, records, **configs)
         if str(configs.get("acks")) in ("0", "1"):
             # Nobody says when the records can be read: with acks=1 they are written, and not yet committed.
-            eventually("all records are committed", lambda: len(self.read(topic)) >= len(records))
+            eventually("all records are committed", lambda: self.count(topic) >= len(records))
         return same(expected, self.read(topic))
 
     def read(self, topic: str, **configs) -> list[str]:

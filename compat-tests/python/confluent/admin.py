@@ -39,13 +39,13 @@ def _describe(cluster: Cluster, topic: str):
 def _create_topics(cluster: Cluster) -> str:
     """By count, by assignment, with configs; validating creates nothing."""
     counted, assigned, validated = (cluster.name(f"create-{what}") for what in ("counted", "assigned", "validated"))
-    node = _node(cluster)
+    nodes = cluster.nodes()
     made = cluster.admin.create_topics([
         NewTopic(counted, 3, config={"retention.ms": "123456"}),
-        NewTopic(assigned, 2, replica_assignment=[[node], [node]])])
+        NewTopic(assigned, 2, replica_assignment=[nodes, nodes])])
     for answer in made.values():
         answer.result()
-    cluster.admin.create_topics([NewTopic(validated, 1, 1)], validate_only=True)[validated].result()
+    cluster.admin.create_topics([NewTopic(validated, 1, cluster.replicas)], validate_only=True)[validated].result()
     eventually("topics", lambda: _names(cluster) >= {counted, assigned})
     equal(3, len(_describe(cluster, counted).partitions), "partitions by count")
     equal(2, len(_describe(cluster, assigned).partitions), "partitions by assignment")
@@ -85,21 +85,23 @@ def _create_partitions(cluster: Cluster) -> str:
 
 def _describe_topics(cluster: Cluster) -> str:
     topic = cluster.topic("describe", 3)
-    node = _node(cluster)
-    found = _describe(cluster, topic)
-    equal((topic, False), (found.name, found.is_internal), "name and whether internal")
-    for index, partition in enumerate(found.partitions):
-        equal((index, node, [node], [node]), (partition.id, partition.leader.id, [n.id for n in partition.replicas],
-                                              [n.id for n in partition.isr]), "id, leader, replicas, in-sync ones")
-    return "3 partitions"
+
+    def describe() -> list[tuple]:
+        found = _describe(cluster, topic)
+        equal((topic, False), (found.name, found.is_internal), "name and whether internal")
+        return [(part.id, part.leader and part.leader.id, [n.id for n in part.replicas], [n.id for n in part.isr])
+                for part in found.partitions]
+
+    return cluster.expect_partitions(3, describe)
 
 
 def _describe_cluster(cluster: Cluster) -> str:
-    found = cluster.admin.describe_cluster().result()
-    true(bool(found.cluster_id), "no cluster id")
-    equal([cluster.bootstrap], [f"{node.host}:{node.port}" for node in found.nodes], "addresses")
-    equal(found.nodes[0].id, found.controller.id, "controller")
-    return "1 node"
+    def describe() -> tuple:
+        found = cluster.admin.describe_cluster().result()
+        true(bool(found.cluster_id), "no cluster id")
+        return [(node.id, f"{node.host}:{node.port}") for node in found.nodes], found.controller and found.controller.id
+
+    return cluster.expect_brokers(describe)
 
 
 def _configs(cluster: Cluster, kind: ResourceType, name: str) -> dict[str, ConfigEntry]:

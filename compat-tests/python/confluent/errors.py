@@ -93,7 +93,7 @@ def _duplicate_topic(cluster: Cluster) -> str:
     """One refused topic does not keep the others of the request from being made."""
     topic = cluster.topic("duplicate", 1)
     other = cluster.name("duplicate-other")
-    answers = cluster.admin.create_topics([NewTopic(topic, 1, 1), NewTopic(other, 1, 1)])
+    answers = cluster.admin.create_topics([NewTopic(topic, 1, 1), NewTopic(other, 1, cluster.replicas)])
     equal(KafkaError.TOPIC_ALREADY_EXISTS, code_of(answers[topic].result), "the duplicate")
     equal(0, code_of(answers[other].result), "the other")
     return "TOPIC_ALREADY_EXISTS"
@@ -116,8 +116,8 @@ def _invalid_config(cluster: Cluster) -> str:
 
 def _invalid_shape(cluster: Cluster) -> str:
     topic = cluster.topic("shape", 3)
-    equal(KafkaError.INVALID_REPLICATION_FACTOR, _create(cluster, NewTopic(cluster.name("shape-other"), 1, 3)),
-          "three replicas")
+    equal(KafkaError.INVALID_REPLICATION_FACTOR, _create(cluster, NewTopic(cluster.name("shape-other"), 1, cluster.replicas + 2)),
+          "more replicas than brokers")
     for count in (2, 3):
         equal(KafkaError.INVALID_PARTITIONS,
               code_of(lambda: cluster.admin.create_partitions([NewPartitions(topic, count)])[topic].result()),

@@ -6,7 +6,7 @@ import logging
 from confluent_kafka.admin import ConfigResource
 
 from common import subscription
-from common.checks import PATIENCE_SECONDS, Checks, equal, eventually, true
+from common.checks import PATIENCE_SECONDS, Checks, again, equal, eventually, true
 from common.cluster import Cluster
 
 
@@ -41,6 +41,12 @@ class _Sender(logging.Handler):
         return any("telemetry" in line.lower() for line in self.lines)
 
 
+def _taken(cluster: Cluster) -> set[bool]:
+    """What the brokers say to whether they take metrics; one that was killed is waited for."""
+    return again(lambda: set(map(subscription.are_metrics_taken, cluster.addresses)),
+                 lambda problem: isinstance(problem, ConnectionRefusedError))
+
+
 def _subscription(cluster: Cluster) -> str:
     """Kafka takes no metrics without a plug-in; Weir does while somebody subscribes."""
     node = ConfigResource(ConfigResource.Type.BROKER, "1")
@@ -50,20 +56,20 @@ def _subscription(cluster: Cluster) -> str:
     wanted = {"interval.ms": "1000", "metrics": "*", "match": f"client_id={name}"}
     before = _Sender(cluster, topic, name)
     before.send()
-    equal(False, subscription.are_metrics_taken(cluster.bootstrap), "metrics are taken without a subscription")
-    subscription.change(cluster.bootstrap, name, wanted)
+    equal({False}, _taken(cluster), "metrics are taken without a subscription")
+    subscription.change(cluster.addresses[0], name, wanted)
     try:
         eventually("clients are told of the subscription",
-                   lambda: subscription.are_metrics_taken(cluster.bootstrap) == is_weir)
+                   lambda: _taken(cluster) == {is_weir})
         later = _Sender(cluster, topic, name)
         later.send()
         if is_weir:
             eventually("a client that connects now gets an identity", later.speaks_of_metrics)
         before.send()
     finally:
-        subscription.change(cluster.bootstrap, name, dict.fromkeys(wanted))
+        subscription.change(cluster.addresses[0], name, dict.fromkeys(wanted))
     eventually("no client is told of metrics any more",
-               lambda: not subscription.are_metrics_taken(cluster.bootstrap))
+               lambda: _taken(cluster) == {False})
     for sender in (before, later):
         sender.send()
     true(not before.speaks_of_metrics(), f"a client that connected before says: {before.lines}")

@@ -89,11 +89,19 @@ def _list_offsets(cluster: Cluster) -> str:
 def _metadata(cluster: Cluster) -> str:
     """kcat -L: brokers, partitions, leaders, replicas."""
     topic = cluster.topic("metadata", 3)
-    found = json.loads(succeed(cluster.bootstrap, "-L", "-J", "-t", topic))
-    node = found["brokers"][0]["id"]
-    equal([{"id": node, "name": cluster.bootstrap}], found["brokers"], "brokers")
-    equal(node, found["controllerid"], "controller")
-    equal([{"topic": topic, "partitions": [
-        {"partition": number, "leader": node, "replicas": [{"id": node}], "isrs": [{"id": node}]}
-        for number in range(3)]}], found["topics"], "topics")
-    return "3 partitions"
+
+    def listed() -> dict:
+        return json.loads(succeed(cluster.bootstrap, "-L", "-J", "-t", topic))
+
+    def brokers() -> tuple:
+        found = listed()
+        return [(node["id"], node["name"]) for node in found["brokers"]], found["controllerid"]
+
+    def partitions() -> list[tuple]:
+        [found] = listed()["topics"]
+        equal(topic, found["topic"], "topic")
+        return [(part["partition"], part["leader"], [n["id"] for n in part["replicas"]], [n["id"] for n in part["isrs"]])
+                for part in found["partitions"]]
+
+    cluster.expect_brokers(brokers)
+    return cluster.expect_partitions(3, partitions)

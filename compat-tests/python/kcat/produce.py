@@ -42,7 +42,7 @@ def _plain(cluster: Cluster, what: str, *arguments: str) -> str:
     for partition in (0, 1):
         succeed(cluster.bootstrap, "-P", "-t", topic, "-p", str(partition), "-K", "|", *arguments, stdin=_input(pairs))
     # Nobody says when records of acks=0 and acks=1 can be read.
-    eventually("all records are committed", lambda: len(read(cluster.bootstrap, topic)) >= 2 * len(pairs))
+    eventually("all records are committed", lambda: cluster.count(topic) >= 2 * len(pairs))
     seen = read(cluster.bootstrap, topic)
     for each in seen:
         equal("create", each.timestamp_type, "timestamp type")

@@ -8,6 +8,7 @@ from common.samples import noise, records
 from common.scene import Scene
 from pure.base import Bench
 from pure.member import LocalMember
+from pure.persistent import PersistentAdmin
 
 MESSAGE_TOO_LARGE = 10
 NON_EMPTY_GROUP = 68
@@ -27,7 +28,7 @@ def register(checks: Checks, bench: Bench) -> None:
 
 
 def _with_admin(bench: Bench, body) -> str:
-    admin = bench.client.admin()
+    admin = PersistentAdmin(bench.client)
     try:
         return body(bench, admin)
     finally:
@@ -38,10 +39,10 @@ def _create_topics(bench: Bench, admin) -> str:
     """By count, by assignment, with configs; validating creates nothing."""
     counted, assigned, validated = (bench.cluster.name(f"create-{what}") for what in
                                     ("counted", "assigned", "validated"))
-    node = admin.cluster()[1][0][0]
-    admin.create(counted, 3, 1, configs={"retention.ms": "123456"})
-    admin.create(assigned, assignment={0: [node], 1: [node]})
-    admin.create(validated, 1, 1, validate=True)
+    nodes = bench.cluster.nodes()
+    admin.create(counted, 3, len(nodes), configs={"retention.ms": "123456"})
+    admin.create(assigned, assignment={0: nodes, 1: nodes})
+    admin.create(validated, 1, len(nodes), validate=True)
     eventually("topics", lambda: {counted, assigned} <= set(admin.topics()))
     equal((3, 2), (len(admin.partitions(counted)), len(admin.partitions(assigned))), "partitions")
     equal("123456", admin.configs("TOPIC", counted)["retention.ms"], "config")
@@ -55,7 +56,8 @@ def _delete_topics(bench: Bench, admin) -> str:
     bench.send(topic, records(2, 50, 1))
     admin.delete(topic)
     eventually("gone", lambda: topic not in admin.topics())
-    eventually("the name is free", lambda: bench.code_of(lambda: admin.create(topic, 1, 1)) in (0, TOPIC_ALREADY_EXISTS)
+    eventually("the name is free",
+               lambda: bench.code_of(lambda: admin.create(topic, 1, bench.cluster.replicas)) in (0, TOPIC_ALREADY_EXISTS)
                and topic in admin.topics())
     bench.cluster.await_partitions(topic, 1)
     return bench.round_trip(topic, records(1, 40, 2))
@@ -71,17 +73,12 @@ def _create_partitions(bench: Bench, admin) -> str:
 
 def _describe_topics(bench: Bench, admin) -> str:
     topic = bench.cluster.topic("describe", 3)
-    node = admin.cluster()[1][0][0]
-    equal([(number, node, [node], [node]) for number in range(3)], admin.partitions(topic),
-          "numbers, leaders, replicas, in-sync ones")
-    return "3 partitions"
+    return bench.cluster.expect_partitions(3, lambda: admin.partitions(topic))
 
 
 def _describe_cluster(bench: Bench, admin) -> str:
-    cluster_id, nodes, controller = admin.cluster()
-    true(bool(cluster_id), "no cluster id")
-    equal([(controller, bench.cluster.bootstrap)], nodes, "nodes")
-    return "1 node"
+    true(bool(admin.cluster()[0]), "no cluster id")
+    return bench.cluster.expect_brokers(lambda: admin.cluster()[1:])
 
 
 def _describe_configs(bench: Bench, admin) -> str:

@@ -2,7 +2,7 @@
 
 import time
 
-from common.checks import PATIENCE_SECONDS, equal, eventually, true
+from common.checks import PATIENCE_SECONDS, WITH_KILLS, equal, eventually, true
 from common.cluster import Cluster
 from common.lines import Record, line, numbered, same
 
@@ -16,6 +16,9 @@ class Bench:
 
     def send(self, topic: str, records: list[Record], **settings) -> list[str]:
         """Produces to empty partitions, checks what was answered, and returns the lines to be read."""
+        if WITH_KILLS and settings.get("acks", "all") == "all":
+            # Any other producer may double and reorder what it sends again, on Apache Kafka too.
+            settings["enable_idempotence"] = True
         producer = self.client.producer(**{"acks": "all", "linger_ms": 5} | settings)
         sent = [producer.send(topic, record) for record in records]
         producer.close()
@@ -34,7 +37,7 @@ class Bench:
         expected = self.send(topic, records, **settings)
         if settings.get("acks") in (0, 1):
             # Nobody says when the records can be read: with acks=1 they are written, and not yet committed.
-            eventually("all records are committed", lambda: len(self.read(topic)) >= len(records))
+            eventually("all records are committed", lambda: self.cluster.count(topic) >= len(records))
         return same(expected, self.read(topic))
 
     def read(self, topic: str, **settings) -> list[str]:

@@ -3,6 +3,7 @@
 from common.checks import Checks, equal, true
 from common.samples import noise, now_ms, records
 from pure.base import Bench, lines
+from pure.persistent import PersistentAdmin
 
 OFFSET_OUT_OF_RANGE = 1
 UNKNOWN_TOPIC_OR_PARTITION = 3
@@ -28,7 +29,7 @@ def register(checks: Checks, bench: Bench) -> None:
 
 
 def _with_admin(bench: Bench, body) -> str:
-    admin = bench.client.admin()
+    admin = PersistentAdmin(bench.client)
     try:
         return body(bench, admin)
     finally:
@@ -83,7 +84,8 @@ def _invalid_config(bench: Bench, admin) -> str:
 def _invalid_shape(bench: Bench, admin) -> str:
     topic = bench.cluster.topic("shape", 3)
     other = bench.cluster.name("shape-other")
-    equal(INVALID_REPLICATION_FACTOR, bench.code_of(lambda: admin.create(other, 1, 3)), "three replicas")
+    equal(INVALID_REPLICATION_FACTOR, bench.code_of(lambda: admin.create(other, 1, bench.cluster.replicas + 2)),
+          "more replicas than brokers")
     for count in (2, 3):
         equal(INVALID_PARTITIONS, bench.code_of(lambda: admin.grow(topic, count)),
               f"{count} partitions where there are 3")

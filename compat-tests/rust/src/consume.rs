@@ -8,6 +8,7 @@ use rdkafka::{Offset, TopicPartitionList};
 
 use crate::checks::{Checks, Outcome, Problem, equal, holds, patience};
 use crate::cluster::{Body, Cluster, poll};
+use crate::persistent::again;
 use crate::record::{Record, by_partition, now_ms, same, samples};
 
 pub fn register(checks: &mut Checks, cluster: &Arc<Cluster>) {
@@ -105,7 +106,7 @@ fn seek_ends(cluster: &Cluster) -> Outcome {
     for number in [0, 1] {
         equal(
             (0, 50),
-            consumer.fetch_watermarks(&topic, number, patience())?,
+            again(|| consumer.fetch_watermarks(&topic, number, patience()))?,
             "ends of the log",
         )?;
     }
@@ -147,7 +148,7 @@ fn seek_time(cluster: &Cluster) -> Outcome {
         let mut asked = TopicPartitionList::new();
         asked.add_partition_offset(&topic, 0, Offset::Offset(time))?;
         asked.add_partition_offset(&topic, 1, Offset::Offset(time))?;
-        let found = consumer.offsets_for_times(asked, patience())?;
+        let found = again(|| consumer.offsets_for_times(asked.clone(), patience()))?;
         let place = |number| found.find_partition(&topic, number).map(|part| part.offset());
         equal(
             Some(offset.map_or(Offset::End, Offset::Offset)),

@@ -9,6 +9,7 @@ mod consume;
 mod errors;
 mod groups;
 mod member;
+mod persistent;
 mod produce;
 mod record;
 mod restart;

@@ -24,7 +24,7 @@ final class FetchErrors {
         String topic = cluster.topic("fetch-errors", 1);
         RoundTrip.send(cluster, Map.of(), Samples.records(topic, 1, 10, 1));
         Uuid id = cluster.admin.describeTopics(List.of(topic)).allTopicNames().get().get(topic).topicId();
-        try (RawClient client = new RawClient(cluster.bootstrap)) {
+        try (LeaderClient client = new LeaderClient(cluster, topic)) {
             for (short version : new short[] {4, 11, 12, 13, ApiKeys.FETCH.latestVersion()}) {
                 expect(client, version, topic, id, 0, 0, Errors.NONE);
                 expect(client, version, topic, id, 0, 10, Errors.NONE);
@@ -37,7 +37,7 @@ final class FetchErrors {
         return "5 requests at 5 versions";
     }
 
-    private static void expect(RawClient client, short version, String topic, Uuid id, int partition, long offset,
+    private static void expect(LeaderClient client, short version, String topic, Uuid id, int partition, long offset,
             Errors error) throws Exception {
         FetchTopic asked = new FetchTopic().setPartitions(List.of(new FetchPartition()
                 .setPartition(partition).setFetchOffset(offset).setPartitionMaxBytes(1_000_000)));

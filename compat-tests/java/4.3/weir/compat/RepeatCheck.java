@@ -30,7 +30,7 @@ final class RepeatCheck {
     String run() throws Exception {
         String topic = cluster.topic("repeats", 1);
         Uuid id = cluster.admin.describeTopics(List.of(topic)).allTopicNames().get().get(topic).topicId();
-        try (RawClient client = new RawClient(cluster.bootstrap)) {
+        try (LeaderClient client = new LeaderClient(cluster, topic)) {
             InitProducerIdResponseData producer = initProducer(client);
             long pid = producer.producerId();
             short epoch = producer.producerEpoch();
@@ -57,7 +57,7 @@ final class RepeatCheck {
     }
 
     /** A broker that has just started may ask to be asked again. */
-    private static InitProducerIdResponseData initProducer(RawClient client) throws Exception {
+    private static InitProducerIdResponseData initProducer(LeaderClient client) throws Exception {
         InitProducerIdRequestData data = new InitProducerIdRequestData()
                 .setTransactionalId(null).setTransactionTimeoutMs(60_000);
         long deadline = System.currentTimeMillis() + 30_000;
@@ -73,7 +73,7 @@ final class RepeatCheck {
         }
     }
 
-    private static PartitionProduceResponse produce(RawClient client, Uuid topic, long pid, short epoch, int sequence)
+    private static PartitionProduceResponse produce(LeaderClient client, Uuid topic, long pid, short epoch, int sequence)
             throws Exception {
         MemoryRecords records = MemoryRecords.withIdempotentRecords(Compression.NONE, pid, epoch, sequence,
                 new SimpleRecord(System.currentTimeMillis(), Samples.utf8("first " + sequence)),

@@ -21,14 +21,15 @@ import org.apache.kafka.clients.admin.NewPartitions;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.admin.OffsetSpec;
 import org.apache.kafka.clients.admin.TopicDescription;
+import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.KafkaFuture;
+import org.apache.kafka.common.Node;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.TopicPartitionInfo;
 import org.apache.kafka.common.Uuid;
 import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.errors.RecordTooLargeException;
 import org.apache.kafka.common.errors.UnknownTopicOrPartitionException;
-import org.apache.kafka.clients.producer.ProducerRecord;
 
 /** Admin calls on topics, configs and offsets: what they answer and that they act. */
 final class AdminChecks {
@@ -56,16 +57,16 @@ final class AdminChecks {
         String counted = cluster.name("create-counted");
         String assigned = cluster.name("create-assigned");
         String validated = cluster.name("create-validated");
-        int node = cluster.admin.describeCluster().nodes().get().iterator().next().id();
+        List<Integer> nodes = ids(cluster.nodes());
         CreateTopicsResult made = cluster.admin.createTopics(List.of(
                 new NewTopic(counted, Optional.of(3), Optional.empty()).configs(Map.of("retention.ms", "123456")),
-                new NewTopic(assigned, Map.of(0, List.of(node), 1, List.of(node)))));
+                new NewTopic(assigned, Map.of(0, nodes, 1, nodes))));
         made.all().get();
         Expect.equal(3, made.numPartitions(counted).get(), "partitions in the answer");
-        Expect.equal(1, made.replicationFactor(counted).get(), "replicas in the answer");
+        Expect.equal(nodes.size(), made.replicationFactor(counted).get(), "replicas in the answer");
         Expect.equal("123456", made.config(counted).get().get("retention.ms").value(), "config in the answer");
         Expect.equal(2, made.numPartitions(assigned).get(), "partitions assigned by hand");
-        cluster.admin.createTopics(List.of(new NewTopic(validated, 1, (short) 1)),
+        cluster.admin.createTopics(List.of(new NewTopic(validated, 1, cluster.replicas)),
                 new CreateTopicsOptions().validateOnly(true)).all().get();
         awaitTopics(Set.of(counted, assigned));
         Expect.that(!cluster.admin.listTopics().names().get().contains(validated), "validating created the topic");
@@ -113,15 +114,15 @@ final class AdminChecks {
     private String describeTopics() throws Exception {
         String name = cluster.topic("describe", 3);
         awaitTopics(Set.of(name));
-        int node = cluster.admin.describeCluster().nodes().get().iterator().next().id();
-        TopicDescription found = topic(name);
+        List<Integer> nodes = ids(cluster.nodes());
+        TopicDescription found = Expect.awaited("all replicas are in sync", () -> topic(name), each -> each.partitions()
+                .stream().allMatch(partition -> partition.leader() != null && ids(partition.isr()).equals(nodes)));
         Expect.equal(false, found.isInternal(), "internal");
         for (int i = 0; i < 3; i++) {
             TopicPartitionInfo partition = found.partitions().get(i);
             Expect.equal(i, partition.partition(), "partition");
-            Expect.equal(node, partition.leader().id(), "leader");
-            Expect.equal(List.of(node), partition.replicas().stream().map(n -> n.id()).toList(), "replicas");
-            Expect.equal(List.of(node), partition.isr().stream().map(n -> n.id()).toList(), "in-sync replicas");
+            Expect.that(nodes.contains(partition.leader().id()), "the leader is " + partition.leader());
+            Expect.equal(nodes, ids(partition.replicas()), "replicas");
         }
         Expect.equal(name, Client.nameById(cluster.admin, found), "name by id");
         return "3 partitions, by name and id";
@@ -130,11 +131,15 @@ final class AdminChecks {
     private String describeCluster() throws Exception {
         DescribeClusterResult cluster = this.cluster.admin.describeCluster();
         Expect.that(cluster.clusterId().get() != null && !cluster.clusterId().get().isEmpty(), "no cluster id");
-        Expect.equal(1, cluster.nodes().get().size(), "nodes");
-        var node = cluster.nodes().get().iterator().next();
-        Expect.equal(this.cluster.bootstrap, node.host() + ":" + node.port(), "address");
-        Expect.equal(node.id(), cluster.controller().get().id(), "controller");
-        return "1 node";
+        List<Node> nodes = this.cluster.nodes();
+        Expect.equal(this.cluster.bootstrap,
+                nodes.stream().map(node -> node.host() + ":" + node.port()).collect(Collectors.joining(",")), "addresses");
+        Expect.that(nodes.contains(cluster.controller().get()), "the controller is " + cluster.controller().get());
+        return "nodes " + ids(nodes);
+    }
+
+    private static List<Integer> ids(List<Node> nodes) {
+        return nodes.stream().map(Node::id).sorted().toList();
     }
 
     /** Values, sources and types of a topic's settings; all names that Kafka has are there. */

@@ -3,6 +3,7 @@ package weir.compat;
 import java.io.PrintStream;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Scanner;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.TimeUnit;
@@ -14,6 +15,9 @@ import java.util.concurrent.TimeUnit;
 final class Checks {
     /** The checks of this kind run if the runner has said how the broker is restarted, and then no others. */
     static final String RESTART = "restart.";
+
+    /** Whether the runner kills a leader in each check. It then names the checks, one at a time. */
+    static final boolean WITH_KILLS = System.getenv("WEIR_COMPAT_KILLS") != null;
 
     private final List<Check> checks = new ArrayList<>();
     private final PrintStream out;
@@ -33,11 +37,23 @@ final class Checks {
                 .filter(check -> filters.isEmpty() || filters.stream().anyMatch(check.name()::contains))
                 .toList();
         chosen.forEach(check -> line("PLAN", check.name()));
+        if (WITH_KILLS) {
+            runInTurns(chosen);
+            return;
+        }
         ExecutorService pool = Executors.newFixedThreadPool(threads);
         chosen.forEach(check -> pool.execute(() -> runOne(check)));
         pool.shutdown();
         // The runner ends a process that takes too long, so there is no other limit here.
         pool.awaitTermination(1, TimeUnit.DAYS);
+    }
+
+    private void runInTurns(List<Check> chosen) {
+        Scanner names = new Scanner(System.in);
+        for (line("NEXT"); names.hasNextLine(); line("NEXT")) {
+            String name = names.nextLine();
+            runOne(chosen.stream().filter(check -> check.name().equals(name)).findFirst().orElseThrow());
+        }
     }
 
     private void runOne(Check check) {

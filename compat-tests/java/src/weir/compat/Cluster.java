@@ -19,6 +19,7 @@ import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerConfig;
+import org.apache.kafka.common.Node;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.errors.RetriableException;
@@ -28,11 +29,14 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 /** The broker under test, and clients of it. Names are unique for each run, so that a broker can be used again. */
 final class Cluster implements AutoCloseable {
     final String bootstrap;
+    /** Of every topic: one on each broker, and the bootstrap names them all. */
+    final short replicas;
     final Admin admin;
     private final String run = UUID.randomUUID().toString().substring(0, 8);
 
     Cluster(String bootstrap) {
         this.bootstrap = bootstrap;
+        this.replicas = (short) bootstrap.split(",").length;
         this.admin = Admin.create(Map.of(
                 AdminClientConfig.BOOTSTRAP_SERVERS_CONFIG, bootstrap,
                 // It must not be below the time for one request, 30 s.
@@ -44,6 +48,12 @@ final class Cluster implements AutoCloseable {
         String node = String.valueOf(admin.describeCluster().nodes().get().iterator().next().id());
         ConfigResource broker = new ConfigResource(ConfigResource.Type.BROKER, node);
         return admin.describeConfigs(List.of(broker)).all().get().get(broker).get("weir.max.groups") != null;
+    }
+
+    /** The brokers by their ids, once all of them are there. */
+    List<Node> nodes() throws Exception {
+        return Expect.awaited(replicas + " brokers", () -> admin.describeCluster().nodes().get(),
+                nodes -> nodes.size() == replicas).stream().sorted(Comparator.comparing(Node::id)).toList();
     }
 
     /** A name that no other run uses. */
@@ -59,7 +69,7 @@ final class Cluster implements AutoCloseable {
     /** Creates a topic, waits until its partitions answer, and returns its name. */
     String topic(String what, int partitions, Map<String, String> configs) throws Exception {
         String topic = name(what);
-        NewTopic request = new NewTopic(topic, Optional.of(partitions), Optional.of((short) 1)).configs(configs);
+        NewTopic request = new NewTopic(topic, Optional.of(partitions), Optional.of(replicas)).configs(configs);
         admin.createTopics(List.of(request)).all().get();
         awaitPartitions(topic, partitions);
         return topic;
@@ -107,6 +117,10 @@ final class Cluster implements AutoCloseable {
         // The default of old versions is 1.
         configs.put(ProducerConfig.ACKS_CONFIG, "all");
         configs.putAll(extra);
+        if (Checks.WITH_KILLS && configs.get(ProducerConfig.ACKS_CONFIG).equals("all")) {
+            // Any other producer may double and reorder what it sends again, on Apache Kafka too.
+            configs.put(ProducerConfig.ENABLE_IDEMPOTENCE_CONFIG, true);
+        }
         return new KafkaProducer<>(configs, new ByteArraySerializer(), new ByteArraySerializer());
     }
 
@@ -123,8 +137,7 @@ final class Cluster implements AutoCloseable {
     /** Every record of the topic, by partition and offset. */
     List<ConsumerRecord<byte[], byte[]>> readAll(String topic, Map<String, ?> extra) {
         try (KafkaConsumer<byte[], byte[]> consumer = consumer(extra)) {
-            List<TopicPartition> partitions = consumer.partitionsFor(topic).stream()
-                    .map(info -> new TopicPartition(topic, info.partition())).toList();
+            List<TopicPartition> partitions = partitionsOf(consumer, topic);
             consumer.assign(partitions);
             consumer.seekToBeginning(partitions);
             Map<TopicPartition, Long> ends = consumer.endOffsets(partitions);
@@ -138,6 +151,17 @@ final class Cluster implements AutoCloseable {
                     .thenComparingLong(ConsumerRecord::offset));
             return records;
         }
+    }
+
+    /** How many records of the topic can be read. */
+    long count(String topic) {
+        try (KafkaConsumer<byte[], byte[]> consumer = consumer(Map.of())) {
+            return consumer.endOffsets(partitionsOf(consumer, topic)).values().stream().mapToLong(end -> end).sum();
+        }
+    }
+
+    private static List<TopicPartition> partitionsOf(KafkaConsumer<byte[], byte[]> consumer, String topic) {
+        return consumer.partitionsFor(topic).stream().map(info -> new TopicPartition(topic, info.partition())).toList();
     }
 
     List<String> readLines(String topic) {

@@ -6,8 +6,9 @@ import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
-import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.consumer.NoOffsetForPartitionException;
+import org.apache.kafka.clients.consumer.OffsetAndMetadata;
+import org.apache.kafka.clients.consumer.RetriableCommitFailedException;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
@@ -78,7 +79,13 @@ final class CommitChecks {
                 consumer.poll(Duration.ofMillis(50));
                 return answer.isDone();
             });
-            answer.get();
+            if (Checks.WITH_KILLS && answer.isCompletedExceptionally()) {
+                // The client never repeats such a commit: it tells the program to.
+                Expect.error(RetriableCommitFailedException.class, answer::get);
+                consumer.commitSync(Map.of(partition, new OffsetAndMetadata(77, "async")));
+            } else {
+                answer.get();
+            }
             Expect.equal(new OffsetAndMetadata(77, "async"), consumer.committed(Set.of(partition)).get(partition),
                     "committed");
         }

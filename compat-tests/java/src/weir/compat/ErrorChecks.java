@@ -88,7 +88,7 @@ final class ErrorChecks {
         List<String> names = List.of("with space", "..", ".", "", "ä", "a/b", "x".repeat(250));
         for (String name : names) {
             Expect.error(InvalidTopicException.class,
-                    () -> cluster.admin.createTopics(List.of(new NewTopic(name, 1, (short) 1))).all().get());
+                    () -> cluster.admin.createTopics(List.of(new NewTopic(name, 1, cluster.replicas))).all().get());
         }
         try (KafkaProducer<byte[], byte[]> producer = cluster.producer(Map.of("max.block.ms", 10_000))) {
             Expect.error(InvalidTopicException.class,
@@ -101,8 +101,8 @@ final class ErrorChecks {
     private String duplicateTopic() throws Exception {
         String topic = cluster.topic("duplicate", 1);
         String other = cluster.name("duplicate-other");
-        var answers = cluster.admin.createTopics(List.of(new NewTopic(topic, 1, (short) 1),
-                new NewTopic(other, 1, (short) 1))).values();
+        var answers = cluster.admin.createTopics(List.of(new NewTopic(topic, 1, cluster.replicas),
+                new NewTopic(other, 1, cluster.replicas))).values();
         Expect.error(TopicExistsException.class, () -> answers.get(topic).get());
         answers.get(other).get();
         return "TopicExistsException";
@@ -115,7 +115,7 @@ final class ErrorChecks {
                 Map.entry("no.such.setting", "1"), Map.entry("segment.bytes", "1000"));
         ConfigResource resource = new ConfigResource(ConfigResource.Type.TOPIC, topic);
         for (Map.Entry<String, String> config : wrong) {
-            NewTopic request = new NewTopic(cluster.name("wrong"), 1, (short) 1)
+            NewTopic request = new NewTopic(cluster.name("wrong"), 1, cluster.replicas)
                     .configs(Map.of(config.getKey(), config.getValue()));
             Expect.error(InvalidConfigurationException.class,
                     () -> cluster.admin.createTopics(List.of(request)).all().get());
@@ -134,7 +134,7 @@ final class ErrorChecks {
         Expect.error(InvalidPartitionsException.class, () -> cluster.admin.createTopics(
                 List.of(new NewTopic(other, Optional.of(0), Optional.empty()))).all().get());
         Expect.error(InvalidReplicationFactorException.class, () -> cluster.admin.createTopics(
-                List.of(new NewTopic(other, 1, (short) 3))).all().get());
+                List.of(new NewTopic(other, 1, (short) (cluster.replicas + 2)))).all().get());
         for (int count : new int[] {2, 3}) {
             Expect.error(InvalidPartitionsException.class, () -> cluster.admin.createPartitions(
                     Map.of(topic, NewPartitions.increaseTo(count))).all().get());

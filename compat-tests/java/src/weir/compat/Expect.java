@@ -6,6 +6,8 @@ import java.util.Objects;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.Predicate;
 
 /** Assertions whose failures say what was expected and what was found. */
 final class Expect {
@@ -53,6 +55,16 @@ final class Expect {
             throw new AssertionError("expected " + kind.getSimpleName() + ", found " + cause, cause);
         }
         throw new AssertionError("expected " + kind.getSimpleName() + ", found success: " + result);
+    }
+
+    /** Looks until what is found is good, and returns that. */
+    static <T> T awaited(String what, Callable<T> look, Predicate<T> isGood) throws Exception {
+        AtomicReference<T> found = new AtomicReference<>();
+        eventually(what, () -> {
+            found.set(look.call());
+            return isGood.test(found.get());
+        });
+        return found.get();
     }
 
     /** Waits until the condition holds. */

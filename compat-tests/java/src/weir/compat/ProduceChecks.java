@@ -72,15 +72,15 @@ final class ProduceChecks {
 
     /**
      * What CreateTopics has answered takes records at once. Kafka answers before its partitions lead, so there a producer
-     * may have to try again; Weir must not need it.
+     * may have to try again; Weir must not need it, unless a leader dies.
      */
     private String atOnce() throws Exception {
-        int retries = cluster.isWeir() ? 0 : Integer.MAX_VALUE;
+        int retries = cluster.isWeir() && !Checks.WITH_KILLS ? 0 : Integer.MAX_VALUE;
         int topics = 50;
         try (KafkaProducer<byte[], byte[]> producer = cluster.producer(Map.of("acks", "all", "retries", retries))) {
             for (int i = 0; i < topics; i++) {
                 String topic = cluster.name("at-once-" + i);
-                cluster.admin.createTopics(List.of(new NewTopic(topic, 3, (short) 1))).all().get();
+                cluster.admin.createTopics(List.of(new NewTopic(topic, 3, cluster.replicas))).all().get();
                 List<Future<RecordMetadata>> sent = new ArrayList<>();
                 for (int partition = 0; partition < 3; partition++) {
                     sent.add(producer.send(new ProducerRecord<>(topic, partition, null, utf8("at once"))));

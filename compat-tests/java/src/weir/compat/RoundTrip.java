@@ -47,6 +47,6 @@ final class RoundTrip {
 
     /** With acks=0 and acks=1 nobody says when the records can be read. */
     static void awaitEnd(Cluster cluster, String topic, int count) throws Exception {
-        Expect.eventually("all records are committed", () -> cluster.readLines(topic).size() >= count);
+        Expect.eventually("all records are committed", () -> cluster.count(topic) >= count);
     }
 }

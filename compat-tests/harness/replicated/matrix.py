@@ -1,0 +1,116 @@
+"""Runs suites of clients on three brokers. Results stand under the suite's name and the mode, as `java+kills`."""
+
+import itertools
+import shutil
+import tempfile
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+from typing import Callable, Iterator
+
+from .. import programs
+from ..brokers import PROFILES
+from ..cluster import NODES, Cluster
+from ..suite import Run, Suite
+from . import leaders
+from .lane import Agenda, Lane
+from .relay import Relay
+
+MODES = ("steady", "kills")
+
+# Clients that share their code or their checks. The first of each stands for it in a whole run.
+FAMILIES = (
+    ("java", "java-3.9.1", "java-2.8.2"),
+    ("python", "kcat", "rust"),
+    ("kafka-python", "aiokafka"),
+    ("franz-go", "sarama", "kafka-go"),
+    ("kafkajs",),
+)
+CLIENTS = [client for family in FAMILIES for client in family]
+FIRSTS = [family[0] for family in FAMILIES]
+
+# Clusters among which the checks of one suite are shared out under kills. Three of Apache Kafka's brokers fill a machine.
+LANES = {"weir": 4, "kafka": 1}
+
+SETTINGS = PROFILES["matrix"] | {
+    "offsets.topic.replication.factor": "3",
+    "default.replication.factor": "3",
+    "min.insync.replicas": "2",
+    # The lead moves by kills alone.
+    "auto.leader.rebalance.enable": "false",
+}
+
+MEMORY = Path("/dev/shm")
+MEMORY_NEEDED = 4 << 30
+
+
+def run_all(chosen: list[Suite], mode: str, run: Run) -> None:
+    """Runs all but their restart checks."""
+    run.directory.mkdir(parents=True)
+    if mode == "steady":
+        _side_by_side([partial(_steady, suite, run) for suite in chosen], run.options.jobs)
+        return
+    lanes = LANES[run.kind]
+    agendas = {suite.name: Agenda(suite.name) for suite in chosen}
+    _side_by_side([partial(_kills, suite, agendas[suite.name], lane, run) for suite in chosen for lane in range(lanes)],
+                  run.options.jobs * lanes)
+
+
+def _steady(suite: Suite, run: Run) -> None:
+    assert suite.command
+    name = f"{suite.name}+steady"
+    with _folder(run, suite.name) as folder, Cluster(run.kind, folder, SETTINGS) as cluster:
+        _await_groups(cluster)
+        run.program(name, suite.command(cluster.bootstrap()))
+        run.check(name, "cluster.in_sync", lambda: leaders.await_whole(cluster), always=True)
+
+
+def _kills(suite: Suite, agenda: Agenda, number: int, run: Run) -> None:
+    """Takes checks until none is left; behind one that failed, with new brokers and a new program."""
+    assert suite.command
+    for life in itertools.count():
+        with _folder(run, f"{suite.name}-{number}-{life}") as folder:
+            cluster = Cluster(run.kind, folder, SETTINGS)
+            with Relay(cluster) as relay, cluster, ThreadPoolExecutor(1) as healer:
+                for node in NODES:
+                    relay.open(node)
+                _await_groups(cluster)
+                lane = Lane(agenda, cluster, relay, healer)
+                run.program_in_turns(f"{suite.name}+kills", suite.command(cluster.bootstrap()), f"{folder.name}.log", lane)
+        if not lane.is_spoiled or programs.ending.is_set():
+            return
+
+
+def _await_groups(cluster: Cluster) -> None:
+    """Has the topic of the groups made, which Apache Kafka cannot while a broker is dead."""
+    leaders.await_leader(cluster, leaders.Group("any"))
+    leaders.await_whole(cluster)
+
+
+@contextmanager
+def _folder(run: Run, name: str) -> Iterator[Path]:
+    """A folder for a cluster, which ends up in the run's.
+
+    Until then it is in memory where there is room: dozens of brokers that sync one disk would hold each other up, and
+    a kill takes nothing from the page cache.
+    """
+    has_room = MEMORY.is_dir() and shutil.disk_usage(MEMORY).free >= MEMORY_NEEDED
+    with tempfile.TemporaryDirectory(prefix="weir-compat-", dir=MEMORY if has_room else run.directory) as parent:
+        folder = Path(parent) / name
+        folder.mkdir()
+        try:
+            yield folder
+        finally:
+            shutil.move(folder, run.directory / name)
+
+
+def _side_by_side(works: list[Callable[[], None]], at_once: int) -> None:
+    with ThreadPoolExecutor(at_once) as pool:
+        try:
+            for future in [pool.submit(work) for work in works]:
+                future.result()
+        except BaseException:
+            programs.ending.set()
+            pool.shutdown(cancel_futures=True)
+            raise

@@ -1,0 +1,124 @@
+"""At which request of each check a leader dies, and what a request and its answer say about who leads."""
+
+import struct
+from dataclasses import dataclass
+from fnmatch import fnmatchcase
+from typing import Any, Iterator
+
+from differential.schema import Message
+
+from .leaders import Controller, Group, Led, Partition
+
+OF_PARTITIONS = {"Produce", "Fetch", "ListOffsets", "DeleteRecords"}
+OF_GROUPS = {"OffsetCommit", "OffsetFetch", "DescribeGroups", "DeleteGroups"}
+# Sent a second time these are refused, on Apache Kafka too.
+ONCE_ONLY = {"CreateTopics", "DeleteTopics", "CreatePartitions"}
+
+# The errors of a broker that does not lead what it was asked about, or not yet.
+NOT_LEADING = {3, 5, 6, 14, 15, 16, 74, 75, 78, 100}
+
+# Where a batch names its producer; -1 if that is not idempotent.
+PRODUCER_ID_AT = 43
+
+
+@dataclass(frozen=True)
+class Moment:
+    """The `nth` answer of a leader to one of these requests, counted from the first request `after`."""
+
+    apis: tuple[str, ...]
+    nth: int = 1
+    after: str = ""
+
+    def __str__(self) -> str:
+        return f"{' or '.join(self.apis)} no. {self.nth}" + (f" after {self.after}" if self.after else "")
+
+
+def _at(*apis: str, nth: int = 1, after: str = "") -> Moment:
+    return Moment(apis, nth, after)
+
+
+_ALTER = _at("IncrementalAlterConfigs", "AlterConfigs")
+_LOOK_UP = _at("ListOffsets", after="Produce")
+
+# By "suite check"; the first pattern that fits counts.
+MOMENTS = {
+    # Records that only their leader has die with it, on Apache Kafka too. These checks read once all are committed.
+    "* produce.acks_[01]": _at("Fetch"),
+    "* produce.idempotent": _at("Produce", nth=20),
+    "* produce.at_once": _at("Produce", nth=10),
+    # The last batch before the repeats, which the next leader has to know.
+    "* produce.repeats": _at("Produce", nth=6),
+    "* produce.large": _at("Produce", nth=2),
+    "* produce.*": _at("Produce"),
+    "* consume.*": _at("Fetch"),
+    "* seek.offset": _at("Fetch"),
+    "* seek.*": _LOOK_UP,
+    "* commit.reset": _at("OffsetFetch"),
+    "* commit.*": _at("OffsetCommit"),
+    "* group.*": _at("OffsetCommit", nth=2),
+    "* admin.create_topics": _at("CreateTopics"),
+    "* admin.delete_topics": _at("DeleteTopics"),
+    "* admin.create_partitions": _at("CreatePartitions"),
+    "* admin.describe_topics": _at("ListOffsets"),
+    "* admin.describe_cluster": _at("DescribeCluster", "Metadata"),
+    "* admin.describe_*": _at("DescribeConfigs"),
+    "* admin.*configs*": _ALTER,
+    "* admin.list_offsets": _LOOK_UP,
+    "* admin.delete_records": _at("DeleteRecords"),
+    "* admin.groups": _at("DescribeGroups", after="SyncGroup"),
+    "* admin.group_offsets": _at("OffsetCommit"),
+    # kcat has no admin calls.
+    "kcat error.*_topic": _at("Metadata"),
+    "* error.unknown_topic": _at("DeleteTopics"),
+    "* error.*_topic": _at("CreateTopics"),
+    "* error.invalid_*": _at("CreateTopics", nth=2),
+    "* error.unknown_partition": _at("ListOffsets"),
+    "* error.offset_out_of_range": _at("Fetch"),
+    "* error.fetch": _at("Fetch"),
+    "* error.group_not_empty": _at("DescribeGroups", after="SyncGroup"),
+    "* error.group_not_found": _at("DeleteGroups"),
+    "* error.*": _at("Produce"),
+    "* metrics.subscription": _at("Produce"),
+}
+
+
+def of(suite: str, check: str) -> Moment | None:
+    """When a leader dies in this check."""
+    return next((moment for pattern, moment in MOMENTS.items() if fnmatchcase(f"{suite} {check}", pattern)), None)
+
+
+def may_repeat(api: str, request: Message) -> bool:
+    """Whether a client that got no answer can send this again without harm."""
+    if api == "Produce":
+        return all(struct.unpack_from(">q", part["Records"], PRODUCER_ID_AT)[0] >= 0
+                   for topic in request["TopicData"] for part in topic["PartitionData"])
+    return api not in ONCE_ONLY
+
+
+def led(api: str, request: Message, answer: Message) -> Led | None:
+    """What this answer needed a leader of; nothing if it sends the client elsewhere, or is a Fetch's without records."""
+    if api in OF_PARTITIONS:
+        return next(_served(api, answer), None)
+    if api in OF_GROUPS:
+        if not NOT_LEADING.isdisjoint(_errors(answer)):
+            return None
+        group = request.get("GroupId") or (request.get("Groups") or request["GroupsNames"])[0]
+        return Group(group if isinstance(group, str) else group["GroupId"])
+    return Controller()
+
+
+def _served(api: str, answer: Message) -> Iterator[Partition]:
+    for topic in answer.get("Responses") or answer.get("Topics", []):
+        for part in topic.get("Partitions") or topic.get("PartitionResponses", []):
+            if part["ErrorCode"] not in NOT_LEADING and (api != "Fetch" or part["Records"]):
+                yield Partition(topic.get("Name") or topic.get("Topic") or topic["TopicId"],
+                                part.get("PartitionIndex", part.get("Index")))
+
+
+def _errors(part: Any) -> Iterator[int]:
+    if isinstance(part, dict):
+        yield part.get("ErrorCode", 0)
+        part = list(part.values())
+    if isinstance(part, list):
+        for inner in part:
+            yield from _errors(inner)

@@ -1,0 +1,48 @@
+"""librdkafka sends admin calls and look-ups of offsets once, whatever the broker. These make them again after a kill."""
+
+from concurrent.futures import Future
+from typing import Any, Callable
+
+from confluent_kafka import Consumer, KafkaError, KafkaException
+from confluent_kafka.admin import AdminClient
+
+from .checks import again
+
+# The broker is gone, or the lead is on its way to another.
+OF_KILLS = {KafkaError._TRANSPORT, KafkaError._ALL_BROKERS_DOWN, KafkaError._WAIT_COORD, KafkaError.LEADER_NOT_AVAILABLE,
+            KafkaError.NOT_LEADER_FOR_PARTITION, KafkaError.OFFSET_NOT_AVAILABLE, KafkaError.NOT_COORDINATOR,
+            KafkaError.COORDINATOR_NOT_AVAILABLE, KafkaError.COORDINATOR_LOAD_IN_PROGRESS}
+
+
+def is_of_kill(problem: BaseException | None) -> bool:
+    """Whether a dead leader explains this."""
+    return isinstance(problem, KafkaException) and problem.args[0].code() in OF_KILLS
+
+
+def _persistent(method: Callable) -> Callable:
+    def once(*arguments, **options) -> Any:
+        answer = method(*arguments, **options)
+        for part in answer.values() if isinstance(answer, dict) else [answer]:
+            if isinstance(part, Future) and is_of_kill(part.exception()):
+                part.result()
+        return answer
+
+    return lambda *arguments, **options: again(lambda: once(*arguments, **options), is_of_kill)
+
+
+class PersistentAdmin:
+    """An AdminClient whose futures are done when it returns them."""
+
+    def __init__(self, configs: dict):
+        self._admin = AdminClient(configs)
+
+    def __getattr__(self, name: str) -> Callable:
+        return _persistent(getattr(self._admin, name))
+
+
+class PersistentConsumer(Consumer):
+    """Fetching, and all that a member of a group does, is left to the library."""
+
+    list_topics = _persistent(Consumer.list_topics)
+    get_watermark_offsets = _persistent(Consumer.get_watermark_offsets)
+    offsets_for_times = _persistent(Consumer.offsets_for_times)
