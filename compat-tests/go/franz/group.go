@@ -3,12 +3,14 @@ package franz
 import (
 	"context"
 	"errors"
+	"net"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"weir/compat/checks"
 	"weir/compat/client"
 	"weir/compat/record"
 )
@@ -109,9 +111,16 @@ func (m *member) run(ctx context.Context) {
 	}
 }
 
+// lostCoordinator is whether a poll only tells that a killed coordinator was not reached; the library joins again by itself.
+func lostCoordinator(err error) bool {
+	var session *kgo.ErrGroupSession
+	var network *net.OpError
+	return checks.WithKills && errors.As(err, &session) && errors.As(err, &network)
+}
+
 // ends notes the error if it ends the member.
 func (m *member) ends(err error) bool {
-	if err == nil || m.lasting && !errors.Is(err, kerr.FencedInstanceID) {
+	if err == nil || lostCoordinator(err) || m.lasting && !errors.Is(err, kerr.FencedInstanceID) {
 		return false
 	}
 	m.Fail(err)

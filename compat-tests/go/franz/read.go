@@ -62,7 +62,9 @@ func poll(ctx context.Context, from *kgo.Client, count int, lasting bool) ([]rec
 			continue
 		}
 		for _, each := range fetches.Errors() {
-			return records, each.Err
+			if !lostCoordinator(each.Err) {
+				return records, each.Err
+			}
 		}
 	}
 	return records, nil

@@ -106,6 +106,8 @@ func (c *Cluster) describeTopics() string {
 }
 
 func (c *Cluster) describeCluster() string {
+	// Libraries answer this from what they know; asking for a broker's settings makes sure that one is spoken to.
+	checks.Must(c.BrokerConfigs(c.brokers().Nodes[0]))
 	found := c.brokers()
 	checks.Equal(sorted(client.Addresses(c.Bootstrap())), sorted(found.Addresses), "addresses")
 	checks.True(slices.Contains(found.Nodes, found.Controller), "the controller is %d", found.Controller)

@@ -42,13 +42,14 @@ class Lane:
         self._relay = relay
         self._healer = healer
         self._healed: Future[str] | None = None
-        # A check that failed may have left clients behind, whose requests would spring the next trap.
+        # The last check has not passed. It may have ended the program, or left clients that would spring the next trap.
         self.is_spoiled = False
 
     def begin(self, planned: list[str]) -> str | None:
         """Chooses the next check, and sets its trap."""
         check = None if self.is_spoiled else self._agenda.take(planned)
         self._healed = None
+        self.is_spoiled |= check is not None
         if check and (moment := moments.of(self._agenda.suite, check)):
             self._relay.set_trap(Trap(self._cluster, moment, self._on_kill))
         return check

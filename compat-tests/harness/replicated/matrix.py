@@ -22,16 +22,13 @@ MODES = ("steady", "kills")
 # Clients that share their code or their checks. The first of each stands for it in a whole run.
 FAMILIES = (
     ("java", "java-3.9.1", "java-2.8.2"),
-    ("python", "kcat", "rust"),
+    ("python", "kcat"),
     ("kafka-python", "aiokafka"),
     ("franz-go", "sarama", "kafka-go"),
     ("kafkajs",),
 )
 CLIENTS = [client for family in FAMILIES for client in family]
 FIRSTS = [family[0] for family in FAMILIES]
-
-# Clusters among which the checks of one suite are shared out under kills. Three of Apache Kafka's brokers fill a machine.
-LANES = {"weir": 4, "kafka": 1}
 
 SETTINGS = PROFILES["matrix"] | {
     "offsets.topic.replication.factor": "3",
@@ -48,13 +45,16 @@ MEMORY_NEEDED = 4 << 30
 def run_all(chosen: list[Suite], mode: str, run: Run) -> None:
     """Runs all but their restart checks."""
     run.directory.mkdir(parents=True)
+    # Three brokers of Apache Kafka fill a machine.
+    jobs = run.options.jobs if run.kind == "weir" else 1
     if mode == "steady":
-        _side_by_side([partial(_steady, suite, run) for suite in chosen], run.options.jobs)
+        _side_by_side([partial(_steady, suite, run) for suite in chosen], jobs)
         return
-    lanes = LANES[run.kind]
+    # Most of the time is waiting, so the checks of each suite are shared out among several clusters.
+    lanes = jobs
     agendas = {suite.name: Agenda(suite.name) for suite in chosen}
     _side_by_side([partial(_kills, suite, agendas[suite.name], lane, run) for suite in chosen for lane in range(lanes)],
-                  run.options.jobs * lanes)
+                  jobs * lanes)
 
 
 def _steady(suite: Suite, run: Run) -> None:

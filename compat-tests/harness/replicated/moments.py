@@ -10,7 +10,7 @@ from differential.schema import Message
 from .leaders import Controller, Group, Led, Partition
 
 OF_PARTITIONS = {"Produce", "Fetch", "ListOffsets", "DeleteRecords"}
-OF_GROUPS = {"OffsetCommit", "OffsetFetch", "DescribeGroups", "DeleteGroups"}
+OF_GROUPS = {"SyncGroup", "OffsetCommit", "OffsetFetch", "DescribeGroups", "DeleteGroups"}
 # Sent a second time these are refused, on Apache Kafka too.
 ONCE_ONLY = {"CreateTopics", "DeleteTopics", "CreatePartitions"}
 
@@ -55,12 +55,16 @@ MOMENTS = {
     "* seek.*": _LOOK_UP,
     "* commit.reset": _at("OffsetFetch"),
     "* commit.*": _at("OffsetCommit"),
+    # A member of kafkajs that loses its coordinator joins anew, which must not fall into a round of records.
+    "kafkajs group.*": _at("SyncGroup", nth=2),
+    "kafkajs admin.groups": _at("SyncGroup"),
+    "kafkajs error.group_not_empty": _at("SyncGroup"),
     "* group.*": _at("OffsetCommit", nth=2),
     "* admin.create_topics": _at("CreateTopics"),
     "* admin.delete_topics": _at("DeleteTopics"),
     "* admin.create_partitions": _at("CreatePartitions"),
     "* admin.describe_topics": _at("ListOffsets"),
-    "* admin.describe_cluster": _at("DescribeCluster", "Metadata"),
+    "* admin.describe_cluster": _at("DescribeCluster", "DescribeConfigs", "Metadata"),
     "* admin.describe_*": _at("DescribeConfigs"),
     "* admin.*configs*": _ALTER,
     "* admin.list_offsets": _LOOK_UP,

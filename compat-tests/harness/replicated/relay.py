@@ -18,6 +18,10 @@ from ..cluster import Cluster
 from ..process import reserved_ports
 from .trap import Request, Trap
 
+# Some clients throw an answer away if they read the end of the connection together with it. So behind a dead broker's
+# last answer the connection stands until the client sends again, or for so long.
+LINGER_SECONDS = 5
+
 # How a connection ends.
 _ENDED = (OSError, asyncio.IncompleteReadError)
 
@@ -29,6 +33,15 @@ class _Watched:
     trap: Trap
     request: Request
     done: asyncio.Event = field(default_factory=asyncio.Event)
+
+
+@dataclass
+class _Talk:
+    """What the two directions of a connection share."""
+
+    # By correlation id.
+    watched: dict[int, _Watched] = field(default_factory=dict)
+    client_spoke: asyncio.Event = field(default_factory=asyncio.Event)
 
 
 class Relay:
@@ -95,17 +108,17 @@ class Relay:
             ends.callback(to_client.close)
             from_broker, to_broker = await asyncio.open_connection(host, int(port))
             ends.callback(to_broker.close)
-            watched: dict[int, _Watched] = {}
-            ends.callback(asyncio.create_task(self._requests(from_client, to_broker, watched)).cancel)
-            await self._answers(node, from_broker, to_client, watched)
+            talk = _Talk()
+            ends.callback(asyncio.create_task(self._requests(from_client, to_broker, talk)).cancel)
+            await self._answers(node, from_broker, to_client, talk)
 
-    async def _requests(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter,
-                        watched: dict[int, _Watched]) -> None:
+    async def _requests(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, talk: _Talk) -> None:
         with suppress(*_ENDED):
             while True:
                 frame = await read_frame(reader)
+                talk.client_spoke.set()
                 if self._trap and (request := self._trap.watch(frame)):
-                    entry = watched[request_header(frame)[2]] = _Watched(self._trap, request)
+                    entry = talk.watched[request_header(frame)[2]] = _Watched(self._trap, request)
                     if not request.may_repeat:
                         # No second one is at a broker when that dies: nobody could say whether it was done.
                         async with self._one_at_a_time:
@@ -115,15 +128,20 @@ class Relay:
                 await write_frame(writer, frame)
         writer.close()
 
-    async def _answers(self, node: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter,
-                       watched: dict[int, _Watched]) -> None:
+    async def _answers(self, node: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, talk: _Talk) -> None:
         while True:
             frame = await read_frame(reader)
-            if entry := watched.pop(struct.unpack_from(">i", frame)[0], None):
+            if entry := talk.watched.pop(struct.unpack_from(">i", frame)[0], None):
                 kill = entry.trap.spring(node, entry.request, frame)
                 entry.done.set()
                 if kill:
                     self._servers[kill.lead.node].close()
                     if kill.answer_lost:
+                        return
+                    if kill.lead.node == node:
+                        talk.client_spoke.clear()
+                        await write_frame(writer, frame)
+                        with suppress(TimeoutError):
+                            await asyncio.wait_for(talk.client_spoke.wait(), LINGER_SECONDS)
                         return
             await write_frame(writer, frame)

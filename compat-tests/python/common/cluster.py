@@ -2,6 +2,7 @@
 
 import time
 import uuid
+from contextlib import closing
 from typing import Callable
 
 from confluent_kafka import (OFFSET_BEGINNING, Consumer, ConsumerGroupTopicPartitions, Message, Producer,
@@ -78,6 +79,11 @@ class Cluster:
 
     def committed(self, group: str, topic: str, partitions: int) -> dict[int, int]:
         """What a group has committed for each partition, -1 for nothing."""
+        if WITH_KILLS:
+            # The admin client crashes when this is answered with NOT_COORDINATOR (librdkafka's issue 5040).
+            with closing(self.consumer(group_id=group)) as consumer:
+                parts = consumer.committed([TopicPartition(topic, number) for number in range(partitions)], PATIENCE_SECONDS)
+            return {part.partition: max(-1, part.offset) for part in parts}
         answer = self.admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])[group].result()
         offsets = {part.partition: part.offset for part in answer.topic_partitions if part.topic == topic}
         return {number: offsets.get(number, -1) for number in range(partitions)}

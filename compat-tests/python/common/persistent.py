@@ -3,7 +3,7 @@
 from concurrent.futures import Future
 from typing import Any, Callable
 
-from confluent_kafka import Consumer, KafkaError, KafkaException
+from confluent_kafka import OFFSET_INVALID, Consumer, KafkaError, KafkaException
 from confluent_kafka.admin import AdminClient
 
 from .checks import again
@@ -25,6 +25,9 @@ def _persistent(method: Callable) -> Callable:
         for part in answer.values() if isinstance(answer, dict) else [answer]:
             if isinstance(part, Future) and is_of_kill(part.exception()):
                 part.result()
+            # So list_offsets says that its broker did not answer.
+            if isinstance(part, Future) and not part.exception() and getattr(part.result(), "offset", 0) == OFFSET_INVALID:
+                raise KafkaException(KafkaError(KafkaError._TRANSPORT))
         return answer
 
     return lambda *arguments, **options: again(lambda: once(*arguments, **options), is_of_kill)
@@ -34,15 +37,23 @@ class PersistentAdmin:
     """An AdminClient whose futures are done when it returns them."""
 
     def __init__(self, configs: dict):
+        self._configs = configs
         self._admin = AdminClient(configs)
 
     def __getattr__(self, name: str) -> Callable:
-        return _persistent(getattr(self._admin, name))
+        def call(*arguments, **options) -> Any:
+            # A client that remembers a coordinator of the past may crash (librdkafka's issues 3663 and 5040).
+            if "consumer_group" in name:
+                self._admin = AdminClient(self._configs)
+            return getattr(self._admin, name)(*arguments, **options)
+
+        return _persistent(call)
 
 
 class PersistentConsumer(Consumer):
     """Fetching, and all that a member of a group does, is left to the library."""
 
+    committed = _persistent(Consumer.committed)
     list_topics = _persistent(Consumer.list_topics)
     get_watermark_offsets = _persistent(Consumer.get_watermark_offsets)
     offsets_for_times = _persistent(Consumer.offsets_for_times)

@@ -98,9 +98,11 @@ def _partitioner(cluster: Cluster) -> str:
     topic = cluster.topic("partitioner", 4)
     sent: list[str] = []
     producer = cluster.producer()
+    # One time for all, as a batch that is sent again is answered with its latest.
+    now = now_ms()
     for index in range(400):
         key = None if index % 2 == 0 else b"key %d" % (index % 20)
-        producer.produce(topic, key=key, value=b"value %d" % index,
+        producer.produce(topic, key=key, value=b"value %d" % index, timestamp=now,
                          on_delivery=lambda error, message: sent.append(text_of(message)))
     producer.flush(PATIENCE_SECONDS)
     homes: dict[bytes, int] = {}

@@ -14,12 +14,16 @@ class Bench:
         self.client = client
         self.cluster = cluster
 
-    def send(self, topic: str, records: list[Record], **settings) -> list[str]:
-        """Produces to empty partitions, checks what was answered, and returns the lines to be read."""
+    def producer(self, **settings):
+        """With acks=all, unless the settings say otherwise."""
         if WITH_KILLS and settings.get("acks", "all") == "all":
             # Any other producer may double and reorder what it sends again, on Apache Kafka too.
             settings["enable_idempotence"] = True
-        producer = self.client.producer(**{"acks": "all", "linger_ms": 5} | settings)
+        return self.client.producer(**{"acks": "all"} | settings)
+
+    def send(self, topic: str, records: list[Record], **settings) -> list[str]:
+        """Produces to empty partitions, checks what was answered, and returns the lines to be read."""
+        producer = self.producer(**{"linger_ms": 5} | settings)
         sent = [producer.send(topic, record) for record in records]
         producer.close()
         ends: dict[int, int] = {}
@@ -27,7 +31,8 @@ class Bench:
             if settings.get("acks") != 0:
                 _, offset, timestamp = producer.answer(answer)
                 equal(ends.get(record.partition, 0), offset, f"offset of record {index}")
-                if self.client.answers_timestamps:
+                # A batch that is sent again is answered with one time for all its records, by Apache Kafka too.
+                if self.client.answers_timestamps and not WITH_KILLS:
                     equal(record.timestamp, timestamp, f"timestamp of record {index}")
             ends[record.partition] = ends.get(record.partition, 0) + 1
         return numbered(records)

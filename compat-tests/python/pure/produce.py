@@ -74,7 +74,7 @@ def _log_append_time(bench: Bench) -> str:
     topic = bench.cluster.topic("append-time", 1, {"message.timestamp.type": "LogAppendTime"})
     expected: list[str] = []
     before = now_ms()
-    producer = bench.client.producer(acks="all", compression_type="lz4")
+    producer = bench.producer(compression_type="lz4")
     for index in range(20):
         record = Record(0, 1000 + index, b"k%d" % index, b"v%d" % index)
         _, offset, time = producer.answer(producer.send(topic, record))
@@ -89,7 +89,7 @@ def _log_append_time(bench: Bench) -> str:
 def _partitioner(bench: Bench) -> str:
     """Without explicit partitions: a key always goes to the same one, and every record arrives."""
     topic = bench.cluster.topic("partitioner", 4)
-    producer = bench.client.producer(acks="all", linger_ms=5)
+    producer = bench.producer(linger_ms=5)
     sent = []
     for index in range(400):
         record = Record(0, now_ms(), None if index % 2 == 0 else b"key %d" % (index % 20), b"value %d" % index)

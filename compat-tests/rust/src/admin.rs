@@ -13,7 +13,6 @@ use rdkafka::types::RDKafkaErrorCode;
 use crate::checks::{Checks, Outcome, Problem, equal, eventually, holds, patience};
 use crate::cluster::{Body, Cluster, Settings};
 use crate::errors::produce_code;
-use crate::persistent::again;
 use crate::record::{noise, samples};
 use crate::scene::Scene;
 
@@ -36,29 +35,22 @@ pub fn register(checks: &mut Checks, cluster: &Arc<Cluster>) {
 }
 
 fn names(cluster: &Cluster) -> Result<Vec<String>, Problem> {
-    let metadata = again(|| cluster.admin.inner().fetch_metadata(None, patience()))?;
+    let metadata = cluster.admin.inner().fetch_metadata(None, patience())?;
     Ok(metadata.topics().iter().map(|topic| topic.name().to_owned()).collect())
 }
 
 fn partitions(cluster: &Cluster, topic: &str) -> Result<usize, Problem> {
-    let metadata = again(|| cluster.admin.inner().fetch_metadata(Some(topic), patience()))?;
+    let metadata = cluster.admin.inner().fetch_metadata(Some(topic), patience())?;
     Ok(metadata.topics().first().map_or(0, |topic| topic.partitions().len()))
 }
 
-fn nodes(cluster: &Cluster) -> Result<Vec<i32>, Problem> {
-    let metadata = again(|| cluster.admin.inner().fetch_metadata(None, patience()))?;
-    equal(cluster.replicas as usize, metadata.brokers().len(), "brokers")?;
-    Ok(sorted(metadata.brokers().iter().map(|broker| broker.id())))
-}
-
-fn sorted<T: Ord>(values: impl IntoIterator<Item = T>) -> Vec<T> {
-    let mut values = Vec::from_iter(values);
-    values.sort();
-    values
+fn node(cluster: &Cluster) -> Result<i32, Problem> {
+    let metadata = cluster.admin.inner().fetch_metadata(None, patience())?;
+    Ok(metadata.brokers().first().ok_or("no broker")?.id())
 }
 
 pub fn configs(cluster: &Cluster, resource: ResourceSpecifier<'_>) -> Result<ConfigResource, Problem> {
-    let mut answers = again(|| block_on(cluster.admin.describe_configs([&resource], &AdminOptions::new())))?;
+    let mut answers = block_on(cluster.admin.describe_configs([&resource], &AdminOptions::new()))?;
     Ok(answers.pop().ok_or("no answer")??)
 }
 
@@ -70,11 +62,11 @@ pub fn value(configs: &ConfigResource, name: &str) -> Option<String> {
 fn create_topics(cluster: &Cluster) -> Outcome {
     let [counted, assigned, validated] =
         ["counted", "assigned", "validated"].map(|w| cluster.name(&format!("create-{w}")));
-    let nodes = nodes(cluster)?;
-    let replicas = [&nodes[..]; 2];
+    let node = node(cluster)?;
+    let replicas = [&[node][..], &[node]];
     let options = AdminOptions::new();
     cluster.create(
-        &NewTopic::new(&counted, 3, TopicReplication::Fixed(cluster.replicas)).set("retention.ms", "123456"),
+        &NewTopic::new(&counted, 3, TopicReplication::Fixed(1)).set("retention.ms", "123456"),
         &options,
     )?;
     cluster.create(
@@ -82,7 +74,7 @@ fn create_topics(cluster: &Cluster) -> Outcome {
         &options,
     )?;
     cluster.create(
-        &NewTopic::new(&validated, 1, TopicReplication::Fixed(cluster.replicas)),
+        &NewTopic::new(&validated, 1, TopicReplication::Fixed(1)),
         &options.validate_only(true),
     )?;
     eventually("topics", || {
@@ -104,12 +96,12 @@ fn create_topics(cluster: &Cluster) -> Outcome {
 fn delete_topics(cluster: &Cluster) -> Outcome {
     let topic = cluster.topic("delete", 2, &[])?;
     cluster.send(&topic, &samples(2, 50, 1), &[])?;
-    for answer in again(|| block_on(cluster.admin.delete_topics(&[&topic], &AdminOptions::new())))? {
+    for answer in block_on(cluster.admin.delete_topics(&[&topic], &AdminOptions::new()))? {
         answer.map_err(|(_, code)| code)?;
     }
     eventually("gone", || Ok(!names(cluster)?.contains(&topic)))?;
     eventually("the name is free", || {
-        let again = NewTopic::new(&topic, 1, TopicReplication::Fixed(cluster.replicas));
+        let again = NewTopic::new(&topic, 1, TopicReplication::Fixed(1));
         match cluster.create(&again, &AdminOptions::new()) {
             Ok(()) => Ok(true),
             Err(RDKafkaErrorCode::TopicAlreadyExists) => Ok(false),
@@ -122,13 +114,11 @@ fn delete_topics(cluster: &Cluster) -> Outcome {
 
 fn create_partitions(cluster: &Cluster) -> Outcome {
     let topic = cluster.topic("create-partitions", 1, &[])?;
-    for answer in again(|| {
-        block_on(
-            cluster
-                .admin
-                .create_partitions([&NewPartitions::new(&topic, 4)], &AdminOptions::new()),
-        )
-    })? {
+    for answer in block_on(
+        cluster
+            .admin
+            .create_partitions([&NewPartitions::new(&topic, 4)], &AdminOptions::new()),
+    )? {
         answer.map_err(|(_, code)| code)?;
     }
     cluster.await_partitions(&topic, 4)?;
@@ -138,35 +128,25 @@ fn create_partitions(cluster: &Cluster) -> Outcome {
 
 fn describe_topics(cluster: &Cluster) -> Outcome {
     let topic = cluster.topic("describe", 3, &[])?;
-    let nodes = nodes(cluster)?;
-    eventually("all partitions have a leader, and all replicas in sync", || {
-        let metadata = again(|| cluster.admin.inner().fetch_metadata(Some(&topic), patience()))?;
-        let found = metadata.topics().first().ok_or("no topic")?.partitions();
-        if !found
-            .iter()
-            .all(|part| nodes.contains(&part.leader()) && sorted(part.isr().to_vec()) == nodes)
-        {
-            return Ok(false);
-        }
-        let addresses = metadata
-            .brokers()
-            .iter()
-            .map(|broker| format!("{}:{}", broker.host(), broker.port()));
-        equal(
-            sorted(cluster.bootstrap.split(',').map(String::from)),
-            sorted(addresses),
-            "addresses",
-        )?;
-        equal(3, found.len(), "partitions")?;
-        for (number, part) in (0..).zip(found) {
-            equal(
-                (number, &nodes),
-                (part.id(), &sorted(part.replicas().to_vec())),
-                "number, replicas",
-            )?;
-        }
-        Ok(true)
-    })?;
+    let metadata = cluster.admin.inner().fetch_metadata(Some(&topic), patience())?;
+    let broker = metadata.brokers().first().ok_or("no broker")?;
+    equal(
+        cluster.bootstrap.clone(),
+        format!("{}:{}", broker.host(), broker.port()),
+        "address",
+    )?;
+    let found = metadata.topics().first().ok_or("no topic")?;
+    for (index, partition) in found.partitions().iter().enumerate() {
+        let expected = (index as i32, broker.id(), &[broker.id()][..], &[broker.id()][..]);
+        let found = (
+            partition.id(),
+            partition.leader(),
+            partition.replicas(),
+            partition.isr(),
+        );
+        equal(expected, found, "number, leader, replicas, in-sync ones")?;
+    }
+    equal(3, found.partitions().len(), "partitions")?;
     Ok("3 partitions".into())
 }
 
@@ -192,7 +172,7 @@ fn describe_configs(cluster: &Cluster) -> Outcome {
 }
 
 fn describe_broker(cluster: &Cluster) -> Outcome {
-    let found = configs(cluster, ResourceSpecifier::Broker(nodes(cluster)?[0]))?;
+    let found = configs(cluster, ResourceSpecifier::Broker(node(cluster)?))?;
     equal(
         Some("false".into()),
         value(&found, "auto.create.topics.enable"),
@@ -216,7 +196,7 @@ pub fn alter(cluster: &Cluster, topic: &str, settings: Settings<'_>) -> Result<(
     for (name, value) in settings {
         change = change.set(name, value);
     }
-    match again(|| block_on(cluster.admin.alter_configs([&change], &AdminOptions::new()))) {
+    match block_on(cluster.admin.alter_configs([&change], &AdminOptions::new())) {
         Ok(answers) => match answers.into_iter().next() {
             Some(Err((_, code))) => Err(code),
             _ => Ok(()),
@@ -290,7 +270,7 @@ fn groups(cluster: &Cluster) -> Outcome {
 
 /// Deletes a group, or says why not.
 pub fn delete_group(cluster: &Cluster, group: &str) -> Result<Option<RDKafkaErrorCode>, Problem> {
-    let answers = again(|| block_on(cluster.admin.delete_groups(&[group], &AdminOptions::new())))?;
+    let answers = block_on(cluster.admin.delete_groups(&[group], &AdminOptions::new()))?;
     Ok(answers
         .into_iter()
         .next()

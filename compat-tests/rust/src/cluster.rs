@@ -15,15 +15,12 @@ use rdkafka::producer::{BaseRecord, DeliveryResult, Producer, ProducerContext, T
 use rdkafka::types::RDKafkaErrorCode;
 use rdkafka::{ClientContext, Offset, TopicPartitionList};
 
-use crate::checks::{Outcome, Problem, equal, eventually, holds, patience, with_kills};
-use crate::persistent::again;
+use crate::checks::{Outcome, Problem, equal, eventually, holds, patience};
 use crate::record::{Record, by_partition, now_ms, same};
 
-/// The brokers, reached as a client reaches them.
+/// One broker, reached as a client reaches it.
 pub struct Cluster {
     pub bootstrap: String,
-    /// Of every topic: one on each broker, and the bootstrap names them all.
-    pub replicas: i32,
     pub admin: AdminClient<DefaultClientContext>,
     run: String,
 }
@@ -40,7 +37,6 @@ impl Cluster {
         let run = format!("{:x}-{:x}", now_ms() & 0xFF_FFFF, std::process::id());
         Self {
             bootstrap: bootstrap.to_owned(),
-            replicas: bootstrap.split(',').count() as i32,
             admin,
             run,
         }
@@ -54,7 +50,7 @@ impl Cluster {
     /// Creates a topic, waits until its partitions answer, and returns its name.
     pub fn topic(&self, what: &str, partitions: i32, configs: Settings<'_>) -> Result<String, Problem> {
         let name = self.name(what);
-        let mut topic = NewTopic::new(&name, partitions, TopicReplication::Fixed(self.replicas));
+        let mut topic = NewTopic::new(&name, partitions, TopicReplication::Fixed(1));
         for (key, value) in configs {
             topic = topic.set(key, value);
         }
@@ -66,7 +62,7 @@ impl Cluster {
 
     /// Creates a topic, or says which error the broker answered.
     pub fn create(&self, topic: &NewTopic<'_>, options: &AdminOptions) -> Result<(), RDKafkaErrorCode> {
-        match again(|| block_on(self.admin.create_topics([topic], options))) {
+        match block_on(self.admin.create_topics([topic], options)) {
             Ok(answers) => match answers.into_iter().next() {
                 Some(Err((_, code))) => Err(code),
                 _ => Ok(()),
@@ -97,11 +93,7 @@ impl Cluster {
 
     pub fn producer(&self, settings: Settings<'_>) -> Result<Sender, Problem> {
         let answers = Answers::default();
-        let mut config = config(&self.bootstrap, &[&[("linger.ms", "5")], settings].concat());
-        if with_kills() && config.get("acks").is_none_or(|acks| acks == "all") {
-            // Any other producer may double and reorder what it sends again, on Apache Kafka too.
-            config.set("enable.idempotence", "true");
-        }
+        let config = config(&self.bootstrap, &[&[("linger.ms", "5")], settings].concat());
         let raw = config.create_with_context(answers.clone())?;
         Ok(Sender { raw, answers, sent: 0 })
     }
@@ -135,9 +127,8 @@ impl Cluster {
             .any(|setting| [("acks", "0"), ("acks", "1")].contains(setting))
         {
             // Nobody says when the records can be read: with acks=1 they are written, and not yet committed.
-            let consumer = self.consumer(&[])?;
             eventually("all records are committed", || {
-                Ok(ends(&consumer, topic)?.iter().sum::<usize>() >= records.len())
+                Ok(self.read(topic, &[])?.len() >= records.len())
             })?;
         }
         same(&expected, &self.read(topic, &[])?)
@@ -146,13 +137,19 @@ impl Cluster {
     /// Every record of the topic, by partition and offset.
     pub fn read(&self, topic: &str, settings: Settings<'_>) -> Result<Vec<Record>, Problem> {
         let consumer = self.consumer(settings)?;
-        let ends = ends(&consumer, topic)?;
+        let metadata = consumer.fetch_metadata(Some(topic), patience())?;
+        let partitions = metadata
+            .topics()
+            .first()
+            .map_or(0, |topic| topic.partitions().len() as i32);
         let mut parts = TopicPartitionList::new();
-        for number in 0..ends.len() as i32 {
+        let mut count = 0;
+        for number in 0..partitions {
+            count += consumer.fetch_watermarks(topic, number, patience())?.1 as usize;
             parts.add_partition_offset(topic, number, Offset::Beginning)?;
         }
         consumer.assign(&parts)?;
-        Ok(by_partition(poll(&consumer, ends.iter().sum())?))
+        Ok(by_partition(poll(&consumer, count)?))
     }
 
     /// What a group has committed for each partition, -1 for nothing.
@@ -160,18 +157,6 @@ impl Cluster {
         let consumer = self.consumer(&[("group.id", group)])?;
         committed(&consumer, topic, partitions)
     }
-}
-
-/// Where each partition of the topic ends.
-fn ends(consumer: &BaseConsumer, topic: &str) -> Result<Vec<usize>, Problem> {
-    let metadata = again(|| consumer.fetch_metadata(Some(topic), patience()))?;
-    let partitions = metadata
-        .topics()
-        .first()
-        .map_or(0, |topic| topic.partitions().len() as i32);
-    (0..partitions)
-        .map(|number| Ok(again(|| consumer.fetch_watermarks(topic, number, patience()))?.1 as usize))
-        .collect()
 }
 
 /// What the consumer's group has committed for each partition, -1 for nothing.

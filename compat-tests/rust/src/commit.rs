@@ -9,7 +9,6 @@ use rdkafka::{Offset, TopicPartitionList};
 
 use crate::checks::{Checks, Outcome, Problem, equal, eventually, holds, patience};
 use crate::cluster::{Body, Cluster, committed, poll};
-use crate::persistent::again;
 use crate::record::{Record, now_ms, same, samples};
 
 pub fn register(checks: &mut Checks, cluster: &Arc<Cluster>) {
@@ -168,7 +167,7 @@ fn lag(cluster: &Cluster) -> Outcome {
     let lags = || -> Result<Vec<i64>, Problem> {
         let mut lags = committed(&consumer, &topic, 3)?;
         for (number, lag) in lags.iter_mut().enumerate() {
-            *lag = again(|| consumer.fetch_watermarks(&topic, number as i32, patience()))?.1 - *lag;
+            *lag = consumer.fetch_watermarks(&topic, number as i32, patience())?.1 - *lag;
         }
         Ok(lags)
     };

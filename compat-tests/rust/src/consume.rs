@@ -8,7 +8,6 @@ use rdkafka::{Offset, TopicPartitionList};
 
 use crate::checks::{Checks, Outcome, Problem, equal, holds, patience};
 use crate::cluster::{Body, Cluster, poll};
-use crate::persistent::again;
 use crate::record::{Record, by_partition, now_ms, same, samples};
 
 pub fn register(checks: &mut Checks, cluster: &Arc<Cluster>) {
@@ -106,7 +105,7 @@ fn seek_ends(cluster: &Cluster) -> Outcome {
     for number in [0, 1] {
         equal(
             (0, 50),
-            again(|| consumer.fetch_watermarks(&topic, number, patience()))?,
+            consumer.fetch_watermarks(&topic, number, patience())?,
             "ends of the log",
         )?;
     }
@@ -148,7 +147,7 @@ fn seek_time(cluster: &Cluster) -> Outcome {
         let mut asked = TopicPartitionList::new();
         asked.add_partition_offset(&topic, 0, Offset::Offset(time))?;
         asked.add_partition_offset(&topic, 1, Offset::Offset(time))?;
-        let found = again(|| consumer.offsets_for_times(asked.clone(), patience()))?;
+        let found = consumer.offsets_for_times(asked, patience())?;
         let place = |number| found.find_partition(&topic, number).map(|part| part.offset());
         equal(
             Some(offset.map_or(Offset::End, Offset::Offset)),

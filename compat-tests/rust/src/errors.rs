@@ -12,7 +12,6 @@ use rdkafka::{Offset, TopicPartitionList};
 use crate::admin::{alter, configs, delete_group};
 use crate::checks::{Checks, Outcome, Problem, equal, eventually, holds, patience};
 use crate::cluster::{Body, Cluster, poll};
-use crate::persistent::again;
 use crate::record::{Record, noise, now_ms, same, samples};
 
 pub fn register(checks: &mut Checks, cluster: &Arc<Cluster>) {
@@ -68,13 +67,11 @@ fn error_of(consumer: &BaseConsumer) -> Result<Option<Code>, Problem> {
 }
 
 fn grow(cluster: &Cluster, topic: &str, count: usize) -> Result<Option<Code>, Problem> {
-    let answers = again(|| {
-        block_on(
-            cluster
-                .admin
-                .create_partitions([&NewPartitions::new(topic, count)], &AdminOptions::new()),
-        )
-    })?;
+    let answers = block_on(
+        cluster
+            .admin
+            .create_partitions([&NewPartitions::new(topic, count)], &AdminOptions::new()),
+    )?;
     Ok(answers
         .into_iter()
         .next()
@@ -94,7 +91,7 @@ fn unknown_topic(cluster: &Cluster) -> Outcome {
     let consumer = cluster.consumer(&[])?;
     consumer.subscribe(&[&missing])?;
     equal(Some(Code::UnknownTopicOrPartition), error_of(&consumer)?, "reading")?;
-    let deleted = again(|| block_on(cluster.admin.delete_topics(&[&missing], &AdminOptions::new())))?;
+    let deleted = block_on(cluster.admin.delete_topics(&[&missing], &AdminOptions::new()))?;
     let deleted = deleted.into_iter().next().and_then(Result::err).map(|(_, code)| code);
     equal(Some(Code::UnknownTopicOrPartition), deleted, "deleting")?;
     equal(
@@ -102,7 +99,7 @@ fn unknown_topic(cluster: &Cluster) -> Outcome {
         grow(cluster, &missing, 2)?,
         "growing",
     )?;
-    let metadata = again(|| cluster.admin.inner().fetch_metadata(None, patience()))?;
+    let metadata = cluster.admin.inner().fetch_metadata(None, patience())?;
     holds(
         metadata.topics().iter().all(|topic| topic.name() != missing),
         "it was created",
@@ -175,11 +172,8 @@ fn invalid_config(cluster: &Cluster) -> Outcome {
 fn invalid_shape(cluster: &Cluster) -> Outcome {
     let topic = cluster.topic("shape", 3, &[])?;
     let other = cluster.name("shape-other");
-    let code = creating(
-        cluster,
-        &NewTopic::new(&other, 1, TopicReplication::Fixed(cluster.replicas + 2)),
-    );
-    equal(Some(Code::InvalidReplicationFactor), code, "more replicas than brokers")?;
+    let code = creating(cluster, &NewTopic::new(&other, 1, TopicReplication::Fixed(3)));
+    equal(Some(Code::InvalidReplicationFactor), code, "three replicas")?;
     for count in [2, 3] {
         let code = grow(cluster, &topic, count)?;
         equal(

@@ -9,7 +9,6 @@ mod consume;
 mod errors;
 mod groups;
 mod member;
-mod persistent;
 mod produce;
 mod record;
 mod restart;

@@ -8,7 +8,6 @@ use rdkafka::consumer::Consumer;
 use crate::checks::{Problem, eventually, holds, patience};
 use crate::cluster::{Cluster, Settings};
 use crate::member::{ChildMember, LocalMember, Member};
-use crate::persistent::again;
 use crate::record::{Record, now_ms, same};
 
 pub const PARTITIONS: i32 = 6;
@@ -69,7 +68,7 @@ impl<'a> Scene<'a> {
     /// The group; nothing if there is none of this name.
     pub fn describe(&self) -> Result<Option<Described>, Problem> {
         let consumer = self.cluster.consumer(&[])?;
-        let found = again(|| consumer.fetch_group_list(Some(&self.group), patience()))?;
+        let found = consumer.fetch_group_list(Some(&self.group), patience())?;
         Ok(found
             .groups()
             .iter()

@@ -141,7 +141,7 @@ final class GroupScene implements AutoCloseable {
         for (int i = 0; i < records.size(); i++) {
             RecordMetadata answer = answers.get(i).get();
             lines.computeIfAbsent(answer.partition(), p -> new ArrayList<>()).add(
-                    Lines.sent(records.get(i), answer.partition(), answer.offset(), answer.timestamp()));
+                    Lines.sent(records.get(i), answer.partition(), answer.offset(), records.get(i).timestamp()));
         }
         return lines;
     }

@@ -39,7 +39,10 @@ final class RoundTrip {
             List<String> partition = lines.computeIfAbsent(record.partition(), p -> new ArrayList<>());
             RecordMetadata answer = answers.get(i).get(Expect.PATIENCE.toSeconds(), TimeUnit.SECONDS);
             Expect.equal(answered ? partition.size() : -1L, answer.offset(), "offset of record " + i);
-            Expect.equal(record.timestamp(), answer.timestamp(), "timestamp of record " + i);
+            // A batch that is sent again is answered with one time for all its records, by Apache Kafka too.
+            if (!Checks.WITH_KILLS) {
+                Expect.equal(record.timestamp(), answer.timestamp(), "timestamp of record " + i);
+            }
             partition.add(Lines.sent(record, record.partition(), partition.size(), record.timestamp()));
         }
         return lines.values().stream().flatMap(List::stream).toList();
