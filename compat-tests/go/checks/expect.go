@@ -1,7 +1,10 @@
 package checks
 
 import (
+	"errors"
 	"fmt"
+	"io"
+	"net"
 	"os"
 	"reflect"
 	"strconv"
@@ -16,6 +19,12 @@ var ControlAddress = os.Getenv("WEIR_COMPAT_CONTROL")
 
 // WithKills is whether the runner kills a leader in each check. It then names the checks, one at a time.
 var WithKills = os.Getenv("WEIR_COMPAT_KILLS") != ""
+
+// MetTheDead is whether the error is that of a connection, where leaders are killed.
+func MetTheDead(err error) bool {
+	var network *net.OpError
+	return WithKills && (errors.As(err, &network) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF))
+}
 
 func patience() time.Duration {
 	if seconds, err := strconv.Atoi(os.Getenv("WEIR_COMPAT_PATIENCE")); err == nil {

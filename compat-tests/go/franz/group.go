@@ -3,7 +3,6 @@ package franz
 import (
 	"context"
 	"errors"
-	"net"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -114,8 +113,7 @@ func (m *member) run(ctx context.Context) {
 // lostCoordinator is whether a poll only tells that a killed coordinator was not reached; the library joins again by itself.
 func lostCoordinator(err error) bool {
 	var session *kgo.ErrGroupSession
-	var network *net.OpError
-	return checks.WithKills && errors.As(err, &session) && errors.As(err, &network)
+	return errors.As(err, &session) && checks.MetTheDead(err)
 }
 
 // ends notes the error if it ends the member.

@@ -4,10 +4,7 @@ package matrix
 // here make them again. Producing, fetching and all that a member of a group does is left to the library.
 
 import (
-	"errors"
-	"io"
 	"log"
-	"net"
 	"slices"
 	"time"
 
@@ -17,16 +14,14 @@ import (
 
 // isOfKill is whether a dead leader explains the error.
 func (c *Cluster) isOfKill(err error) bool {
-	var network *net.OpError
-	return errors.As(err, &network) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
-		slices.Contains(client.LeadMoves, c.Code(err))
+	return checks.MetTheDead(err) || checks.WithKills && slices.Contains(client.LeadMoves, c.Code(err))
 }
 
 func (c *Cluster) again(call func() error) error {
 	end := time.Now().Add(checks.Patience)
 	for {
 		err := call()
-		if !checks.WithKills || !c.isOfKill(err) || time.Now().After(end) {
+		if !c.isOfKill(err) || time.Now().After(end) {
 			return err
 		}
 		log.Print("again after ", err)

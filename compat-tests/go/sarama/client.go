@@ -4,6 +4,7 @@ package sarama
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/IBM/sarama"
@@ -65,6 +66,11 @@ func (c *Client) Code(err error) int16 {
 	default:
 		return -1
 	}
+}
+
+// goesOn is whether the error only tells of a killed leader, while the library looks for the next by itself.
+func (c *Client) goesOn(err error) bool {
+	return checks.MetTheDead(err) || checks.WithKills && slices.Contains(client.LeadMoves, c.Code(err))
 }
 
 // Bounds is client.Client's.

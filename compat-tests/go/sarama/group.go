@@ -51,7 +51,7 @@ func (c *Client) Consume(options client.GroupOptions, count int) ([]record.Recor
 	defer cancel()
 	h := &taker{options: options, count: count, done: cancel}
 	err = group.Consume(ctx, []string{options.Topic}, h)
-	if closed := group.Close(); err == nil {
+	if closed := group.Close(); err == nil && !c.goesOn(closed) {
 		err = closed
 	}
 	return h.records, err
@@ -111,7 +111,7 @@ func (c *Client) Member(options client.GroupOptions) (client.Member, error) {
 			if err == nil || ctx.Err() != nil {
 				continue
 			}
-			if !options.Lasting || errors.Is(err, sarama.ErrFencedInstancedId) {
+			if !options.Lasting && !c.goesOn(err) || errors.Is(err, sarama.ErrFencedInstancedId) {
 				m.Fail(err)
 				return
 			}

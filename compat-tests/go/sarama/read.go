@@ -13,6 +13,7 @@ type reader struct {
 	client.Inbox
 	consumer   sarama.Consumer
 	topic      string
+	goesOn     func(error) bool
 	partitions map[int32]sarama.PartitionConsumer
 	stops      map[int32]chan struct{}
 }
@@ -36,7 +37,8 @@ func (c *Client) Reader(topic string, starts map[int32]int64, options client.Rea
 	if err != nil {
 		return nil, err
 	}
-	r := &reader{client.NewInbox(), consumer, topic, map[int32]sarama.PartitionConsumer{}, map[int32]chan struct{}{}}
+	r := &reader{client.NewInbox(), consumer, topic, c.goesOn,
+		map[int32]sarama.PartitionConsumer{}, map[int32]chan struct{}{}}
 	for partition, start := range starts {
 		if err := r.open(partition, start); err != nil {
 			r.Close()
@@ -64,6 +66,9 @@ func (r *reader) open(partition int32, offset int64) error {
 	}()
 	go func() {
 		for each := range opened.Errors() {
+			if r.goesOn(each.Err) {
+				continue
+			}
 			select {
 			case r.Errors <- each.Err:
 			case <-stop:

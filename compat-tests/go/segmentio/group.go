@@ -7,6 +7,7 @@ import (
 
 	"github.com/segmentio/kafka-go"
 
+	"weir/compat/checks"
 	"weir/compat/client"
 	"weir/compat/record"
 )
@@ -27,12 +28,16 @@ func (c *Client) Consume(options client.GroupOptions, count int) ([]record.Recor
 	var records []record.Record
 	for len(records) < count {
 		message, err := reader.FetchMessage(ctx)
+		if checks.MetTheDead(err) {
+			continue
+		}
 		if err != nil {
 			return records, errors.Join(err, reader.Close())
 		}
 		records = append(records, fromLibrary(message))
 		if options.AutoCommit || len(records) == count {
-			if err := reader.CommitMessages(ctx, message); err != nil {
+			// The library does not take a commit to the next coordinator. The check looks whether it was made.
+			if err := reader.CommitMessages(ctx, message); err != nil && !checks.MetTheDead(err) {
 				return records, errors.Join(err, reader.Close())
 			}
 		}
@@ -85,7 +90,7 @@ func (m *member) run(ctx context.Context) {
 		switch {
 		case ctx.Err() != nil:
 			return
-		case errors.As(err, &answered) || err != nil && m.lasting:
+		case errors.As(err, &answered) || err != nil && m.lasting || checks.MetTheDead(err):
 			// It joins again.
 			continue
 		case err != nil:
@@ -114,7 +119,7 @@ func (m *member) read(ctx context.Context, generation *kafka.Generation, from ka
 		if ctx.Err() != nil {
 			return
 		}
-		if err != nil && m.lasting {
+		if err != nil && m.lasting || checks.MetTheDead(err) {
 			continue
 		}
 		if err != nil {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/segmentio/kafka-go"
 
+	"weir/compat/checks"
 	"weir/compat/client"
 )
 
@@ -54,7 +55,7 @@ func (r *reader) run(from *partition, lasting bool) {
 			if ctx.Err() != nil {
 				return
 			}
-			if err != nil && lasting {
+			if err != nil && lasting || checks.MetTheDead(err) {
 				continue
 			}
 			if err != nil {

@@ -55,10 +55,9 @@ MOMENTS = {
     "* seek.*": _LOOK_UP,
     "* commit.reset": _at("OffsetFetch"),
     "* commit.*": _at("OffsetCommit"),
-    # A member of kafkajs that loses its coordinator joins anew, which must not fall into a round of records.
-    "kafkajs group.*": _at("SyncGroup", nth=2),
-    "kafkajs admin.groups": _at("SyncGroup"),
-    "kafkajs error.group_not_empty": _at("SyncGroup"),
+    # A member of these that loses its coordinator joins anew, which must not fall into a round of records.
+    **{f"{suite} {check}": _at("SyncGroup") for suite in ("kafkajs", "sarama", "kafka-go")
+       for check in ("group.*", "admin.groups", "error.group_not_empty")},
     "* group.*": _at("OffsetCommit", nth=2),
     "* admin.create_topics": _at("CreateTopics"),
     "* admin.delete_topics": _at("DeleteTopics"),
