@@ -13,7 +13,7 @@ import threading
 import time
 from contextlib import suppress
 from pathlib import Path
-from typing import Protocol
+from typing import Callable, Protocol
 
 from .process import start, stop, tail
 from .results import Result, Results
@@ -37,13 +37,16 @@ class Turns(Protocol):
 
 def run_program(command: list[str], broker: str, suite: str, results: Results, log: Path, seconds: float,
                 environment: dict[str, str], turns: Turns | None = None) -> None:
-    """Runs a suite, its results as they come; a planned check without a result has failed."""
+    """Runs a suite, its results as they come; a planned check without a result has failed.
+
+    In turns, `seconds` is the time for each check.
+    """
     process = start(command, log, stdout=subprocess.PIPE, stdin=subprocess.PIPE if turns else subprocess.DEVNULL,
                     env=environment)
     planned: dict[str, bool] = {}
     end = time.monotonic() + seconds
     try:
-        for line in _lines(process, end):
+        for line in _lines(process, lambda: end):
             fields = line.split("\t")
             if fields[0] == "PLAN" and len(fields) == 2:
                 # In turns it owes only the results that it is asked for.
@@ -56,6 +59,8 @@ def run_program(command: list[str], broker: str, suite: str, results: Results, l
                 planned[fields[1]] = True
                 result = Result(broker, suite, fields[1], fields[2] == "ok", int(fields[3]), fields[4])
                 results.add(turns.end(result) if turns else result)
+                if turns:
+                    end = time.monotonic() + seconds
         code = process.wait(timeout=30) if time.monotonic() < end else None
     except subprocess.TimeoutExpired:
         code = None
@@ -80,12 +85,12 @@ def _tell(process: subprocess.Popen, check: str | None) -> None:
             process.stdin.close()
 
 
-def _lines(process: subprocess.Popen, end: float):
+def _lines(process: subprocess.Popen, end: Callable[[], float]):
     """The lines of the process's output, until it ends or the time is up."""
     selector = selectors.DefaultSelector()
     selector.register(process.stdout, selectors.EVENT_READ)
     pending = b""
-    while time.monotonic() < end and not ending.is_set():
+    while time.monotonic() < end() and not ending.is_set():
         if not selector.select(timeout=1):
             continue
         chunk = process.stdout.read1(65536)

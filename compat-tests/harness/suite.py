@@ -88,7 +88,8 @@ class Run:
                  environment: dict[str, str] | None = None, turns: Turns | None = None) -> None:
         settings = {"WEIR_COMPAT_VOLUME": str(self.options.volume), "WEIR_COMPAT_PATIENCE": str(self.options.patience),
                     "WEIR_COMPAT_DIRECTORY": str(self.directory)}
-        run_program(command, self.kind, suite, self.results, self.directory / (log or f"{suite}.log"), SUITE_SECONDS,
+        seconds = 2 * self.options.patience if turns else SUITE_SECONDS
+        run_program(command, self.kind, suite, self.results, self.directory / (log or f"{suite}.log"), seconds,
                     os.environ | settings | (environment or {}), turns)
 
 

@@ -33,11 +33,11 @@ func (c *Cluster) exists(topic string) bool {
 	return slices.Contains(checks.Must(c.Topics()), topic)
 }
 
-// brokers describes the cluster, once all of them are there.
+// brokers describes the cluster, once all of them are there and a controller is named.
 func (c *Cluster) brokers() (found client.ClusterInfo) {
 	checks.Eventually("all brokers", func() bool {
 		found = checks.Must(c.DescribeCluster())
-		return len(found.Nodes) == c.replicas()
+		return len(found.Nodes) == c.replicas() && found.Controller >= 0
 	})
 	return found
 }
@@ -55,6 +55,8 @@ func (c *Cluster) createTopics() string {
 	} {
 		checks.OK(c.CreateTopic(each), "creating "+each.Name)
 	}
+	c.awaitKnown(counted, 3)
+	c.awaitKnown(assigned, 2)
 	checks.Eventually("topics", func() bool { return c.exists(counted) && c.exists(assigned) })
 	checks.Equal(3, len(checks.Must(c.DescribeTopic(counted))), "partitions by count")
 	checks.Equal(2, len(checks.Must(c.DescribeTopic(assigned))), "partitions by assignment")

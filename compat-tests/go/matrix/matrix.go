@@ -75,6 +75,7 @@ func (c *Cluster) Topic(what string, partitions int, configs map[string]string) 
 
 // awaitPartitions waits until the partitions lead. Kafka answers CreateTopics before; with acks=0 records would be lost.
 func (c *Cluster) awaitPartitions(topic string, partitions int) {
+	c.awaitKnown(topic, partitions)
 	checks.Eventually(topic+" leads", func() bool {
 		for partition := range partitions {
 			if _, _, err := c.Bounds(topic, int32(partition)); err != nil {

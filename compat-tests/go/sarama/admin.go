@@ -113,6 +113,10 @@ func (c *Client) ReplaceConfigs(topic string, configs map[string]string) error {
 
 // DeleteRecords is client.Admin's.
 func (c *Client) DeleteRecords(topic string, partition int32, before int64) error {
+	// The library would go on asking a leader of the past.
+	if err := c.fresh(topic); err != nil {
+		return err
+	}
 	return c.admin.DeleteRecords(topic, map[int32]int64{partition: before})
 }
 

@@ -81,7 +81,8 @@ MOMENTS = {
     "* error.group_not_empty": _at("DescribeGroups", after="SyncGroup"),
     "* error.group_not_found": _at("DeleteGroups"),
     "* error.*": _at("Produce"),
-    "* metrics.subscription": _at("Produce"),
+    # Behind the subscription's end: a client that connects anew while there is one rightly hears of it.
+    "* metrics.subscription": _at("Produce", nth=4),
 }
 
 

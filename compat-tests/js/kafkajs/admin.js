@@ -28,12 +28,12 @@ async function exists(cluster, topic) {
   return (await cluster.admin.listTopics()).includes(topic)
 }
 
-// The cluster with its brokers by their ids, once all of them are there.
+// The cluster with its brokers by their ids, once all of them are there and a controller is named.
 async function described(cluster) {
   let found
   await eventually('all brokers', async () => {
     found = await cluster.admin.describeCluster()
-    return found.brokers.length === cluster.replicas
+    return found.brokers.length === cluster.replicas && found.controller !== null && found.controller >= 0
   })
   found.brokers.sort((a, b) => a.nodeId - b.nodeId)
   return found

@@ -132,7 +132,7 @@ export class Cluster {
     const producer = this.kafka.producer({ createPartitioner: Partitioners.DefaultPartitioner, ...options })
     await producer.connect()
     try {
-      return await use(producer)
+      return await use(WITH_KILLS ? { send: request => sendByPartition(producer, request) } : producer)
     } finally {
       await producer.disconnect()
     }
@@ -205,6 +205,18 @@ export class Cluster {
     return this.withProducer(producer => codeOf(() => producer.send({ topic, messages: [toLibrary(record)] })),
       { retry: FEW })
   }
+}
+
+// When kafkajs sends again, it silently leaves out partitions whose new leader has already answered for others of the
+// same call. So each partition gets a call of its own.
+async function sendByPartition(producer, request) {
+  const placeOf = ({ partition, key }, index) => partition ?? key?.toString() ?? `any ${index}`
+  const answers = []
+  for (const place of new Set(request.messages.map(placeOf))) {
+    const messages = request.messages.filter((message, index) => placeOf(message, index) === place)
+    answers.push(...await producer.send({ ...request, messages }))
+  }
+  return answers
 }
 
 // Asks again where kafkajs finds nothing in what it knows of the topic, as another call is just renewing that.

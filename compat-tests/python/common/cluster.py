@@ -12,6 +12,7 @@ from confluent_kafka.admin import AdminClient, NewTopic, OffsetSpec
 from .checks import PATIENCE_SECONDS, WITH_KILLS, awaited, equal, eventually, true
 from .lines import Record, line, numbered, same
 from .persistent import PersistentAdmin, PersistentConsumer
+from .raw import partitions_known
 
 
 class Cluster:
@@ -49,7 +50,17 @@ class Cluster:
             except Exception:
                 return False
 
+        self._await_known(topic, partitions)
         eventually(f"{topic} leads", lead)
+
+    def _await_known(self, topic: str, partitions: int) -> None:
+        """Several brokers learn of a change one after the other. One that was killed learns before it serves again."""
+        for address in self.addresses if self.replicas > 1 else []:
+            try:
+                eventually(f"{address} knows {topic}", lambda: partitions_known(address, topic) == partitions)
+            except ConnectionError:
+                if not WITH_KILLS:
+                    raise
 
     def nodes(self) -> list[int]:
         """The ids of the brokers, once all of them are there."""

@@ -1,12 +1,12 @@
-"""librdkafka sends admin calls and look-ups of offsets once, whatever the broker. These make them again after a kill."""
+"""librdkafka soon gives up admin calls, commits and look-ups of offsets, whatever the broker. These make them again after a kill."""
 
 from concurrent.futures import Future
 from typing import Any, Callable
 
-from confluent_kafka import OFFSET_INVALID, Consumer, KafkaError, KafkaException
+from confluent_kafka import OFFSET_INVALID, Consumer, KafkaError, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient
 
-from .checks import again
+from .checks import PATIENCE_SECONDS, again
 
 # The broker is gone, or the lead is on its way to another.
 OF_KILLS = {KafkaError._TRANSPORT, KafkaError._ALL_BROKERS_DOWN, KafkaError._WAIT_COORD, KafkaError.LEADER_NOT_AVAILABLE,
@@ -51,9 +51,22 @@ class PersistentAdmin:
 
 
 class PersistentConsumer(Consumer):
-    """Fetching, and all that a member of a group does, is left to the library."""
+    """Fetching and rebalancing are left to the library."""
 
+    commit = _persistent(Consumer.commit)
     committed = _persistent(Consumer.committed)
     list_topics = _persistent(Consumer.list_topics)
-    get_watermark_offsets = _persistent(Consumer.get_watermark_offsets)
-    offsets_for_times = _persistent(Consumer.offsets_for_times)
+
+    def get_watermark_offsets(self, part: TopicPartition, **options) -> Any:
+        return self._look_up(part, lambda: Consumer.get_watermark_offsets(self, part, **options))
+
+    def offsets_for_times(self, parts: list[TopicPartition], **options) -> Any:
+        return self._look_up(parts[0], lambda: Consumer.offsets_for_times(self, parts, **options))
+
+    def _look_up(self, part: TopicPartition, call: Callable) -> Any:
+        def lacks_leader(problem: Exception) -> bool:
+            """The library may call a partition unknown that the brokers do list."""
+            return (isinstance(problem, KafkaException) and problem.args[0].code() == KafkaError._UNKNOWN_PARTITION
+                    and part.partition in self.list_topics(part.topic, PATIENCE_SECONDS).topics[part.topic].partitions)
+
+        return again(call, lambda problem: is_of_kill(problem) or lacks_leader(problem))

@@ -46,6 +46,8 @@ def _create_topics(cluster: Cluster) -> str:
     for answer in made.values():
         answer.result()
     cluster.admin.create_topics([NewTopic(validated, 1, cluster.replicas)], validate_only=True)[validated].result()
+    cluster.await_partitions(counted, 3)
+    cluster.await_partitions(assigned, 2)
     eventually("topics", lambda: _names(cluster) >= {counted, assigned})
     equal(3, len(_describe(cluster, counted).partitions), "partitions by count")
     equal(2, len(_describe(cluster, assigned).partitions), "partitions by assignment")

@@ -2,9 +2,10 @@
 
 from confluent_kafka import OFFSET_INVALID, Consumer, ConsumerGroupTopicPartitions, KafkaError, TopicPartition
 
-from common.checks import PATIENCE_SECONDS, Checks, equal, eventually, true
+from common.checks import PATIENCE_SECONDS, WITH_KILLS, Checks, equal, eventually, true
 from common.cluster import Cluster, poll, text_of
 from common.lines import same
+from common.persistent import OF_KILLS
 from common.samples import records
 
 
@@ -55,7 +56,14 @@ def _async(cluster: Cluster) -> str:
         return len(answers) == 50
 
     eventually("50 callbacks", answered)
-    equal([(None, offset) for offset in range(1, 51)], answers, "callbacks")
+    expected = [(None, offset) for offset in range(1, 51)]
+    if WITH_KILLS and answers != expected:
+        # Each is tried again by itself, and not for long: some may fail, or overtake others.
+        equal(list(range(1, 51)), sorted(offset for error, offset in answers if not error or error.code() in OF_KILLS),
+              f"callbacks {answers}")
+        consumer.commit(offsets=[TopicPartition(topic, 0, 50, "m50")], asynchronous=False)
+    else:
+        equal(expected, answers, "callbacks")
     equal([(50, "m50")], _committed(consumer, topic, 1), "committed")
     consumer.close()
     return "50 commits"

@@ -1,10 +1,11 @@
 """A member of a group on a thread."""
 
-from confluent_kafka import Consumer, KafkaError, KafkaException
+from confluent_kafka import KafkaError, KafkaException
 
 from common.checks import WITH_RESTARTS, true
 from common.cluster import text_of
 from common.member import ThreadMember
+from common.persistent import PersistentConsumer
 
 
 class LocalMember(ThreadMember):
@@ -12,9 +13,9 @@ class LocalMember(ThreadMember):
 
     def __init__(self, bootstrap: str, group: str, topic: str, configs: dict):
         super().__init__()
-        self._consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": group, "enable.auto.commit": False,
-                                   "auto.offset.reset": "earliest", "session.timeout.ms": 6000,
-                                   "heartbeat.interval.ms": 500} | configs)
+        self._consumer = PersistentConsumer({"bootstrap.servers": bootstrap, "group.id": group, "enable.auto.commit": False,
+                                             "auto.offset.reset": "earliest", "session.timeout.ms": 6000,
+                                             "heartbeat.interval.ms": 500} | configs)
         self._consumer.subscribe([topic], on_revoke=self._on_revoke)
         self._thread.start()
 

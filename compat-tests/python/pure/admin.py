@@ -43,6 +43,8 @@ def _create_topics(bench: Bench, admin) -> str:
     admin.create(counted, 3, len(nodes), configs={"retention.ms": "123456"})
     admin.create(assigned, assignment={0: nodes, 1: nodes})
     admin.create(validated, 1, len(nodes), validate=True)
+    bench.cluster.await_partitions(counted, 3)
+    bench.cluster.await_partitions(assigned, 2)
     eventually("topics", lambda: {counted, assigned} <= set(admin.topics()))
     equal((3, 2), (len(admin.partitions(counted)), len(admin.partitions(assigned))), "partitions")
     equal("123456", admin.configs("TOPIC", counted)["retention.ms"], "config")

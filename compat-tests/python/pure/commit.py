@@ -1,9 +1,10 @@
 """Committed offsets: written, read back by others, and where a group goes on."""
 
-from common.checks import Checks, equal, eventually, true
+from common.checks import WITH_KILLS, Checks, equal, eventually, true
 from common.lines import Record, same
 from common.samples import now_ms, records
 from pure.base import Bench, lines
+from pure.persistent import is_of_kill
 
 
 def register(checks: Checks, bench: Bench) -> None:
@@ -59,7 +60,11 @@ def _async(bench: Bench) -> str:
             return len(answers) == few * 4 + 4
 
         eventually("the callbacks", answered)
-    true(not any(isinstance(answer, Exception) for answer in answers), f"callbacks: {answers}")
+    failed = [answer for answer in answers if isinstance(answer, Exception)]
+    # The client never repeats such a commit: it tells the program to.
+    true(all(WITH_KILLS and is_of_kill(problem) for problem in failed), f"callbacks: {answers}")
+    if isinstance(answers[-1], Exception):
+        consumer.commit({(topic, 0): (40, "m40")})
     equal((40, "m40"), consumer.committed((topic, 0)), "committed")
     consumer.close()
     return "40 commits"

@@ -68,6 +68,7 @@ final class AdminChecks {
         Expect.equal(2, made.numPartitions(assigned).get(), "partitions assigned by hand");
         cluster.admin.createTopics(List.of(new NewTopic(validated, 1, cluster.replicas)),
                 new CreateTopicsOptions().validateOnly(true)).all().get();
+        Known.await(cluster, counted, 3);
         awaitTopics(Set.of(counted, assigned));
         Expect.that(!cluster.admin.listTopics().names().get().contains(validated), "validating created the topic");
         Expect.equal(made.topicId(counted).get(), topic(counted).topicId(), "topic id");
@@ -87,6 +88,7 @@ final class AdminChecks {
             Set<String> names = cluster.admin.listTopics().names().get();
             return !names.contains(byName) && !names.contains(byId);
         });
+        Known.await(cluster, byName, 0);
         Expect.error(UnknownTopicOrPartitionException.class, () -> topic(byName));
         Expect.eventually("the name is free", () -> {
             try {
@@ -134,7 +136,9 @@ final class AdminChecks {
         List<Node> nodes = this.cluster.nodes();
         Expect.equal(this.cluster.bootstrap,
                 nodes.stream().map(node -> node.host() + ":" + node.port()).collect(Collectors.joining(",")), "addresses");
-        Expect.that(nodes.contains(cluster.controller().get()), "the controller is " + cluster.controller().get());
+        Node controller = Expect.awaited("a controller", () -> this.cluster.admin.describeCluster().controller().get(),
+                found -> found != null);
+        Expect.that(nodes.contains(controller), "the controller is " + controller);
         return "nodes " + ids(nodes);
     }
 
@@ -194,8 +198,8 @@ final class AdminChecks {
         ConfigResource resource = new ConfigResource(ConfigResource.Type.TOPIC, name);
         alter(resource, List.of(op("retention.ms", "3600000", OpType.SET), op("retention.bytes", null, OpType.DELETE),
                 op("cleanup.policy", "compact", OpType.APPEND)));
-        Expect.eventually("altered", () -> "3600000".equals(configs(resource).get("retention.ms").value()));
-        Config config = configs(resource);
+        Config config = Expect.awaited("altered", () -> configs(resource),
+                found -> "3600000".equals(found.get("retention.ms").value()));
         expectEntry(config, "retention.ms", "3600000", ConfigSource.DYNAMIC_TOPIC_CONFIG, ConfigEntry.ConfigType.LONG);
         expectEntry(config, "retention.bytes", "-1", ConfigSource.DEFAULT_CONFIG, ConfigEntry.ConfigType.LONG);
         Expect.equal("delete,compact", config.get("cleanup.policy").value(), "appended");

@@ -80,6 +80,7 @@ final class Cluster implements AutoCloseable {
      * one's) could reorder then, and with acks=0 records would be lost.
      */
     void awaitPartitions(String topic, int partitions) throws Exception {
+        Known.await(this, topic, partitions);
         Map<TopicPartition, OffsetSpec> ends = new HashMap<>();
         for (int i = 0; i < partitions; i++) {
             ends.put(new TopicPartition(topic, i), OffsetSpec.latest());

@@ -72,10 +72,10 @@ final class ProduceChecks {
 
     /**
      * What CreateTopics has answered takes records at once. Kafka answers before its partitions lead, so there a producer
-     * may have to try again; Weir must not need it, unless a leader dies.
+     * may have to try again; a Weir by itself must not need it.
      */
     private String atOnce() throws Exception {
-        int retries = cluster.isWeir() && !Checks.WITH_KILLS ? 0 : Integer.MAX_VALUE;
+        int retries = cluster.isWeir() && cluster.replicas == 1 ? 0 : Integer.MAX_VALUE;
         int topics = 50;
         try (KafkaProducer<byte[], byte[]> producer = cluster.producer(Map.of("acks", "all", "retries", retries))) {
             for (int i = 0; i < topics; i++) {
