@@ -92,7 +92,9 @@ func (c *Cluster) nulls() string {
 // sameNulls reads a topic of one partition, in all ways that the library has, and compares.
 func (c *Cluster) sameNulls(topic string, expected []record.Record) string {
 	if exact, ok := c.Client.(client.ExactReader); ok {
-		record.Same(expected, checks.Must(exact.ReadExactly(topic, 0, len(expected))))
+		record.Same(expected, checks.Must(askAgain(c, func() ([]record.Record, error) {
+			return exact.ReadExactly(topic, 0, len(expected))
+		})))
 	}
 	if c.Features().EmptyIsNull {
 		for index := range expected {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/segmentio/kafka-go"
+	"github.com/segmentio/kafka-go/protocol"
 
 	"weir/compat/checks"
 	"weir/compat/client"
@@ -28,14 +29,27 @@ const (
 type Client struct {
 	bootstrap string
 	address   net.Addr
-	transport *kafka.Transport
+	transport kafka.RoundTripper
 	client    *kafka.Client
+}
+
+// awaitingLeaders waits while a killed leader has no successor. The library's Writer would give that batch up, and send the next.
+type awaitingLeaders struct{ *kafka.Transport }
+
+func (t awaitingLeaders) RoundTrip(ctx context.Context, to net.Addr, request kafka.Request) (kafka.Response, error) {
+	for {
+		answer, err := t.Transport.RoundTrip(ctx, to, request)
+		if !checks.WithKills || !errors.Is(err, protocol.ErrNoLeader) || ctx.Err() != nil {
+			return answer, err
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
 }
 
 // New makes a client of a broker; it connects when it is used.
 func New(bootstrap string) (*Client, error) {
 	// What it knows of topics is this old at most; by default six seconds.
-	transport := &kafka.Transport{MetadataTTL: 200 * time.Millisecond}
+	transport := awaitingLeaders{&kafka.Transport{MetadataTTL: 200 * time.Millisecond}}
 	address := kafka.TCP(client.Addresses(bootstrap)...)
 	return &Client{bootstrap, address, transport,
 		&kafka.Client{Addr: address, Transport: transport, Timeout: checks.Patience}}, nil
@@ -94,6 +108,10 @@ func (c *Client) offsets(topic string, wanted ...kafka.OffsetRequest) (kafka.Par
 		return kafka.PartitionOffsets{}, err
 	}
 	for _, each := range answer.Topics[topic] {
+		if checks.WithKills && errors.Is(each.Error, kafka.Unknown) {
+			// The library splits the request, and so marks a part that got no answer.
+			return each, errors.Join(each.Error, io.ErrUnexpectedEOF)
+		}
 		return each, each.Error
 	}
 	return kafka.PartitionOffsets{}, fmt.Errorf("no offsets of %s", topic)

@@ -19,16 +19,10 @@ from .relay import Relay
 
 MODES = ("steady", "kills")
 
-# Clients that share their code or their checks. The first of each stands for it in a whole run.
-FAMILIES = (
-    ("java", "java-3.9.1", "java-2.8.2"),
-    ("python", "kcat"),
-    ("kafka-python", "aiokafka"),
-    ("franz-go", "sarama", "kafka-go"),
-    ("kafkajs",),
-)
-CLIENTS = [client for family in FAMILIES for client in family]
-FIRSTS = [family[0] for family in FAMILIES]
+CLIENTS = ("java", "java-3.9.1", "java-2.8.2", "python", "kcat", "kafka-python", "aiokafka", "franz-go", "sarama", "kafka-go",
+           "kafkajs")
+# In a whole run these stand for their families: Java, librdkafka, and those that speak the protocol by themselves.
+FIRSTS = ("java", "python", "franz-go")
 
 SETTINGS = PROFILES["matrix"] | {
     "offsets.topic.replication.factor": "3",

@@ -53,6 +53,9 @@ MOMENTS = {
     "* consume.*": _at("Fetch"),
     "* seek.offset": _at("Fetch"),
     "* seek.*": _LOOK_UP,
+    # setOffsets of kafkajs commits each partition by itself, and says nothing of one that fails.
+    "kafkajs commit.lag": _at("Produce"),
+    "kafkajs admin.group_offsets": _at("Produce"),
     "* commit.reset": _at("OffsetFetch"),
     "* commit.*": _at("OffsetCommit"),
     # A member of these that loses its coordinator joins anew, which must not fall into a round of records.
