@@ -1,14 +1,18 @@
 """Running kcat and reading what it prints."""
 
 import json
+import re
 import subprocess
 from dataclasses import dataclass
 
-from common.checks import PATIENCE_SECONDS, equal, true
+from common.checks import PATIENCE_SECONDS, again, equal, true
 from common.lines import line
 
 # Old librdkafka waits long before it believes that a topic is missing.
 SETTINGS = ["-X", "topic.metadata.propagation.max.ms=1000"]
+
+# kcat looks offsets up once, before it reads, and ends if the leader dies meanwhile.
+LOOK_UP_FAILED = re.compile(r"offsets_for_times failed: .*(Not leader|Leader not available|transport failure)")
 
 
 @dataclass
@@ -37,6 +41,10 @@ def run(bootstrap: str, *arguments: str, stdin: bytes = b"") -> subprocess.Compl
 
 def succeed(bootstrap: str, *arguments: str, stdin: bytes = b"") -> str:
     """Runs kcat, which must succeed, and returns its standard output."""
+    return again(lambda: _succeed(bootstrap, arguments, stdin), lambda problem: bool(LOOK_UP_FAILED.search(str(problem))))
+
+
+def _succeed(bootstrap: str, arguments: tuple[str, ...], stdin: bytes) -> str:
     done = run(bootstrap, *arguments, stdin=stdin)
     equal(0, done.returncode, f"exit code of kcat {' '.join(arguments)}: {done.stderr.decode(errors='replace')}")
     return done.stdout.decode()
