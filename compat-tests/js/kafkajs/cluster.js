@@ -19,9 +19,6 @@ const FEW = { initialRetryTime: 50, retries: 3 }
 // LEADER_NOT_AVAILABLE, NOT_LEADER_OR_FOLLOWER, the three errors of a coordinator that moves, OFFSET_NOT_AVAILABLE.
 const LEAD_MOVES = [5, 6, 14, 15, 16, 78]
 
-// A consumer that loses a broker stops fetching from it, and looks for new leaders when its metadata is five minutes old.
-const FRESH_METADATA = WITH_KILLS ? { metadataMaxAge: 1000 } : {}
-
 // A client; its own log is left out, as what must fail would fill it.
 export function connect(bootstrap, clientId = 'weir-compat') {
   return new Kafka({ clientId, brokers: bootstrap.split(','), logLevel: logLevel.NOTHING, retry: RETRY,
@@ -247,7 +244,7 @@ export class Reader {
     this.topic = topic
     this.fromBeginning = fromBeginning
     this.consumer = cluster.kafka.consumer({ groupId: cluster.name(`reader-${readers++}`), maxWaitTimeInMs: 100,
-      heartbeatInterval: 500, ...FRESH_METADATA, ...options })
+      heartbeatInterval: 500, ...options })
     this.consumer.on(this.consumer.events.CRASH, ({ payload }) => {
       if (!payload.restart) this.#failure = payload.error
     })
