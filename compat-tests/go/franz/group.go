@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"weir/compat/checks"
 	"weir/compat/client"
 	"weir/compat/record"
 )
@@ -109,9 +110,15 @@ func (m *member) run(ctx context.Context) {
 	}
 }
 
+// lostCoordinator is whether a poll only tells that a killed coordinator was not reached; the library joins again by itself.
+func lostCoordinator(err error) bool {
+	var session *kgo.ErrGroupSession
+	return errors.As(err, &session) && checks.MetTheDead(err)
+}
+
 // ends notes the error if it ends the member.
 func (m *member) ends(err error) bool {
-	if err == nil || m.lasting && !errors.Is(err, kerr.FencedInstanceID) {
+	if err == nil || lostCoordinator(err) || m.lasting && !errors.Is(err, kerr.FencedInstanceID) {
 		return false
 	}
 	m.Fail(err)

@@ -92,7 +92,9 @@ func (c *Cluster) nulls() string {
 // sameNulls reads a topic of one partition, in all ways that the library has, and compares.
 func (c *Cluster) sameNulls(topic string, expected []record.Record) string {
 	if exact, ok := c.Client.(client.ExactReader); ok {
-		record.Same(expected, checks.Must(exact.ReadExactly(topic, 0, len(expected))))
+		record.Same(expected, checks.Must(askAgain(c, func() ([]record.Record, error) {
+			return exact.ReadExactly(topic, 0, len(expected))
+		})))
 	}
 	if c.Features().EmptyIsNull {
 		for index := range expected {
@@ -206,7 +208,7 @@ func (c *Cluster) partitioner() string {
 func (c *Cluster) atOnce() string {
 	for index := range 20 {
 		topic := c.Unique(fmt.Sprintf("at-once-%d", index))
-		checks.OK(c.CreateTopic(client.NewTopic{Name: topic, Partitions: 1, Replicas: 1}), "creating")
+		checks.OK(c.CreateTopic(client.NewTopic{Name: topic, Partitions: 1, Replicas: c.replicas()}), "creating")
 		c.send(topic, record.Samples(1, 1, uint64(index)), client.ProducerOptions{})
 	}
 	return "20 topics"

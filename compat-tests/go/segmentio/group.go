@@ -7,6 +7,7 @@ import (
 
 	"github.com/segmentio/kafka-go"
 
+	"weir/compat/checks"
 	"weir/compat/client"
 	"weir/compat/record"
 )
@@ -14,7 +15,7 @@ import (
 // Consume is client.Client's, by a Reader in a group.
 func (c *Client) Consume(options client.GroupOptions, count int) ([]record.Record, error) {
 	config := kafka.ReaderConfig{
-		Brokers: []string{c.bootstrap}, GroupID: options.Group, Topic: options.Topic, MaxWait: fetchWait,
+		Brokers: client.Addresses(c.bootstrap), GroupID: options.Group, Topic: options.Topic, MaxWait: fetchWait,
 		MaxBytes: fetchBytes, GroupBalancers: []kafka.GroupBalancer{kafka.RangeGroupBalancer{}},
 		HeartbeatInterval: 500 * time.Millisecond, StartOffset: startOffset(options),
 	}
@@ -27,12 +28,16 @@ func (c *Client) Consume(options client.GroupOptions, count int) ([]record.Recor
 	var records []record.Record
 	for len(records) < count {
 		message, err := reader.FetchMessage(ctx)
+		if checks.MetTheDead(err) {
+			continue
+		}
 		if err != nil {
 			return records, errors.Join(err, reader.Close())
 		}
 		records = append(records, fromLibrary(message))
 		if options.AutoCommit || len(records) == count {
-			if err := reader.CommitMessages(ctx, message); err != nil {
+			// The library does not take a commit to the next coordinator. The check looks whether it was made.
+			if err := reader.CommitMessages(ctx, message); err != nil && !checks.MetTheDead(err) {
 				return records, errors.Join(err, reader.Close())
 			}
 		}
@@ -60,7 +65,7 @@ type member struct {
 // Member is client.Client's, by a ConsumerGroup: a Reader does not say what it is assigned.
 func (c *Client) Member(options client.GroupOptions) (client.Member, error) {
 	config := kafka.ConsumerGroupConfig{
-		ID: options.Group, Brokers: []string{c.bootstrap}, Topics: []string{options.Topic},
+		ID: options.Group, Brokers: client.Addresses(c.bootstrap), Topics: []string{options.Topic},
 		GroupBalancers:    []kafka.GroupBalancer{kafka.RangeGroupBalancer{}},
 		HeartbeatInterval: 500 * time.Millisecond, SessionTimeout: options.Session,
 		JoinGroupBackoff: 200 * time.Millisecond, StartOffset: startOffset(options),
@@ -85,7 +90,7 @@ func (m *member) run(ctx context.Context) {
 		switch {
 		case ctx.Err() != nil:
 			return
-		case errors.As(err, &answered) || err != nil && m.lasting:
+		case errors.As(err, &answered) || err != nil && m.lasting || checks.MetTheDead(err):
 			// It joins again.
 			continue
 		case err != nil:
@@ -102,7 +107,7 @@ func (m *member) run(ctx context.Context) {
 // read reads one partition until the generation ends.
 func (m *member) read(ctx context.Context, generation *kafka.Generation, from kafka.PartitionAssignment) {
 	defer m.Revoke(int32(from.ID))
-	reader := kafka.NewReader(kafka.ReaderConfig{Brokers: []string{m.bootstrap}, Topic: m.topic, Partition: from.ID,
+	reader := kafka.NewReader(kafka.ReaderConfig{Brokers: client.Addresses(m.bootstrap), Topic: m.topic, Partition: from.ID,
 		MaxWait: fetchWait, MaxBytes: fetchBytes})
 	defer func() { _ = reader.Close() }()
 	if err := reader.SetOffset(from.Offset); err != nil {
@@ -114,7 +119,7 @@ func (m *member) read(ctx context.Context, generation *kafka.Generation, from ka
 		if ctx.Err() != nil {
 			return
 		}
-		if err != nil && m.lasting {
+		if err != nil && m.lasting || checks.MetTheDead(err) {
 			continue
 		}
 		if err != nil {

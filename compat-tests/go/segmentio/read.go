@@ -5,6 +5,7 @@ import (
 
 	"github.com/segmentio/kafka-go"
 
+	"weir/compat/checks"
 	"weir/compat/client"
 )
 
@@ -25,7 +26,7 @@ func (c *Client) Reader(topic string, starts map[int32]int64, options client.Rea
 	r := &reader{client.NewInbox(), map[int32]*partition{}}
 	for number, start := range starts {
 		config := kafka.ReaderConfig{
-			Brokers: []string{c.bootstrap}, Topic: topic, Partition: int(number), MaxWait: fetchWait,
+			Brokers: client.Addresses(c.bootstrap), Topic: topic, Partition: int(number), MaxWait: fetchWait,
 			MinBytes: max(1, options.MinBytes), MaxBytes: options.MaxBytes, OffsetOutOfRangeError: true,
 		}
 		if config.MaxBytes == 0 {
@@ -54,7 +55,7 @@ func (r *reader) run(from *partition, lasting bool) {
 			if ctx.Err() != nil {
 				return
 			}
-			if err != nil && lasting {
+			if err != nil && lasting || checks.MetTheDead(err) {
 				continue
 			}
 			if err != nil {

@@ -1,0 +1,72 @@
+"""librdkafka soon gives up admin calls, commits and look-ups of offsets, whatever the broker. These make them again after a kill."""
+
+from concurrent.futures import Future
+from typing import Any, Callable
+
+from confluent_kafka import OFFSET_INVALID, Consumer, KafkaError, KafkaException, TopicPartition
+from confluent_kafka.admin import AdminClient
+
+from .checks import PATIENCE_SECONDS, again
+
+# The broker is gone, or the lead is on its way to another.
+OF_KILLS = {KafkaError._TRANSPORT, KafkaError._ALL_BROKERS_DOWN, KafkaError._WAIT_COORD, KafkaError.LEADER_NOT_AVAILABLE,
+            KafkaError.NOT_LEADER_FOR_PARTITION, KafkaError.OFFSET_NOT_AVAILABLE, KafkaError.NOT_COORDINATOR,
+            KafkaError.COORDINATOR_NOT_AVAILABLE, KafkaError.COORDINATOR_LOAD_IN_PROGRESS}
+
+
+def is_of_kill(problem: BaseException | None) -> bool:
+    """Whether a dead leader explains this."""
+    return isinstance(problem, KafkaException) and problem.args[0].code() in OF_KILLS
+
+
+def _persistent(method: Callable) -> Callable:
+    def once(*arguments, **options) -> Any:
+        answer = method(*arguments, **options)
+        for part in answer.values() if isinstance(answer, dict) else [answer]:
+            if isinstance(part, Future) and is_of_kill(part.exception()):
+                part.result()
+            # So list_offsets says that its broker did not answer.
+            if isinstance(part, Future) and not part.exception() and getattr(part.result(), "offset", 0) == OFFSET_INVALID:
+                raise KafkaException(KafkaError(KafkaError._TRANSPORT))
+        return answer
+
+    return lambda *arguments, **options: again(lambda: once(*arguments, **options), is_of_kill)
+
+
+class PersistentAdmin:
+    """An AdminClient whose futures are done when it returns them."""
+
+    def __init__(self, configs: dict):
+        self._configs = configs
+        self._admin = AdminClient(configs)
+
+    def __getattr__(self, name: str) -> Callable:
+        def call(*arguments, **options) -> Any:
+            # A client that remembers a coordinator of the past may crash (librdkafka's issues 3663 and 5040).
+            if "consumer_group" in name:
+                self._admin = AdminClient(self._configs)
+            return getattr(self._admin, name)(*arguments, **options)
+
+        return _persistent(call)
+
+
+class PersistentConsumer(Consumer):
+    """Fetching and rebalancing are left to the library."""
+
+    commit = _persistent(Consumer.commit)
+    committed = _persistent(Consumer.committed)
+    list_topics = _persistent(Consumer.list_topics)
+
+    def get_watermark_offsets(self, part: TopicPartition, **options) -> Any:
+        return self._look_up(part, lambda: Consumer.get_watermark_offsets(self, part, **options))
+
+    def offsets_for_times(self, parts: list[TopicPartition], **options) -> Any:
+        return self._look_up(parts[0], lambda: Consumer.offsets_for_times(self, parts, **options))
+
+    def _look_up(self, part: TopicPartition, call: Callable) -> Any:
+        def lacks_leader(problem: Exception) -> bool:
+            """The library may call a partition unknown that the brokers do list."""
+            return (isinstance(problem, KafkaException) and problem.args[0].code() == KafkaError._UNKNOWN_PARTITION
+                    and part.partition in self.list_topics(part.topic, PATIENCE_SECONDS).topics[part.topic].partitions)
+
+        return again(call, lambda problem: is_of_kill(problem) or lacks_leader(problem))
