@@ -1,0 +1,123 @@
+import java.io.IOException;
+import java.time.Duration;
+import java.util.Collection;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import org.apache.kafka.clients.consumer.ConsumerRebalanceListener;
+import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.producer.KafkaProducer;
+import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.clients.producer.RecordMetadata;
+import org.apache.kafka.common.KafkaException;
+import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.errors.InvalidProducerEpochException;
+import org.apache.kafka.common.errors.OutOfOrderSequenceException;
+import org.apache.kafka.common.errors.ProducerFencedException;
+import org.apache.kafka.common.serialization.StringDeserializer;
+import org.apache.kafka.common.serialization.StringSerializer;
+
+/** A producer and a group's consumers with kafka-clients: {@code BOOTSTRAP NAME RATE CONSUMERS PARTITION...}. See ../README.md. */
+public record Client(String bootstrap, String name, List<String> partitions) {
+    private static final String BALLAST = "x".repeat(500);
+    private static volatile boolean ends;
+
+    public static void main(String[] arguments) throws IOException {
+        Thread.setDefaultUncaughtExceptionHandler((thread, problem) -> {
+            problem.printStackTrace();
+            Runtime.getRuntime().halt(1);
+        });
+        var client = new Client(arguments[0], arguments[1], List.of(arguments).subList(4, arguments.length));
+        for (int member = 0; member < Integer.parseInt(arguments[3]); member++) {
+            String who = client.name + "." + member;
+            new Thread(() -> client.consume(who)).start();
+        }
+        int rate = Integer.parseInt(arguments[2]);
+        if (rate > 0) {
+            new Thread(() -> client.produce(rate)).start();
+        }
+        System.in.readAllBytes();
+        ends = true;
+    }
+
+    private void produce(int rate) {
+        var settings = settings(Map.of("delivery.timeout.ms", 600_000));
+        try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {
+            for (int number = 0; !ends; number++) {
+                String partition = partitions.get(number / 3 % partitions.size());
+                String value = name + ":" + number;
+                String[] parts = partition.split("-");
+                say(name, "send", partition, -1, value);
+                producer.send(new ProducerRecord<>(parts[0], Integer.valueOf(parts[1]), BALLAST, value),
+                        (place, problem) -> answered(partition, value, place, problem));
+                sleep(1000 / rate);
+            }
+        }
+        say(name, "flushed", "-", -1, "-");
+    }
+
+    private void answered(String partition, String value, RecordMetadata place, Exception problem) {
+        if (problem == null) {
+            say(name, "acknowledged", partition, place.offset(), value);
+            return;
+        }
+        say(name, "error", partition, -1, value + ": " + problem);
+        if (problem instanceof OutOfOrderSequenceException || problem instanceof InvalidProducerEpochException
+                || problem instanceof ProducerFencedException) {
+            say(name, "failed", partition, -1, value);
+        }
+    }
+
+    private void consume(String who) {
+        var settings = settings(Map.of("group.id", name.split("\\.")[0], "enable.auto.commit", false,
+                "auto.offset.reset", "earliest", "session.timeout.ms", 10_000, "heartbeat.interval.ms", 1000,
+                "max.poll.records", 10_000));
+        var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer());
+        consumer.subscribe(partitions.stream().map(it -> it.split("-")[0]).distinct().toList(), new Assignments(who));
+        while (true) {
+            try {
+                var records = consumer.poll(Duration.ofSeconds(1));
+                records.forEach(it -> say(who, "poll", it.topic() + "-" + it.partition(), it.offset(), it.value()));
+                if (!records.isEmpty()) {
+                    records.nextOffsets().forEach((partition, end) -> say(who, "commit", partition, end.offset(), "-"));
+                    consumer.commitSync(records.nextOffsets());
+                    records.nextOffsets().forEach((partition, end) -> say(who, "committed", partition, end.offset(), "-"));
+                }
+            } catch (KafkaException problem) {
+                say(who, "error", "-", -1, problem);
+            }
+            sleep(200);
+        }
+    }
+
+    private record Assignments(String who) implements ConsumerRebalanceListener {
+        @Override
+        public void onPartitionsAssigned(Collection<TopicPartition> assigned) {
+            assigned.forEach(partition -> say(who, "assigned", partition, -1, "-"));
+        }
+
+        @Override
+        public void onPartitionsRevoked(Collection<TopicPartition> revoked) {
+            // Each poll was followed by its commit.
+        }
+    }
+
+    private Map<String, Object> settings(Map<String, Object> own) {
+        var settings = new HashMap<>(own);
+        settings.putAll(Map.of("bootstrap.servers", bootstrap, "request.timeout.ms", 4000, "metadata.max.age.ms", 5000));
+        return settings;
+    }
+
+    private static void say(String who, String kind, Object partition, long offset, Object text) {
+        String line = System.currentTimeMillis() + " " + who + " " + kind + " " + partition + " " + offset + " " + text;
+        System.out.println(line.replace('\n', ' '));
+    }
+
+    private static void sleep(long ms) {
+        try {
+            Thread.sleep(ms);
+        } catch (InterruptedException interrupted) {
+            throw new IllegalStateException(interrupted);
+        }
+    }
+}

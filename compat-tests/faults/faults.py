@@ -1,0 +1,177 @@
+"""The faults. Each finds a whole cluster, and undoes what it did. What is drawn from the seed never depends on what happens."""
+
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator
+from functools import partial
+from random import Random
+from signal import SIGCONT, SIGKILL, SIGSTOP
+
+from harness.process import Failure
+
+from .load import FAMILIES
+from .scene import Scene
+
+# From less than an election's timeout to more than a client's.
+HOLD_SECONDS = (0.3, 1.0, 2.5, 2.5, 6.0)
+MIXED_STEPS = 8
+
+
+class Faults:
+    """Does them, and counts."""
+
+    def __init__(self, scene: Scene, random: Random):
+        self._scene = scene
+        self._random = random
+        self.counts: Counter[str] = Counter()
+        self._kinds = [self._kill, self._pause, self._partition, self._one_way, self._bridge, self._full_disk, self._kill_all,
+                       self._replace_disks, self._rolling_restart, self._mix]
+
+    def plan(self, seconds: float) -> Iterator[Callable[[], None]]:
+        """Rounds of every kind in a random order, until the time is over. The first round is always whole."""
+        end = time.monotonic() + seconds
+        yield from self._random.sample(self._kinds, len(self._kinds))
+        while True:
+            for fault in self._random.sample(self._kinds, len(self._kinds)):
+                if time.monotonic() > end:
+                    return
+                yield fault
+
+    def _kill(self) -> None:
+        few, _ = self._split()
+        self._note("kill", few)
+        for it in few:
+            self._scene.nodes[it].kill()
+        self._hold(len(few))
+        self._scene.start_nodes()
+
+    def _pause(self) -> None:
+        few, _ = self._split()
+        self._note("pause", few)
+        for it in few:
+            self._scene.nodes[it].send(SIGSTOP)
+        self._hold(len(few))
+        for it in few:
+            self._scene.nodes[it].send(SIGCONT)
+
+    def _partition(self) -> None:
+        few, others = self._split()
+        self._note("partition", few)
+        self._separate(few, others)
+        self._hold(len(few))
+        self._scene.network.heal()
+
+    def _one_way(self) -> None:
+        few, others = self._split()
+        senders, receivers = self._random.sample([few, others], 2)
+        self._note("one-way partition", f"from {senders} to {receivers}")
+        self._scene.network.cut(senders, receivers, only_dialled=True)
+        self._hold(len(few))
+        self._scene.network.heal()
+
+    def _bridge(self) -> None:
+        """Two halves do not reach each other, and each is a majority with the node that reaches both."""
+        _, *others = self._shuffled()
+        left, right = others[::2], others[1::2]
+        self._note("bridged partition", f"between {left} and {right}")
+        self._separate(left, right)
+        self._hold(len(left))
+        self._scene.network.heal()
+
+    def _full_disk(self) -> None:
+        few, _ = self._split()
+        self._note("full disk", few)
+        for it in few:
+            self._scene.nodes[it].disk.fill()
+        self._hold(len(few))
+        for it in few:
+            self._scene.nodes[it].disk.free()
+
+    def _kill_all(self) -> None:
+        """A client dies with them: its successor has only what the brokers kept of its commits."""
+        self._note("kill of all", self._scene.numbers)
+        for node in self._scene.nodes.values():
+            node.send(SIGKILL)
+        for node in self._scene.nodes.values():
+            node.kill()
+        family = self._random.choice(FAMILIES)
+        self._note("kill of a client", family)
+        self._scene.replace_client(family)
+        self._scene.start_nodes()
+
+    def _replace_disks(self) -> None:
+        """As the manual says, and as fast as the cluster allows. In the end no byte is where it was written."""
+        for it in self._shuffled():
+            self._note("replaced disk", it)
+            node = self._scene.nodes[it]
+            other = self._scene.nodes[self._random.choice(self._others([it]))]
+            node.kill()
+            node.disk.replace()
+            self._scene.wait(f"node {it} is given up", partial(other.tool, "cluster", "replace", str(it)))
+            node.launch()
+            self._scene.await_whole()
+
+    def _rolling_restart(self) -> None:
+        # What earlier faults cause has reached the clients by then.
+        self._scene.await_reads()
+        before = len(self._scene.errors)
+        order = self._shuffled()
+        self._note("rolling restart", order)
+        for it in order:
+            self._scene.nodes[it].stop()
+            self._scene.nodes[it].launch()
+            self._scene.await_whole()
+            self._scene.await_reads()
+        if errors := self._scene.errors[before:]:
+            raise Failure(f"clients saw {len(errors)} errors in a rolling restart, first {errors[0].who}: {errors[0].text}")
+
+    def _mix(self) -> None:
+        """Faults on top of each other, without regard to majorities."""
+        scene = self._scene
+        for _ in range(MIXED_STEPS):
+            it = self._random.choice(scene.numbers)
+            step = self._random.choice(["kill", "pause", "partition", "one-way partition"])
+            if self._random.random() < 0.4:
+                self._undo()
+            self._note(f"mixed {step}", it)
+            match step:
+                case "kill":
+                    scene.nodes[it].kill()
+                case "pause":
+                    scene.nodes[it].send(SIGSTOP)
+                case "partition":
+                    self._separate([it], self._others([it]))
+                case _:
+                    scene.network.cut(self._others([it]), [it])
+            scene.watch(self._random.uniform(0, 1.5))
+        self._undo()
+
+    def _undo(self) -> None:
+        self._scene.network.heal()
+        for node in self._scene.nodes.values():
+            node.send(SIGCONT)
+        self._scene.start_nodes()
+
+    def _hold(self, without: int) -> None:
+        """A fault of a minority lasts a while, and then until producers have got around it."""
+        self._scene.watch(self._random.choice(HOLD_SECONDS))
+        self._scene.await_writes(without)
+
+    def _separate(self, some: list[int], others: list[int]) -> None:
+        self._scene.network.cut(some, others)
+        self._scene.network.cut(others, some)
+
+    def _shuffled(self) -> list[int]:
+        return self._random.sample(self._scene.numbers, len(self._scene.numbers))
+
+    def _others(self, some: list[int]) -> list[int]:
+        return [it for it in self._scene.numbers if it not in some]
+
+    def _split(self) -> tuple[list[int], list[int]]:
+        """A minority, and the rest."""
+        few = self._shuffled()[:self._random.randint(1, len(self._scene.numbers) // 2)]
+        return few, self._others(few)
+
+    def _note(self, kind: str, whom: object) -> None:
+        self.counts[kind] += 1
+        print(f"  {time.strftime('%H:%M:%S', time.gmtime())} {kind}: {whom}", flush=True)
