@@ -13,31 +13,20 @@ from .load import FAMILIES
 from .scene import Scene
 
 # From less than an election's timeout to more than a client's.
-HOLD_SECONDS = (0.3, 1.0, 2.5, 2.5, 6.0)
+HOLD_SECONDS = (0.5, 2.5, 4.0, 7.0)
 MIXED_STEPS = 8
 
 
 class Faults:
     """Does them, and counts."""
 
-    def __init__(self, scene: Scene, random: Random):
+    def __init__(self, scene: Scene, random: Random, awaits_clients: bool):
+        self._awaits_clients = awaits_clients
         self._scene = scene
         self._random = random
         self.counts: Counter[str] = Counter()
-        self._kinds = [self._kill, self._pause, self._partition, self._one_way, self._bridge, self._full_disk, self._kill_all,
-                       self._replace_disks, self._rolling_restart, self._mix]
 
-    def plan(self, seconds: float) -> Iterator[Callable[[], None]]:
-        """Rounds of every kind in a random order, until the time is over. The first round is always whole."""
-        end = time.monotonic() + seconds
-        yield from self._random.sample(self._kinds, len(self._kinds))
-        while True:
-            for fault in self._random.sample(self._kinds, len(self._kinds)):
-                if time.monotonic() > end:
-                    return
-                yield fault
-
-    def _kill(self) -> None:
+    def kill(self) -> None:
         few, _ = self._split()
         self._note("kill", few)
         for it in few:
@@ -45,7 +34,7 @@ class Faults:
         self._hold(len(few))
         self._scene.start_nodes()
 
-    def _pause(self) -> None:
+    def pause(self) -> None:
         few, _ = self._split()
         self._note("pause", few)
         for it in few:
@@ -54,14 +43,14 @@ class Faults:
         for it in few:
             self._scene.nodes[it].send(SIGCONT)
 
-    def _partition(self) -> None:
+    def partition(self) -> None:
         few, others = self._split()
         self._note("partition", few)
         self._separate(few, others)
         self._hold(len(few))
         self._scene.network.heal()
 
-    def _one_way(self) -> None:
+    def one_way(self) -> None:
         few, others = self._split()
         senders, receivers = self._random.sample([few, others], 2)
         self._note("one-way partition", f"from {senders} to {receivers}")
@@ -69,7 +58,7 @@ class Faults:
         self._hold(len(few))
         self._scene.network.heal()
 
-    def _bridge(self) -> None:
+    def bridge(self) -> None:
         """Two halves do not reach each other, and each is a majority with the node that reaches both."""
         _, *others = self._shuffled()
         left, right = others[::2], others[1::2]
@@ -78,7 +67,7 @@ class Faults:
         self._hold(len(left))
         self._scene.network.heal()
 
-    def _full_disk(self) -> None:
+    def full_disk(self) -> None:
         few, _ = self._split()
         self._note("full disk", few)
         for it in few:
@@ -87,7 +76,7 @@ class Faults:
         for it in few:
             self._scene.nodes[it].disk.free()
 
-    def _kill_all(self) -> None:
+    def kill_all(self) -> None:
         """A client dies with them: its successor has only what the brokers kept of its commits."""
         self._note("kill of all", self._scene.numbers)
         for node in self._scene.nodes.values():
@@ -99,7 +88,7 @@ class Faults:
         self._scene.replace_client(family)
         self._scene.start_nodes()
 
-    def _replace_disks(self) -> None:
+    def replace_disks(self) -> None:
         """As the manual says, and as fast as the cluster allows. In the end no byte is where it was written."""
         for it in self._shuffled():
             self._note("replaced disk", it)
@@ -111,7 +100,7 @@ class Faults:
             node.launch()
             self._scene.await_whole()
 
-    def _rolling_restart(self) -> None:
+    def rolling_restart(self) -> None:
         # What earlier faults cause has reached the clients by then.
         self._scene.await_reads()
         before = len(self._scene.errors)
@@ -125,7 +114,7 @@ class Faults:
         if errors := self._scene.errors[before:]:
             raise Failure(f"clients saw {len(errors)} errors in a rolling restart, first {errors[0].who}: {errors[0].text}")
 
-    def _mix(self) -> None:
+    def mix(self) -> None:
         """Faults on top of each other, without regard to majorities."""
         scene = self._scene
         for _ in range(MIXED_STEPS):
@@ -153,9 +142,15 @@ class Faults:
         self._scene.start_nodes()
 
     def _hold(self, without: int) -> None:
-        """A fault of a minority lasts a while, and then until producers have got around it."""
+        """A fault of a minority lasts a while, and then until clients have got around it."""
         self._scene.watch(self._random.choice(HOLD_SECONDS))
-        self._scene.await_writes(without)
+        if not self._awaits_clients:
+            return
+        # The groups' offsets have three replicas.
+        if without == 1:
+            self._scene.await_reads()
+        else:
+            self._scene.await_writes(without)
 
     def _separate(self, some: list[int], others: list[int]) -> None:
         self._scene.network.cut(some, others)
@@ -174,4 +169,20 @@ class Faults:
 
     def _note(self, kind: str, whom: object) -> None:
         self.counts[kind] += 1
-        print(f"  {time.strftime('%H:%M:%S', time.gmtime())} {kind}: {whom}", flush=True)
+        print(f"  {time.strftime('%H:%M:%S', time.gmtime())} of {len(self._scene.numbers)}, {kind}: {whom}", flush=True)
+
+
+KINDS: dict[str, Callable[[Faults], None]] = {fault.__name__.replace("_", "-"): fault for fault in (
+    Faults.kill, Faults.pause, Faults.partition, Faults.one_way, Faults.bridge, Faults.full_disk, Faults.kill_all,
+    Faults.replace_disks, Faults.rolling_restart, Faults.mix)}
+
+
+def plan(kinds: list[str], random: Random, seconds: float) -> Iterator[str]:
+    """Rounds of every kind in a random order, until the time is over. The first round is always whole."""
+    end = time.monotonic() + seconds
+    yield from random.sample(kinds, len(kinds))
+    while True:
+        for kind in random.sample(kinds, len(kinds)):
+            if time.monotonic() > end:
+                return
+            yield kind
