@@ -10,18 +10,26 @@ use crate::mutate::{EDGES, mutate};
 
 /// Bytes of a batch that an entry names.
 const MAX_BATCH: usize = 64;
+/// Types of frames that are tried: more than there are.
+const KINDS: usize = 10;
 
 /// Runs one input.
 pub fn run(input: &[u8]) {
-    let mut choices = Choices::new(input);
-    match choices.percent(75) {
-        true => frame(&mut choices),
-        false => manifest(&mut choices),
-    }
+    read(input);
 }
 
-fn frame(choices: &mut Choices<'_>) {
-    let kind = choices.below(7) as u8;
+/// Runs one input; the type of its frame, if that was taken for one.
+pub fn read(input: &[u8]) -> Option<u8> {
+    let mut choices = Choices::new(input);
+    if choices.percent(75) {
+        return frame(&mut choices);
+    }
+    manifest(&mut choices);
+    None
+}
+
+fn frame(choices: &mut Choices<'_>) -> Option<u8> {
+    let kind = choices.below(KINDS) as u8;
     let (mut head, mut batches) = (Vec::new(), Vec::new());
     head.put_u128(choices.number() as u128);
     head.put_i32(choices.below(4) as i32);
@@ -29,31 +37,39 @@ fn frame(choices: &mut Choices<'_>) {
         1 => message(choices, &mut head, &mut batches),
         2 => {
             head.put_i32(number(choices) as i32);
-            let nodes = choices.below(4);
-            head.put_u8(nodes as u8);
-            (0..nodes).for_each(|node| head.put_i32(node as i32));
-            head.put_i64(number(choices));
+            // Those in sync, and those that cannot be spared.
+            for _ in 0..2 {
+                let nodes = choices.below(4);
+                head.put_u8(nodes as u8);
+                (0..nodes).for_each(|_| head.put_i32(number(choices) as i32));
+            }
+            head = head.repeat(choices.below(4));
         }
         3 => head.truncate(8),
-        4 => head.put_i32(number(choices) as i32),
-        _ => {}
+        _ => (0..choices.below(3)).for_each(|_| head.put_i32(number(choices) as i32)),
     }
     if choices.percent(60) {
         mutate(choices, &mut head, 3);
     }
-    let mut bytes = BytesMut::new();
+    let mut bytes = Vec::new();
     bytes.put_u8(kind);
     bytes.put_u32(head.len() as u32);
     bytes.put_slice(&head);
     // Seldom a wrong one: behind it nothing would be reached.
     bytes.put_u32(crc32c::crc32c(&head) ^ u32::from(choices.percent(3)));
     bytes.put_slice(&batches);
-    if let Some(Frame::Raft(_, message)) = Frame::decode(bytes.freeze()) {
+    // What stands around the head, too.
+    let mut spoiled = bytes.clone();
+    mutate(choices, &mut spoiled, 3);
+    Frame::decode(spoiled.into());
+    if let Frame::Raft(_, message) = Frame::decode(bytes.into())? {
         let mut written = BytesMut::new();
         assert!(message.encode(&mut written), "it came from a peer");
-        assert!(written.len() <= head.len());
+        // But for the type and the flag behind it, which any number sets.
+        assert!(head.ends_with(&written[2..]));
         assert_eq!(message.batches.concat(), batches);
     }
+    Some(kind)
 }
 
 /// A message of Raft's, with the batches that its entries name.

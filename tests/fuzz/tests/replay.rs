@@ -63,6 +63,10 @@ fn commands_replay() {
 #[test]
 fn peers_replay() {
     replay("peers", peers::run);
+    let read: Vec<u8> = (0..2_000).filter_map(|number| peers::read(&input(number))).collect();
+    for kind in 1..=6 {
+        assert!(read.contains(&kind), "no frame of type {kind} is ever whole");
+    }
 }
 
 #[test]
