@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{self, Receiver};
 use std::time::{Duration, Instant};
 
@@ -60,6 +60,8 @@ impl BrokerOptions {
 pub struct Starting {
     process: Process,
     lines: Receiver<String>,
+    /// The first of them, once it was looked at.
+    line: Option<String>,
     started: Instant,
 }
 
@@ -153,6 +155,7 @@ pub fn start(binary: &Path, options: &BrokerOptions) -> Result<Starting, String>
     Ok(Starting {
         process,
         lines,
+        line: None,
         started,
     })
 }
@@ -160,7 +163,7 @@ pub fn start(binary: &Path, options: &BrokerOptions) -> Result<Starting, String>
 impl Starting {
     /// Waits until it says that it is ready.
     pub fn await_ready(self, options: &BrokerOptions) -> Result<Broker, String> {
-        let line = (self.lines.recv_timeout(READY_WITHIN))
+        let line = (self.line.map_or_else(|| self.lines.recv_timeout(READY_WITHIN), Ok))
             .map_err(|_| format!("the broker did not become ready; its log ends:\n{}", options.log_tail()))?;
         let started_in = self.started.elapsed();
         let (address, admin, ready_in) =
@@ -172,6 +175,17 @@ impl Starting {
             ready_in,
             started_in,
         })
+    }
+
+    /// Whether it has ended, and how.
+    pub fn ended(&mut self) -> Option<ExitStatus> {
+        self.process.0.try_wait().ok().flatten()
+    }
+
+    /// Whether it has said that it is ready: [`Starting::await_ready`] does not wait then.
+    pub fn is_ready(&mut self) -> bool {
+        self.line = self.line.take().or_else(|| self.lines.try_recv().ok());
+        self.line.is_some()
     }
 
     /// Ends it at once, wherever it is.

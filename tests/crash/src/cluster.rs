@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::thread::sleep;
@@ -18,11 +19,15 @@ use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use tempfile::TempDir;
 
 use crate::binary;
-use crate::broker_process::{Broker, BrokerOptions, start};
-use crate::client::{Connection, ProducerIdentity};
+use crate::broker_process::{Broker, BrokerOptions, Starting, start};
+use crate::client::{Brokers, Connection, ProducerIdentity};
+use crate::ledger::Ledger;
 
 /// What has not come about by then never will.
 pub const PATIENCE: Duration = Duration::from_secs(60);
+
+/// What the brokers prove to each other.
+pub const SECRET: &str = "a secret of these brokers";
 
 /// A property and its value.
 pub type Setting = (&'static str, String);
@@ -43,6 +48,7 @@ pub fn hurried(_: i32) -> Vec<Setting> {
 pub struct Cluster {
     dir: TempDir,
     options: Vec<BrokerOptions>,
+    peers: Vec<SocketAddr>,
     brokers: Vec<Option<Broker>>,
     /// Where those serve clients that run.
     pub addresses: Addresses,
@@ -51,37 +57,105 @@ pub struct Cluster {
 impl Cluster {
     /// Starts so many brokers, each with settings of its own, and waits until all are ready.
     pub fn start(nodes: i32, settings: impl Fn(i32) -> Vec<Setting>) -> Self {
+        let mut cluster = Cluster::new(nodes, settings);
+        cluster.start_together(&Vec::from_iter(1..=nodes));
+        cluster
+    }
+
+    /// So many brokers, of which none runs yet.
+    pub fn new(nodes: i32, settings: impl Fn(i32) -> Vec<Setting>) -> Self {
         let mut dir = tempfile::Builder::new()
             .prefix("weir-cluster-")
             .tempdir()
             .expect("a directory");
         // Its logs are needed unless the test passes.
         dir.disable_cleanup(true);
-        for (file, content) in [("secret", "a secret of these brokers"), ("boot_id", "one")] {
+        for (file, content) in [("secret", SECRET), ("boot_id", "one")] {
             std::fs::write(dir.path().join(file), content).expect("a file");
         }
         let peers = free_addresses(nodes);
         let options: Vec<_> = (1..=nodes)
             .map(|id| options(dir.path(), id, &peers, settings(id)))
             .collect();
-        let binary = binary::weir().expect("the binary");
-        let starting: Vec<_> = options
-            .iter()
-            .map(|options| start(&binary, options).expect("it starts"))
-            .collect();
-        let brokers = starting.into_iter().zip(&options);
-        let brokers = brokers.map(|(starting, options)| Some(starting.await_ready(options).expect("it is ready")));
-        let brokers: Vec<_> = brokers.collect();
-        let addresses = brokers
-            .iter()
-            .flatten()
-            .zip(1..)
-            .map(|(broker, id)| (id, broker.address));
         Cluster {
-            addresses: Arc::new(Mutex::new(addresses.collect())),
-            brokers,
+            addresses: Addresses::default(),
+            brokers: options.iter().map(|_| None).collect(),
             options,
+            peers,
             dir,
+        }
+    }
+
+    /// How a broker is started the next time.
+    pub fn options(&mut self, id: i32) -> &mut BrokerOptions {
+        &mut self.options[id as usize - 1]
+    }
+
+    /// Where a broker listens for the others.
+    pub fn peer_address(&self, id: i32) -> SocketAddr {
+        self.peers[id as usize - 1]
+    }
+
+    /// The ids of those that run.
+    pub fn running(&self) -> Vec<i32> {
+        self.addresses.lock().keys().copied().collect()
+    }
+
+    /// Kills all that run.
+    pub fn kill_all(&mut self) {
+        self.running().into_iter().for_each(|id| self.kill(id));
+    }
+
+    /// New connections to all that run.
+    pub fn connect_all(&self) -> Brokers {
+        let addresses = self.addresses.lock().clone();
+        Brokers::open(addresses.into_values()).expect("brokers that run take connections")
+    }
+
+    /// Runs a command of `weir` against a broker; what it printed.
+    pub fn tool(&self, at: i32, arguments: &[&str]) -> Result<String, String> {
+        let mut command = Command::new(binary::weir()?);
+        command
+            .args(arguments)
+            .args(["--bootstrap-server", &self.address(at).to_string()]);
+        let output = command.output().map_err(|problem| problem.to_string())?;
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        if output.status.success() { Ok(text) } else { Err(text) }
+    }
+
+    /// Tries something until it succeeds.
+    pub fn await_that<T>(&self, what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> T {
+        let (begun, dir) = (Instant::now(), self.dir().display());
+        loop {
+            match attempt() {
+                Ok(done) => return done,
+                Err(why) => assert!(begun.elapsed() < PATIENCE, "{what}: not so, see {dir}: {why}"),
+            }
+            sleep(Duration::from_millis(100));
+        }
+    }
+
+    /// Waits until a load has got a thousand more records acknowledged, and a commit.
+    pub fn await_progress(&self, ledger: &Ledger) {
+        let before = ledger.totals();
+        self.await_that("clients go on", || {
+            let now = ledger.totals();
+            let goes_on = now.acknowledged >= before.acknowledged + 1_000 && now.commits > before.commits;
+            goes_on.then_some(()).ok_or_else(|| format!("{before:?}, then {now:?}"))
+        });
+    }
+
+    /// Waits until each broker says that no partition lacks anything, and that any node can be spared.
+    pub fn await_whole(&self) {
+        let nodes = self.brokers.len();
+        for id in 1..=nodes as i32 {
+            self.await_that("the cluster is whole", || {
+                let status = self.tool(id, &["cluster", "status", "--output", "json"])?;
+                let status: String = status.split_whitespace().collect();
+                let is_whole =
+                    status.contains(r#""lacking":[]"#) && status.matches(r#""needed_by":[]"#).count() == nodes;
+                is_whole.then_some(()).ok_or(status)
+            });
         }
     }
 
@@ -127,9 +201,26 @@ impl Cluster {
 
     /// Starts one again that was killed.
     pub fn restart(&mut self, id: i32) {
+        self.start_together(&[id]);
+    }
+
+    /// Starts several, which may need each other to become ready.
+    pub fn start_together(&mut self, ids: &[i32]) {
+        let starting: Vec<_> = ids.iter().map(|id| self.launch(*id)).collect();
+        for (id, starting) in ids.iter().zip(starting) {
+            self.await_ready(*id, starting);
+        }
+    }
+
+    /// Starts one without waiting for it.
+    pub fn launch(&self, id: i32) -> Starting {
+        start(&binary::weir().expect("the binary"), &self.options[id as usize - 1]).expect("it starts")
+    }
+
+    /// Waits for one that was launched, which runs from then on.
+    pub fn await_ready(&mut self, id: i32, starting: Starting) {
         let place = id as usize - 1;
         let options = &self.options[place];
-        let starting = start(&binary::weir().expect("the binary"), options).expect("it starts");
         let broker = starting.await_ready(options).expect("it is ready");
         self.addresses.lock().insert(id, broker.address);
         self.brokers[place] = Some(broker);
@@ -169,7 +260,8 @@ impl Cluster {
         pid
     }
 
-    fn broker(&self, id: i32) -> &Broker {
+    /// One that runs.
+    pub fn broker(&self, id: i32) -> &Broker {
         self.brokers[id as usize - 1].as_ref().expect("it runs")
     }
 

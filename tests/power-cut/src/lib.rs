@@ -21,6 +21,7 @@
 #![forbid(unsafe_code)]
 
 mod block_file;
+mod circuit;
 mod image;
 mod mount;
 mod sparse;
@@ -35,6 +36,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+pub use circuit::Circuit;
 pub use image::{Loss, MountedImage};
 pub use tools::PowerCutError;
 pub use write_log::{CutPoint, Totals};

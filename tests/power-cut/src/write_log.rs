@@ -10,7 +10,7 @@ use crate::tools::{During, PowerCutError};
 
 /// A place in the log of writes and flushes at which the power can be cut: after so many of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct CutPoint(usize);
+pub struct CutPoint(pub(crate) usize);
 
 /// Counts of what arrived.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -19,6 +19,8 @@ pub enum Keeps {
     Everything,
     /// What was acknowledged with acks=all when the power was cut.
     Synced(CutPoint),
+    /// The same in a cluster, where a batch has no place for good before its answer: a later leader may have given it another.
+    Replicated(CutPoint),
 }
 
 impl Keeps {
@@ -26,14 +28,18 @@ impl Keeps {
     pub fn had_happened(self, at: Moment) -> bool {
         match self {
             Keeps::Everything => true,
-            Keeps::Synced(cut) => at.is_some_and(|at| at <= cut),
+            Keeps::Synced(cut) | Keeps::Replicated(cut) => at.is_some_and(|at| at <= cut),
         }
+    }
+
+    fn keeps_place(self, at: Moment) -> bool {
+        !matches!(self, Keeps::Replicated(_)) || self.had_happened(at)
     }
 
     fn keeps(self, acks: Acks, at: Moment) -> bool {
         match self {
             Keeps::Everything => true,
-            Keeps::Synced(_) => acks == Acks::All && self.had_happened(at),
+            Keeps::Synced(_) | Keeps::Replicated(_) => acks == Acks::All && self.had_happened(at),
         }
     }
 }
@@ -70,7 +76,7 @@ pub fn judge(ledger: &PartitionLedger, found: &[Found], keeps: Keeps) -> Verdict
         found_at: vec![None; ledger.sent.len()],
         ..Verdict::default()
     };
-    place(ledger, found, &mut verdict);
+    place(ledger, found, keeps, &mut verdict);
     missing(ledger, keeps, &mut verdict);
     for seen in ledger.seen.iter().filter(|seen| keeps.had_happened(seen.at)) {
         let expected = Found {
@@ -99,7 +105,7 @@ pub fn judge(ledger: &PartitionLedger, found: &[Found], keeps: Keeps) -> Verdict
 }
 
 /// Finds the batch of each record.
-fn place(ledger: &PartitionLedger, found: &[Found], verdict: &mut Verdict) {
+fn place(ledger: &PartitionLedger, found: &[Found], keeps: Keeps, verdict: &mut Verdict) {
     let numbers: BTreeMap<(WriterId, u64), usize> = (ledger.sent.iter().enumerate())
         .map(|(number, sent)| ((sent.writer, sent.first), number))
         .collect();
@@ -144,7 +150,8 @@ fn place(ledger: &PartitionLedger, found: &[Found], verdict: &mut Verdict) {
                     .push(format!("at {offset}: {} comes after its {newest}", name(sent)));
             }
         }
-        if let Outcome::Acknowledged { base_offset, .. } = sent.outcome
+        if let Outcome::Acknowledged { base_offset, at } = sent.outcome
+            && keeps.keeps_place(at)
             && base_offset != offset as i64
         {
             verdict

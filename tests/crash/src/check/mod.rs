@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 pub use judge::{Found, Keeps, Verdict, judge};
 
-use crate::client::{Acks, ClientError, Connection, EARLIEST, LATEST, ProducerIdentity, TopicDescription};
+use crate::client::{Acks, Brokers, ClientError, EARLIEST, LATEST, ProducerIdentity, TopicDescription};
 use crate::ledger::{CommitEntry, Ledger, PartitionId, PartitionLedger};
 use crate::load::churn;
 use crate::payload;
@@ -81,23 +81,32 @@ pub fn check(
     read_back: &mut ReadBack,
     keeps: Keeps,
 ) -> Result<Report, ClientError> {
-    let mut broker = Connection::open(address)?;
+    check_brokers(&mut Brokers::open([address])?, ledger, read_back, keeps)
+}
+
+/// As [`check`], of a cluster too.
+pub fn check_brokers(
+    brokers: &mut Brokers,
+    ledger: &Ledger,
+    read_back: &mut ReadBack,
+    keeps: Keeps,
+) -> Result<Report, ClientError> {
     let mut report = Report::default();
-    let partitions = check_topics(&mut broker, ledger, keeps, &mut report)?;
+    let partitions = check_topics(brokers, ledger, keeps, &mut report)?;
     for partition in &partitions {
         let sent = ledger.partition(partition);
         let found = read_back.entry(partition.clone()).or_default();
-        read_on(&mut broker, partition, found, &mut report)?;
+        read_on(brokers, partition, found, &mut report)?;
         let verdict = judge(&sent, found, keeps);
         report.add(partition, &verdict);
         if verdict.violations.is_empty() {
-            repeat(&mut broker, partition, &sent, &verdict, found.len() as i64, &mut report)?;
+            repeat(brokers, partition, &sent, &verdict, found.len() as i64, &mut report)?;
         }
     }
     for (group, entry) in ledger.commits() {
-        check_commits(&mut broker, &group, &entry, &partitions, keeps, &mut report)?;
+        check_commits(brokers, &group, &entry, &partitions, keeps, &mut report)?;
     }
-    let identity = broker.init_producer_id()?;
+    let identity = brokers.ask(|it| it.init_producer_id())?;
     let given_before = match ledger.identity_given(identity) {
         Some(at) => keeps.had_happened(at),
         None => false,
@@ -113,12 +122,22 @@ pub fn check(
 
 /// Whether an acknowledged topic is there with its id, and every other whole or not at all. Returns the partitions.
 fn check_topics(
-    broker: &mut Connection,
+    brokers: &mut Brokers,
     ledger: &Ledger,
     keeps: Keeps,
     report: &mut Report,
 ) -> Result<BTreeSet<PartitionId>, ClientError> {
-    let described: BTreeMap<String, TopicDescription> = (broker.describe_topics(None)?.into_iter())
+    let known = ledger.topics();
+    let is_settled = |described: &Vec<TopicDescription>| {
+        let mut kept = known
+            .iter()
+            .filter(|(_, entry)| entry.created.is_some_and(|(_, at)| keeps.had_happened(at)));
+        let mut partitions = described.iter().flat_map(|topic| &topic.partitions);
+        kept.all(|(name, _)| described.iter().any(|topic| topic.name == **name))
+            && partitions.all(|(_, error, leader)| *error == 0 && *leader >= 0)
+    };
+    let described = brokers.ask_until(|it| it.describe_topics(None), is_settled)?;
+    let described: BTreeMap<String, TopicDescription> = (described.into_iter())
         .map(|topic| (topic.name.clone(), topic))
         .collect();
     let mut partitions = BTreeSet::new();
@@ -157,7 +176,6 @@ fn check_topics(
             index: *index,
         }));
     }
-    let known = ledger.topics();
     for name in described.keys().filter(|name| {
         !name.starts_with("__") && !name.starts_with(churn::PREFIX) && !known.contains_key(name.as_str())
     }) {
@@ -170,14 +188,14 @@ fn check_topics(
 
 /// Reads a partition from where `found` ends to its end.
 fn read_on(
-    broker: &mut Connection,
+    brokers: &mut Brokers,
     partition: &PartitionId,
     found: &mut Vec<Found>,
     report: &mut Report,
 ) -> Result<(), ClientError> {
     let PartitionId { topic, index } = partition;
-    let earliest = broker.list_offset(topic, *index, EARLIEST)?;
-    let latest = broker.list_offset(topic, *index, LATEST)?;
+    let earliest = brokers.ask(|it| it.list_offset(topic, *index, EARLIEST))?;
+    let latest = brokers.ask(|it| it.list_offset(topic, *index, LATEST))?;
     if earliest != 0 {
         report.violations.push(format!("{partition}: begins at {earliest}"));
     }
@@ -190,7 +208,7 @@ fn read_on(
     }
     while (found.len() as i64) < latest {
         let next = found.len() as i64;
-        let fetched = broker.fetch(topic, *index, next, 1000)?;
+        let fetched = brokers.ask(|it| it.fetch(topic, *index, next, 1000))?;
         for record in fetched
             .batches
             .iter()
@@ -225,7 +243,7 @@ fn read_on(
 
 /// Sends the last batch of some producers once more: the broker must know it still, and answer with its place.
 fn repeat(
-    broker: &mut Connection,
+    brokers: &mut Brokers,
     partition: &PartitionId,
     ledger: &PartitionLedger,
     verdict: &Verdict,
@@ -249,7 +267,7 @@ fn repeat(
             Codec::None,
             1_700_000_000_000,
         );
-        let answer = broker.produce(topic, *index, batch, Acks::All)?;
+        let answer = brokers.ask(|it| it.produce(topic, *index, batch.clone(), Acks::All))?;
         if answer != at {
             report.violations.push(format!(
                 "{partition}: the batch at {at} was sent again by {:?}, and answered with {answer}",
@@ -258,7 +276,7 @@ fn repeat(
         }
         report.repeats += 1;
     }
-    let latest = broker.list_offset(topic, *index, LATEST)?;
+    let latest = brokers.ask(|it| it.list_offset(topic, *index, LATEST))?;
     if latest != end {
         report
             .violations
@@ -269,7 +287,7 @@ fn repeat(
 
 /// Whether a group's offsets are those of its last acknowledged commit, or of a later one that was sent.
 fn check_commits(
-    broker: &mut Connection,
+    brokers: &mut Brokers,
     group: &str,
     entry: &CommitEntry,
     partitions: &BTreeSet<PartitionId>,
@@ -292,9 +310,13 @@ fn check_commits(
         }
         return Ok(());
     }
-    broker.find_coordinator(group)?;
+    brokers.ask(|it| it.find_coordinator(group))?;
     let all: Vec<i32> = (0..entry.partitions).collect();
-    for (index, found) in broker.committed(group, &entry.topic, &all)?.into_iter().enumerate() {
+    for (index, found) in brokers
+        .ask(|it| it.committed(group, &entry.topic, &all))?
+        .into_iter()
+        .enumerate()
+    {
         let subject = format!("group {group}, {}-{index}", entry.topic);
         if found.offset < kept {
             (report.lost_commits).push(format!("{subject}: {kept} was committed, now it is {}", found.offset));

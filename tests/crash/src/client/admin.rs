@@ -48,7 +48,7 @@ pub struct ProducerIdentity {
 }
 
 impl Connection {
-    /// Creates a topic; its id, nil if the broker's CreateTopics is too old to tell.
+    /// Creates a topic with the default number of replicas; its id, nil if the broker's CreateTopics is too old to tell.
     pub fn create_topic(&mut self, topic: &NewTopic<'_>) -> Result<Uuid, ClientError> {
         let configs = topic.configs.iter().map(|(name, value)| {
             CreatableTopicConfig::default()
@@ -58,7 +58,7 @@ impl Connection {
         let topic_request = CreatableTopic::default()
             .with_name(topic_name(topic.name))
             .with_num_partitions(topic.partitions)
-            .with_replication_factor(1)
+            .with_replication_factor(-1)
             .with_configs(configs.collect());
         let request = CreateTopicsRequest::default()
             .with_topics(vec![topic_request])

@@ -32,6 +32,14 @@ impl ClientError {
     pub fn is_unknown(&self) -> bool {
         matches!(self, ClientError::Io(_))
     }
+
+    /// Whether the broker refused in a way after which Kafka's clients ask again.
+    pub fn is_retriable(&self) -> bool {
+        let ClientError::Refused { code, .. } = self else {
+            return false;
+        };
+        kafka_protocol::ResponseError::try_from_code(*code).is_some_and(|error| error.is_retriable())
+    }
 }
 
 /// An error unless the code is 0.

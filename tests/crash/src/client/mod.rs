@@ -1,7 +1,8 @@
 //! A small blocking Kafka client that hides nothing: no retries, no batching, no reconnecting. Who uses it decides what an
-//! error means, and knows of every request whether its outcome is known.
+//! error means, and knows of every request whether its outcome is known. [`Brokers`] alone asks again.
 
 mod admin;
+mod brokers;
 mod connection;
 mod consume;
 mod error;
@@ -9,6 +10,7 @@ mod group;
 mod produce;
 
 pub use admin::{NewTopic, ProducerIdentity, TopicDescription};
+pub use brokers::Brokers;
 pub use connection::Connection;
 pub use consume::{EARLIEST, Fetched, LATEST};
 pub use error::ClientError;

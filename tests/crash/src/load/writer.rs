@@ -110,7 +110,9 @@ impl Writer {
             let sent = broker.send_produce(&partition.topic, partition.index, waiting.batch.clone(), self.acks);
             run.ok(&self.name, sent)?;
         }
-        let in_flight = self.random.random_range(1..=MAX_IN_FLIGHT);
+        // A node that becomes the leader between two batches rightly refuses the first and takes the second.
+        let most = if run.is_in_cluster() { 1 } else { MAX_IN_FLIGHT };
+        let in_flight = self.random.random_range(1..=most);
         loop {
             while self.in_flight.len() < in_flight {
                 self.send(run, broker)?;

@@ -1,0 +1,216 @@
+//! Three brokers, each on a disk of its own, lose their power at one instant: under load, while one is away, or while it catches up.
+//! Any two of them have all records, commits and topics that were acknowledged, and the third follows them. With syncs that do
+//! nothing they have not: so the test sees.
+//!
+//! `WEIR_CLUSTER_POWER_CUTS` says how many cuts (5), `WEIR_CRASH_SEED` repeats what can be repeated. Needs root, /dev/fuse and
+//! strace.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::thread::sleep;
+use std::time::Duration;
+
+use crash_tests::check::{Keeps, ReadBack, Report, check_brokers};
+use crash_tests::client::Acks;
+use crash_tests::cluster::{Cluster, hurried};
+use crash_tests::ledger::Ledger;
+use crash_tests::load::{Load, now_ms};
+use crash_tests::payload;
+use crash_tests::summary::{from_env, say};
+use power_cut::{Circuit, CutPoint, MountedImage, PowerCutDisk};
+use rand::rngs::StdRng;
+use rand::seq::{IndexedRandom, SliceRandom};
+use rand::{RngExt, SeedableRng};
+use storage::compression::Codec;
+
+const NODES: [i32; 3] = [1, 2, 3];
+const DISK_BYTES: u64 = 1 << 30;
+/// The writer of what is written to show that the cluster serves after the cut.
+const PROBE: payload::WriterId = u32::MAX;
+
+#[test]
+fn a_power_cut_of_all_brokers_leaves_what_was_acknowledged() {
+    let mut rig = Rig::new("");
+    let mut load = Load::for_cluster(rig.random.random(), rig.ledger.clone());
+    rig.found(&load);
+    let founded = rig.circuit.now();
+    rig.under(&mut load, |rig| {
+        rig.await_progress();
+        for id in rig.shuffled().into_iter().take(2) {
+            rig.cluster.kill(id);
+            rig.await_progress();
+            rig.cluster.restart(id);
+            rig.await_progress();
+        }
+    });
+    rig.cluster.kill_all();
+
+    let cuts: u32 = from_env("WEIR_CLUSTER_POWER_CUTS", 5);
+    let mut points = rig.circuit.cut_points();
+    points.retain(|point| *point > founded);
+    let (mut records, mut others, mut lost_writes) = (0, 0, 0);
+    for _ in 0..cuts {
+        let cut = *points.choose(&mut rig.random).expect("something was acknowledged");
+        rig.cut(cut);
+        lost_writes += rig.images.iter().map(|image| image.loss().lost).sum::<usize>();
+        let [first, second, late] = rig.shuffled();
+        rig.cluster.start_together(&[first, second]);
+        let (report, of_two) = rig.check(cut);
+        assert_eq!(report.problems(), [""; 0], "{cut:?} without node {late}");
+        records += report.kept_records;
+        others += report.kept_others;
+
+        // What the third alone had is overruled, and it is of every majority from here on.
+        rig.cluster.restart(late);
+        rig.cluster.await_whole();
+        rig.cluster.kill(first);
+        let (report, with_third) = rig.check(cut);
+        assert_eq!(report.problems(), [""; 0], "{cut:?} without node {first}");
+        for (partition, found) in &of_two {
+            assert!(with_third[partition] == *found, "{cut:?}: {partition} has changed");
+        }
+        rig.probe(&with_third);
+        rig.cluster.kill_all();
+    }
+    say(&format!(
+        "power cuts of three brokers: {cuts} cuts, which lack {lost_writes} writes; {records} records and {others} commits and \
+         topics had to be there, and are"
+    ));
+    assert!(records > 0 && others > 0);
+    rig.cluster.stop();
+}
+
+#[test]
+fn without_syncs_a_power_cut_of_all_brokers_costs_records() {
+    // Nothing reaches the disks by itself while the test lasts.
+    let mut rig = Rig::new("commit=300,noauto_da_alloc");
+    let mut load = Load::for_cluster(rig.random.random(), rig.ledger.clone()).without_creator();
+    rig.found(&load);
+    rig.cluster.kill_all();
+    rig.set_without_syncs(true);
+    rig.cluster.start_together(&NODES);
+    rig.under(&mut load, Rig::await_progress);
+    let cut = rig.circuit.now();
+    rig.cluster.kill_all();
+
+    rig.set_without_syncs(false);
+    rig.cut(cut);
+    rig.cluster.start_together(&NODES);
+    let (report, _) = rig.check(cut);
+    say(&format!(
+        "a power cut of three brokers without syncs: {} records lost",
+        report.lost_records
+    ));
+    assert!(report.lost_records > 0, "a test that cannot see a loss shows nothing");
+    rig.cluster.kill_all();
+    rig.cluster.stop();
+}
+
+/// Dropped in this order: the brokers before their disks.
+struct Rig {
+    cluster: Cluster,
+    images: Vec<MountedImage>,
+    ledger: Arc<Ledger>,
+    circuit: Arc<Circuit>,
+    random: StdRng,
+}
+
+impl Rig {
+    fn new(mount_options: &str) -> Self {
+        let seed: u64 = from_env("WEIR_CRASH_SEED", rand::random());
+        let disk = |_| PowerCutDisk::with_options(DISK_BYTES, &std::env::temp_dir(), mount_options).unwrap();
+        let circuit = Arc::new(Circuit::new(NODES.map(disk).into()));
+        let mut cluster = Cluster::new(3, |id| {
+            let mut settings = hurried(id);
+            settings.push(("offsets.topic.num.partitions", "3".to_owned()));
+            // However slow the machine, a node that is away gets its replica of a new topic.
+            settings.push(("broker.session.timeout.ms", "600000".to_owned()));
+            settings
+        });
+        say(&format!(
+            "power cuts of three brokers: WEIR_CRASH_SEED={seed}, logs in {}",
+            cluster.dir().display()
+        ));
+        boot_from(&mut cluster, circuit.disks().iter().map(PowerCutDisk::mount_point));
+        let clock = circuit.clone();
+        Rig {
+            cluster,
+            images: Vec::new(),
+            ledger: Arc::new(Ledger::with_clock(move || clock.now())),
+            circuit,
+            random: StdRng::seed_from_u64(seed),
+        }
+    }
+
+    /// Starts the cluster, with the topics of the load and that of the groups.
+    fn found(&mut self, load: &Load) {
+        self.cluster.start_together(&NODES);
+        self.cluster.await_whole();
+        load.create_topics(self.cluster.any()).unwrap();
+        self.cluster.connect_all().ask(|it| it.find_coordinator("any")).unwrap();
+        self.cluster.await_whole();
+    }
+
+    fn under(&mut self, load: &mut Load, meanwhile: impl FnOnce(&mut Self)) {
+        let findings = load.run_in_cluster(self.cluster.addresses.clone(), || meanwhile(self));
+        assert_eq!(findings, [""; 0]);
+    }
+
+    fn await_progress(&mut self) {
+        // Instants between answers, too: those of elections.
+        for _ in 0..self.random.random_range(50..150) {
+            self.circuit.now();
+            sleep(Duration::from_millis(3));
+        }
+        self.cluster.await_progress(&self.ledger);
+    }
+
+    /// The next starts find what a cut has left.
+    fn cut(&mut self, cut: CutPoint) {
+        self.images = self.circuit.images(cut, self.random.random()).unwrap();
+        boot_from(&mut self.cluster, self.images.iter().map(MountedImage::mount_point));
+    }
+
+    fn check(&self, cut: CutPoint) -> (Report, ReadBack) {
+        let mut read_back = ReadBack::new();
+        let report = check_brokers(
+            &mut self.cluster.connect_all(),
+            &self.ledger,
+            &mut read_back,
+            Keeps::Replicated(cut),
+        );
+        (report.unwrap(), read_back)
+    }
+
+    /// Every partition takes what comes next, where its log ended.
+    fn probe(&self, read_back: &ReadBack) {
+        let mut brokers = self.cluster.connect_all();
+        // Of the ids that the recording gave out after the cut no log knows.
+        let identity = brokers.ask(|it| it.init_producer_id()).unwrap();
+        let batch = payload::batch(PROBE, 0, 1, Some((identity, 0)), Codec::None, now_ms());
+        for (partition, found) in read_back {
+            let offset = brokers.ask(|it| it.produce(&partition.topic, partition.index, batch.clone(), Acks::All));
+            assert_eq!(offset.unwrap(), found.len() as i64, "{partition}");
+        }
+    }
+
+    fn set_without_syncs(&mut self, without_syncs: bool) {
+        for id in NODES {
+            self.cluster.options(id).without_syncs = without_syncs;
+        }
+    }
+
+    fn shuffled(&mut self) -> [i32; 3] {
+        let mut ids = NODES;
+        ids.shuffle(&mut self.random);
+        ids
+    }
+}
+
+fn boot_from<'a>(cluster: &mut Cluster, disks: impl Iterator<Item = &'a Path>) {
+    for (id, disk) in NODES.into_iter().zip(disks) {
+        let options = cluster.options(id);
+        options.data_dir = disk.join("data");
+        options.reboot().unwrap();
+    }
+}
