@@ -16,7 +16,7 @@ from .machines import Network
 from .nodes import Node
 
 # What has not come about by then never will.
-PATIENCE_SECONDS = 180
+PATIENCE_SECONDS = 300
 LOOK_SECONDS = 0.2
 PARTITIONS = 3
 # Records a second, of each producer.

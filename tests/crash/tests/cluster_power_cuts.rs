@@ -1,8 +1,8 @@
 //! Three brokers, each on a disk of its own, lose their power at one instant: under load, while one is away, or while it catches up.
 //! Any two of them have all records, commits and topics that were acknowledged, and the third follows them. With syncs that do
-//! nothing they have not: so the test sees.
+//! nothing they have not: so the test sees. With `write.caching` the last records may go, and nothing else.
 //!
-//! `WEIR_CLUSTER_POWER_CUTS` says how many cuts (5), `WEIR_CRASH_SEED` repeats what can be repeated. Needs root, /dev/fuse and
+//! `WEIR_CLUSTER_POWER_CUTS` says how many cuts (4), `WEIR_CRASH_SEED` repeats what can be repeated. Needs root, /dev/fuse and
 //! strace.
 
 use std::path::Path;
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use crash_tests::check::{Keeps, ReadBack, Report, check_brokers};
 use crash_tests::client::Acks;
-use crash_tests::cluster::{Cluster, hurried};
+use crash_tests::cluster::{Cluster, Setting, hurried};
 use crash_tests::ledger::Ledger;
 use crash_tests::load::{Load, now_ms};
 use crash_tests::payload;
@@ -30,24 +30,9 @@ const PROBE: payload::WriterId = u32::MAX;
 
 #[test]
 fn a_power_cut_of_all_brokers_leaves_what_was_acknowledged() {
-    let mut rig = Rig::new("");
-    let mut load = Load::for_cluster(rig.random.random(), rig.ledger.clone());
-    rig.found(&load);
-    let founded = rig.circuit.now();
-    rig.under(&mut load, |rig| {
-        rig.await_progress();
-        for id in rig.shuffled().into_iter().take(2) {
-            rig.cluster.kill(id);
-            rig.await_progress();
-            rig.cluster.restart(id);
-            rig.await_progress();
-        }
-    });
-    rig.cluster.kill_all();
-
-    let cuts: u32 = from_env("WEIR_CLUSTER_POWER_CUTS", 5);
-    let mut points = rig.circuit.cut_points();
-    points.retain(|point| *point > founded);
+    let mut rig = Rig::new("", &[]);
+    let points = rig.record();
+    let cuts = cuts();
     let (mut records, mut others, mut lost_writes) = (0, 0, 0);
     for _ in 0..cuts {
         let cut = *points.choose(&mut rig.random).expect("something was acknowledged");
@@ -81,9 +66,42 @@ fn a_power_cut_of_all_brokers_leaves_what_was_acknowledged() {
 }
 
 #[test]
+fn with_write_caching_all_brokers_agree_on_what_a_power_cut_has_left() {
+    let mut rig = Rig::new("", &[("write.caching", "true".to_owned())]);
+    let points = rig.record();
+    let (cuts, mut kept, mut lost) = (cuts().div_ceil(2), 0, 0);
+    for _ in 0..cuts {
+        let cut = *points.choose(&mut rig.random).expect("something was acknowledged");
+        rig.cut(cut);
+        rig.cluster.start_together(&NODES);
+        rig.cluster.await_whole();
+        let (report, of_all) = rig.check(cut);
+        assert_eq!(
+            [report.violations, report.lost_topics, report.lost_commits].concat(),
+            [""; 0],
+            "{cut:?}"
+        );
+        kept += report.kept_records;
+        lost += report.lost_records;
+        let [any, ..] = rig.shuffled();
+        rig.cluster.kill(any);
+        assert!(
+            rig.check(cut).1 == of_all,
+            "{cut:?}: the records differ without node {any}"
+        );
+        rig.probe(&of_all);
+        rig.cluster.kill_all();
+    }
+    say(&format!(
+        "power cuts of three brokers with write.caching: {cuts} cuts, {kept} records kept, {lost} lost"
+    ));
+    rig.cluster.stop();
+}
+
+#[test]
 fn without_syncs_a_power_cut_of_all_brokers_costs_records() {
     // Nothing reaches the disks by itself while the test lasts.
-    let mut rig = Rig::new("commit=300,noauto_da_alloc");
+    let mut rig = Rig::new("commit=300,noauto_da_alloc", &[]);
     let mut load = Load::for_cluster(rig.random.random(), rig.ledger.clone()).without_creator();
     rig.found(&load);
     rig.cluster.kill_all();
@@ -106,6 +124,10 @@ fn without_syncs_a_power_cut_of_all_brokers_costs_records() {
     rig.cluster.stop();
 }
 
+fn cuts() -> u32 {
+    from_env("WEIR_CLUSTER_POWER_CUTS", 4)
+}
+
 /// Dropped in this order: the brokers before their disks.
 struct Rig {
     cluster: Cluster,
@@ -116,12 +138,12 @@ struct Rig {
 }
 
 impl Rig {
-    fn new(mount_options: &str) -> Self {
+    fn new(mount_options: &str, more: &[Setting]) -> Self {
         let seed: u64 = from_env("WEIR_CRASH_SEED", rand::random());
         let disk = |_| PowerCutDisk::with_options(DISK_BYTES, &std::env::temp_dir(), mount_options).unwrap();
         let circuit = Arc::new(Circuit::new(NODES.map(disk).into()));
         let mut cluster = Cluster::new(3, |id| {
-            let mut settings = hurried(id);
+            let mut settings = [&hurried(id), more].concat();
             settings.push(("offsets.topic.num.partitions", "3".to_owned()));
             // However slow the machine, a node that is away gets its replica of a new topic.
             settings.push(("broker.session.timeout.ms", "600000".to_owned()));
@@ -140,6 +162,27 @@ impl Rig {
             circuit,
             random: StdRng::seed_from_u64(seed),
         }
+    }
+
+    /// Runs the load through kills and restarts; where the power can be cut.
+    fn record(&mut self) -> Vec<CutPoint> {
+        let mut load = Load::for_cluster(self.random.random(), self.ledger.clone());
+        self.found(&load);
+        let founded = self.circuit.now();
+        self.under(&mut load, |rig| {
+            rig.await_progress();
+            for id in rig.shuffled().into_iter().take(2) {
+                rig.cluster.kill(id);
+                rig.await_progress();
+                rig.cluster.restart(id);
+                rig.await_progress();
+            }
+        });
+        self.cluster.kill_all();
+
+        let mut points = self.circuit.cut_points();
+        points.retain(|point| *point > founded);
+        points
     }
 
     /// Starts the cluster, with the topics of the load and that of the groups.

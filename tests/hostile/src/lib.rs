@@ -13,6 +13,7 @@ pub mod failing_calls;
 pub mod good;
 pub mod latency;
 pub mod metrics;
+pub mod peer;
 pub mod raw;
 pub mod small_disk;
 pub mod steady;

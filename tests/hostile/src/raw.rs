@@ -12,6 +12,16 @@ use rustix::net::{AddressFamily, SocketType, bind, connect, socket};
 /// Nothing waits longer, so that an attack ends.
 const TIMEOUT: Duration = Duration::from_millis(300);
 
+/// Connects from 127.0.0.`from`.
+pub fn connect_from(to: SocketAddr, from: u8) -> io::Result<TcpStream> {
+    let socket = socket(AddressFamily::INET, SocketType::STREAM, None)?;
+    bind(&socket, &SocketAddr::from((Ipv4Addr::new(127, 0, 0, from), 0)))?;
+    connect(&socket, &to)?;
+    let stream = TcpStream::from(socket);
+    stream.set_nodelay(true)?;
+    Ok(stream)
+}
+
 /// A connection of an attacker, and bytes that wait for room.
 #[derive(Debug)]
 pub struct Raw(TcpStream, Vec<u8>);
@@ -19,11 +29,7 @@ pub struct Raw(TcpStream, Vec<u8>);
 impl Raw {
     /// Connects from 127.0.0.`from`, which is not where good clients are.
     pub fn open(to: SocketAddr, from: u8) -> io::Result<Self> {
-        let socket = socket(AddressFamily::INET, SocketType::STREAM, None)?;
-        bind(&socket, &SocketAddr::from((Ipv4Addr::new(127, 0, 0, from), 0)))?;
-        connect(&socket, &to)?;
-        let stream = TcpStream::from(socket);
-        stream.set_nodelay(true)?;
+        let stream = connect_from(to, from)?;
         stream.set_read_timeout(Some(TIMEOUT))?;
         stream.set_write_timeout(Some(TIMEOUT))?;
         Ok(Raw(stream, Vec::new()))
