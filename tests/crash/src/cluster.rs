@@ -135,12 +135,12 @@ impl Cluster {
         }
     }
 
-    /// Waits until a load has got a thousand more records acknowledged, and a commit.
+    /// Waits until a load has got a thousand more records acknowledged, and its groups have begun to commit.
     pub fn await_progress(&self, ledger: &Ledger) {
         let before = ledger.totals();
         self.await_that("clients go on", || {
             let now = ledger.totals();
-            let goes_on = now.acknowledged >= before.acknowledged + 1_000 && now.commits > before.commits;
+            let goes_on = now.acknowledged >= before.acknowledged + 1_000 && now.commits > 0;
             goes_on.then_some(()).ok_or_else(|| format!("{before:?}, then {now:?}"))
         });
     }

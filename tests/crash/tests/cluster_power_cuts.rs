@@ -145,8 +145,8 @@ impl Rig {
         let mut cluster = Cluster::new(3, |id| {
             let mut settings = [&hurried(id), more].concat();
             settings.push(("offsets.topic.num.partitions", "3".to_owned()));
-            // However slow the machine, a node that is away gets its replica of a new topic.
-            settings.push(("broker.session.timeout.ms", "600000".to_owned()));
+            // Also while a node is fenced.
+            settings.push(("default.replication.factor", "3".to_owned()));
             settings
         });
         say(&format!(

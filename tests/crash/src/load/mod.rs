@@ -129,7 +129,7 @@ impl Run {
         match result {
             Ok(_) if self.is_in_cluster() && self.is_over() => None,
             Ok(answer) => Some(answer),
-            Err(problem) if self.is_in_cluster() && (problem.is_unknown() || problem.is_retriable()) => None,
+            Err(problem) if self.is_in_cluster() && comes_of_absence(&problem) => None,
             Err(problem) => {
                 // The kernel may tell of the end before the killer's thread goes on; it set the flag before.
                 if !(self.is_over() && problem.is_unknown()) {
@@ -261,6 +261,19 @@ impl Load {
         });
         run.findings.into_inner()
     }
+}
+
+/// Whether a broker that is away, or a lead that has moved, explains it.
+fn comes_of_absence(problem: &ClientError) -> bool {
+    const INVALID_REPLICATION_FACTOR: i16 = 38;
+    let too_few = matches!(
+        problem,
+        ClientError::Refused {
+            code: INVALID_REPLICATION_FACTOR,
+            ..
+        }
+    );
+    too_few || problem.is_unknown() || problem.is_retriable()
 }
 
 fn partitions() -> Vec<PartitionId> {
