@@ -1,4 +1,4 @@
-//! Bits are flipped and ends cut off in the files of one broker of three. It mends them by itself, or refuses to start and is
+//! Bits are flipped and ends cut off in the files of one broker of three. It mends them by itself, or refuses them and is
 //! replaced. No other broker takes a wrong byte from it, and in the end it leads with all there was.
 //!
 //! Batches go from the file to a consumer unread, so one with a flipped bit can until the damage is found. Such answers are counted;
@@ -137,12 +137,12 @@ impl<'a> Case<'a> {
                 ));
             }
         }
-        if !self.start_with_scrub() {
+        if !self.start_with_scrub(file) {
             assert!(
                 matches!(file, File::Journal | File::MetadataLog),
                 "{file:?} keeps a broker from starting"
             );
-            say(&format!("{file:?}: the start is refused, and the node replaced"));
+            say(&format!("{file:?}: it is refused, and the node replaced"));
             self.replace();
         }
         self.await_mended(&pristine);
@@ -200,27 +200,34 @@ impl<'a> Case<'a> {
         spoiled
     }
 
-    /// Whether it starts. A refusal is an exit code, and no panic.
-    fn start_with_scrub(&mut self) -> bool {
-        self.cluster
-            .options(self.victim)
-            .settings
-            .push((SCRUB.to_owned(), "300".to_owned()));
+    /// Whether it goes on with its files. Else it has ended with an exit code, or was killed after its scrub took the metadata out
+    /// of service, which nothing mends.
+    fn start_with_scrub(&mut self, file: File) -> bool {
+        let options = self.cluster.options(self.victim);
+        let path = options.log.clone();
+        let log = || std::fs::read_to_string(&path).unwrap();
+        let earlier = log().len();
+        options.settings.push((SCRUB.to_owned(), "300".to_owned()));
         let mut starting = self.cluster.launch(self.victim);
         self.cluster.options(self.victim).settings.pop();
-        let ended = self
-            .cluster
-            .await_that("it starts, or refuses to", || match starting.ended() {
-                None if !starting.is_ready() => Err("it waits".to_owned()),
-                ended => Ok(ended),
-            });
-        let log = std::fs::read_to_string(&self.cluster.options(self.victim).log).unwrap();
-        assert_eq!(log.lines().find(|line| line.contains("panicked")), None);
-        match ended {
-            Some(status) => assert!(status.code().is_some_and(|code| code != 0), "{status}"),
-            None => self.cluster.await_ready(self.victim, starting),
+        let goes_on = self.cluster.await_that("it starts, or refuses to", || {
+            if let Some(status) = starting.ended() {
+                assert!(status.code().is_some_and(|code| code != 0), "{status}");
+                return Ok(false);
+            }
+            let known = match file {
+                File::MetadataLog => log()[earlier..]
+                    .contains("the metadata log is out of service")
+                    .then_some(false),
+                _ => starting.is_ready().then_some(true),
+            };
+            known.ok_or_else(|| "neither".to_owned())
+        });
+        assert_eq!(log().lines().find(|line| line.contains("panicked")), None);
+        if goes_on {
+            self.cluster.await_ready(self.victim, starting);
         }
-        ended.is_none()
+        goes_on
     }
 
     fn replace(&mut self) {
