@@ -49,7 +49,11 @@ impl Storage for RaftLog {
         } else if let Some(entries) = self.fetched(low, high) {
             entries
         } else if context.can_async() {
-            self.wanted.borrow_mut().push_back((low, high, context));
+            // Raft asks again at each append and answer. One who is passed over is asked for with his next heartbeat.
+            let mut wanted = self.wanted.borrow_mut();
+            if wanted.iter().all(|(from, ..)| *from != low) {
+                wanted.push_back((low, high, context));
+            }
             return Err(raft::Error::Store(StorageError::LogTemporarilyUnavailable));
         } else {
             let slots = self

@@ -8,6 +8,8 @@ pub(crate) const TICK_MS: u64 = 100;
 const MARKS_MS: u64 = 200;
 /// How often the rarer things are looked at.
 const SLOW_MS: u64 = 1_000;
+/// All that a node leads is told anew this often: another one may have forgotten it for a disk that was replaced long ago.
+const LEADS_MS: u64 = 5_000;
 /// How often what is idle is let go of.
 const IDLE_MS: u64 = 30_000;
 
@@ -46,6 +48,7 @@ pub(crate) struct Schedule {
     pub(crate) members: Turn,
     pub(crate) marks: Turn,
     pub(crate) slow: Turn,
+    pub(crate) leads: Turn,
     pub(crate) idle: Turn,
     pub(crate) retention: Turn,
 }
@@ -58,6 +61,7 @@ impl Schedule {
             members: Turn::every(TICK_MS),
             marks: Turn::every(MARKS_MS),
             slow: Turn::every(SLOW_MS),
+            leads: Turn::every(LEADS_MS),
             idle: Turn::every(IDLE_MS),
             retention: Turn::every(retention_ms),
         }
