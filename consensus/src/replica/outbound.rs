@@ -118,8 +118,9 @@ impl Outbound {
                 None => place.or_else(find)?.read().ok()?.into(),
             };
             if !names(&descriptor, entry.term, &bytes) {
-                // Unless it was overruled. One who leads on a damaged log would keep it from all that lack it.
-                let is_there = descriptor.base_offset < self.reader.end_offset();
+                // Unless it was overruled, or cleaned. One who leads on a damaged log would keep it from all that lack it.
+                let is_there =
+                    (self.reader.first_uncleaned()..self.reader.end_offset()).contains(&descriptor.base_offset);
                 if is_there && self.reader.epoch_of(descriptor.base_offset) == Some(entry.term as i32) {
                     self.reader
                         .doubt(descriptor.base_offset, "a batch for another replica is not what it was");

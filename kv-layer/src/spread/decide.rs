@@ -151,6 +151,11 @@ impl Spread {
             }
         }
         if !transaction.missing.is_empty() {
+            // That a table is missing, old metadata cannot tell.
+            let metadata = self.node.metadata_partition();
+            if let Some(readable) = metadata.readable() {
+                readable.await.map_err(|_| self.leaderless(metadata.id))?;
+            }
             self.tables()?.know_newest().await;
             if transaction
                 .missing

@@ -13,7 +13,7 @@ use super::{DECISIONS, PATIENCE_MS, Post, Spread};
 /// Between two looks at terms, holds and decisions, in milliseconds.
 const TEND_MS: u64 = 200;
 /// Of a hold that is so old it is asked whether it is needed.
-const OLD_MS: u64 = 300;
+pub(super) const OLD_MS: u64 = 300;
 /// Between two questions how far logs may be cleaned.
 const CLEAN_MS: u64 = 1_000;
 

@@ -7,10 +7,11 @@ use model::{Error, Result};
 use storage::journal::GroupId;
 
 use super::ask::try_again;
-use super::message::{Done, Found, Mark, Vote};
+use super::message::{Answer, Done, Found, Mark, Question, Vote};
 use super::planted::Mistake;
 use super::post::{Held, Term};
-use super::{Blob, Post, Share, Spread};
+use super::tend::OLD_MS;
+use super::{Blob, DECISIONS, Post, Share, Spread};
 use crate::across::{Part, marks, rows};
 use crate::commit::Put;
 use crate::holds::Hold;
@@ -26,11 +27,20 @@ impl Spread {
     /// that nobody else led by then.
     pub(super) async fn vote(self: &Arc<Self>, share: &Share, mark: Mark) -> Result<Vote> {
         let post = self.post(share.id.into())?;
+        let mut asked_ms = self.now_ms();
         let term = post.serving().await?;
         let part = part_of(share, self.table(&post.partition).await?)?;
         let table = &part.table;
         let (mut vote, end) = loop {
             table.can_check(&part.writes).await?;
+            // Who has waited may have been given up meanwhile, and would hold up all behind it for nothing.
+            if asked_ms + OLD_MS <= self.now_ms() {
+                let question = Question::IsNeeded(post.partition.id.into(), mark);
+                let Answer::Is(true) = self.ask_leader(DECISIONS, &question).await? else {
+                    return Err(self.leaderless(DECISIONS));
+                };
+                asked_ms = self.now_ms();
+            }
             table.look_ahead(&part.searches).await?;
             match self.check_and_hold(&post, term, &part, mark) {
                 Ok(checked) => break checked,

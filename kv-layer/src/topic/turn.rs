@@ -217,6 +217,10 @@ impl Turn {
             true => table.newest(key)?,
             false => table.get(key)?,
         };
+        // The cluster's first transaction over several partitions has begun meanwhile.
+        if !self.needs_leader && self.of_node.have_spread() {
+            return Err(table.led_elsewhere().into());
+        }
         self.has_told = true;
         Ok(row)
     }

@@ -133,6 +133,9 @@ impl Topic {
             table.in_office().await?;
             let office = table.office();
             table.released(&at).await?;
+            if !table.ends_by_clock() && table.is_overdue(Some(&at))? {
+                table.end_row(&at);
+            }
             // Also what is not committed yet: so many changes of one row share a sync.
             let newest = table.newest(&at)?.map(|row| table.shown(row).of(partition));
             let changed = match change(newest.as_ref()) {

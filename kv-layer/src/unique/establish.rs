@@ -173,6 +173,10 @@ impl Table {
 
     /// Has all in the index that is appended by now.
     async fn take_in_all(&self) -> Result<()> {
+        if self.partition.leader_epoch().is_some() {
+            // Rows that earlier leaders have agreed to come first.
+            self.in_office().await?;
+        }
         // Transactions over several tables have their rows checked only before there was the rule.
         self.all_released().await?;
         self.settle_all().await?;

@@ -422,7 +422,7 @@ fn who_may_have_been_deposed_answers_nothing_that_could_be_old() {
 #[test]
 fn a_broker_that_hears_no_other_sends_clients_to_them() {
     let cluster = Cluster::start(3, |_| Vec::new());
-    create_topic(cluster.any(), "apart", (3, 3), &[]);
+    crash_tests::cluster::create_topic(cluster.any(), "apart", (3, 3), &[]);
     cluster.await_topic(1, "apart", "all are in sync", |topic| {
         topic.partitions.len() == 3 && topic.partitions.iter().all(|it| it.isr_nodes.len() == 3)
     });

@@ -120,13 +120,13 @@ impl World {
             let image = controller.image();
             let lost = partitions_of(&image).filter_map(|(topic, index, known)| {
                 let lost = known.target().find(|id| self.gone == Some(*id))?;
-                Some((topic.to_owned(), index, lost))
+                Some((topic.to_owned(), index, lost, known.is_changing()))
             });
             let lost: Vec<_> = lost.collect();
             drop(image);
-            for (topic, index, lost) in lost {
+            for (topic, index, lost, is_changing) in lost {
                 let others: Vec<i32> = (1..=self.options.nodes).filter(|id| *id != lost).collect();
-                if others.len() >= 3 || topic == FRAGILE {
+                if others.len() >= 3 || topic == FRAGILE || is_changing {
                     self.reassign_to(&topic, index, &others);
                 }
             }

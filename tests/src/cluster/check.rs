@@ -57,6 +57,8 @@ struct Log {
     cuts_before: BTreeMap<i32, usize>,
     /// Nobody may have seen some of its batches: the cleaner or retention came first.
     has_gaps: bool,
+    /// Nor of those that were acknowledged: a disk that has changed something may have been the only one to show them.
+    has_unseen: bool,
 }
 
 impl Log {
@@ -192,7 +194,8 @@ impl History {
             (partition.id, own.map_or(0, |it| it.member))
         });
         let log = self.logs.entry(line).or_default();
-        log.has_gaps |= partition.settings().log.compact;
+        log.has_unseen |= is_damaged && now.leads.is_some() && &*partition.topic == super::fragile::FRAGILE;
+        log.has_gaps |= partition.settings().log.compact || log.has_unseen;
         if let Some(epoch) = now.leads {
             if partition.settings().durability == Durability::Written && log.leaders.range(epoch..).next().is_none() {
                 // One that was founded anew has a single voter at first.
@@ -285,7 +288,7 @@ impl History {
             for (base, crc) in &log.acknowledged {
                 count += 1;
                 let seen = log.committed.get(base);
-                if seen.is_none_or(|seen| seen.crc != *crc) {
+                if seen.map_or(!log.has_unseen, |seen| seen.crc != *crc) {
                     return Err(Broken::new(
                         STAYS,
                         format!("{group:?}: at {base} there is {seen:?}, and {crc} was acknowledged"),

@@ -110,6 +110,10 @@ impl World {
         if partition.id.topic_id > producer.topic_id {
             (producer.topic_id, producer.batch, producer.sequence) = (partition.id.topic_id, None, 0);
         }
+        if producer.topic == super::fragile::FRAGILE {
+            // Where its epoch has begun is seen before anything is written in it.
+            self.with_node(id, |_| ())?;
+        }
         let (node, life) = (self.member(id).node.clone().expect("it leads"), self.member(id).life);
         let now_ms = node.clock().wall_ms();
         let batch = match producer.batch.take() {

@@ -33,6 +33,7 @@ impl Member {
             is_filesystem_synced: false,
         };
         let replica = Replica::open(OpenReplica {
+            stop: StopKind::Clean,
             group: GroupId {
                 topic_id: Uuid::from_u128(7),
                 partition: 0,

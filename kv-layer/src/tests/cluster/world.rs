@@ -213,13 +213,11 @@ impl World {
                 let member = &mut self.members[id as usize - 1];
                 member.process = None;
                 match kind {
-                    31 => _ = member.disk.kill(false),
-                    _ => {
-                        _ = member.disk.crash(CrashOptions {
-                            data: Keep::Random,
-                            names: Keep::Random,
-                        })
-                    }
+                    31 => member.disk.kill(false),
+                    _ => member.disk.crash(CrashOptions {
+                        data: Keep::Random,
+                        names: Keep::Random,
+                    }),
                 }
                 self.processes().for_each(|it| it.node.peer_died(id));
                 "dies".to_owned()

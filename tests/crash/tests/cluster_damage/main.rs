@@ -128,14 +128,14 @@ impl<'a> Case<'a> {
         let path = file.choose(&data_dir, &self.records.name(), random);
         let (at, len) = harm.apply(&path, random);
         say(&format!("{harm:?} at {at} of {len} in {}, {role:?}", path.display()));
-        if role == Role::Leader {
-            if let spoiled @ [first, ..] = &self.leave_alone_with_laggard(&pristine)[..] {
-                assert!(file == File::Log && harm != Harm::Cut, "{first}");
-                say(&format!(
-                    "{} answers had the damaged batch before it was found: {first}",
-                    spoiled.len()
-                ));
-            }
+        if role == Role::Leader
+            && let spoiled @ [first, ..] = &self.leave_alone_with_laggard(&pristine)[..]
+        {
+            assert!(file == File::Log && harm != Harm::Cut, "{first}");
+            say(&format!(
+                "{} answers had the damaged batch before it was found: {first}",
+                spoiled.len()
+            ));
         }
         if !self.start_with_scrub(file) {
             assert!(
