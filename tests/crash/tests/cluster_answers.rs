@@ -423,9 +423,19 @@ fn who_may_have_been_deposed_answers_nothing_that_could_be_old() {
 fn a_broker_that_hears_no_other_sends_clients_to_them() {
     let cluster = Cluster::start(3, |_| Vec::new());
     crash_tests::cluster::create_topic(cluster.any(), "apart", (3, 3), &[]);
-    cluster.await_topic(1, "apart", "all are in sync", |topic| {
-        topic.partitions.len() == 3 && topic.partitions.iter().all(|it| it.isr_nodes.len() == 3)
-    });
+    // Metadata has the leaders before they have told all nodes; the status goes by what they have told.
+    let mut status = std::process::Command::new(crash_tests::binary::weir().unwrap());
+    status
+        .args(["cluster", "status"])
+        .env("WEIR_BOOTSTRAP", cluster.address(1).to_string());
+    let begun = std::time::Instant::now();
+    while String::from_utf8_lossy(&status.output().unwrap().stdout).contains("apart-") {
+        assert!(
+            begun.elapsed() < crash_tests::cluster::PATIENCE,
+            "the leaders tell nothing"
+        );
+        std::thread::sleep(Duration::from_millis(50));
+    }
     cluster.pause(2);
     cluster.pause(3);
     // By then no replica follows anybody.
