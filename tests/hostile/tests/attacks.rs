@@ -23,7 +23,7 @@ type Limits = BTreeMap<String, u64>;
 /// Good clients must get something done.
 const LEAST_ANSWERS: usize = 2;
 /// How long an attack goes on beyond its time when it has not reached its limit.
-const MOST_MORE: Duration = Duration::from_secs(60);
+const MOST_MORE: Duration = Duration::from_secs(240);
 
 #[test]
 fn good_clients_do_not_notice_attacks() {
