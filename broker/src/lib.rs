@@ -17,6 +17,7 @@ pub mod group;
 mod hang_up;
 pub mod loggers;
 pub mod metrics;
+mod pace;
 pub mod peers;
 pub mod serve;
 pub mod settings;

@@ -58,6 +58,8 @@ pub(crate) struct RaftLog {
     fetched: Vec<Entry>,
     /// Members that are behind the first entry.
     lagging: RefCell<BTreeSet<u64>>,
+    /// See [`OpenReplica::files_from_bytes`](crate::OpenReplica::files_from_bytes).
+    pub(crate) files_from_bytes: u64,
     /// How often entries were cut off.
     cuts: u64,
 }
@@ -141,6 +143,7 @@ impl RaftLog {
             wanted: RefCell::new(VecDeque::new()),
             fetched: Vec::new(),
             lagging: RefCell::default(),
+            files_from_bytes: u64::MAX,
             cuts: 0,
         };
         raft_log.complete_anchors()?;
@@ -172,6 +175,16 @@ impl RaftLog {
     /// Members that are behind the first entry, as Raft has found since the last call.
     pub(crate) fn take_lagging(&mut self) -> Vec<u64> {
         std::mem::take(self.lagging.get_mut()).into_iter().collect()
+    }
+
+    /// The first entry that is sent to others: who lacks the one before it gets files. Of a large log that is who has nothing, once
+    /// something is committed that can be offered.
+    pub(crate) fn first_sent(&self) -> u64 {
+        let reader = self.log.reader();
+        match self.first_index {
+            1 if reader.committed() > 0 && reader.size() >= self.files_from_bytes => 2,
+            first => first,
+        }
     }
 
     /// The entries that the journal has.

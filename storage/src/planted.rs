@@ -52,6 +52,10 @@ pub enum Bug {
     MemberIdReused,
     /// Files that take the place of a replica's log count before they are synced.
     InstallBeforeSync,
+    /// A replica forgets its vote with the log that files take the place of.
+    InstallDropsVote,
+    /// A transfer of files goes on with what an earlier one has left, whatever the leader has there by now.
+    LeftFilesTrusted,
     /// A node makes and removes replicas before its journal has that the metadata which says so is committed.
     DeedsNotNoted,
     /// Nodes that are not in a partition's new target go at once, though its group may still need them.

@@ -4,7 +4,7 @@ use weir_tests::cluster::{Options, run};
 use weir_tests::seeds::keep_invariants;
 
 /// Seeds when nobody says how many.
-const SEEDS: u64 = 20;
+const SEEDS: u64 = 500;
 
 #[test]
 fn every_seed_keeps_the_invariants() {

@@ -18,14 +18,21 @@ fn in_a_node(bug: Bug, seeds: Range<u64>) {
     });
 }
 
-fn in_a_cluster(bug: Bug, seeds: Range<u64>) {
-    catch(bug, seeds, "WEIR_CLUSTER", |seed, is_verbose| {
-        let options = cluster::Options {
-            is_verbose,
-            ..cluster::Options::of(seed)
-        };
-        cluster::run(seed, options)
-    });
+/// Any change of the nodes changes what a seed does. Where this one does not catch the bug any more another is looked for, and printed:
+/// put it in its place.
+fn in_a_cluster(bug: Bug, seed: u64) {
+    catch(
+        bug,
+        [seed].into_iter().chain(0..10_000),
+        "WEIR_CLUSTER",
+        |seed, is_verbose| {
+            let options = cluster::Options {
+                is_verbose,
+                ..cluster::Options::of(seed)
+            };
+            cluster::run(seed, options)
+        },
+    );
 }
 
 macro_rules! caught {
@@ -58,18 +65,23 @@ caught! {
 
 caught! {
     in_a_cluster:
-    ack_before_sync_in_a_cluster: AckBeforeSync in 0..50,
-    offset_commit_answered_early_in_a_cluster: OffsetCommitAnsweredEarly in 0..50,
-    deletion_kept_to_itself: DeletionKeptToItself in 0..50,
-    deeds_not_noted: DeedsNotNoted in 0..200,
-    leader_outside_its_members: LeaderOutsideItsMembers in 0..200,
-    target_drops_members: TargetDropsMembers in 0..200,
-    install_before_sync: InstallBeforeSync in 0..200,
-    decided_on_lost_records: DecidedOnLostRecords in 0..1_000,
-    waiter_by_offset: WaiterByOffset in 250..1_000,
-    loss_forgotten: LossForgotten in 0..1_000,
-    leader_not_told_of_loss: LeaderNotToldOfLoss in 0..1_000,
-    successor_keeps_log: SuccessorKeepsLog in 0..1_000,
-    dedupe_lost_at_failover: DedupeLostAtFailover in 0..1_000,
-    deposed_coordinator_answers: DeposedCoordinatorAnswers in 110..1_000,
+    ack_before_sync_in_a_cluster: AckBeforeSync in 0,
+    offset_commit_answered_early_in_a_cluster: OffsetCommitAnsweredEarly in 0,
+    deletion_kept_to_itself: DeletionKeptToItself in 0,
+    deeds_not_noted: DeedsNotNoted in 0,
+    leader_outside_its_members: LeaderOutsideItsMembers in 0,
+    target_drops_members: TargetDropsMembers in 0,
+    install_before_sync: InstallBeforeSync in 0,
+    decided_on_lost_records: DecidedOnLostRecords in 0,
+    waiter_by_offset: WaiterByOffset in 0,
+    loss_forgotten: LossForgotten in 0,
+    leader_not_told_of_loss: LeaderNotToldOfLoss in 0,
+    successor_keeps_log: SuccessorKeepsLog in 0,
+    dedupe_lost_at_failover: DedupeLostAtFailover in 0,
+    deposed_coordinator_answers: DeposedCoordinatorAnswers in 0,
+    vote_before_sync: VoteBeforeSync in 0,
+    install_drops_vote: InstallDropsVote in 0,
+    left_files_trusted: LeftFilesTrusted in 0,
+    empty_disk_votes: EmptyDiskVotes in 0,
+    settled_without_confirmation: SettledWithoutConfirmation in 0,
 }

@@ -261,7 +261,7 @@ impl Fetch {
         self.fetching.asked.iter().any(|asked| {
             locate(&locator, &asked.key, self.header.api_version)
                 .here()
-                .is_some_and(|partition| partition.reader().may_wait(asked.fetch_offset))
+                .is_some_and(|partition| partition.fetch_may_wait(asked.fetch_offset))
         })
     }
 
@@ -391,7 +391,7 @@ impl Fetch {
             return refused(index, ResponseError::OffsetOutOfRange);
         }
         let max = left.min(asked.max_bytes.max(0) as u64);
-        match reader.fetch(asked.fetch_offset, limit, max) {
+        match partition.fetch(asked.fetch_offset, limit, max) {
             Ok(None) if asked.fetch_offset > limit.offset && partition.out_of_service().is_some() => {
                 // What was written there is never committed.
                 refused(index, ResponseError::KafkaStorageError)

@@ -248,6 +248,11 @@ impl Api {
         }
         Self { context, handlers }
     }
+
+    /// The configuration in force.
+    pub(crate) fn config(&self) -> Arc<BrokerConfig> {
+        self.context.config.load_full()
+    }
 }
 
 impl Service for Api {

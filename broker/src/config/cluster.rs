@@ -24,6 +24,21 @@ pub struct ClusterConfig {
     pub secret_file: Option<PathBuf>,
     /// So often the lead of partitions goes back to their first replicas; `None` with `auto.leader.rebalance.enable=false`.
     pub leads_return_each: Option<Duration>,
+    /// `broker.session.timeout.ms`.
+    pub session_timeout_ms: u64,
+    /// How fast files go between nodes.
+    pub transfer_rates: TransferRates,
+}
+
+/// Bytes a second of files for replicas that lack them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TransferRates {
+    /// `weir.install.bytes.per.second`.
+    pub all: i64,
+    /// `leader.replication.throttled.rate`.
+    pub throttled_leader: i64,
+    /// `follower.replication.throttled.rate`.
+    pub throttled_follower: i64,
 }
 
 /// A node of the list.
@@ -96,6 +111,12 @@ impl ClusterConfig {
             leads_return_each: settings
                 .bool("auto.leader.rebalance.enable")
                 .then(|| Duration::from_secs(settings.count("leader.imbalance.check.interval.seconds") as u64)),
+            session_timeout_ms: settings.long("broker.session.timeout.ms").max(0) as u64,
+            transfer_rates: TransferRates {
+                all: settings.long("weir.install.bytes.per.second"),
+                throttled_leader: settings.long("leader.replication.throttled.rate"),
+                throttled_follower: settings.long("follower.replication.throttled.rate"),
+            },
         }))
     }
 }

@@ -27,7 +27,7 @@ mod warnings;
 mod tests;
 
 pub use broker::BrokerConfig;
-pub use cluster::{ClusterConfig, Founder};
+pub use cluster::{ClusterConfig, Founder, TransferRates};
 pub use describe::ConfigEntry;
 pub use listeners::Listener;
 pub use node::config::{

@@ -28,7 +28,7 @@ use super::listen::Streams;
 use super::secret::{self, SecretError};
 use super::{clients, dial, files, listen};
 use crate::api::Api;
-use crate::config::{ClusterConfig, HostPort};
+use crate::config::{ClusterConfig, HostPort, TransferRates};
 
 /// Between two rounds of questions.
 const ROUND: Duration = Duration::from_millis(300);
@@ -109,6 +109,7 @@ pub struct Cluster {
     /// Where the other nodes listen, as far as the list or they themselves have said it.
     addresses: Mutex<BTreeMap<i32, HostPort>>,
     streams: Streams,
+    pub(super) transfers: files::Transfers,
     runtime: Handle,
     /// What is served to clients, whom other nodes' clients are like.
     pub(super) served: clients::Served,
@@ -161,6 +162,7 @@ impl Cluster {
             api: OnceLock::new(),
             addresses: Mutex::new(known.collect()),
             streams: Streams::default(),
+            transfers: files::Transfers::default(),
             runtime: Handle::current(),
             served: clients::Served::default(),
             ending: AtomicBool::new(false),
@@ -189,10 +191,13 @@ impl Cluster {
     /// The node is open: connects it with the others.
     pub fn connect(self: &Arc<Self>, node: &Arc<Node>) -> Result<(), ClusterError> {
         _ = self.node.set(node.clone());
-        let (cluster, lacking) = (self.clone(), node.clone());
-        let thread = Builder::new().name("weir-install".to_owned());
-        let take_over = move || files::take_over_all(&cluster, &lacking);
-        thread.spawn(take_over).map_err(ClusterError::Threads)?;
+        node.sessions().set_timeout(self.config.session_timeout_ms);
+        for number in 0..files::AT_ONCE {
+            let (cluster, node) = (self.clone(), node.clone());
+            let thread = Builder::new().name(format!("weir-install-{number}"));
+            let take_over = move || files::take_over_all(&cluster, &node);
+            thread.spawn(take_over).map_err(ClusterError::Threads)?;
+        }
         let (cluster, node) = (self.clone(), node.clone());
         let look_for_others = move || {
             let mut dialled = BTreeSet::new();
@@ -238,6 +243,13 @@ impl Cluster {
     /// What answers the requests that other nodes pass on.
     pub fn serve(&self, api: &Arc<Api>) {
         _ = self.api.set(api.clone());
+    }
+
+    /// As requests have set them, once the node takes requests.
+    pub(super) fn transfer_rates(&self) -> TransferRates {
+        let config = self.api.get().map(|api| api.config());
+        let config = config.as_ref().and_then(|config| config.cluster.as_ref());
+        config.unwrap_or(&self.config).transfer_rates
     }
 
     pub(super) fn say_refused(&self, from: &str, error: &std::io::Error) {

@@ -1,13 +1,13 @@
 //! The streams that this node sends on: one to each other node, made anew whenever it breaks.
 
-mod parts;
+mod line;
+pub(super) mod parts;
 
 use std::io;
 use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::BytesMut;
 use node::Node;
 use node::peers::Outbox;
 use uuid::Uuid;
@@ -15,6 +15,7 @@ use uuid::Uuid;
 use super::call::connect;
 use super::cluster::Cluster;
 use super::hello::{self, Purpose};
+use line::Line;
 
 /// Between two tries to connect.
 const PAUSE: Duration = Duration::from_millis(300);
@@ -22,8 +23,6 @@ const PAUSE: Duration = Duration::from_millis(300);
 const HASTE: Duration = Duration::from_millis(10);
 /// So many of those.
 const MAX_HASTY: u32 = 20;
-/// A buffer that a large batch has made larger than this is given back.
-const USUAL_BUFFER: usize = 4 << 20;
 /// A connection ends when the other side has acknowledged nothing for so long.
 #[cfg(target_os = "linux")]
 const UNACKNOWLEDGED_MS: u32 = 3_000;
@@ -48,7 +47,7 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
             }
         });
         match greeted {
-            Ok((mut stream, life)) => {
+            Ok((stream, life)) => {
                 if known.replace(life).is_some_and(|known| known != life) {
                     node.peer_died(peer);
                 }
@@ -56,7 +55,7 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
                 let begun = Instant::now();
                 let outbox = node.connect_peer(peer);
                 tracing::info!(peer, %address, "connected to another node");
-                let ended = send(cluster, &mut stream, &outbox);
+                let ended = send(cluster, stream, &outbox);
                 node.disconnect_peer(peer, &outbox);
                 if !cluster.is_ending() {
                     let reason = ended
@@ -92,21 +91,13 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
     }
 }
 
-fn send(cluster: &Cluster, stream: &mut TcpStream, outbox: &Outbox) -> io::Result<()> {
+fn send(cluster: &Cluster, stream: TcpStream, outbox: &Outbox) -> io::Result<()> {
     #[cfg(target_os = "linux")]
-    rustix::net::sockopt::set_tcp_user_timeout(&*stream, UNACKNOWLEDGED_MS)?;
-    let (mut buffer, mut in_files) = (BytesMut::new(), Vec::new());
-    while !cluster.is_ending() {
-        if outbox.take_in_parts(&mut buffer, &mut in_files) {
-            parts::send(stream, &buffer, &in_files)?;
-            in_files.clear();
-            buffer.clear();
-            if buffer.capacity() > USUAL_BUFFER {
-                buffer = BytesMut::new();
-            }
-        } else if !outbox.wait(Duration::from_millis(500)) {
-            return Ok(());
-        }
+    rustix::net::sockopt::set_tcp_user_timeout(&stream, UNACKNOWLEDGED_MS)?;
+    let line = Arc::new(Line::new(stream));
+    outbox.set_courier(line.clone());
+    while !cluster.is_ending() && outbox.wait(Duration::from_millis(500)) {
+        line.send(outbox)?;
     }
     Ok(())
 }

@@ -1,36 +1,70 @@
-//! The files of a partition on their way from its leader to a replica that lacks them: the manifest as the answer of a call, then the
-//! segments one behind the other, each with the CRC32C of its bytes.
+//! The files of a partition on their way from its leader to a replica that lacks them. The manifest is the answer of a call; on the
+//! same connection the replica then asks for one range after the other, each answered by its length, u32, and its bytes.
+
+mod rate;
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
+use consensus::Offer;
 use node::Node;
-use node::peers::Manifest;
-use storage::disk::read_exact_at;
+use node::peers::{InstallError, Manifest, Source};
+use serde::{Deserialize, Serialize};
 use storage::journal::GroupId;
+use storage::log::{Beginning, Outline, Slice};
+use tokio::sync::Semaphore;
 
 use super::call::{self, Answer, Question, connect};
 use super::cluster::Cluster;
+use super::dial::parts;
 use super::hello::{self, Purpose};
+use rate::{Rate, Side};
 
-/// Bytes that are read and sent at once.
-const PIECE: usize = 1 << 20;
-/// A transfer that stands still for so long is given up.
-const PATIENCE: Duration = Duration::from_secs(20);
-/// Between two looks for something to take over.
-const PAUSE: Duration = Duration::from_millis(200);
+/// Transfers that a node takes at a time, and as many that it sends.
+pub(super) const AT_ONCE: usize = 2;
+/// A transfer that stands still for so long is given up. Either side may have to read a whole segment before it goes on.
+const PATIENCE: Duration = Duration::from_secs(60);
+/// Between two looks whether the cluster is left.
+const LOOK: Duration = Duration::from_millis(500);
+/// Bytes that are sent before other threads get their turn.
+const SENT_AT_ONCE: u64 = 128 << 10;
+
+/// What all transfers of a node share.
+#[derive(Debug)]
+pub(super) struct Transfers {
+    sending: Semaphore,
+    taken: Rate,
+    sent: Rate,
+}
+
+impl Default for Transfers {
+    fn default() -> Self {
+        Transfers {
+            sending: Semaphore::new(AT_ONCE),
+            taken: Rate::new(Side::Follower),
+            sent: Rate::new(Side::Leader),
+        }
+    }
+}
+
+/// What a replica asks about a segment of the manifest.
+#[derive(Debug, Serialize, Deserialize)]
+enum Ask {
+    /// Whether it begins so; answered by a byte.
+    Begins { len: u64, crc: u32 },
+    /// For some of these bytes, from the first on.
+    Range { position: u64, len: u64 },
+    /// That it is verified; not answered.
+    Doubt,
+}
 
 /// Takes over what this node's replicas lack, one after the other, until the cluster is left.
 pub(super) fn take_over_all(cluster: &Arc<Cluster>, node: &Arc<Node>) {
     while !cluster.is_ending() {
-        let Some((group, leader)) = node.next_install() else {
-            cluster.pause(PAUSE);
-            continue;
-        };
-        if let Err(error) = take_over(cluster, node, group, leader)
+        if let Some((group, leader)) = node.next_install(LOOK)
+            && let Err(error) = take_over(cluster, node, group, leader)
             && let Some(repeated) = node.may_say("taking over a replica", &error)
         {
             tracing::warn!(?group, leader, %error, repeated, "the files of a replica are asked for again");
@@ -38,68 +72,152 @@ pub(super) fn take_over_all(cluster: &Arc<Cluster>, node: &Arc<Node>) {
     }
 }
 
-fn take_over(cluster: &Cluster, node: &Node, group: GroupId, leader: i32) -> io::Result<()> {
+fn take_over(cluster: &Cluster, node: &Node, group: GroupId, leader: i32) -> Result<(), InstallError> {
+    if let Some((manifest, stream)) = ask_for_manifest(cluster, group, leader)? {
+        let mut leader = Leader {
+            cluster,
+            group,
+            stream,
+            segments: &manifest.segments,
+            coming: 0,
+        };
+        node.take_over(group, &manifest, &mut leader)?;
+    }
+    Ok(())
+}
+
+/// `None`: not now. The leader says again that files are missing.
+fn ask_for_manifest(cluster: &Cluster, group: GroupId, leader: i32) -> io::Result<Option<(Manifest, TcpStream)>> {
     let address = cluster.address_of(leader).ok_or(io::ErrorKind::NotFound)?;
     let mut stream = connect(&address)?;
     hello::dial(&mut stream, &cluster.identity(), Purpose::Call, cluster.secret())?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    be_patient(&stream)?;
     let question = Question::Files {
         topic_id: group.topic_id,
         partition: group.partition,
     };
     call::write(&mut stream, &question, &[])?;
-    let manifest = match call::read(&mut stream)? {
-        (Answer::Done { .. }, manifest) => Manifest::decode(manifest).ok_or(io::ErrorKind::InvalidData)?,
-        (Answer::Later(reason), _) => return Err(io::Error::other(reason)),
-        _ => return Err(io::ErrorKind::InvalidData.into()),
-    };
-    let Some(incoming) = node.begin_install(group, &manifest) else {
-        return Ok(());
-    };
-    let mut incoming = incoming.map_err(io::Error::other)?;
-    let mut piece = vec![0; PIECE];
-    for &(base, end, size) in &manifest.segments {
-        incoming.begin_segment(base, end, size).map_err(io::Error::other)?;
-        let (mut left, mut crc) = (size, 0);
-        while left > 0 {
-            let piece = &mut piece[..left.min(PIECE as u64) as usize];
-            stream.read_exact(piece)?;
-            crc = crc32c::crc32c_append(crc, piece);
-            incoming.write(piece).map_err(io::Error::other)?;
-            left -= piece.len() as u64;
+    match call::read(&mut stream)? {
+        (Answer::Done { .. }, manifest) => {
+            let manifest = Manifest::decode(manifest).ok_or(io::ErrorKind::InvalidData)?;
+            Ok(Some((manifest, stream)))
         }
-        let mut sent = [0; 4];
-        stream.read_exact(&mut sent)?;
-        if u32::from_be_bytes(sent) != crc {
-            return Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                "a segment has changed on its way",
-            ));
-        }
+        (Answer::Later(_), _) => Ok(None),
+        (Answer::Refused(reason), _) => Err(io::Error::other(reason)),
+        _ => Err(io::ErrorKind::InvalidData.into()),
     }
-    let segments = incoming.finish(manifest.end, &manifest.epochs);
-    node.install(group, &manifest, segments.map_err(io::Error::other)?);
-    Ok(())
 }
 
-/// Sends a replica what it lacks.
-pub(super) fn send(node: Option<&Node>, stream: &mut TcpStream, group: GroupId) -> io::Result<()> {
-    let Some(offer) = node.and_then(|node| node.offer(group)) else {
+fn be_patient(stream: &TcpStream) -> io::Result<()> {
+    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_write_timeout(Some(PATIENCE))
+}
+
+/// The other end of a connection on which a manifest has come.
+struct Leader<'a> {
+    cluster: &'a Cluster,
+    group: GroupId,
+    stream: TcpStream,
+    segments: &'a [Outline],
+    /// Bytes of the last range that are still to be read.
+    coming: u64,
+}
+
+impl Leader<'_> {
+    fn ask(&mut self, segment: usize, ask: Ask) -> io::Result<()> {
+        io::copy(
+            &mut (&self.stream).take(std::mem::take(&mut self.coming)),
+            &mut io::sink(),
+        )?;
+        call::write(&mut self.stream, &(segment, ask), &[])
+    }
+
+    fn answer<const N: usize>(&mut self) -> io::Result<[u8; N]> {
+        let mut answer = [0; N];
+        self.stream.read_exact(&mut answer).map(|()| answer)
+    }
+}
+
+impl Source for Leader<'_> {
+    fn begins_with(&mut self, segment: usize, Beginning { len, crc }: Beginning) -> io::Result<bool> {
+        self.ask(segment, Ask::Begins { len, crc })?;
+        Ok(self.answer()? == [1])
+    }
+
+    fn read(&mut self, segment: usize, position: u64, piece: &mut [u8]) -> io::Result<usize> {
+        if self.coming == 0 {
+            let left = self.segments[segment].size - position;
+            let len = self.cluster.transfers.taken.allow(self.cluster, self.group, left)?;
+            self.ask(segment, Ask::Range { position, len })?;
+            self.coming = u32::from_be_bytes(self.answer()?).into();
+            if !(1..=len).contains(&self.coming) {
+                return Err(io::ErrorKind::InvalidData.into());
+            }
+            self.cluster
+                .transfers
+                .taken
+                .count(self.cluster, self.group, self.coming);
+        }
+        // A transfer would keep a core for milliseconds at a time, and clients waiting for it.
+        std::thread::yield_now();
+        let len = piece.len().min(self.coming as usize);
+        self.stream.read_exact(&mut piece[..len])?;
+        self.coming -= len as u64;
+        Ok(len)
+    }
+
+    fn doubt(&mut self, segment: usize) {
+        // Else it is told after the next try.
+        _ = self.ask(segment, Ask::Doubt);
+    }
+}
+
+/// Sends a replica what it lacks, until it hangs up.
+pub(super) fn send(cluster: &Cluster, stream: &mut TcpStream, group: GroupId) -> io::Result<()> {
+    let Ok(_place) = cluster.transfers.sending.try_acquire() else {
+        return call::write(stream, &Answer::Later("it sends other files".to_owned()), &[]);
+    };
+    let Some(mut offer) = cluster.node().and_then(|node| node.offer(group)) else {
         return call::write(stream, &Answer::Later("it offers no files for now".to_owned()), &[]);
     };
-    let manifest: Bytes = Manifest::of(&offer).encode();
-    call::write(stream, &Answer::Done { applied: offer.end }, &manifest)?;
-    let mut piece = vec![0; PIECE];
-    for segment in &offer.segments {
-        let (mut at, mut crc) = (0, 0);
-        while at < segment.size() {
-            let piece = &mut piece[..(segment.size() - at).min(PIECE as u64) as usize];
-            read_exact_at(&**segment.file(), piece, at)?;
-            crc = crc32c::crc32c_append(crc, piece);
-            stream.write_all(piece)?;
-            at += piece.len() as u64;
+    be_patient(stream)?;
+    call::write(
+        stream,
+        &Answer::Done { applied: offer.end },
+        &Manifest::of(&offer).encode(),
+    )?;
+    loop {
+        match call::read(stream)?.0 {
+            (segment, Ask::Begins { len, crc }) => {
+                stream.write_all(&[offer.begins_with(segment, Beginning { len, crc })?.into()])?;
+            }
+            (segment, Ask::Range { position, len }) => {
+                let len = cluster.transfers.sent.allow(cluster, group, len)?;
+                cluster.transfers.sent.count(cluster, group, len);
+                send_range(stream, range_of(&offer, segment, position, len)?)?;
+            }
+            (segment, Ask::Doubt) => offer.doubt(segment),
         }
-        stream.write_all(&crc.to_be_bytes())?;
+    }
+}
+
+fn range_of(offer: &Offer, segment: usize, position: u64, len: u64) -> io::Result<Slice> {
+    let segment = offer.segments.get(segment);
+    let segment = segment.filter(|(outline, _)| position.saturating_add(len) <= outline.size);
+    let file = segment.ok_or(io::ErrorKind::InvalidInput)?.1.clone();
+    Ok(Slice { file, position, len })
+}
+
+fn send_range(stream: &mut TcpStream, range: Slice) -> io::Result<()> {
+    stream.write_all(&(range.len as u32).to_be_bytes())?;
+    for sent in (0..range.len).step_by(SENT_AT_ONCE as usize) {
+        let piece = Slice {
+            file: range.file.clone(),
+            position: range.position + sent,
+            len: SENT_AT_ONCE.min(range.len - sent),
+        };
+        parts::send(stream, &[], &[(0, piece)])?;
+        std::thread::yield_now();
     }
     Ok(())
 }

@@ -111,7 +111,7 @@ fn greet(cluster: &Arc<Cluster>, mut stream: TcpStream, place: Place) -> io::Res
             return call::write(&mut stream, &Answer::Refused(reason), &[]);
         }
         if let Question::Files { topic_id, partition } = question {
-            return files::send(cluster.node().as_deref(), &mut stream, GroupId { topic_id, partition });
+            return files::send(cluster, &mut stream, GroupId { topic_id, partition });
         }
         if matches!(question, Question::Register { .. })
             && let Some(reason) = cluster.streams().twin(&peer)

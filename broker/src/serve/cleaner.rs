@@ -10,8 +10,8 @@ use arc_swap::ArcSwap;
 use parking_lot::{Condvar, Mutex};
 use uuid::Uuid;
 
-use super::pace::{LOOK, Pace};
 use crate::config::{BrokerConfig, CleanerConfig};
+use crate::pace::{LOOK, Pace};
 use node::{CleanRound, CleanerSettings, Node};
 
 /// The shortest time between two looks for a log to be cleaned, whatever `log.cleaner.backoff.ms` says: a look is not for

@@ -13,7 +13,6 @@ mod escape;
 mod listen;
 mod logging;
 mod notify;
-mod pace;
 mod quotas;
 mod reachable;
 mod readiness;

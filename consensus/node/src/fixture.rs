@@ -159,6 +159,8 @@ fn settings(log: LogConfig) -> PartitionSettings {
         flush_messages: u64::MAX,
         max_uncommitted_bytes: 64 << 20,
         in_sync: crate::InSyncRules::default(),
+        catch_up: crate::CatchUpRules::BY_ENTRIES,
+        followers_serve: false,
     }
 }
 

@@ -37,7 +37,7 @@ pub use metadata::log::{
 pub use node::{Node, TopicObserver, TopicSettings};
 pub use partition::directory::{count_strays, is_partition_name, strays_of, tagged_strays, topic_id_of};
 pub use partition::{
-    Commit, Committed, Gate, InSyncRules, Isolation, Leader, LocalTopic, Located, Locator, Partition,
+    CatchUpRules, Commit, Committed, Gate, InSyncRules, Isolation, Leader, LocalTopic, Located, Locator, Partition,
     PartitionSettings, RowCheck, SeenFollower, TopicKey, TopicMap, Topics, Visible,
 };
 pub use repeats::Repeats;

@@ -1,14 +1,13 @@
 //! A node: its parts, and what they do together.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
 use arc_swap::Guard;
 use consensus::{Append, AppendError};
-use parking_lot::Mutex;
 use storage::disk::{Disk, NoRoom};
-use storage::journal::{GroupId, Journal};
+use storage::journal::Journal;
 use storage::log::LogError;
 use storage::record_batch::ProducedBatch;
 use tokio::sync::watch;
@@ -23,7 +22,7 @@ use crate::metadata::known::Metadata;
 use crate::metadata::log::{MetadataError, Proposal};
 use crate::metadata::reconcile::Reconciler;
 use crate::partition::{Held, Locator, Partition, PartitionSettings, TopicMap};
-use crate::peers::{Office, Peers, Renewed, Sessions, Strand, TellAll};
+use crate::peers::{Changes, Installs, Office, Peers, Renewed, Sessions, Strand, TellAll};
 use crate::start::data_dir::Meta;
 use crate::trouble::{Trouble, TroubleKind};
 use crate::upkeep::{Cleaner, DeleteRecordsError, Idle, Removals, Retention, Room, Schedule, Scrubber};
@@ -65,8 +64,8 @@ pub struct Node {
     pub(crate) peers: Arc<Peers>,
     pub(crate) sessions: Sessions,
     pub(crate) tell_all: TellAll,
-    /// Partitions whose replicas here lack files, and who leads them.
-    pub(crate) lacking: Mutex<BTreeMap<GroupId, i32>>,
+    pub(crate) installs: Installs,
+    pub(crate) changes: Changes,
     pub(crate) office: Arc<Office>,
     pub(crate) strand: Strand,
     pub(crate) renewed: Renewed,
@@ -241,7 +240,11 @@ impl Node {
         urgency: Urgency,
         append: impl FnOnce(&Partition, &ProducedBatch, i64) -> Result<Append, AppendError>,
     ) -> Result<Append, AppendError> {
-        let append = append(partition, batch, self.ground.clock.wall_ms())?;
+        let append = || append(partition, batch, self.ground.clock.wall_ms());
+        let append = match partition.has_company() {
+            true => self.peers.appending(urgency, append)?,
+            false => append()?,
+        };
         // Of a repeat nothing was written.
         if let Append::Written(_) = &append {
             self.room.take(batch.bytes.len());
@@ -320,6 +323,7 @@ impl Node {
         if self.meta.place.is_some() && self.schedule.members.is_due(now) {
             self.room.measure();
             self.change_metadata_members();
+            self.hurry_changes();
         }
         if self.schedule.slow.is_due(now) {
             self.room.measure();

@@ -42,6 +42,9 @@ impl Storage for RaftLog {
         );
         // Only what is sent to a follower can wait for a read.
         let is_sent = context.can_async();
+        if is_sent && low == 1 && self.first_sent() > 1 {
+            return Err(raft::Error::Store(StorageError::Compacted));
+        }
         let mut entries = if self.slot(low).is_some() {
             let front = self.ring.front().map_or(low, |slot| slot.entry.index);
             let range = (low - front) as usize..(high - front) as usize;

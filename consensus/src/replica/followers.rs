@@ -2,7 +2,7 @@
 
 use raft::StateRole;
 
-use super::{Core, ELECTION_TICKS, Membership, MembershipChange, Replica, State};
+use super::{Core, ELECTION_TICKS, HEARTBEAT_TICKS, Membership, MembershipChange, Replica, State};
 use crate::error::ReplicaError;
 use crate::member::node_of;
 
@@ -105,6 +105,23 @@ impl Replica {
 }
 
 impl Core {
+    /// At each tick. Heartbeats also tell what is committed, and bring back what was lost: while a follower lacks either, there is
+    /// another one between two of Raft's.
+    pub(super) fn beat_between(&mut self) {
+        let raft = &self.node.raft;
+        if raft.state != StateRole::Leader || raft.heartbeat_elapsed() != HEARTBEAT_TICKS / 2 {
+            return;
+        }
+        let last = raft.raft_log.last_index();
+        if raft
+            .prs()
+            .iter()
+            .any(|(member, known)| *member != raft.id && known.committed_index < last)
+        {
+            self.node.ping();
+        }
+    }
+
     /// From now on the last leader keeps nobody from voting, either.
     fn hasten_election(&mut self, place: usize) {
         let raft = &mut self.node.raft;

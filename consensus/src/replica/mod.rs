@@ -10,7 +10,7 @@
 //! count ([`Durability::Written`] waives the segments). No batch is written before every journal record of its group
 //! with a lower index is synced.
 //!
-//! Absent: a follower behind the log's beginning gets nothing here.
+//! Absent: how the files of an [`Offer`] get to a follower.
 
 mod caching;
 mod clean;
@@ -107,6 +107,8 @@ pub struct OpenReplica<'a> {
     pub durability: Durability,
     /// Bytes that may be appended and not yet committed.
     pub max_uncommitted_bytes: u64,
+    /// Of a log with so many bytes a member that has nothing gets files, and not entries: see [`Replica::offer`].
+    pub files_from_bytes: u64,
 }
 
 /// One replica.
@@ -233,6 +235,7 @@ impl Replica {
         let end = log.end();
         let start = log.first_uncleaned();
         let mut raft_log = RaftLog::new(log, open.state, conf_state, last_index)?;
+        raft_log.files_from_bytes = open.files_from_bytes;
         let mut cache = Cache::new(
             open.state.caching.unwrap_or_default(),
             open.journal.written(),
@@ -431,6 +434,7 @@ impl Replica {
             core.tries_refused = true;
             if core.node.raft.state == StateRole::Leader || core.is_persisted() {
                 core.node.tick();
+                core.beat_between();
             }
             core.pump()
         })
@@ -454,6 +458,13 @@ impl Replica {
             core.durability = durability;
             core.pump()
         })
+    }
+
+    /// Whether followers are told at once what is committed, or with the next append or heartbeat, which saves half of the messages.
+    pub fn set_tells_commits(&mut self, at_once: bool) {
+        if let State::Up(core) = &mut self.state {
+            core.node.skip_bcast_commit(!at_once);
+        }
     }
 
     /// The writing half of the log, for what is not Raft's (settings, retention).
@@ -536,7 +547,8 @@ impl Replica {
 }
 
 const ELECTION_TICKS: usize = 10;
-const HEARTBEAT_TICKS: usize = 2;
+/// Of a group in which all have everything; in another one heartbeats come twice as often.
+const HEARTBEAT_TICKS: usize = 4;
 /// Bytes of descriptors in one message; the batches that they name are bounded apart.
 const MAX_MESSAGE_BYTES: u64 = 1 << 20;
 /// Messages with entries on their way to one follower.

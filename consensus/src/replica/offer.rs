@@ -1,10 +1,12 @@
-//! What a member gets that is behind the beginning of the leader's log: whole files, up to a place where the log goes on in entries.
+//! What a member gets that is behind the beginning of the leader's log, or has nothing of a large one: files, up to a place where the
+//! log goes on in entries.
 
 use std::sync::Arc;
 
 use raft::StateRole;
+use storage::disk::DiskFile;
 use storage::journal::EpochStart;
-use storage::log::Segment;
+use storage::log::{LogPosition, LogReader, Outline};
 
 use super::membership::encode_membership;
 use super::{Core, Replica, State};
@@ -13,7 +15,9 @@ use crate::error::ReplicaError;
 /// The committed log below a place.
 #[derive(Debug, Clone)]
 pub struct Offer {
-    /// Where it ends: a segment begins there.
+    /// Index and term of the entry that a member needs to go on without files.
+    pub needed: (u64, u64),
+    /// Where it ends: for who takes it a segment begins there.
     pub end: i64,
     /// The index of the last entry below, and its term.
     pub index: u64,
@@ -23,8 +27,10 @@ pub struct Offer {
     pub members: Vec<u8>,
     /// See `members`.
     pub members_index: u64,
-    /// All segments below, which stay as they are.
-    pub segments: Vec<Arc<Segment>>,
+    /// All segments below, the last one as far as it lies below. Those bytes stay as they are.
+    pub segments: Vec<(Outline, Arc<dyn DiskFile>)>,
+    /// The log that they are of.
+    pub reader: Arc<LogReader>,
     /// Where the terms below began.
     pub epochs: Vec<EpochStart>,
     /// The first offset that can be read.
@@ -36,14 +42,13 @@ pub struct Offer {
 }
 
 impl Replica {
-    /// Members that the leader has no entries for any more, since the last call.
+    /// Members that get no entries before they have files, since the last call.
     pub fn take_lagging(&mut self) -> Vec<u64> {
         self.run(|core| Ok(core.raft_log().take_lagging())).unwrap_or_default()
     }
 
-    /// Offers what lies below the last segment that begins in the committed part of the log: all behind it goes as entries. A leader
-    /// that cannot commit anything has to have something to offer, for it may need the one that lags for that. `None`: this replica
-    /// does not lead.
+    /// Offers what is committed and synced: all behind it goes as entries. A leader that cannot commit anything has to have something
+    /// to offer, for it may need the one that lags for that. `None`: this replica does not lead.
     pub fn offer(&mut self) -> Result<Option<Offer>, ReplicaError> {
         self.run(|core| Ok(core.offer()))
     }
@@ -63,11 +68,15 @@ impl Core {
             return None;
         }
         let raft_log = self.node.store();
+        let reader = raft_log.log.reader();
         // What is only cached may be lost by all before the files are in their place.
-        let committed = raft_log.log.reader().high_watermark().offset.min(self.synced.1.offset);
-        let anchors = raft_log.anchored().filter(|base| *base <= committed);
-        let known = anchors.filter_map(|base| Some((base, raft_log.anchor_of(base)?)));
-        let (end, (index, term)) = known.filter(|(_, (index, _))| *index <= self.applied).last()?;
+        let (index, place) = match self.synced {
+            (index, place) if index < self.applied => (index, place),
+            _ => (self.applied, reader.high_watermark()),
+        };
+        let (end, term) = (place.offset, raft_log.term_at(index)?);
+        let needed = raft_log.first_sent() - 1;
+        let needed = (needed, raft_log.term_at(needed).filter(|_| needed <= index)?);
         let (producers, producers_from) = match raft_log.log.producers_below(end) {
             Ok(producers) => producers,
             Err(error) => {
@@ -75,16 +84,15 @@ impl Core {
                 return None;
             }
         };
-        let reader = raft_log.log.reader();
-        let segments = reader.segments();
-        let below = segments.iter().filter(|segment| segment.base_offset() < end);
         Some(Offer {
+            needed,
             end,
             index,
             term,
             members: encode_membership(&raft_log.conf_state),
             members_index: self.applied.max(raft_log.members_index),
-            segments: below.cloned().collect(),
+            segments: segments_below(reader, place),
+            reader: reader.clone(),
             epochs: reader.epoch_starts(end),
             // What the group has deleted is gone, though this replica may still have to note that.
             start_offset: reader.start_offset().max(self.log_start.wanted()).min(end),
@@ -92,4 +100,23 @@ impl Core {
             producers_from,
         })
     }
+}
+
+fn segments_below(reader: &LogReader, end: LogPosition) -> Vec<(Outline, Arc<dyn DiskFile>)> {
+    let segments = reader.segments();
+    let below = &segments[..segments.partition_point(|segment| segment.base_offset() < end.offset)];
+    let ends = below.iter().skip(1).map(|next| next.base_offset()).chain([end.offset]);
+    let outlined = below.iter().zip(ends).map(|(segment, end_offset)| {
+        let stamps = segment.cleaned().map(|cleaned| cleaned.stamps);
+        // A place in a segment that the cleaner has replaced since is its end.
+        let is_cut = segment.base_offset() == end.segment_base && stamps.is_none();
+        let outline = Outline {
+            base_offset: segment.base_offset(),
+            end_offset,
+            size: if is_cut { end.position } else { segment.size() },
+            stamps,
+        };
+        (outline, segment.file().clone())
+    });
+    outlined.collect()
 }

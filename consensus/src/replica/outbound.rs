@@ -36,6 +36,8 @@ pub struct Outbound {
     bytes: usize,
     /// The member has taken what it was sent before.
     is_flowing: bool,
+    /// Its batches were written just now: they are not committed yet.
+    is_fresh: bool,
 }
 
 impl Outbound {
@@ -54,6 +56,11 @@ impl Outbound {
         HEAD + self.bytes
     }
 
+    /// Whether it can be sent without a wait for the disk, and in little time.
+    pub fn is_light(&self) -> bool {
+        self.bytes == 0 || (self.is_fresh && self.bytes < UNREAD_FROM)
+    }
+
     /// Takes in the append that comes next, if that goes on where this one ends; else it is given back. Together they are what the
     /// leader could have sent in the place of the second.
     pub fn join(&mut self, mut next: Outbound) -> Option<Outbound> {
@@ -69,6 +76,7 @@ impl Outbound {
         self.places.append(&mut next.places);
         self.bytes += next.bytes;
         self.is_flowing &= next.is_flowing;
+        self.is_fresh &= next.is_fresh;
         None
     }
 
@@ -208,6 +216,7 @@ impl Core {
         let places = named.map(|entry| self.place_of(entry)).collect();
         let reader = self.node.store().log.reader().clone();
         Outbound {
+            is_fresh: is_flowing && message.index >= self.node.raft.raft_log.committed,
             message,
             reader,
             places,

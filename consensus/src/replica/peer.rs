@@ -31,6 +31,15 @@ pub struct PeerMessage {
     pub batches: Vec<Bytes>,
 }
 
+impl PeerMessage {
+    /// If it gives a vote: the member that does, and in which term for whom.
+    pub fn vote(&self) -> Option<(u64, (u64, u64))> {
+        let message = &self.message;
+        let is_vote = message.msg_type == MessageType::MsgRequestVoteResponse && !message.reject;
+        is_vote.then_some((message.from, (message.term, message.to)))
+    }
+}
+
 /// A batch that is in Raft's log, and not yet in the segment.
 pub(crate) struct Queued {
     entry: u64,
@@ -95,9 +104,16 @@ impl Core {
     /// Raft may take the next entry for a follower to be one that it has already, and would send that for nothing; or one
     /// from before the log's beginning, though the follower has more than it could report: then it is asked for that.
     fn go_on_behind(&mut self, follower: u64) {
-        let first = self.node.store().first();
-        if let Some(progress) = self.node.raft.mut_prs().get_mut(follower) {
-            progress.next_idx = progress.next_idx.max(progress.matched + 1).max(first);
+        let Some(known) = self.node.raft.prs().get(follower) else {
+            return;
+        };
+        let raft_log = self.node.store();
+        let next = match known.next_idx.max(known.matched + 1) {
+            1 => raft_log.first_sent(),
+            next => next.max(raft_log.first()),
+        };
+        if let Some(known) = self.node.raft.mut_prs().get_mut(follower) {
+            known.next_idx = next;
         }
     }
 

@@ -74,8 +74,7 @@ impl Core {
         self.by_vote.append(&mut ready.take_messages());
         let mut answers = ready.take_persisted_messages();
         self.tell_doubt(&mut answers);
-        let (by_vote, messages): (Vec<_>, Vec<_>) = answers.into_iter().partition(promises_only_vote);
-        self.by_vote.extend(by_vote);
+        self.by_vote.extend(answers.extract_if(.., |it| promises_only_vote(it)));
         self.send_by_vote();
         let committed = ready.take_committed_entries();
         self.node.advance_append_async(ready);
@@ -87,7 +86,7 @@ impl Core {
             has_own,
             last_entry,
             is_overruled,
-            messages,
+            messages: answers,
         });
         self.apply(&committed)?;
         Ok(())

@@ -72,6 +72,19 @@ impl BatchReader {
         Ok(batches)
     }
 
+    /// The same from the batch on that begins at a byte. Whether that one has the right offset is for the caller to know.
+    pub(super) fn at(segment: Arc<Segment>, position: u64, end_offset: i64, chunk: usize) -> Self {
+        let mut batches = BatchReader::whole(segment, end_offset, chunk);
+        batches.position = position;
+        batches.place.is_known = false;
+        batches
+    }
+
+    /// The byte at which the next batch begins.
+    pub(super) fn position(&self) -> u64 {
+        self.position
+    }
+
     /// The next batch. What is bad is read again, past the page cache: it is the disk that is judged, not one read of it.
     /// Who began in the middle is given the batches from the segment's beginning on then: where the good ones end shows only
     /// from there.

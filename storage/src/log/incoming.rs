@@ -1,35 +1,83 @@
 //! A log that is taken over from another replica: written beside the directory whose place it will take.
 //!
-//! Nothing of it counts before the journal says so. Each batch is checked as it comes, and the segments are noted as those that a
-//! cleaner writes are: Raft has no entries of them here.
+//! Nothing of it counts before the journal says so. Each batch is checked as it comes, with what lies outside of its checksum, and the
+//! segments are noted as those that a cleaner writes are: Raft has no entries of them here.
+//!
+//! A transfer that broke off can go on with the files that it has left: they are read and checked as if they came again.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::batch_reader::Place;
 use super::error::LogError;
-use super::files::{LEADER_EPOCH_CHECKPOINT, LOG, LogFiles, SNAPSHOT};
+use super::files::{LEADER_EPOCH_CHECKPOINT, LOG, LogFiles, SNAPSHOT, parse_name};
 use super::segment::create_or_empty;
-use crate::disk::{Disk, DiskFile, write_all_at};
+use crate::disk::{Disk, DiskFile, read_exact_at, write_all_at};
 use crate::journal::{CleanedSegment, EpochStart};
 use crate::leader_epochs::LeaderEpochs;
 use crate::planted::{Bug, is_planted};
 use crate::producer_state::ProducerStates;
-use crate::record_batch::{BatchHeader, verify_crc};
+use crate::record_batch::{BatchHeader, HEADER_LEN, verify_crc};
 
 /// What the name of such a directory ends in.
 pub const INSTALL: &str = "install";
-/// Bytes that are written at once.
-const WRITTEN_AT_ONCE: usize = 1 << 20;
+/// Bytes that are read at once.
+const READ_AT_ONCE: u64 = 256 << 10;
+/// Bytes that are synced at once: the syncs of other logs on the disk may have to wait for them.
+const SYNCED_AT_ONCE: u64 = 16 << 20;
+
+/// A segment as the replica that has it announces it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Outline {
+    /// The offset in its name.
+    pub base_offset: i64,
+    /// Where the next one begins.
+    pub end_offset: i64,
+    /// Its bytes.
+    pub size: u64,
+    /// Of one whose offsets may have gaps: see [`CleanedSegment::stamps`].
+    pub stamps: Option<u32>,
+}
+
+/// The first bytes of a file, known by their checksum.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Beginning {
+    /// How many.
+    pub len: u64,
+    /// Their CRC32C.
+    pub crc: u32,
+}
+
+impl Beginning {
+    /// Reads so many bytes of a file.
+    pub fn of(file: &dyn DiskFile, len: u64) -> io::Result<Self> {
+        let mut crc = 0;
+        for piece in pieces(file, len) {
+            crc = crc32c::crc32c_append(crc, &piece?);
+        }
+        Ok(Beginning { len, crc })
+    }
+}
+
+/// Why a log is not taken over.
+#[derive(Debug, thiserror::Error)]
+pub enum IncomingError {
+    /// What the other replica has sent cannot be: its log may be damaged.
+    #[error("another replica sent {0}")]
+    Wrong(String),
+    /// The disk here.
+    #[error(transparent)]
+    Disk(#[from] LogError),
+}
 
 /// A log on its way.
 pub struct IncomingLog {
     files: LogFiles,
-    /// Whole segments.
+    /// Whole segments, which are synced.
     segments: Vec<CleanedSegment>,
     current: Option<Current>,
-    written: Vec<Arc<dyn DiskFile>>,
-    epoch: i32,
+    epochs: LeaderEpochs,
     /// What is remembered of producers, from `producers_from` on by the batches that come.
     producers: ProducerStates,
     producers_from: i64,
@@ -39,17 +87,17 @@ pub struct IncomingLog {
 
 /// The segment that is being written.
 struct Current {
-    base: i64,
-    end: i64,
-    size: u64,
+    outline: Outline,
     file: Arc<dyn DiskFile>,
     path: PathBuf,
     place: Place,
-    offset: i64,
+    /// Bytes of the batches that were checked.
+    checked: u64,
+    /// Bytes that the file has, and those of them that are synced.
     written: u64,
-    /// What was checked and is not written yet, then a part of a batch.
-    buffer: Vec<u8>,
-    checked: usize,
+    synced: u64,
+    /// The beginning of the next batch.
+    rest: Vec<u8>,
 }
 
 /// Where a partition's log is written that comes from another replica.
@@ -58,130 +106,147 @@ pub fn install_dir(dir: &Path) -> PathBuf {
 }
 
 impl IncomingLog {
-    /// Begins one for the partition of this directory, in place of what an earlier try has left. `producers` is what was remembered
-    /// of them at `producers_from`, where the log is that long.
+    /// Begins one for the partition of this directory. Of what an earlier try has left, the files of the segments `kept` stay, which
+    /// are sorted: name some only if that try was [paused](Self::pause). `producers` is what was remembered of them at an offset.
     pub fn begin(
-        disk: &Arc<dyn Disk>,
-        dir: &Path,
-        producers: &[u8],
-        producers_from: i64,
+        files: &LogFiles,
+        kept: &[Outline],
+        epochs: &[EpochStart],
+        (producers, producers_from): (&[u8], i64),
         now_ms: i64,
-    ) -> Result<Self, LogError> {
-        let dir = install_dir(dir);
+    ) -> Result<Self, IncomingError> {
         let producers = ProducerStates::decode_snapshot(producers, usize::MAX)
-            .map_err(|error| refused(&dir, &format!("an unreadable state of producers: {error}")))?;
-        match disk.remove_dir_all(&dir) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                return Err(LogError::io("remove", dir, error));
+            .map_err(|error| IncomingError::Wrong(format!("an unreadable state of producers: {error}")))?;
+        let mut starts = LeaderEpochs::default();
+        for epoch in epochs {
+            match i32::try_from(epoch.term) {
+                Ok(term) if epoch.start >= 0 => _ = starts.assign(term, epoch.start),
+                _ => return Err(IncomingError::Wrong(format!("an epoch that is none: {epoch:?}"))),
             }
-            _ => {}
         }
-        disk.create_dir_all(&dir)
-            .map_err(|error| LogError::io("create", &dir, error))?;
+        let dir = install_dir(&files.dir);
+        clear(&*files.disk, &dir, kept).map_err(|error| LogError::io("clear", &dir, error))?;
         Ok(IncomingLog {
-            files: LogFiles::new(disk.clone(), dir),
+            files: LogFiles::new(files.disk.clone(), dir),
             segments: Vec::new(),
             current: None,
-            written: Vec::new(),
-            epoch: 0,
+            epochs: starts,
             producers,
             producers_from,
             came_ms: now_ms,
         })
     }
 
-    /// The next segment comes: it has `size` bytes, and another one begins at `end`.
-    pub fn begin_segment(&mut self, base: i64, end: i64, size: u64) -> Result<(), LogError> {
-        let path = self.files.path(base, LOG);
-        let follows = self.segments.last().is_none_or(|last| last.end_offset == base);
-        if self.current.is_some() || !follows || base >= end {
-            return Err(refused(&path, "a segment that does not follow the one before"));
-        }
-        let file = create_or_empty(&*self.files.disk, &path).map_err(|error| LogError::io("create", &path, error))?;
-        self.current = Some(Current {
-            base,
-            end,
-            size,
-            file,
-            path,
-            place: Place::default(),
-            offset: base,
-            written: 0,
-            buffer: Vec::new(),
-            checked: 0,
+    /// What an earlier try has left of a segment, if that can be its beginning.
+    pub fn left_of(&self, outline: &Outline) -> Result<Option<Beginning>, LogError> {
+        let path = self.files.path(outline.base_offset, LOG);
+        let left = self.files.disk.open(&path).and_then(|file| {
+            let len = Some(file.len()?).filter(|len| (1..=outline.size).contains(len));
+            len.map(|len| Beginning::of(&*file, len)).transpose()
         });
-        match size {
-            0 => self.end_segment(),
-            _ => Ok(()),
+        match left {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            left => left.map_err(|error| LogError::io("read", path, error)),
         }
+    }
+
+    /// The next segment comes, but for so many bytes at its beginning that its file has already.
+    pub fn begin_segment(&mut self, outline: Outline, kept: u64) -> Result<(), IncomingError> {
+        let follows = self
+            .segments
+            .last()
+            .is_none_or(|it| it.end_offset == outline.base_offset);
+        if self.current.is_some() || !follows || !(0..outline.end_offset).contains(&outline.base_offset) {
+            return Err(wrong("a segment that does not follow the one before"));
+        }
+        let path = self.files.path(outline.base_offset, LOG);
+        let file = match kept {
+            0 => create_or_empty(&*self.files.disk, &path),
+            _ => self.files.disk.open(&path),
+        };
+        let file = file.map_err(|error| LogError::io("create", &path, error))?;
+        self.current = Some(Current {
+            outline,
+            file: file.clone(),
+            path: path.clone(),
+            place: Place::at(outline.base_offset),
+            checked: 0,
+            written: kept,
+            synced: kept,
+            rest: Vec::new(),
+        });
+        for piece in pieces(&*file, kept) {
+            self.write(&piece.map_err(|error| LogError::io("read", &path, error))?)?;
+        }
+        Ok(())
     }
 
     /// Takes the next bytes of the segment.
-    pub fn write(&mut self, bytes: &[u8]) -> Result<(), LogError> {
-        let current = self
-            .current
-            .as_mut()
-            .ok_or_else(|| refused(&self.files.dir, "bytes of no segment"))?;
-        current.buffer.extend_from_slice(bytes);
-        self.epoch = current.check(self.epoch, |header| {
+    pub fn write(&mut self, bytes: &[u8]) -> Result<(), IncomingError> {
+        let current = self.current.as_mut().ok_or_else(|| wrong("bytes of no segment"))?;
+        let mut bytes_here = std::mem::take(&mut current.rest);
+        bytes_here.extend_from_slice(bytes);
+        if current.checked + bytes_here.len() as u64 > current.outline.size {
+            return Err(wrong("more bytes than were announced"));
+        }
+        let mut whole = 0;
+        while let Some(header) = current.check(&bytes_here[whole..], &self.epochs)? {
             if header.base_offset >= self.producers_from {
-                self.producers.record(header, self.came_ms);
+                self.producers.record(&header, self.came_ms);
             }
-        })?;
-        let is_whole = current.written + current.checked as u64 == current.size;
-        if current.checked >= WRITTEN_AT_ONCE || is_whole {
-            current.write()?;
+            whole += header.size();
         }
-        match is_whole {
-            true => self.end_segment(),
-            false => Ok(()),
-        }
+        current.write(&bytes_here[..whole])?;
+        bytes_here.drain(..whole);
+        current.rest = bytes_here;
+        Ok(())
     }
 
-    fn end_segment(&mut self) -> Result<(), LogError> {
-        let Some(current) = self.current.take() else {
-            return Ok(());
+    /// All bytes of the segment have come. On return they are synced.
+    pub fn end_segment(&mut self) -> Result<(), IncomingError> {
+        let mut current = self.current.take().ok_or_else(|| wrong("the end of no segment"))?;
+        let (outline, stamps) = (current.outline, current.place.stamps());
+        let is_whole = match outline.stamps {
+            Some(announced) => announced == stamps,
+            None => current.place.offset == outline.end_offset,
         };
-        if !current.buffer.is_empty() {
-            return Err(refused(&current.path, "more bytes than were announced"));
+        if !is_whole || current.checked != outline.size {
+            return Err(wrong("other batches than were announced"));
         }
+        current.sync()?;
         self.segments.push(CleanedSegment {
-            base_offset: current.base,
-            end_offset: current.end,
-            size: current.size,
-            stamps: current.place.stamps(),
+            base_offset: outline.base_offset,
+            end_offset: outline.end_offset,
+            size: outline.size,
+            stamps,
         });
-        self.written.push(current.file);
         Ok(())
+    }
+
+    /// Nothing more comes for now. On return all that is written is synced, and another try may go on with it: a file whose sync has
+    /// failed can read right and still be lost.
+    pub fn pause(self) -> Result<(), LogError> {
+        self.current.map_or(Ok(()), |mut current| current.sync())
     }
 
     /// All segments are here: adds an empty one behind them, at `end`, and what belongs to the log there. On return all of it is
     /// durable.
-    pub fn finish(mut self, end: i64, epochs: &[EpochStart]) -> Result<Vec<CleanedSegment>, LogError> {
+    pub fn finish(self, end: i64) -> Result<Vec<CleanedSegment>, IncomingError> {
         let is_whole = self.current.is_none() && self.segments.last().is_none_or(|last| last.end_offset == end);
         if !is_whole {
-            return Err(refused(&self.files.dir, "segments are missing"));
-        }
-        let mut starts = LeaderEpochs::default();
-        for epoch in epochs {
-            starts.assign(epoch.term as i32, epoch.start);
+            return Err(wrong("too few segments"));
         }
         let others = [
             (self.files.path(end, LOG), Vec::new()),
             (self.files.path(end, SNAPSHOT), self.producers.encode_snapshot()),
-            (self.files.dir.join(LEADER_EPOCH_CHECKPOINT), starts.encode()),
+            (self.files.dir.join(LEADER_EPOCH_CHECKPOINT), self.epochs.encode()),
         ];
         for (path, content) in others {
             let written = create_or_empty(&*self.files.disk, &path).and_then(|file| {
                 write_all_at(&*file, &[&content], 0)?;
-                Ok(file)
+                sync(&*file)
             });
-            self.written
-                .push(written.map_err(|error| LogError::io("write", &path, error))?);
-        }
-        for file in self.written.iter().filter(|_| !is_planted(Bug::InstallBeforeSync)) {
-            file.sync_data()
-                .map_err(|error| LogError::io("sync", &self.files.dir, error))?;
+            written.map_err(|error| LogError::io("write", &path, error))?;
         }
         self.files.sync_names()?;
         Ok(self.segments)
@@ -189,49 +254,83 @@ impl IncomingLog {
 }
 
 impl Current {
-    /// Checks the whole batches that are here, and shows them; the last epoch.
-    fn check(&mut self, mut epoch: i32, mut see: impl FnMut(&BatchHeader)) -> Result<i32, LogError> {
-        loop {
-            let rest = &self.buffer[self.checked..];
-            let Ok(header) = BatchHeader::parse(rest) else {
-                // Its header is not whole yet, or it is none: then the segment never gets whole.
-                break;
-            };
-            let Some(batch) = rest.get(..header.size()) else { break };
-            let fits = header.base_offset >= self.offset
-                && header.next_offset() <= self.end
-                && header.next_offset() > header.base_offset
-                && header.leader_epoch >= epoch;
-            if !fits || verify_crc(batch, &header).is_err() {
-                return Err(refused(
-                    &self.path,
-                    &format!("a batch at {} that does not belong there", header.base_offset),
-                ));
-            }
-            self.place.pass(&header, batch);
-            see(&header);
-            epoch = header.leader_epoch;
-            self.offset = header.next_offset();
-            self.checked += header.size();
+    /// Checks and passes the batch that these bytes begin with; `None` while it is not whole.
+    fn check(&mut self, bytes: &[u8], epochs: &LeaderEpochs) -> Result<Option<BatchHeader>, IncomingError> {
+        if bytes.len() < HEADER_LEN {
+            return Ok(None);
         }
-        let taken = self.written + self.buffer.len() as u64;
-        match taken > self.size {
-            true => Err(refused(&self.path, "more bytes than were announced")),
-            false => Ok(epoch),
+        let next = self.place.offset;
+        let misfit = || IncomingError::Wrong(format!("a batch that does not belong at offset {next}"));
+        let header = BatchHeader::parse(bytes).map_err(|_| misfit())?;
+        let has_gaps = self.outline.stamps.is_some();
+        let fits = (header.base_offset == next || (has_gaps && header.base_offset > next))
+            && (0..self.outline.end_offset.saturating_sub(header.base_offset))
+                .contains(&header.last_offset_delta.into())
+            && self.checked + header.size() as u64 <= self.outline.size
+            && epochs
+                .epoch_for_offset(header.base_offset)
+                .is_none_or(|epoch| epoch == header.leader_epoch);
+        if !fits {
+            return Err(misfit());
+        }
+        let Some(batch) = bytes.get(..header.size()) else {
+            return Ok(None);
+        };
+        verify_crc(batch, &header).map_err(|_| misfit())?;
+        self.place.pass(&header, batch);
+        self.checked += batch.len() as u64;
+        Ok(Some(header))
+    }
+
+    /// Writes the batches that were checked last, as far as the file lacks them.
+    fn write(&mut self, batches: &[u8]) -> Result<(), LogError> {
+        let lacking = self.checked.saturating_sub(self.written) as usize;
+        let written = write_all_at(&*self.file, &[&batches[batches.len() - lacking..]], self.written);
+        written.map_err(|error| LogError::io("write", &self.path, error))?;
+        self.written += lacking as u64;
+        match self.written - self.synced >= SYNCED_AT_ONCE {
+            true => self.sync(),
+            false => Ok(()),
         }
     }
 
-    fn write(&mut self) -> Result<(), LogError> {
-        let written = write_all_at(&*self.file, &[&self.buffer[..self.checked]], self.written);
-        written.map_err(|error| LogError::io("write", &self.path, error))?;
-        self.written += self.checked as u64;
-        self.buffer.drain(..self.checked);
-        self.checked = 0;
+    fn sync(&mut self) -> Result<(), LogError> {
+        sync(&*self.file).map_err(|error| LogError::io("sync", &self.path, error))?;
+        self.synced = self.written;
         Ok(())
     }
 }
 
-fn refused(path: &Path, what: &str) -> LogError {
-    let error = std::io::Error::new(std::io::ErrorKind::InvalidData, format!("another replica sent {what}"));
-    LogError::io("install", path, error)
+fn sync(file: &dyn DiskFile) -> io::Result<()> {
+    match is_planted(Bug::InstallBeforeSync) {
+        true => Ok(()),
+        false => file.sync_data(),
+    }
+}
+
+/// Sees to it that the directory is there, with nothing in it but files of these segments.
+fn clear(disk: &dyn Disk, dir: &Path, kept: &[Outline]) -> io::Result<()> {
+    if kept.is_empty() {
+        disk.remove_dir_all(dir)?;
+    }
+    disk.create_dir_all(dir)?;
+    for entry in disk.list(dir)? {
+        let is_kept = |(base, suffix)| suffix == LOG && kept.binary_search_by_key(&base, |it| it.base_offset).is_ok();
+        if !parse_name(&entry.name).is_some_and(is_kept) {
+            disk.remove_file(&dir.join(entry.name))?;
+        }
+    }
+    Ok(())
+}
+
+/// The first `len` bytes of a file.
+fn pieces(file: &dyn DiskFile, len: u64) -> impl Iterator<Item = io::Result<Vec<u8>>> {
+    (0..len).step_by(READ_AT_ONCE as usize).map(move |at| {
+        let mut piece = vec![0; (len - at).min(READ_AT_ONCE) as usize];
+        read_exact_at(file, &mut piece, at).map(|()| piece)
+    })
+}
+
+fn wrong(what: &str) -> IncomingError {
+    IncomingError::Wrong(what.to_owned())
 }

@@ -59,7 +59,7 @@ pub use files::{
 };
 pub use files::{GROUP_CHECKPOINT, is_own_name, parse_name};
 pub use flush::{CheckpointFiles, LogFlush};
-pub use incoming::{INSTALL, IncomingLog, install_dir};
+pub use incoming::{Beginning, INSTALL, IncomingError, IncomingLog, Outline, install_dir};
 pub use new_file::NewFile;
 pub use reader::{Fetched, LogPosition, LogReader, Slice, Suspected, TimestampedOffset};
 pub use recovery::{Recovered, Recovery, StopKind, TailBatch, still_damaged};

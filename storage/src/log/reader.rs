@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use parking_lot::RwLock;
 
+use super::batch_reader::{BatchReader, Met};
 use super::error::{Damage, LogError};
 use super::files::{LOG, LogFiles};
 use super::refused::Refused;
@@ -47,6 +48,9 @@ const WALKED_AHEAD: usize = 2 << 20;
 
 /// Bytes that are walked through without a look into the index: some two reads.
 const WALKED_AT_ONCE: u64 = 8 << 10;
+
+/// Bytes that are read at once to be verified.
+const VERIFIED_AT_ONCE: u64 = 256 << 10;
 
 /// What a fetch finds.
 #[derive(Debug, Clone)]
@@ -235,9 +239,42 @@ impl LogReader {
 
     /// As [`Self::read`], with what more there is.
     pub fn fetch(&self, from: i64, limit: LogPosition, max_bytes: u64) -> Result<Option<Fetched>, LogError> {
-        // The segments first: those of before a removal can still be read, and the start moves before they go.
+        self.fetch_among(&self.segments.load(), from, limit, max_bytes)
+    }
+
+    /// As [`Self::fetch`], but each batch is read and verified first: see [`Self::suspected`].
+    pub fn fetch_verified(&self, from: i64, limit: LogPosition, max_bytes: u64) -> Result<Option<Fetched>, LogError> {
+        let segments = self.segments();
+        let fetched = self.fetch_among(&segments, from, limit, max_bytes)?;
+        let Some(Slice { file, position, len }) = fetched.as_ref().map(|fetched| &fetched.slice) else {
+            return Ok(None);
+        };
+        let place = segments.iter().rposition(|it| Arc::ptr_eq(it.file(), file));
+        let place = place.expect("it was found in one of them");
+        let end_offset = segments.get(place + 1).map_or(i64::MAX, |next| next.base_offset());
+        let (segment, chunk) = (&segments[place], VERIFIED_AT_ONCE.min(*len) as usize);
+        let mut batches = BatchReader::at(segment.clone(), *position, end_offset, chunk);
+        while batches.position() < position + len {
+            match batches.next(self)? {
+                Met::Batch { .. } => {}
+                Met::End => break,
+                Met::Damaged(Damage { reason, .. }, at) => {
+                    return Err(self.met_damage(segment, at.position, at.offset.max(from), reason));
+                }
+            }
+        }
+        Ok(fetched)
+    }
+
+    /// The segments are taken first: those of before a removal can still be read, and the start moves before they go.
+    fn fetch_among(
+        &self,
+        segments: &[Arc<Segment>],
+        from: i64,
+        limit: LogPosition,
+        max_bytes: u64,
+    ) -> Result<Option<Fetched>, LogError> {
         self.check_available()?;
-        let segments = self.segments.load();
         let start = self.start_offset();
         if from >= start {
             self.check_damage(from)?;
@@ -249,7 +286,7 @@ impl LogReader {
                 end: limit.offset.max(self.end_offset()),
             });
         }
-        self.fetch_in(&segments, from, limit, max_bytes)
+        self.fetch_in(segments, from, limit, max_bytes)
     }
 
     fn fetch_in(

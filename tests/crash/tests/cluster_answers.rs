@@ -299,8 +299,13 @@ fn replicas_are_spread_over_racks_and_read_in_their_own() {
         assert_eq!((data.error_code, data.preferred_read_replica.0), (0, -1), "{near}");
         assert!(data.records.is_some_and(|records| !records.is_empty()));
     }
-    let (data, _) = fetch(&cluster, leader, 0, rack(follower));
-    assert_eq!((data.error_code, data.preferred_read_replica.0), (0, follower));
+    // A new topic's replicas count as in sync before its leader has heard them.
+    let data = cluster.await_that("the leader names its follower", || {
+        let (data, answer) = fetch(&cluster, leader, 0, rack(follower));
+        assert_eq!(data.error_code, 0, "{answer:?}");
+        let is_named = data.preferred_read_replica.0 == follower;
+        is_named.then_some(data).ok_or(format!("{answer:?}"))
+    });
     assert!(data.records.is_none_or(|records| records.is_empty()));
     let begun = Instant::now();
     loop {

@@ -105,7 +105,7 @@ fn message(choices: &mut Choices<'_>, head: &mut Vec<u8>, batches: &mut Vec<u8>)
 
 fn manifest(choices: &mut Choices<'_>) {
     let mut bytes = Vec::new();
-    (0..6).for_each(|_| bytes.put_i64(number(choices)));
+    (0..8).for_each(|_| bytes.put_i64(number(choices)));
     for _ in 0..2 {
         let part = choices.bytes(20);
         bytes.put_u32(part.len() as u32);
@@ -113,7 +113,7 @@ fn manifest(choices: &mut Choices<'_>) {
     }
     let epochs = choices.below(3);
     bytes.put_u32(epochs as u32);
-    (0..2 * epochs + 3 * choices.below(4)).for_each(|_| bytes.put_i64(number(choices)));
+    (0..2 * epochs + 4 * choices.below(4)).for_each(|_| bytes.put_i64(number(choices)));
     if choices.percent(60) {
         mutate(choices, &mut bytes, 3);
     }

@@ -2,13 +2,14 @@
 
 use std::io::{self, Write};
 use std::process::ExitCode;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use clap::Parser;
 use weir_tests::cluster::{Options, run};
-use weir_tests::seeds::print_events;
-use weir_tests::simulation::Report;
+use weir_tests::seeds::{cores, print_events, run_all};
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Whole clusters in one thread each, with everything that can go wrong, replayed from a seed.
 #[derive(Debug, Parser)]
@@ -31,13 +32,6 @@ struct Args {
     threads: Option<u64>,
 }
 
-/// What all threads add to.
-#[derive(Default)]
-struct Total {
-    report: Report,
-    violations: u64,
-}
-
 fn main() -> io::Result<ExitCode> {
     let args = Args::parse();
     if args.trace {
@@ -47,43 +41,25 @@ fn main() -> io::Result<ExitCode> {
         Some(seed) => (seed, 1),
         None => (args.from, args.seeds),
     };
-    let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u64);
-    let threads = args.threads.unwrap_or(cores).min(count);
-    let (next, total) = (AtomicU64::new(0), Mutex::new(Total::default()));
-    std::thread::scope(|scope| {
-        for _ in 0..threads {
-            scope.spawn(|| run_seeds(first, count, &next, args.trace, &total));
-        }
-    });
-    let Total { report, violations } = total.into_inner().expect("no thread panics with it");
-    write!(io::stdout(), "{report}")?;
-    if violations > 0 {
-        writeln!(io::stdout(), "{violations} of {count} seeds failed")?;
-        return Ok(ExitCode::FAILURE);
-    }
-    Ok(ExitCode::SUCCESS)
-}
-
-/// Takes one seed after the other, as long as there are any.
-fn run_seeds(first: u64, count: u64, next: &AtomicU64, is_verbose: bool, total: &Mutex<Total>) {
-    loop {
-        let place = next.fetch_add(1, Ordering::Relaxed);
-        let Some(seed) = first.checked_add(place).filter(|_| place < count) else {
-            return;
-        };
+    let violations = AtomicU64::new(0);
+    let report = run_all(first, count, args.threads.unwrap_or_else(cores), |seed| {
         let options = Options {
-            is_verbose,
+            is_verbose: args.trace,
             ..Options::of(seed)
         };
-        let result = run(seed, options);
-        let mut total = total.lock().expect("no thread panics with it");
-        match result {
-            Ok(report) => total.report.add(&report),
-            Err(violation) => {
-                total.violations += 1;
-                // Nobody may read it any more; the exit code says it, too.
-                _ = writeln!(io::stdout(), "{violation}\n");
-            }
+        let result = run(seed, options).map_err(|violation| {
+            violations.fetch_add(1, Ordering::Relaxed);
+            // Nobody may read it any more; the exit code says it, too.
+            _ = writeln!(io::stdout(), "{violation}\n");
+        });
+        result.ok()
+    });
+    write!(io::stdout(), "{report}")?;
+    match violations.into_inner() {
+        0 => Ok(ExitCode::SUCCESS),
+        violations => {
+            writeln!(io::stdout(), "{violations} of {count} seeds failed")?;
+            Ok(ExitCode::FAILURE)
         }
     }
 }

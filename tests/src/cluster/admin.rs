@@ -6,7 +6,7 @@ use consensus::{FOUNDER, member_of};
 use node::metadata::Decision;
 use node::metadata::decide::{GivenUp, Registration, admit, give_up, reassign, register_broker};
 use node::metadata::image::Partition as Assignment;
-use node::metadata::image::{Broker, Image, ResourceType};
+use node::metadata::image::{Broker, CORDONED, Image, ResourceType};
 use node::metadata::record::{BrokerEndpoint, ConfigRecord, Record, RemoveTopicRecord, TopicRecord};
 use node::metadata::topic_name::CONSUMER_OFFSETS_TOPIC;
 use node::{DeleteRecordsError, Node, Partition, Place};
@@ -56,7 +56,7 @@ impl World {
         match started {
             Ok(()) => {
                 self.report.outcome("starts");
-                Ok(())
+                self.check_promises(id)
             }
             Err(_) if is_ill => {
                 // Who runs it starts it again.
@@ -237,6 +237,25 @@ impl World {
             target.push(nodes.swap_remove(self.random.below(nodes.len() as u64) as usize));
         }
         self.reassign_to(topic, index, &target);
+    }
+
+    /// Drains the metadata's vote from some node, or lets it have that again.
+    pub(super) fn cordon(&mut self) {
+        let Some(controller) = self.controller() else { return };
+        let id = self.random.between(1, self.options.nodes as u64) as i32;
+        let value = (!controller.image().is_cordoned(id)).then(|| "*".to_owned());
+        self.say(|| format!("node {id} is cordoned: {value:?}"));
+        self.report.fault("a node cordoned, or let in again");
+        let record = Record::Config(ConfigRecord {
+            resource_type: ResourceType::Broker.code(),
+            resource_name: id.to_string(),
+            name: CORDONED.to_owned(),
+            value,
+        });
+        _ = controller.propose(|_| Decision {
+            records: vec![record],
+            response: (),
+        });
     }
 
     /// Gives a partition to these nodes.

@@ -1,7 +1,11 @@
-//! Files that go from a leader to a replica that is behind the beginning of its log.
+//! Files that go from a leader to a replica that is new, or behind the beginning of its log.
 
-use node::peers::Manifest;
-use storage::disk::read_exact_at;
+use std::io;
+use std::time::Duration;
+
+use consensus::Offer;
+use node::peers::{Manifest, Source};
+use storage::log::Beginning;
 
 use super::world::World;
 use crate::simulation::Broken;
@@ -9,13 +13,41 @@ use crate::simulation::Broken;
 /// Bytes that are sent at a time.
 const PIECE: usize = 700;
 
+/// A leader's files behind a connection that may break.
+struct Connection {
+    offer: Offer,
+    /// Pieces that still get through.
+    left: u64,
+    /// Segments that went on where an earlier transfer broke off.
+    resumed: u64,
+}
+
+impl Source for Connection {
+    fn begins_with(&mut self, segment: usize, beginning: Beginning) -> io::Result<bool> {
+        let is_so = self.offer.begins_with(segment, beginning)?;
+        self.resumed += u64::from(is_so);
+        Ok(is_so)
+    }
+
+    fn read(&mut self, segment: usize, position: u64, piece: &mut [u8]) -> io::Result<usize> {
+        self.left = self.left.checked_sub(1).ok_or(io::ErrorKind::ConnectionReset)?;
+        let len = piece.len().min(PIECE);
+        self.offer.read(segment, position, &mut piece[..len])
+    }
+
+    fn doubt(&mut self, segment: usize) {
+        self.offer.doubt(segment);
+    }
+}
+
 impl World {
-    /// Lets a node take over the files that it lacks, if the leader can be reached; its machine may stop on the way.
+    /// Lets a node take over the files that it lacks, if the leader can be reached. The connection may break on the way, and the
+    /// machine may stop.
     pub(super) fn install(&mut self, id: i32) -> Result<(), Broken> {
         let Some(node) = self.member(id).node.clone() else {
             return Ok(());
         };
-        while let Some((group, leader)) = node.next_install() {
+        while let Some((group, leader)) = node.next_install(Duration::ZERO) {
             let is_cut = !self.link((id, leader)).is_open() || self.member(leader).paused_until > self.now;
             let Some(source) = self.member(leader).node.clone().filter(|_| !is_cut) else {
                 continue;
@@ -23,48 +55,42 @@ impl World {
             let Some(offer) = source.offer(group) else { continue };
             let manifest = Manifest::decode(Manifest::of(&offer).encode()).expect("it is one");
             let disk = self.member(id).disk.clone();
-            let stops_at = match self.is_faulty && self.random.percent(40) {
-                true => disk.operations() + self.random.between(1, 60),
+            let stops_at = match self.is_faulty && self.random.percent(20) {
+                true => disk.operations() + self.random.between(1, 80),
                 false => u64::MAX,
             };
+            let left = match self.random.percent(40) {
+                true => self.random.between(1, 12),
+                false => u64::MAX,
+            };
+            let mut connection = Connection {
+                offer,
+                left,
+                resumed: 0,
+            };
             disk.halt_at(stops_at);
-            let taken = (|| {
-                let mut incoming = node
-                    .begin_install(group, &manifest)
-                    .ok_or("it is not here")?
-                    .map_err(text)?;
-                for ((base, end, size), segment) in manifest.segments.iter().zip(&offer.segments) {
-                    incoming.begin_segment(*base, *end, *size).map_err(text)?;
-                    let mut at = 0;
-                    while at < *size {
-                        let mut piece = vec![0; PIECE.min((*size - at) as usize)];
-                        read_exact_at(&**segment.file(), &mut piece, at).map_err(text)?;
-                        incoming.write(&piece).map_err(text)?;
-                        at += piece.len() as u64;
-                    }
-                }
-                let segments = incoming.finish(manifest.end, &manifest.epochs);
-                let segments = segments.map_err(text)?;
-                Ok::<_, String>(node.install(group, &manifest, segments))
-            })();
+            let taken = node.take_over(group, &manifest, &mut connection);
             let has_stopped = disk.operations() >= stops_at;
             disk.halt_at(u64::MAX);
-            self.say(|| format!("{id} takes over files from {leader}: {taken:?}, stopped: {has_stopped}"));
+            self.say(|| format!("{id} takes over files of {group:?} from {leader}: {taken:?}, stopped: {has_stopped}"));
             if has_stopped {
                 drop(node);
                 self.report.fault("stopped in the middle of an install");
                 self.lose_power(id);
                 return Ok(());
             }
-            if taken == Ok(true) {
-                self.report.outcome("installs");
+            if connection.left == 0 && taken.is_err() {
+                self.report.fault("a transfer of files broken off");
+            }
+            if matches!(taken, Ok(true)) {
+                self.report.outcome(match connection.resumed {
+                    0 => "installs",
+                    _ => "installs that went on with what was left",
+                });
                 self.history.forget(id);
+                self.check_promises(id)?;
             }
         }
         Ok(())
     }
-}
-
-fn text(error: impl std::fmt::Display) -> String {
-    error.to_string()
 }

@@ -172,9 +172,11 @@ impl Member {
         Coordinators::new(node, settings, Arc::new(uuid))
     }
 
-    /// What the flusher's threads do, and those that follow partitions. A sync ends when the disk is done with it.
-    pub(super) fn work(&mut self, now: u64, random: &mut Random) {
-        let Some(node) = self.node.clone() else { return };
+    /// What the flusher's threads do, and those that follow partitions. A sync ends when the disk is done with it. Whether
+    /// there may have been anything to do.
+    pub(super) fn work(&mut self, now: u64, random: &mut Random) -> bool {
+        let Some(node) = self.node.clone() else { return false };
+        let had_passes = !self.passes.is_empty();
         let (flusher, sync_ms) = (node.flusher(), self.sync_ms);
         let is_over = |begun: u64| begun.saturating_add(sync_ms) <= now;
         while let Some((mut pass, _, is_synced)) = self.passes.pop_front_if(|(_, begun, _)| is_over(*begun)) {
@@ -184,8 +186,7 @@ impl Member {
             flusher.end(pass);
         }
         if sync_ms == 0 {
-            node.go_on();
-            return;
+            return node.go_on() || had_passes;
         }
         if self.passes.len() < PASSES_AT_ONCE
             && let Some(mut pass) = flusher.begin()
@@ -198,6 +199,7 @@ impl Member {
             self.passes.push_back((pass, now, is_synced));
         }
         node.errands().run_waiting();
+        true
     }
 
     /// What is done now and then.

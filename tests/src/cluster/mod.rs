@@ -19,7 +19,10 @@ mod member;
 mod network;
 mod offsets;
 mod producer;
+mod promises;
 mod world;
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::simulation::{Broken, Report, Violation};
 use world::World;
@@ -68,7 +71,9 @@ impl Default for Options {
 /// Runs one seed.
 pub fn run(seed: u64, options: Options) -> Result<Report, Violation> {
     let mut world = World::new(seed, options);
-    match world.live() {
+    // Replicas catch their own panics; any other is told with its seed as well.
+    let lived = catch_unwind(AssertUnwindSafe(|| world.live()));
+    match lived.unwrap_or_else(|_| Err(Broken::new("nothing panics", "see the message above"))) {
         Ok(()) => Ok(world.into_report()),
         Err(Broken { invariant, detail }) => Err(Violation {
             replay: format!("cargo run --release -p weir-tests --bin simulate -- --one {seed} --trace"),

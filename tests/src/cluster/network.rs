@@ -1,5 +1,7 @@
 //! What nodes send each other, and who is connected to whom.
 
+use node::peers::Frame;
+
 use super::link::{Parcel, frames};
 use super::world::{Event, World};
 use crate::simulation::Broken;
@@ -52,7 +54,13 @@ impl World {
             return Ok(());
         }
         let Parcel { from, to, bytes, .. } = parcel;
-        self.with_node(to, |node| frames(bytes).for_each(|frame| node.receive(from, frame)))
+        let frames: Vec<_> = frames(bytes).collect();
+        for frame in &frames {
+            if let Frame::Raft(group, message) = frame {
+                self.promises.hear(*group, message);
+            }
+        }
+        self.with_node(to, |node| node.receive_all(from, frames.into_iter()))
     }
 
     /// Makes the connections that can be made, and ends those that are given up.

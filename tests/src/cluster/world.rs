@@ -13,6 +13,7 @@ use super::link::{Link, Parcel};
 use super::member::Member;
 use super::offsets::Groups;
 use super::producer::Producer;
+use super::promises::Promises;
 use crate::simulation::{Broken, Random, Report, Trace};
 
 const SOUND: &str = "a replica fails only where its disk does";
@@ -51,6 +52,7 @@ pub(super) struct World {
     pub(super) producers: Vec<Producer>,
     pub(super) groups: Groups,
     pub(super) history: History,
+    pub(super) promises: Promises,
     pub(super) random: Random,
     events: BTreeMap<(u64, u64), Event>,
     scheduled: u64,
@@ -98,6 +100,7 @@ impl World {
             producers,
             groups: Groups::default(),
             history: History::default(),
+            promises: Promises::default(),
             random,
             events: BTreeMap::new(),
             scheduled: 0,
@@ -211,7 +214,10 @@ impl World {
         match event {
             Event::Housekeep(id) => {
                 self.at(self.now + 20, Event::Housekeep(id));
-                self.with_member(id, Member::housekeep)?;
+                self.with_member(id, |member, random| {
+                    member.housekeep(random);
+                    true
+                })?;
                 self.check_troubles(id)
             }
             Event::Work(id) => {
@@ -228,7 +234,9 @@ impl World {
                     self.at(self.now + next, Event::Produce(place));
                     let answer = self.produce(place)?;
                     *self.report.outcomes.entry(answer).or_default() += 1;
-                    self.send_all();
+                    if answer == "written" {
+                        self.send_all();
+                    }
                 }
                 Ok(())
             }
@@ -253,13 +261,17 @@ impl World {
                 if self.is_faulty && self.random.percent(10) {
                     self.recover();
                 }
-                Ok(())
+                (1..=self.options.nodes).try_for_each(|id| self.check_promises(id))?;
+                self.check_settled()
             }
             Event::Reassign => {
                 let next = self.random.between(100, 1_500);
                 self.at(self.now + next, Event::Reassign);
                 if self.is_faulty {
                     self.reassign();
+                    if self.random.percent(15) {
+                        self.cordon();
+                    }
                 }
                 Ok(())
             }
@@ -297,10 +309,12 @@ impl World {
             if let Some(node) = &member.node {
                 act(node);
             }
+            true
         })
     }
 
-    fn with_member(&mut self, id: i32, act: impl FnOnce(&mut Member, &mut Random)) -> Result<(), Broken> {
+    /// `act` answers whether it has done anything.
+    fn with_member(&mut self, id: i32, act: impl FnOnce(&mut Member, &mut Random) -> bool) -> Result<(), Broken> {
         let now = self.now;
         let member = &mut self.members[id as usize - 1];
         if member.paused_until > now {
@@ -309,10 +323,19 @@ impl World {
         let Some(node) = member.node.clone() else {
             return Ok(());
         };
-        act(member, &mut self.random);
+        if !act(member, &mut self.random) {
+            return Ok(());
+        }
         let is_damaged = member.is_damaged;
         self.send(id);
+        self.promises.see_image(&node);
         self.history.look(&node, is_damaged)
+    }
+
+    pub(super) fn check_promises(&mut self, id: i32) -> Result<(), Broken> {
+        let member = &self.members[id as usize - 1];
+        let node = member.node.as_ref();
+        node.map_or(Ok(()), |node| self.promises.check(node, member.directory()))
     }
 
     /// Whether a node says of some partition what it has no reason for.

@@ -99,9 +99,14 @@ impl Report {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let steps: u64 = self.steps.values().sum();
-        writeln!(f, "{} seeds, {steps} steps", self.seeds)?;
+        match steps {
+            0 => writeln!(f, "{} seeds", self.seeds)?,
+            steps => writeln!(f, "{} seeds, {steps} steps", self.seeds)?,
+        }
         let mut table = |title: &str, rows: Vec<(String, u64)>| -> fmt::Result {
-            writeln!(f, "{title}")?;
+            if !rows.is_empty() {
+                writeln!(f, "{title}")?;
+            }
             rows.iter()
                 .try_for_each(|(name, count)| writeln!(f, "  {name:<58}{count:>9}"))
         };

@@ -10,7 +10,7 @@ use node::config::metadata_partition;
 use node::metadata::decide::{ConfigRules, InternalTopicSettings, Refusal, RefusalKind, Settings};
 use node::metadata::image::{Overrides, ResourceType};
 use node::metadata::topic_name::CONSUMER_OFFSETS_TOPIC;
-use node::{PartitionSettings, TopicSettings};
+use node::{CatchUpRules, PartitionSettings, TopicSettings};
 use storage::compaction::CompactionConfig;
 use storage::log::LogConfig;
 use storage::record_batch::ProduceRules;
@@ -65,6 +65,11 @@ impl TopicSettings for SimulatedSettings {
             },
             flush_ms: 100,
             flush_messages: u64::MAX,
+            followers_serve: is_internal,
+            catch_up: CatchUpRules {
+                files_from_bytes: 5_000,
+                spared_ms: 500,
+            },
             ..metadata_partition()
         })
     }

@@ -10,8 +10,10 @@ use super::status::named;
 use crate::cli::cluster_args::{ClusterArgs, block_on};
 use crate::cli::error::ToolError;
 use crate::cli::output::{Cell, OutputArgs, Page, Report};
-use client::admin::{Topic, TopicPartition};
-use client::cluster::Node;
+use client::ClientError;
+use client::admin::{ConfigChange, Resource, ResourceKind, Topic, TopicPartition};
+use client::cluster::{Cluster, Node};
+use node::metadata::image::CORDONED;
 
 /// Partitions that a request names.
 const AT_ONCE: usize = 1_000;
@@ -26,6 +28,9 @@ pub(super) struct DrainArgs {
     /// Only say which replicas would go where
     #[arg(long)]
     dry_run: bool,
+    /// Let a drained node get new replicas again; nothing moves back
+    #[arg(long, conflicts_with = "dry_run")]
+    undo: bool,
     #[command(flatten)]
     cluster: ClusterArgs,
     #[command(flatten)]
@@ -82,6 +87,17 @@ impl Report for Drained {
                 }
             )),
         });
+    }
+}
+
+#[derive(Debug, Serialize)]
+struct Undone {
+    node: i32,
+}
+
+impl Report for Undone {
+    fn draw(&self, page: &mut Page) {
+        page.line(Cell::good(format!("node {} gets new replicas again", self.node)));
     }
 }
 
@@ -157,6 +173,19 @@ fn after_moves(mut topics: Vec<Topic>, leaving: &BTreeMap<TopicPartition, Vec<i3
     topics
 }
 
+/// Says whether a node is kept from new replicas, and from the vote on the metadata.
+async fn cordon(cluster: &Cluster, node: i32, is_cordoned: bool) -> Result<(), ClientError> {
+    let broker = Resource {
+        kind: ResourceKind::Broker,
+        name: node.to_string(),
+    };
+    let change = match is_cordoned {
+        true => ConfigChange::Set(CORDONED.to_owned(), "*".to_owned()),
+        false => ConfigChange::Unset(CORDONED.to_owned()),
+    };
+    cluster.alter_configs(&broker, &[change], false).await
+}
+
 pub(super) fn run(args: &DrainArgs) -> Result<(), ToolError> {
     block_on(async {
         let cluster = args.cluster.connect().await?;
@@ -170,6 +199,14 @@ pub(super) fn run(args: &DrainArgs) -> Result<(), ToolError> {
                 args.node,
                 known.join(", ")
             )));
+        }
+        if args.undo {
+            cordon(&cluster, args.node, false).await?;
+            return args.output.show(&Undone { node: args.node });
+        }
+        // One that is away cannot be asked, and gets no replicas anyway.
+        if !args.dry_run && nodes.len() > 1 && nodes.iter().any(|node| node.id == args.node) {
+            cordon(&cluster, args.node, true).await?;
         }
         let topics = after_moves(topics, &cluster.reassigned().await?);
         let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();

@@ -9,7 +9,7 @@ use storage::log::Slice;
 const PIECE: u64 = 256 << 10;
 
 /// Sends the bytes, and each slice at its place among them.
-pub(super) fn send(stream: &mut TcpStream, bytes: &[u8], in_files: &[(usize, Slice)]) -> io::Result<()> {
+pub(in crate::peers) fn send(stream: &mut TcpStream, bytes: &[u8], in_files: &[(usize, Slice)]) -> io::Result<()> {
     let mut sent = 0;
     for (at, slice) in in_files {
         let mut rest = slice.clone();

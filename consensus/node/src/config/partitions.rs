@@ -19,12 +19,18 @@ use super::node::NodeConfig;
 use super::topic::{CleanupPolicy, Compression, MessageTimestampType, TopicConfig, TopicKind};
 use crate::metadata::image::Overrides;
 use crate::metadata::topic_name::is_internal_topic;
-use crate::{InSyncRules, PartitionSettings, RowCheck, TopicSettings};
+use crate::{CatchUpRules, InSyncRules, PartitionSettings, RowCheck, TopicSettings};
 
 /// Different sets of overrides whose settings are remembered; when there are more, all are forgotten.
 const MAX_REMEMBERED: usize = 256;
 /// Bytes of names and values in such a set; larger ones are resolved each time.
 const MAX_REMEMBERED_BYTES: usize = 4096;
+/// The property that lets consumers read at followers.
+const SELECTOR: &str = "replica.selector.class";
+/// Less is sent as entries in about the time that files need to take a replica's place.
+const FILES_FROM_BYTES: u64 = 16 << 20;
+/// Enough for a machine to be started anew, or looked after.
+const SPARED_MS: u64 = 3_600_000;
 
 /// Settings of partitions by a node's configuration.
 pub struct ConfiguredTopics {
@@ -91,7 +97,7 @@ impl Resolved {
             return settings.clone();
         }
         let config = self.config.topic(overrides, kind);
-        let settings = Arc::new(settings_of(&self.config, &config, producers));
+        let settings = Arc::new(settings_of(&self.config, &config, kind, producers));
         let bytes = overrides.iter().map(|(name, value)| name.len() + value.len());
         if bytes.sum::<usize>() > MAX_REMEMBERED_BYTES {
             return settings;
@@ -120,10 +126,12 @@ pub fn metadata_partition() -> PartitionSettings {
         flush_messages: u64::MAX,
         max_uncommitted_bytes: 64 << 20,
         in_sync: InSyncRules::default(),
+        catch_up: CatchUpRules::BY_ENTRIES,
+        followers_serve: true,
     }
 }
 
-fn settings_of(node: &NodeConfig, topic: &TopicConfig, producers: &ProducerRoom) -> PartitionSettings {
+fn settings_of(node: &NodeConfig, topic: &TopicConfig, kind: TopicKind, producers: &ProducerRoom) -> PartitionSettings {
     let durability = if topic.write_caching {
         Durability::Written
     } else {
@@ -144,6 +152,11 @@ fn settings_of(node: &NodeConfig, topic: &TopicConfig, producers: &ProducerRoom)
         in_sync: InSyncRules {
             min_replicas: positive(topic.min_insync_replicas.into()) as usize,
             max_lag_ms: node.log.max_replica_lag_ms,
+        },
+        followers_serve: topic.kv_enable || kind == TopicKind::Internal || node.settings().text(SELECTOR).is_some(),
+        catch_up: CatchUpRules {
+            files_from_bytes: FILES_FROM_BYTES,
+            spared_ms: SPARED_MS.min(positive(topic.max_compaction_lag_ms)),
         },
     }
 }

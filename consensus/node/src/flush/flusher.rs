@@ -145,6 +145,15 @@ impl Flusher {
         });
     }
 
+    /// A partition is to be flushed now: on the caller's thread, where that has been fast of late.
+    pub(crate) fn flush_here_if_fast(&self, partition: &Arc<Partition>) {
+        self.queue.push(partition, Urgency::WhenAwaited);
+        self.pass_if_fast();
+        if partition.queued.load(Ordering::SeqCst) || partition.wants_flush() {
+            self.queue.push(partition, Urgency::Now);
+        }
+    }
+
     /// One pass on the caller's thread, if anything is queued; whether there was.
     pub fn pass(&self) -> bool {
         match self.queue.take() {

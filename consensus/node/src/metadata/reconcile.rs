@@ -395,7 +395,7 @@ impl Reconciler {
             replaced.extend(known.cloned());
             let partition = Arc::new(partition);
             if in_image.is_shared() {
-                partition.keep_company(&self.errands);
+                partition.keep_company(&self.errands, &self.flusher);
             }
             opened.push(partition);
             if opened.len() % SYNC_AFTER_OPENED == 0 {

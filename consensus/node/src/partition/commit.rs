@@ -11,7 +11,7 @@ use super::waiters::Committed;
 use crate::Node;
 
 /// The end of a batch, which the high watermark has to reach. Until it is awaited, hurried or dropped, nobody is woken to
-/// flush the batch, so that one pass takes all that arrives together.
+/// send or flush the batch, so that one pass takes all that arrives together.
 #[must_use = "what it stands for is flushed when it is awaited, hurried or dropped"]
 pub struct Commit {
     partition: Arc<Partition>,
@@ -38,6 +38,8 @@ impl Commit {
     /// Whether it is done, or becomes so at once: where a flush has taken no time of late, it is done here, and nobody is
     /// woken for it.
     pub fn settle(&self, node: &Node) -> bool {
+        // The others write while this node syncs.
+        self.partition.dispatch();
         if !self.is_done() {
             node.flusher.pass_if_fast();
         }
@@ -46,8 +48,9 @@ impl Commit {
 
     /// Has it flushed, for one who will wait later.
     pub fn hurry(&self) {
-        if !self.is_done() {
-            self.partition.hurry();
+        match self.is_done() {
+            true => self.partition.dispatch(),
+            false => self.partition.hurry(),
         }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! What is committed is kept by a majority. Where more are asked for, who waits for a batch waits until so many have it.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use consensus::{BatchEnd, Follower};
 use parking_lot::Mutex;
@@ -15,6 +15,9 @@ use crate::peers::Led;
 const HEARD_MS: u64 = 3_000;
 /// Who has lost the lead says so to all nodes if nobody else leads for so long.
 const TAKEN_OVER_MS: u64 = 1_000;
+/// While all followers are in sync they are looked at so often, and not at each tick. Raft forgets each second whom it has heard, and
+/// hears them again within 400 ms: no two looks in a row fall in between.
+const WHOLE_MS: u64 = 450;
 /// As many as there are.
 const ALL: usize = usize::MAX;
 
@@ -44,6 +47,8 @@ pub(super) struct InSync {
     count: AtomicUsize,
     /// How many have what is committed, at least.
     quorum: AtomicUsize,
+    /// Since when a voter is known not to be in sync, on the monotonic clock; 0: all are. Followers know that, too.
+    away_ms: AtomicU64,
     /// Told whenever something was heard of a follower.
     pub(super) moved: Notify,
 }
@@ -54,6 +59,7 @@ impl Default for InSync {
             seen: Mutex::default(),
             count: AtomicUsize::new(ALL),
             quorum: AtomicUsize::new(0),
+            away_ms: AtomicU64::new(0),
             moved: Notify::new(),
         }
     }
@@ -68,6 +74,8 @@ struct Seen {
     committed: Option<u64>,
     /// When this replica was seen to lead, on the monotonic clock.
     since_ms: u64,
+    /// When they were last looked at.
+    looked_ms: u64,
     /// When it was seen to lead no longer, and nobody else to do it; 0: that is not so.
     lost_ms: u64,
 }
@@ -138,6 +146,20 @@ impl Partition {
         }
     }
 
+    /// Whether a voter is not in sync, as the leader tells, and has not been so for longer than the cleaner waits.
+    pub(crate) fn awaits_replica(&self, now_ms: u64) -> bool {
+        let led = self.company.peers.leaders().of(self.id);
+        let voters = self.members().voters.into_iter();
+        let is_away = |node| led.as_ref().is_some_and(|led| !led.in_sync.contains(&node));
+        let away_ms = &self.company.in_sync.away_ms;
+        if !voters.filter_map(consensus::node_of).any(is_away) {
+            away_ms.store(0, Ordering::Relaxed);
+            return false;
+        }
+        _ = away_ms.compare_exchange(0, now_ms.max(1), Ordering::Relaxed, Ordering::Relaxed);
+        now_ms < away_ms.load(Ordering::Relaxed) + self.settings().catch_up.spared_ms
+    }
+
     /// The followers, as this replica has seen them while it leads.
     pub fn seen_followers(&self) -> Vec<SeenFollower> {
         self.company.in_sync.seen.lock().followers.clone()
@@ -164,6 +186,11 @@ impl Partition {
         move |member| member == own || is_full(&followers, member, now_ms)
     }
 
+    /// Whether it has told that it leads, and not taken that back.
+    pub(crate) fn has_told_lead(&self) -> bool {
+        self.company.in_sync.seen.lock().told.is_some()
+    }
+
     /// What is to be told of its lead, if that has changed since it was told; everything where `all`. To be called at each tick.
     pub(crate) fn lead_to_tell(&self, own_node: i32, now_ms: u64, all: bool) -> Option<Led> {
         let in_sync = &self.company.in_sync;
@@ -188,6 +215,10 @@ impl Partition {
             }
             return Some(told.lost());
         };
+        let is_whole = |told: &Led| told.epoch == epoch && told.in_sync.len() > seen.followers.len();
+        if !all && now_ms < seen.looked_ms + WHOLE_MS && seen.told.as_ref().is_some_and(is_whole) {
+            return None;
+        }
         let Some(replica) = self.try_lock_replica() else {
             // Who has it may wait for the disk: it is told at the next tick.
             if all {
@@ -195,7 +226,7 @@ impl Partition {
             }
             return None;
         };
-        seen.lost_ms = 0;
+        (seen.lost_ms, seen.looked_ms) = (0, now_ms);
         let (followers, committed, members) = (replica.followers(), replica.committed_index(), replica.membership());
         drop(replica);
         if seen.committed.is_none() {

@@ -13,6 +13,7 @@ use storage::journal::{
     SyncedMark,
 };
 use storage::log::{LogError, install_dir};
+use storage::planted::{Bug, is_planted};
 
 use super::directory::move_aside;
 use crate::peers::Manifest;
@@ -25,7 +26,7 @@ pub(crate) fn records(
 ) -> impl Iterator<Item = Record> + use<> {
     let Manifest { end, index, term, .. } = *manifest;
     // What this replica has promised counts on; and it never goes back behind the term of what it has.
-    let hard_state = match known.hard_state.term >= term {
+    let hard_state = match known.hard_state.term >= term && !is_planted(Bug::InstallDropsVote) {
         true => known.hard_state,
         false => HardState { term, vote: 0 },
     };
@@ -121,6 +122,7 @@ mod tests {
     #[test]
     fn what_a_replica_has_promised_outlives_its_log() {
         let manifest = Manifest {
+            needed: (7, 3),
             end: 30,
             index: 7,
             term: 3,

@@ -2,6 +2,7 @@
 
 mod commit;
 pub(crate) mod directory;
+mod fetch;
 mod for_tables;
 mod held;
 mod in_sync;
@@ -71,6 +72,27 @@ pub struct PartitionSettings {
     pub max_uncommitted_bytes: u64,
     /// What acks=all asks of the replicas.
     pub in_sync: InSyncRules,
+    /// How replicas get what they lack.
+    pub catch_up: CatchUpRules,
+    /// Whether anybody reads at followers: then they are told at once what is committed.
+    pub followers_serve: bool,
+}
+
+/// A replica that lacks records gets them as entries of Raft, or all of the log as files.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CatchUpRules {
+    /// Of a log with so many bytes an empty replica gets files, on a connection of their own. Takes effect when the partition is opened.
+    pub files_from_bytes: u64,
+    /// So long the cleaner waits for a replica that is away, which would need files after it.
+    pub spared_ms: u64,
+}
+
+impl CatchUpRules {
+    /// For a log that is never sent as files.
+    pub const BY_ENTRIES: Self = CatchUpRules {
+        files_from_bytes: u64::MAX,
+        spared_ms: 0,
+    };
 }
 
 /// What the records of a topic are checked for if it is a table.
@@ -144,13 +166,15 @@ const SETTLED: i32 = -1;
 impl Partition {
     pub(crate) fn new(
         topic: Arc<str>,
-        (member, replica): (u64, Replica),
+        (member, mut replica): (u64, Replica),
         settings: Arc<PartitionSettings>,
         flush_queue: Arc<FlushQueue>,
         counters: Arc<FlushCounters>,
         peers: Arc<Peers>,
     ) -> Self {
+        replica.set_tells_commits(settings.followers_serve);
         let reader = replica.reader().clone();
+        let company = peers::Company::new(peers, reader.end_offset());
         let announced = reader.high_watermark().offset.into();
         let leadership = replica.leadership().clone();
         let is_stand_in = replica.failure().is_some();
@@ -181,7 +205,7 @@ impl Partition {
             told_epoch: Mutex::new(None),
             made_at: AtomicI32::new(SETTLED),
             is_stand_in,
-            company: peers::Company::new(peers),
+            company,
         }
     }
 
@@ -221,6 +245,7 @@ impl Partition {
         let mut replica = self.lock_replica();
         let log = settings.log.clone();
         let durability = settings.durability;
+        replica.set_tells_commits(settings.followers_serve);
         self.settings.store(settings);
         let result = replica
             .with_log(|held| held.set_config(log))
@@ -371,15 +396,17 @@ impl Partition {
         told
     }
 
-    /// Somebody waits: what is queued of it is flushed at once.
+    /// Somebody waits: what is queued of it is sent and flushed at once.
     pub(crate) fn hurry(&self) {
+        self.dispatch();
         if self.queued.load(Ordering::SeqCst) {
             self.flush_queue.hurry();
         }
     }
 
-    /// Somebody waits: all that is queued is flushed at once.
+    /// Somebody waits: all that is queued is sent and flushed at once.
     pub(crate) fn hurry_all(&self) {
+        self.dispatch();
         self.flush_queue.hurry();
     }
 

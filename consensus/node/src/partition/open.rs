@@ -121,6 +121,7 @@ impl OpenPartition<'_> {
                 stop: self.stop,
                 durability: self.settings.durability,
                 max_uncommitted_bytes: self.settings.max_uncommitted_bytes,
+                files_from_bytes: self.settings.catch_up.files_from_bytes,
             })
         };
         match open(recovered) {

@@ -9,13 +9,14 @@ use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use consensus::{Confirmation, PeerMessage, Replica, Role};
+use consensus::{Confirmation, Membership, PeerMessage, Replica, Role};
 use parking_lot::{Mutex, MutexGuard};
 
+use super::fetch::Fresh;
 use super::in_sync::InSync;
 use super::reads::Reads;
 use super::{Partition, SETTLED, Waiters};
-use crate::flush::Urgency;
+use crate::flush::{Flusher, Urgency};
 use crate::follow::{Errand, Errands};
 use crate::peers::{KnownLeader, Peers};
 use crate::say;
@@ -29,7 +30,7 @@ const GIVEN_UP_AFTER_MS: u64 = 1_000;
 
 /// What a partition has to do with other nodes.
 pub(crate) struct Company {
-    peers: Arc<Peers>,
+    pub(super) peers: Arc<Peers>,
     /// The leader that the log was last told of.
     said: AtomicI64,
     /// What comes, with the time of its coming.
@@ -47,12 +48,14 @@ pub(crate) struct Company {
     /// The entry that will say that a change of the members is over, and the partition epoch of that change.
     confirmation: Mutex<Option<(Confirmation, i32)>>,
     pub(super) reads: Reads,
+    pub(super) fresh: Fresh,
     /// Where the log is to begin, as the group has committed it.
     wanted_start: AtomicI64,
 }
 
 impl Company {
-    pub(super) fn new(peers: Arc<Peers>) -> Self {
+    /// Of a log that ends at this offset.
+    pub(super) fn new(peers: Arc<Peers>, end: i64) -> Self {
         Company {
             peers,
             said: AtomicI64::new(0),
@@ -65,6 +68,7 @@ impl Company {
             in_sync: InSync::default(),
             confirmation: Mutex::default(),
             reads: Reads::default(),
+            fresh: Fresh::new(end),
             wanted_start: AtomicI64::new(0),
         }
     }
@@ -97,11 +101,12 @@ impl DerefMut for HeldReplica<'_> {
 impl Drop for HeldReplica<'_> {
     fn drop(&mut self) {
         let company = &self.partition.company;
-        if self.has_outbound() {
+        let has_outbound = self.has_outbound();
+        if has_outbound {
             let messages = self.take_outbound();
             // Its files may be another log's by now.
             if !self.partition.is_closed() {
-                company.peers.send(self.partition.id, messages);
+                company.peers.post(self.partition.id, messages);
             }
         }
         let start = self.wanted_start();
@@ -112,6 +117,9 @@ impl Drop for HeldReplica<'_> {
         let wants_catch_up = self.wants_catch_up() && !self.partition.is_closed();
         let read = self.take_read();
         self.replica = None;
+        if has_outbound {
+            company.peers.dispatch();
+        }
         let wants_reading = read.is_some_and(|round| company.reads.end(round, self.partition.leader_epoch()));
         // In this order: who brings a message and finds the replica held has left it before.
         if wants_catch_up || wants_reading || company.has_mail() {
@@ -137,14 +145,21 @@ impl Partition {
     }
 
     /// Other nodes have replicas, from now on: what they send is stepped by the errands' threads where it writes to the disk.
-    pub(crate) fn keep_company(self: &Arc<Self>, errands: &Arc<Errands>) {
-        let partition = Arc::downgrade(self);
+    pub(crate) fn keep_company(self: &Arc<Self>, errands: &Arc<Errands>, flusher: &Arc<Flusher>) {
+        let (partition, flusher) = (Arc::downgrade(self), Arc::downgrade(flusher));
         let tend = move || {
-            if let Some(partition) = partition.upgrade() {
-                partition.tend();
+            if let (Some(partition), Some(flusher)) = (partition.upgrade(), flusher.upgrade()) {
+                partition.tend(&flusher);
             }
         };
         _ = self.company.errand.set(errands.errand(tend));
+    }
+
+    /// What waits for other nodes leaves now.
+    pub(super) fn dispatch(&self) {
+        if self.has_company() {
+            self.company.peers.dispatch();
+        }
     }
 
     fn ask_errand(&self) {
@@ -172,7 +187,7 @@ impl Partition {
         }
         match writes || company.waiting_bytes.load(Ordering::Relaxed) > 0 {
             true => self.ask_errand(),
-            false => self.take_in(),
+            false => self.take_in_and_flush(),
         }
     }
 
@@ -182,23 +197,31 @@ impl Partition {
         // What brings batches is written by another thread.
         match self.company.waiting_bytes.load(Ordering::Relaxed) > 0 {
             true => self.ask_errand(),
-            false => self.take_in(),
+            false => self.take_in_and_flush(),
         }
         self.give_up(now_ms);
     }
 
-    /// Steps what waits, unless somebody has the replica, who looks into the inbox when he lets go of it.
-    pub(crate) fn take_in(self: &Arc<Self>) {
+    fn take_in_and_flush(self: &Arc<Self>) {
+        if self.take_in() {
+            self.flush_queue.push(self, Urgency::Now);
+        }
+    }
+
+    /// Steps what waits, unless somebody has the replica, who looks into the inbox when he lets go of it. Whether it is to be flushed
+    /// now.
+    fn take_in(self: &Arc<Self>) -> bool {
         let company = &self.company;
-        while company.has_mail() {
-            let Some(mut replica) = self.try_lock_replica() else {
-                return;
-            };
+        let mut is_flush_due = false;
+        // The next message may be one for another thread to write.
+        if company.has_mail()
+            && let Some(mut replica) = self.try_lock_replica()
+        {
             if self.is_closed() {
                 company.inbox.lock().clear();
                 company.waiting.store(0, Ordering::SeqCst);
                 company.ticks.store(false, Ordering::SeqCst);
-                return;
+                return false;
             }
             let end = self.reader.end_offset();
             let is_tick = company.ticks.swap(false, Ordering::SeqCst);
@@ -226,11 +249,10 @@ impl Partition {
             }
             self.company.in_sync.moved.notify_waiters();
             if has_failed {
-                return self.announce_failure();
+                self.announce_failure();
+                return false;
             }
-            if needs_flush {
-                self.flush_queue.push(self, Urgency::Now);
-            }
+            is_flush_due = needs_flush;
             self.say_leader();
             if self.known_leader().is_some() {
                 self.made_at.store(SETTLED, Ordering::Release);
@@ -239,6 +261,7 @@ impl Partition {
             self.announce_leadership();
             self.announce_writable();
         }
+        is_flush_due
     }
 
     /// Notes in the log when the group has another leader.
@@ -251,8 +274,10 @@ impl Partition {
     }
 
     /// What the errand does: steps what waits, and reads what a slow follower lacks.
-    pub(crate) fn tend(self: &Arc<Self>) {
-        self.take_in();
+    fn tend(self: &Arc<Self>, flusher: &Flusher) {
+        if self.take_in() {
+            flusher.flush_here_if_fast(self);
+        }
         self.read_on();
         // One read, then other groups have their turn: who lets go of the replica asks again while more is wanted.
         if let Some(Some(lacking)) = self.with_replica(|replica| Ok(replica.take_catch_up())) {
@@ -336,6 +361,11 @@ impl Partition {
         let own = consensus::node_of(self.member);
         let told = self.company.peers.leaders().of(self.id);
         told.filter(|known| Some(known.node_id) != own)
+    }
+
+    /// The group's members, as this replica knows them.
+    pub fn members(&self) -> Membership {
+        self.lock_replica().membership()
     }
 
     /// Whether the group has no other member.

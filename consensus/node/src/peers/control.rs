@@ -3,15 +3,12 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use consensus::{MembershipChange, member_of};
-use storage::journal::GroupId;
 
 use crate::flush::Urgency;
-use crate::metadata::decide::{note_founder, set_fenced, settle};
+use crate::metadata::decide::{note_founder, set_fenced};
 use crate::metadata::image::Image;
 use crate::{Node, say};
 
-/// So long a broker may be silent (`broker.session.timeout.ms`).
-const SESSION_MS: u64 = 9_000;
 /// Who was heard within this time is there.
 const HEARD_MS: u64 = 2_500;
 /// From so many nodes on the metadata has three voters; with two it would survive no loss either, and more easily meet one.
@@ -32,12 +29,17 @@ impl Office {
 pub(crate) fn metadata_members(image: &Image) -> Option<(Vec<u64>, Vec<u64>)> {
     let known = image.brokers().map(|broker| {
         let directory = broker.directory?;
-        Some((directory.is_given_up(), directory.epoch, broker.id))
+        Some((
+            directory.is_given_up(),
+            image.is_cordoned(broker.id),
+            directory.epoch,
+            broker.id,
+        ))
     });
     let mut known: Vec<_> = known.collect::<Option<_>>()?;
-    // Those that came first vote, unless their disks are lost and there are others.
+    // Those that came first vote, unless their disks are lost or they are to hold nothing, and there are others.
     known.sort_unstable();
-    let members = known.into_iter().map(|(_, epoch, node)| member_of(node, epoch));
+    let members = known.into_iter().map(|(_, _, epoch, node)| member_of(node, epoch));
     let mut voters: Vec<u64> = members.collect();
     let count = if voters.len() < VOTERS { 1 } else { VOTERS };
     let mut followers = voters.split_off(count.min(voters.len()));
@@ -61,6 +63,7 @@ impl Node {
         self.tell_stranded();
         self.tend_full_disk();
         self.tend_members();
+        self.drop_paused_installs();
         self.follow_starts();
         if !self.is_controller() {
             return;
@@ -73,12 +76,14 @@ impl Node {
             let there = image.brokers().filter(|broker| !broker.fenced);
             self.sessions.begin(there.map(|broker| broker.id), now_ms);
         }
+        // Each node says once a second that it lives.
+        let session_ms = self.sessions.timeout_ms().max(HEARD_MS);
         for broker in image.brokers().filter(|broker| broker.id != own) {
             let is_registered = !broker.endpoints.is_empty();
-            if !broker.fenced && self.sessions.is_silent(broker.id, SESSION_MS, now_ms) {
+            if !broker.fenced && self.sessions.is_silent(broker.id, session_ms, now_ms) {
                 say::warn!(
                     node = broker.id,
-                    "a broker was not heard for {SESSION_MS} ms, and is fenced"
+                    "a broker was not heard for {session_ms} ms, and is fenced"
                 );
                 self.decide("fencing a broker", |image| set_fenced(image, broker.id, true));
             } else if broker.fenced && is_registered && self.sessions.was_heard(broker.id, HEARD_MS, now_ms) {
@@ -97,49 +102,6 @@ impl Node {
         let behind: Vec<_> = behind.collect();
         if !behind.is_empty() {
             self.retention.follow_starts(&behind);
-        }
-    }
-
-    /// Sees to it that the partitions that this node leads get the members that the metadata wants.
-    fn tend_members(&self) {
-        let (image, now_ms) = (self.image(), self.ground.clock.monotonic_ms());
-        let topics = self.held.topics.load_full();
-        for partition in topics.partitions().filter(|it| it.has_company()) {
-            // A leader may need them before it is established.
-            if partition.leader_epoch().is_some() {
-                self.tell_lagging(partition);
-            }
-            if partition.established_epoch().is_none() {
-                continue;
-            }
-            let wanted = image.partition(partition.id);
-            let Some(wanted) = wanted.filter(|wanted| wanted.is_changing()) else {
-                continue;
-            };
-            let mut target: Vec<u64> = wanted.target().filter_map(|node| wanted.member(node)).collect();
-            target.sort_unstable();
-            let epoch = wanted.partition_epoch;
-            let is_settled = partition.tend_members(&target, epoch, now_ms);
-            self.flusher.push(partition, Urgency::Now);
-            if !is_settled {
-                continue;
-            }
-            match self.metadata_partition().known_leader() {
-                Some((leader, _)) if leader == self.meta.node_id => self.settled(partition.id, epoch),
-                Some((leader, _)) => self.peers.each(|id, outbox| {
-                    if id == leader {
-                        outbox.push_settled(partition.id, epoch);
-                    }
-                }),
-                None => {}
-            }
-        }
-    }
-
-    /// A change of a partition's replicas is over, as its leader says.
-    pub(crate) fn settled(&self, group: GroupId, partition_epoch: i32) {
-        if self.is_controller() {
-            self.decide("ending a reassignment", |image| settle(image, group, partition_epoch));
         }
     }
 

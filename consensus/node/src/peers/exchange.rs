@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use consensus::node_of;
 use storage::journal::GroupId;
 
-use super::{Frame, Outbox, Peers};
+use super::{Frame, Outbox, Peers, Sessions};
 use crate::partition::Partition;
 use crate::{METADATA_TOPIC_ID, Node};
 
@@ -18,6 +18,11 @@ impl Node {
     /// The other nodes.
     pub fn peers(&self) -> &Arc<Peers> {
         &self.peers
+    }
+
+    /// Which of them live.
+    pub fn sessions(&self) -> &Sessions {
+        &self.sessions
     }
 
     /// A connection to another node is there: what is to go to it is in the outbox from now on.
@@ -77,12 +82,15 @@ impl Node {
     /// Takes what another node has sent.
     pub fn receive(&self, from: i32, frame: Frame) {
         match frame {
-            Frame::Raft(group, message) => {
+            Frame::Raft(group, mut message) => {
                 // Who speaks for another node is not heard.
                 if node_of(message.message.from) != Some(from) {
                     return;
                 }
-                if let Some(partition) = self.partition_of(group).filter(|it| self.make_room(it, &message)) {
+                // The metadata goes on, whatever holds the others up.
+                if (group.topic_id == METADATA_TOPIC_ID || self.peers.backlog.admit(&mut message.batches))
+                    && let Some(partition) = self.partition_of(group).filter(|it| self.make_room(it, &message))
+                {
                     partition.deliver(message, self.ground.clock.wall_ms());
                 }
             }
@@ -122,8 +130,12 @@ impl Node {
             }
         };
         self.peers.together(|| self.held.each(tick));
-        if led.is_empty() {
-            return;
+        if all {
+            // A replica that was removed, or opened anew, has not said that its lead is over.
+            let (mut lost, image) = (self.peers.leaders().of_node(self.meta.node_id), self.image());
+            let is_over = |it: Arc<Partition>| it.known_leader().is_none() && !it.has_told_lead();
+            lost.retain(|it| image.partition(it.group).is_some() && self.partition_of(it.group).is_none_or(is_over));
+            led.append(&mut lost);
         }
         for led in led.chunks(LED_AT_ONCE) {
             self.peers.leaders().told(self.meta.node_id, led.to_vec());
@@ -138,7 +150,5 @@ impl Node {
     }
 }
 
-/// Partitions of which it is remembered that files are missing.
-pub(super) const LACKING_AT_ONCE: usize = 1_000;
 /// Partitions that one frame speaks of.
 const LED_AT_ONCE: usize = 10_000;

@@ -1,134 +1,98 @@
-//! A replica that is behind the beginning of its leader's log gets files: the leader offers them, and the replica takes their place.
+//! A replica that is new, or behind the beginning of its leader's log, gets files: the leader offers them, and they take the place
+//! of what the replica has.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
 use consensus::{Offer, Replica, node_of};
-use storage::disk::NoRoom;
-use storage::journal::{CleanedSegment, EpochStart, GroupId};
-use storage::log::{IncomingLog, LogError, install_dir};
+use parking_lot::{Condvar, Mutex};
+use storage::disk::{NoRoom, read_exact_at};
+use storage::journal::{CleanedSegment, GroupId};
+use storage::log::{Beginning, IncomingError, IncomingLog, LogError, Outline, install_dir};
+use storage::planted::{Bug, is_planted};
 
-use super::exchange::LACKING_AT_ONCE;
+use super::Manifest;
 use crate::partition::Partition;
 use crate::{Node, say};
 
-/// What an offer is, for who takes it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Manifest {
-    /// Where the log in the files ends.
-    pub end: i64,
-    /// The index of the last entry below, and its term.
-    pub index: u64,
-    /// See `index`.
-    pub term: u64,
-    /// The members, as the journal has them, with all changes up to `members_index`.
-    pub members: Bytes,
-    /// See `members`.
-    pub members_index: u64,
-    /// Where the terms below began.
-    pub epochs: Vec<EpochStart>,
-    /// The first offset that can be read.
-    pub start_offset: i64,
-    /// Base, end and bytes of each segment, in order.
-    pub segments: Vec<(i64, i64, u64)>,
-    /// What was remembered of producers at `producers_from`.
-    pub producers: Bytes,
-    /// See `producers`.
-    pub producers_from: i64,
+/// Partitions of which it is remembered that files are missing: their leaders say it again.
+const LACKING_AT_ONCE: usize = 1_000;
+/// Bytes that are taken at once.
+const PIECE: u64 = 128 << 10;
+/// So long the files of a transfer that broke off wait for the next one.
+const PAUSED_MS: u64 = 10 * 60_000;
+
+/// Who has the files of a manifest. Segments are named by their place in it.
+pub trait Source {
+    /// Whether a segment begins with these bytes.
+    fn begins_with(&mut self, segment: usize, beginning: Beginning) -> io::Result<bool>;
+    /// Gives at least one byte of a segment, from this position on; how many.
+    fn read(&mut self, segment: usize, position: u64, piece: &mut [u8]) -> io::Result<usize>;
+    /// What it gave of a segment cannot be: it is to verify that one.
+    fn doubt(&mut self, segment: usize);
 }
 
-impl Manifest {
-    /// That of an offer.
-    pub fn of(offer: &Offer) -> Self {
-        let ends = offer.segments.iter().skip(1).map(|segment| segment.base_offset());
-        let ends = ends.chain([offer.end]);
-        let segments = offer.segments.iter().zip(ends);
-        Manifest {
-            end: offer.end,
-            index: offer.index,
-            term: offer.term,
-            members: offer.members.clone().into(),
-            members_index: offer.members_index,
-            epochs: offer.epochs.clone(),
-            start_offset: offer.start_offset,
-            segments: segments
-                .map(|(segment, end)| (segment.base_offset(), end, segment.size()))
-                .collect(),
-            producers: offer.producers.clone().into(),
-            producers_from: offer.producers_from,
-        }
+impl Source for Offer {
+    fn begins_with(&mut self, segment: usize, beginning: Beginning) -> io::Result<bool> {
+        let (outline, file) = self.segments.get(segment).ok_or(io::ErrorKind::InvalidInput)?;
+        Ok(beginning.len <= outline.size && Beginning::of(&**file, beginning.len)? == beginning)
     }
 
-    /// Whether it is of a group that has this member: what was offered to the one before may be of a history that was given up.
-    pub(crate) fn is_for(&self, member: u64) -> bool {
-        consensus::is_member(&self.members, member)
+    fn read(&mut self, segment: usize, position: u64, piece: &mut [u8]) -> io::Result<usize> {
+        let (_, file) = self.segments.get(segment).ok_or(io::ErrorKind::InvalidInput)?;
+        read_exact_at(&**file, piece, position).map(|()| piece.len())
     }
 
-    /// As bytes.
-    pub fn encode(&self) -> Bytes {
-        let mut out = BytesMut::new();
-        out.put_i64(self.end);
-        out.put_u64(self.index);
-        out.put_u64(self.term);
-        out.put_i64(self.start_offset);
-        out.put_u64(self.members_index);
-        out.put_i64(self.producers_from);
-        for part in [&self.members, &self.producers] {
-            out.put_u32(part.len() as u32);
-            out.put_slice(part);
+    fn doubt(&mut self, segment: usize) {
+        if let Some((outline, _)) = self.segments.get(segment) {
+            self.reader
+                .doubt(outline.base_offset, "another replica has refused its batches");
         }
-        out.put_u32(self.epochs.len() as u32);
-        for epoch in &self.epochs {
-            out.put_u64(epoch.term);
-            out.put_i64(epoch.start);
-        }
-        for (base, end, size) in &self.segments {
-            out.put_i64(*base);
-            out.put_i64(*end);
-            out.put_u64(*size);
-        }
-        out.freeze()
-    }
-
-    /// The reverse; `None` for anything else.
-    pub fn decode(mut bytes: Bytes) -> Option<Self> {
-        if bytes.len() < 48 {
-            return None;
-        }
-        let (end, index, term, start_offset) = (bytes.get_i64(), bytes.get_u64(), bytes.get_u64(), bytes.get_i64());
-        let (members_index, producers_from) = (bytes.get_u64(), bytes.get_i64());
-        let (members, producers) = (part(&mut bytes)?, part(&mut bytes)?);
-        let count = (bytes.len() >= 4).then(|| bytes.get_u32() as usize)?;
-        if bytes.len() / 16 < count {
-            return None;
-        }
-        let epochs = (0..count).map(|_| EpochStart {
-            term: bytes.get_u64(),
-            start: bytes.get_i64(),
-        });
-        let epochs = epochs.collect();
-        if !bytes.len().is_multiple_of(24) {
-            return None;
-        }
-        let segments = (0..bytes.len() / 24).map(|_| (bytes.get_i64(), bytes.get_i64(), bytes.get_u64()));
-        Some(Manifest {
-            end,
-            index,
-            term,
-            members,
-            members_index,
-            epochs,
-            start_offset,
-            segments: segments.collect(),
-            producers,
-            producers_from,
-        })
     }
 }
 
-fn part(bytes: &mut Bytes) -> Option<Bytes> {
-    let len = (bytes.len() >= 4).then(|| bytes.get_u32() as usize)?;
-    (bytes.len() >= len).then(|| bytes.split_to(len))
+/// Why files have not taken a replica's place. Its leader offers them again.
+#[derive(Debug, thiserror::Error)]
+pub enum InstallError {
+    /// What has come stays, and the next try goes on with it.
+    #[error("the transfer broke off: {0}")]
+    BrokeOff(#[from] io::Error),
+    /// What came is wrong, or cannot be written.
+    #[error(transparent)]
+    Refused(#[from] IncomingError),
+}
+
+impl From<LogError> for InstallError {
+    fn from(error: LogError) -> Self {
+        InstallError::Refused(error.into())
+    }
+}
+
+/// The replicas here that lack files, and the transfers for them.
+#[derive(Debug, Default)]
+pub(crate) struct Installs {
+    state: Mutex<State>,
+    wanted: Condvar,
+}
+
+/// Transfers go by the directory that they write to: a topic that is made anew has that of the one before.
+#[derive(Debug, Default)]
+struct State {
+    /// Who leads each, and where its files go; those of internal topics first.
+    lacking: BTreeMap<(bool, GroupId), (i32, PathBuf)>,
+    under_way: BTreeSet<PathBuf>,
+    paused: BTreeMap<PathBuf, Paused>,
+}
+
+/// A transfer that another may go on with.
+#[derive(Debug, Clone, Copy)]
+struct Paused {
+    since_ms: u64,
+    /// What has come.
+    bytes: u64,
 }
 
 impl Node {
@@ -138,61 +102,183 @@ impl Node {
         partition.with_replica(Replica::offer).flatten()
     }
 
-    /// A partition whose replica here lacks files, and the node that leads it.
-    pub fn next_install(&self) -> Option<(GroupId, i32)> {
-        self.lacking.lock().pop_first()
-    }
-
-    /// Begins to take over the log of a partition, beside its directory. `None`: it has what is offered, or its files are in the hands
-    /// of a start.
-    pub fn begin_install(&self, group: GroupId, manifest: &Manifest) -> Option<Result<IncomingLog, LogError>> {
-        let partition = self.held.topics.partition_by_id(group.topic_id, group.partition)?;
-        let lacks_it = |replica: &mut Replica| Ok(!replica.has_entry(manifest.index, manifest.term));
-        let is_installing = self.ground.journal.group(group).is_some_and(|it| it.is_installing);
-        if is_installing || !manifest.is_for(partition.member) || partition.with_replica(lacks_it) != Some(true) {
-            return None;
+    /// A partition whose replica here lacks files, and the node that leads it; for one it waits so long.
+    pub fn next_install(&self, patience: Duration) -> Option<(GroupId, i32)> {
+        let mut state = self.installs.state.lock();
+        if state.lacking.is_empty() && !patience.is_zero() {
+            self.installs.wanted.wait_for(&mut state, patience);
         }
-        let dir = &partition.reader().files().dir;
-        let bytes = manifest
-            .segments
-            .iter()
-            .fold(0u64, |sum, (_, _, size)| sum.saturating_add(*size));
-        if !self.room.has_for(bytes) {
-            // What an earlier try has left takes room, too.
-            self.drop_incoming(group);
-            return Some(Err(LogError::Full {
-                path: dir.clone(),
-                room: NoRoom::Device,
-            }));
-        }
-        let (producers, from) = (&manifest.producers, manifest.producers_from);
-        let now_ms = self.ground.clock.wall_ms();
-        Some(IncomingLog::begin(&self.ground.disk, dir, producers, from, now_ms))
-    }
-
-    /// All files are here and durable: they take the place of what the replica has. Whether they did; else it has more by now, or is
-    /// busy, and is told again if it lacks something.
-    pub fn install(&self, group: GroupId, manifest: &Manifest, segments: Vec<CleanedSegment>) -> bool {
-        let installed = self.reconciler.install(group, manifest, segments);
-        match &installed {
-            Ok(true) => say::info!(?group, end = manifest.end, "the replica was taken over from its leader"),
-            Ok(false) => self.drop_incoming(group),
-            Err(error) => say::warn!(?group, %error, "the files of a replica cannot take their place yet"),
-        }
-        installed.unwrap_or(false)
-    }
-
-    /// Nobody needs the files that have come.
-    fn drop_incoming(&self, group: GroupId) {
-        if let Some(partition) = self.held.topics.partition_by_id(group.topic_id, group.partition) {
-            let dir = install_dir(&partition.reader().files().dir);
-            if let Err(error) = self.ground.disk.remove_dir_all(&dir) {
-                say::debug!(?group, %error, "files of a replica stay until the next start");
+        loop {
+            let ((_, group), (leader, dir)) = state.lacking.pop_first()?;
+            if !state.under_way.contains(&dir) {
+                return Some((group, leader));
             }
         }
     }
 
-    /// Tells the members that are behind the beginning of the logs that this node leads.
+    /// Takes the files of a manifest, which then take the place of what the replica has. `false`: it needs none, or is busy, and is told
+    /// again if it lacks something.
+    pub fn take_over(
+        &self,
+        group: GroupId,
+        manifest: &Manifest,
+        source: &mut impl Source,
+    ) -> Result<bool, InstallError> {
+        let Some(partition) = self.held.topics.partition_by_id(group.topic_id, group.partition) else {
+            return Ok(false);
+        };
+        let dir = install_dir(&partition.reader().files().dir);
+        if !self.installs.state.lock().under_way.insert(dir.clone()) {
+            return Ok(false);
+        }
+        let taken = match self.is_lacking(&partition, manifest) {
+            true => self.install(&partition, manifest, source),
+            false => Ok(false),
+        };
+        self.installs.state.lock().under_way.remove(&dir);
+        taken
+    }
+
+    /// Not where its files are in the hands of a start.
+    fn is_lacking(&self, partition: &Partition, manifest: &Manifest) -> bool {
+        let (index, term) = manifest.needed;
+        let is_installing = self
+            .ground
+            .journal
+            .group(partition.id)
+            .is_some_and(|it| it.is_installing);
+        !is_installing
+            && manifest.is_for(partition.member)
+            && partition.with_replica(|replica| Ok(replica.has_entry(index, term))) == Some(false)
+    }
+
+    fn install(
+        &self,
+        partition: &Partition,
+        manifest: &Manifest,
+        source: &mut impl Source,
+    ) -> Result<bool, InstallError> {
+        let (group, dir) = (partition.id, install_dir(&partition.reader().files().dir));
+        let paused = self.installs.state.lock().paused.remove(&dir);
+        let mut bytes = 0;
+        let outcome = match self.transfer(partition, manifest, source, paused, &mut bytes) {
+            // After an error here the journal may have decided for the files: they are not this transfer's any more.
+            Ok(segments) => match self.reconciler.install(group, manifest, segments)? {
+                true => {
+                    say::info!(%partition, end = manifest.end, "the replica was taken over from its leader");
+                    return Ok(true);
+                }
+                false => Ok(false),
+            },
+            Err(error) => Err(error),
+        };
+        if matches!(outcome, Err(InstallError::Refused(_))) || !self.is_lacking(partition, manifest) {
+            self.drop_incoming(&dir);
+        } else {
+            let (since_ms, bytes) = (
+                self.ground.clock.monotonic_ms(),
+                paused.map_or(bytes, |it| it.bytes.max(bytes)),
+            );
+            self.installs
+                .state
+                .lock()
+                .paused
+                .insert(dir, Paused { since_ms, bytes });
+        }
+        outcome
+    }
+
+    /// Brings all files, and makes them durable. `bytes` counts what is here of them.
+    fn transfer(
+        &self,
+        partition: &Partition,
+        manifest: &Manifest,
+        source: &mut impl Source,
+        paused: Option<Paused>,
+        bytes: &mut u64,
+    ) -> Result<Vec<CleanedSegment>, InstallError> {
+        let files = partition.reader().files();
+        let all = manifest
+            .segments
+            .iter()
+            .fold(0u64, |sum, it| sum.saturating_add(it.size));
+        if !self.room.has_for(all.saturating_sub(paused.map_or(0, |it| it.bytes))) {
+            return Err(no_room(partition));
+        }
+        let kept = paused.map_or(&[][..], |_| &manifest.segments);
+        let producers = (&manifest.producers[..], manifest.producers_from);
+        let mut incoming = IncomingLog::begin(files, kept, &manifest.epochs, producers, self.ground.clock.wall_ms())?;
+        for segment in manifest.segments.iter().copied().enumerate() {
+            match self.transfer_segment(partition, &mut incoming, segment, source, bytes) {
+                Ok(()) => {}
+                Err(error @ InstallError::BrokeOff(_)) => return incoming.pause().map_err(Into::into).and(Err(error)),
+                Err(error) => {
+                    if matches!(error, InstallError::Refused(IncomingError::Wrong(_))) {
+                        source.doubt(segment.0);
+                    }
+                    return Err(error);
+                }
+            }
+        }
+        Ok(incoming.finish(manifest.end)?)
+    }
+
+    fn transfer_segment(
+        &self,
+        partition: &Partition,
+        incoming: &mut IncomingLog,
+        (place, outline): (usize, Outline),
+        source: &mut impl Source,
+        bytes: &mut u64,
+    ) -> Result<(), InstallError> {
+        // By their bytes: the cleaner may have been there since, or another node may lead.
+        let mut position = match incoming.left_of(&outline)? {
+            Some(left) if is_planted(Bug::LeftFilesTrusted) || source.begins_with(place, left)? => left.len,
+            _ => 0,
+        };
+        incoming.begin_segment(outline, position)?;
+        *bytes += position;
+        let mut piece = vec![0; PIECE.min(outline.size - position) as usize];
+        while position < outline.size {
+            if partition.is_closed() {
+                return Err(io::Error::other("the replica is gone").into());
+            }
+            if self.is_full() {
+                return Err(no_room(partition));
+            }
+            let piece = &mut piece[..PIECE.min(outline.size - position) as usize];
+            let len = source.read(place, position, piece)?;
+            incoming.write(&piece[..len])?;
+            self.room.take(len);
+            position += len as u64;
+            *bytes += len as u64;
+        }
+        Ok(incoming.end_segment()?)
+    }
+
+    /// Removes the files of transfers that nobody has gone on with for long, or whose room is needed.
+    pub(super) fn drop_paused_installs(&self) {
+        let (now_ms, is_full) = (self.ground.clock.monotonic_ms(), self.is_full());
+        let mut state = self.installs.state.lock();
+        let State { paused, under_way, .. } = &mut *state;
+        let is_over = |dir: &PathBuf, it: &mut Paused| {
+            (is_full || now_ms >= it.since_ms + PAUSED_MS) && under_way.insert(dir.clone())
+        };
+        let over: Vec<_> = paused.extract_if(.., is_over).collect();
+        drop(state);
+        for (dir, _) in over {
+            self.drop_incoming(&dir);
+            self.installs.state.lock().under_way.remove(&dir);
+        }
+    }
+
+    fn drop_incoming(&self, dir: &std::path::Path) {
+        if let Err(error) = self.ground.disk.remove_dir_all(dir) {
+            say::debug!(dir = %dir.display(), %error, "files of a replica stay until the next start");
+        }
+    }
+
+    /// Tells the members that need files of a log that this node leads.
     pub(super) fn tell_lagging(&self, partition: &Arc<Partition>) {
         let lagging = partition
             .with_replica(|replica| Ok(replica.take_lagging()))
@@ -208,35 +294,23 @@ impl Node {
 
     /// This node lacks files of a partition that another one leads.
     pub(super) fn lacks(&self, group: GroupId, leader: i32) {
-        let mut lacking = self.lacking.lock();
-        if lacking.len() < LACKING_AT_ONCE {
-            lacking.insert(group, leader);
+        let Some(partition) = self.held.topics.partition_by_id(group.topic_id, group.partition) else {
+            return;
+        };
+        let is_of_users = !partition.topic.starts_with("__");
+        let mut state = self.installs.state.lock();
+        if state.lacking.len() < LACKING_AT_ONCE || !is_of_users {
+            let dir = install_dir(&partition.reader().files().dir);
+            state.lacking.insert((is_of_users, group), (leader, dir));
+            self.installs.wanted.notify_one();
         }
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_manifest_is_read_as_it_was_written() {
-        let manifest = Manifest {
-            end: 30,
-            index: 7,
-            term: 3,
-            members: Bytes::from_static(b"members"),
-            members_index: 9,
-            epochs: vec![EpochStart { term: 2, start: 0 }],
-            start_offset: 4,
-            segments: vec![(0, 10, 100), (10, 30, 0)],
-            producers: Bytes::new(),
-            producers_from: 2,
-        };
-        let bytes = manifest.encode();
-        assert_eq!(Manifest::decode(bytes.clone()).as_ref(), Some(&manifest));
-        for len in (0..bytes.len()).filter(|len| !(bytes.len() - len).is_multiple_of(24)) {
-            assert_eq!(Manifest::decode(bytes.slice(..len)), None);
-        }
-    }
+fn no_room(partition: &Partition) -> InstallError {
+    let full = LogError::Full {
+        path: partition.reader().files().dir.clone(),
+        room: NoRoom::Device,
+    };
+    full.into()
 }

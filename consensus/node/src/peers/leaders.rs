@@ -76,6 +76,21 @@ impl Leaders {
         self.known.read().get(&group).cloned()
     }
 
+    /// What a node is said to lead, as it would say that it does so no longer.
+    pub(super) fn of_node(&self, node_id: i32) -> Vec<Led> {
+        let known = self.known.read();
+        let led = known
+            .iter()
+            .filter(|(_, it)| it.node_id == node_id && !it.in_sync.is_empty());
+        let lost = led.map(|(group, known)| Led {
+            group: *group,
+            epoch: known.epoch,
+            in_sync: [].into(),
+            indispensable: [].into(),
+        });
+        lost.collect()
+    }
+
     /// A node has begun anew: it leads nothing of what it has told.
     pub fn forget_node(&self, node_id: i32) {
         for known in self.known.write().values_mut().filter(|known| known.node_id == node_id) {

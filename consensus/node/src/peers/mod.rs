@@ -2,14 +2,18 @@
 //!
 //! A node that is alone has none, and pays for none.
 
+mod backlog;
+mod changes;
 mod control;
 mod cut_off;
+mod dispatch;
 mod exchange;
 mod frame;
 mod full_disk;
 mod hand_over;
 mod install;
 mod leaders;
+mod manifest;
 mod outbox;
 mod quorum;
 mod rescue;
@@ -24,13 +28,16 @@ use arc_swap::ArcSwap;
 use consensus::{Outbound, node_of};
 use storage::journal::GroupId;
 
+pub(crate) use changes::Changes;
 pub(crate) use control::Office;
 pub(crate) use exchange::TellAll;
 pub use frame::{Frame, LENGTH, Led, MAX_FRAME};
 pub use hand_over::HandOver;
-pub use install::Manifest;
+pub(crate) use install::Installs;
+pub use install::{InstallError, Source};
 pub use leaders::{KnownLeader, Leaders};
-pub use outbox::Outbox;
+pub use manifest::Manifest;
+pub use outbox::{Courier, Outbox};
 pub use quorum::QuorumMember;
 pub(crate) use rescue::Renewed;
 pub use sessions::{Session, Sessions};
@@ -44,6 +51,7 @@ pub struct Peers {
     /// The ways to those that are connected.
     outboxes: ArcSwap<BTreeMap<i32, Arc<Outbox>>>,
     leaders: Leaders,
+    backlog: backlog::Backlog,
     pub(crate) full_disks: full_disk::FullDisks,
 }
 
@@ -74,8 +82,9 @@ impl Peers {
         });
     }
 
-    /// Takes what a member of a group has to say to others. Under the replica's lock, so that its messages keep their order.
-    pub(crate) fn send(&self, group: GroupId, messages: Vec<Outbound>) {
+    /// Takes what a member of a group has to say to others. Under the replica's lock, so that its messages keep their order;
+    /// they leave with [`Peers::dispatch`].
+    pub(crate) fn post(&self, group: GroupId, messages: Vec<Outbound>) {
         let outboxes = self.outboxes.load();
         for message in messages {
             let outbox = node_of(message.to()).and_then(|node_id| outboxes.get(&node_id));

@@ -4,18 +4,18 @@
 //! those that wait together become one. Groups take turns: one that catches up holds no other back. Loss is always allowed: Raft sends
 //! again. While nobody is connected nothing is kept.
 
-use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::BytesMut;
 use consensus::Outbound;
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use storage::journal::GroupId;
 use storage::log::Slice;
 
+use super::Stranded;
 use super::frame::{Led, Post};
-use super::{Peers, Stranded};
 
 /// Appends that may wait.
 const MAX_WAITING: usize = 4_096;
@@ -28,24 +28,13 @@ const SENT_AT_ONCE: usize = 1 << 20;
 
 /// So many messages wake who sends them, though more are being gathered.
 const GATHERED: usize = 256;
+/// Bytes that a [`Courier`] takes at once.
+const CARRIED_AT_ONCE: usize = 64 << 10;
 
-thread_local! {
-    /// Whether this thread is within [`Peers::together`]. It is the thread's own, so that one that hangs holds nobody back.
-    static GATHERS: Cell<bool> = const { Cell::new(false) };
-}
-
-impl Peers {
-    /// Does something that makes many messages. Who sends them is woken at its end, and not for each.
-    pub(crate) fn together(&self, act: impl FnOnce()) {
-        let before = GATHERS.replace(true);
-        act();
-        GATHERS.set(before);
-        self.each(|_, outbox| {
-            if !outbox.queue.lock().is_empty() {
-                outbox.filled.notify_one();
-            }
-        });
-    }
+/// Sends on the thread of who has something to say, in place of the one that [waits](Outbox::wait) for it.
+pub trait Courier: Send + Sync + std::fmt::Debug {
+    /// Sends what is [light](Outbox::take_light), if that needs no waiting. `false`: it leaves something to that thread.
+    fn carry(&self, outbox: &Outbox) -> bool;
 }
 
 /// The way to another node.
@@ -53,6 +42,7 @@ impl Peers {
 pub struct Outbox {
     queue: Mutex<Queue>,
     filled: Condvar,
+    courier: OnceLock<Arc<dyn Courier>>,
 }
 
 #[derive(Debug, Default)]
@@ -67,12 +57,47 @@ struct Queue {
     /// Of the batches that `appends` name.
     bytes: usize,
     is_closed: bool,
+    /// The thread that sends is to look, though nothing may wait here: a courier has left it something.
+    is_woken: bool,
     /// Messages that found no room.
     dropped: u64,
 }
 
 impl Outbox {
-    /// Takes a message. One that finds no room is lost.
+    /// Who sends in place of the thread that waits, from now on.
+    pub fn set_courier(&self, courier: Arc<dyn Courier>) {
+        _ = self.courier.set(courier);
+    }
+
+    /// What waits leaves now.
+    pub(super) fn dispatch(&self) {
+        let queue = self.queue.lock();
+        if queue.is_empty() || queue.is_woken {
+            return;
+        }
+        drop(queue);
+        let is_carried = self.courier.get().is_some_and(|courier| courier.carry(self));
+        let queue = self.queue.lock();
+        if !is_carried || !queue.is_empty() {
+            self.wake(queue);
+        }
+    }
+
+    /// What waits is for the thread that sends.
+    pub(super) fn wake_if_filled(&self) {
+        let queue = self.queue.lock();
+        if !queue.is_empty() {
+            self.wake(queue);
+        }
+    }
+
+    fn wake(&self, mut queue: MutexGuard<'_, Queue>) {
+        queue.is_woken = true;
+        drop(queue);
+        self.filled.notify_one();
+    }
+
+    /// Takes a message, which leaves with the next [`Outbox::dispatch`]. One that finds no room is lost.
     pub(crate) fn push_raft(&self, group: GroupId, outbound: Outbound) {
         let mut queue = self.queue.lock();
         // Appends that pile up must not keep heartbeats and votes of other groups back.
@@ -88,10 +113,8 @@ impl Outbox {
             true => queue.push_append(group, outbound),
             false => queue.quick.push_back(Post::Raft(group, outbound)),
         }
-        let wakes = !GATHERS.get() || queue.quick.len() + queue.waiting >= GATHERED;
-        drop(queue);
-        if wakes {
-            self.filled.notify_one();
+        if queue.quick.len() + queue.waiting >= GATHERED || queue.bytes >= SENT_AT_ONCE {
+            self.wake(queue);
         }
     }
 
@@ -127,8 +150,7 @@ impl Outbox {
         let mut queue = self.queue.lock();
         if !queue.is_closed {
             queue.quick.push_back(post);
-            drop(queue);
-            self.filled.notify_one();
+            self.wake(queue);
         }
     }
 
@@ -152,6 +174,18 @@ impl Outbox {
         })
     }
 
+    /// Writes the first frames into `out`, as far as that takes little time and no disk.
+    pub fn take_light(&self, out: &mut BytesMut) {
+        while out.len() < CARRIED_AT_ONCE {
+            let mut queue = self.queue.lock();
+            let Some(post) = queue.is_next_light().then(|| queue.next()).flatten() else {
+                return;
+            };
+            drop(queue);
+            post.write(out);
+        }
+    }
+
     /// `write` says how many bytes there are by now.
     fn take_by(&self, mut write: impl FnMut(Post) -> usize) -> bool {
         let (mut any, mut bytes) = (false, 0);
@@ -169,9 +203,10 @@ impl Outbox {
     /// Waits until there is something, or for this long. `false`: it is closed.
     pub fn wait(&self, for_at_most: Duration) -> bool {
         let mut queue = self.queue.lock();
-        if queue.is_empty() && !queue.is_closed {
+        if queue.is_empty() && !queue.is_closed && !queue.is_woken {
             self.filled.wait_for(&mut queue, for_at_most);
         }
+        queue.is_woken = false;
         !queue.is_closed
     }
 
@@ -213,6 +248,11 @@ impl Queue {
             self.waiting += 1;
             appends.push_back(outbound);
         }
+    }
+
+    fn is_next_light(&self) -> bool {
+        let append = self.turns.front().and_then(|group| self.appends.get(group)?.front());
+        !self.quick.is_empty() || append.is_some_and(Outbound::is_light)
     }
 
     fn next(&mut self) -> Option<Post> {

@@ -1,12 +1,25 @@
 //! Which nodes live, by what they say of themselves each second.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
 /// When each node was heard last, and how far it has applied the metadata.
-#[derive(Debug, Default)]
-pub struct Sessions(Mutex<BTreeMap<i32, Session>>);
+#[derive(Debug)]
+pub struct Sessions {
+    heard: Mutex<BTreeMap<i32, Session>>,
+    timeout_ms: AtomicU64,
+}
+
+impl Default for Sessions {
+    fn default() -> Self {
+        Sessions {
+            heard: Mutex::default(),
+            timeout_ms: AtomicU64::new(9_000),
+        }
+    }
+}
 
 /// What a node has said last.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -20,18 +33,27 @@ pub struct Session {
 }
 
 impl Sessions {
+    /// So long a broker may be silent before this node, as the controller, fences it (`broker.session.timeout.ms`).
+    pub fn set_timeout(&self, ms: u64) {
+        self.timeout_ms.store(ms, Ordering::Relaxed);
+    }
+
+    pub(super) fn timeout_ms(&self) -> u64 {
+        self.timeout_ms.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn heard(&self, node_id: i32, applied: i64, now_ms: u64) {
         let session = Session {
             heard_ms: now_ms,
             applied,
             has_died: false,
         };
-        self.0.lock().insert(node_id, session);
+        self.heard.lock().insert(node_id, session);
     }
 
     /// The process of a node has ended.
     pub(crate) fn died(&self, node_id: i32) {
-        self.0.lock().entry(node_id).or_default().has_died = true;
+        self.heard.lock().entry(node_id).or_default().has_died = true;
     }
 
     /// Whether it has.
@@ -41,12 +63,12 @@ impl Sessions {
 
     /// What a node has said last.
     pub fn of(&self, node_id: i32) -> Option<Session> {
-        self.0.lock().get(&node_id).copied()
+        self.heard.lock().get(&node_id).copied()
     }
 
     /// All sessions start anew: a new controller has not listened before.
     pub(crate) fn begin(&self, nodes: impl Iterator<Item = i32>, now_ms: u64) {
-        let mut sessions = self.0.lock();
+        let mut sessions = self.heard.lock();
         for node_id in nodes {
             let session = sessions.entry(node_id).or_insert(Session {
                 heard_ms: now_ms,
@@ -64,7 +86,7 @@ impl Sessions {
 
     /// Whether a node was not heard for so long. One that was never heard has that time from now on.
     pub(crate) fn is_silent(&self, node_id: i32, for_ms: u64, now_ms: u64) -> bool {
-        let mut sessions = self.0.lock();
+        let mut sessions = self.heard.lock();
         let session = sessions.entry(node_id).or_insert(Session {
             heard_ms: now_ms,
             ..Session::default()

@@ -63,8 +63,8 @@ impl Stranded {
 /// What a node knows of such replicas. Times are of the monotonic clock.
 #[derive(Debug, Default)]
 pub(crate) struct Strand {
-    /// Since when the partitions that are held here have no leader.
-    leaderless: Mutex<BTreeMap<GroupId, u64>>,
+    /// Since when the members here have no leader. One that is new waits anew: the group may just have been founded by another.
+    leaderless: Mutex<BTreeMap<(GroupId, u64), u64>>,
     /// What was told of each member, and when.
     told: Mutex<BTreeMap<(GroupId, u64), (Stranded, u64)>>,
 }
@@ -112,8 +112,8 @@ impl Node {
             }
             let mut since_ms = now_ms;
             if !is_led {
-                since_ms = before.get(&group).copied().unwrap_or(now_ms);
-                leaderless.insert(group, since_ms);
+                since_ms = before.get(&(group, partition.member)).copied().unwrap_or(now_ms);
+                leaderless.insert((group, partition.member), since_ms);
             }
             let reach = partition.lock_replica().reach();
             // What a reader only takes for damage is in service until it is verified.

@@ -24,7 +24,7 @@ use crate::metadata::known::Metadata;
 use crate::metadata::log::{MetadataError, TOPIC};
 use crate::metadata::reconcile::{ApplyMetadata, Reconciler};
 use crate::partition::{Held, PartitionSettings, TopicMap};
-use crate::peers::{Renewed, Sessions, Strand, TellAll};
+use crate::peers::{Changes, Installs, Renewed, Sessions, Strand, TellAll};
 use crate::trouble::{Trouble, TroubleKind};
 use crate::upkeep::{Cleaner, Idle, Removals, Retention, Room, Schedule, Scrubber, Segments};
 use crate::{Clock, Node, TopicSettings, say};
@@ -201,11 +201,11 @@ impl OpenNode {
             topics: TopicMap::default(),
             metadata: Arc::new(metadata),
         });
-        if meta.place.is_some() {
-            held.metadata.keep_company(&errands);
-        }
         let flusher = Flusher::new(ground.clone(), held.clone(), queue, counters, self.max_cached_bytes);
         let flusher = Arc::new(flusher);
+        if meta.place.is_some() {
+            held.metadata.keep_company(&errands, &flusher);
+        }
         let metadata = Arc::new(Metadata::new(held.metadata.clone(), &meta.cluster_id));
         let removals = Arc::new(Removals::new(ground.clone()));
         let retention_ms = self.retention_interval_ms.max(0) as u64;
@@ -234,7 +234,8 @@ impl OpenNode {
             peers,
             sessions: Sessions::default(),
             tell_all: TellAll::default(),
-            lacking: Mutex::default(),
+            installs: Installs::default(),
+            changes: Changes::default(),
             office: Arc::default(),
             strand: Strand::default(),
             renewed: Renewed::default(),

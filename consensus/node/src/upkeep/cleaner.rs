@@ -357,6 +357,10 @@ impl Cleaner {
     /// Whether a round over it can begin. What is not durable yet in the segment that stays is with the next flush.
     fn is_ready(&self, candidate: &Candidate) -> bool {
         let Candidate { partition, choice } = candidate;
+        // Who is away gets entries when it is back, and not all files. A disk that would be full before long does not wait for that.
+        if partition.awaits_replica(self.ground.clock.monotonic_ms()) && self.room.has_for(partition.reader().size()) {
+            return false;
+        }
         let segment_bytes = partition.settings().log.segment_bytes;
         let needed = (choice.clean_bytes + choice.cleanable_bytes).min(segment_bytes);
         if !self.room.has_for(needed) {

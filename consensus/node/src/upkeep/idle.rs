@@ -54,6 +54,7 @@ impl Idle {
         for partition in self.held.topics.load_full().partitions() {
             partition.reader().release_idle_indexes();
             partition.prune_waiters();
+            partition.age();
             let _ = partition.with_replica(|replica| replica.with_log(|log| log.expire_producers(wall)));
         }
     }

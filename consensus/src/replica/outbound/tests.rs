@@ -45,6 +45,7 @@ impl Member {
             recovered: recovery.run().unwrap(),
             durability: Durability::Synced,
             max_uncommitted_bytes: 1 << 30,
+            files_from_bytes: u64::MAX,
         });
         Member {
             replica: replica.unwrap(),

@@ -68,6 +68,7 @@ fn open(disk: &SimulatedDisk, stop: StopKind, durability: Durability) -> Node {
         stop,
         durability,
         max_uncommitted_bytes: 1 << 20,
+        files_from_bytes: u64::MAX,
     })
     .expect("a replica");
     Node {

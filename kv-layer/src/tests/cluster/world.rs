@@ -330,26 +330,11 @@ impl World {
     /// Gives a replica its leader's files, where the cleaner has removed what it lacks.
     fn install(&mut self, id: i32) {
         if let Some(node) = self.process(id).map(|process| process.node.clone())
-            && let Some((group, leader)) = node.next_install()
+            && let Some((group, leader)) = node.next_install(std::time::Duration::ZERO)
             && self.reaches(id, leader)
-            && let Some(offer) = self.node(leader).offer(group)
-            && let manifest = Manifest::of(&offer)
-            && let Some(incoming) = node.begin_install(group, &manifest)
+            && let Some(mut offer) = self.node(leader).offer(group)
         {
-            let mut incoming = incoming.unwrap();
-            for (&(base, end, size), segment) in manifest.segments.iter().zip(&offer.segments) {
-                let mut bytes = vec![0; size as usize];
-                read_exact_at(&**segment.file(), &mut bytes, 0).unwrap();
-                incoming.begin_segment(base, end, size).unwrap();
-                if size > 0 {
-                    incoming.write(&bytes).unwrap();
-                }
-            }
-            node.install(
-                group,
-                &manifest,
-                incoming.finish(manifest.end, &manifest.epochs).unwrap(),
-            );
+            node.take_over(group, &Manifest::of(&offer), &mut offer).unwrap();
         }
     }
 

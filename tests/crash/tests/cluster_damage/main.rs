@@ -128,14 +128,8 @@ impl<'a> Case<'a> {
         let path = file.choose(&data_dir, &self.records.name(), random);
         let (at, len) = harm.apply(&path, random);
         say(&format!("{harm:?} at {at} of {len} in {}, {role:?}", path.display()));
-        if role == Role::Leader
-            && let spoiled @ [first, ..] = &self.leave_alone_with_laggard(&pristine)[..]
-        {
-            assert!(file == File::Log && harm != Harm::Cut, "{first}");
-            say(&format!(
-                "{} answers had the damaged batch before it was found: {first}",
-                spoiled.len()
-            ));
+        if role == Role::Leader {
+            self.leave_alone_with_laggard(&pristine);
         }
         if !self.start_with_scrub(file) {
             assert!(
@@ -170,21 +164,20 @@ impl<'a> Case<'a> {
         self.cluster.end(self.victim);
     }
 
-    /// No scrub warns the victim; what is wrong with its answers. In the end it is stopped, and the others run.
-    fn leave_alone_with_laggard(&mut self, pristine: &[u8]) -> Vec<String> {
+    /// No scrub warns the victim, and still none of its answers is wrong. In the end it is stopped, and the others run.
+    fn leave_alone_with_laggard(&mut self, pristine: &[u8]) {
         let laggards_dir = self.cluster.options(self.laggard).data_dir.clone();
         let mut starting: Vec<(i32, Starting)> = [self.victim, self.laggard]
             .map(|id| (id, self.cluster.launch(id)))
             .into();
-        let (begun, mut spoiled) = (Instant::now(), Vec::new());
+        let begun = Instant::now();
         while begun.elapsed() < UNWATCHED {
             for (id, ready) in starting.extract_if(.., |(_, it)| it.is_ready()) {
                 self.cluster.await_ready(id, ready);
             }
             for id in self.cluster.running() {
                 let answers = self.records.spoiled_answers(&mut self.cluster.connect(id));
-                assert!(id == self.victim || answers.is_empty(), "{answers:?}");
-                spoiled.extend(answers);
+                assert!(answers.is_empty(), "node {id} has served damage: {answers:?}");
             }
             sleep(Duration::from_millis(100));
         }
@@ -197,7 +190,6 @@ impl<'a> Case<'a> {
             self.laggard
         );
         self.cluster.start_together(&[self.good, self.laggard]);
-        spoiled
     }
 
     /// Whether it goes on with its files. Else it has ended with an exit code, or was killed after its scrub took the metadata out

@@ -8,7 +8,7 @@ use crate::metadata::topic_name::INTERNAL_TOPICS;
 
 /// Places `count` partitions after the first `first` ones, in turns: each partition's preferred leader is the running broker after
 /// the one before it, its other replicas are brokers that follow. As in Kafka no rack gets a second replica before each has one,
-/// and a broker that is away gets one only where too few are running. `start` spreads topics: it is where the first partition
+/// and a broker that is away, or cordoned, gets one only where there are too few others. `start` spreads topics: it is where the first partition
 /// begins.
 pub fn place(
     image: &Image,
@@ -36,8 +36,12 @@ pub fn place(
     if 2 * running.len() <= replicas {
         return refused(format!("only {} broker(s) are registered and running.", running.len()));
     }
+    let mut leaders: Vec<usize> = running.iter().copied().filter(|it| !sites[*it].is_cordoned).collect();
+    if leaders.is_empty() {
+        leaders = running;
+    }
     let partitions = (first..first + count).map(|index| {
-        let leader = running[(start % running.len() + index) % running.len()];
+        let leader = leaders[(start % leaders.len() + index) % leaders.len()];
         let nodes = replicas_from(&sites, leader, replicas);
         let is_running = |id: &i32| sites.iter().any(|site| site.id == *id && site.is_running);
         let isr: Vec<i32> = nodes.iter().copied().filter(is_running).collect();
@@ -51,6 +55,7 @@ struct Site<'i> {
     id: i32,
     rack: Option<&'i str>,
     is_running: bool,
+    is_cordoned: bool,
 }
 
 /// The registered brokers, such that neighbours are in different racks as far as possible.
@@ -62,6 +67,7 @@ fn sites(image: &Image) -> Vec<Site<'_>> {
             id: broker.id,
             rack,
             is_running: !broker.fenced,
+            is_cordoned: image.is_cordoned(broker.id),
         });
     }
     let mut racks: Vec<_> = racks.into_values().map(Vec::into_iter).collect();
@@ -75,14 +81,18 @@ fn sites(image: &Image) -> Vec<Site<'_>> {
     }
 }
 
-/// The preferred leader, and the brokers that follow it: first those that run, of these first those of racks that have fewer.
+/// The preferred leader, and the brokers that follow it: first those that run, of these first those that are not cordoned, then those
+/// of racks that have fewer.
 fn replicas_from(sites: &[Site<'_>], leader: usize, count: usize) -> Vec<i32> {
     let mut chosen = vec![leader];
     while chosen.len() < count {
         let in_rack = |rack| chosen.iter().filter(|place| sites[**place].rack == rack).count();
         let behind = (1..sites.len()).map(|distance| (leader + distance) % sites.len());
         let free = behind.filter(|place| !chosen.contains(place));
-        let next = free.min_by_key(|place| (!sites[*place].is_running, in_rack(sites[*place].rack)));
+        let next = free.min_by_key(|place| {
+            let site = &sites[*place];
+            (!site.is_running, site.is_cordoned, in_rack(site.rack))
+        });
         chosen.push(next.expect("there are as many brokers as replicas"));
     }
     chosen.iter().map(|place| sites[*place].id).collect()

@@ -3,8 +3,8 @@
 use uuid::Uuid;
 
 use crate::metadata::Decision;
-use crate::metadata::image::{Broker, Image};
-use crate::metadata::record::{Directory, Record, UnregisterBrokerRecord};
+use crate::metadata::image::{Broker, CORDONED, Image, ResourceType};
+use crate::metadata::record::{ConfigRecord, Directory, Record, UnregisterBrokerRecord};
 
 /// What becomes of a node that is given up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,13 +25,23 @@ pub fn give_up(image: &Image, node_id: i32) -> Decision<GivenUp> {
             response: GivenUp::Unknown,
         };
     };
+    // The next node of this id is to take replicas again.
+    let uncordoned = image.is_cordoned(node_id).then(|| {
+        Record::Config(ConfigRecord {
+            resource_type: ResourceType::Broker.code(),
+            resource_name: node_id.to_string(),
+            name: CORDONED.to_owned(),
+            value: None,
+        })
+    });
     let mut partitions = image.topics().flat_map(|topic| &topic.partitions);
     if !partitions.any(|partition| partition.replicas.contains(&node_id)) {
+        let left = Record::UnregisterBroker(UnregisterBrokerRecord {
+            broker_id: node_id,
+            broker_epoch: known.epoch,
+        });
         return Decision {
-            records: vec![Record::UnregisterBroker(UnregisterBrokerRecord {
-                broker_id: node_id,
-                broker_epoch: known.epoch,
-            })],
+            records: [left].into_iter().chain(uncordoned).collect(),
             response: GivenUp::Left,
         };
     }
@@ -46,7 +56,7 @@ pub fn give_up(image: &Image, node_id: i32) -> Decision<GivenUp> {
         ..known.clone()
     });
     Decision {
-        records: waiting.iter().map(Broker::record).collect(),
+        records: waiting.iter().map(Broker::record).chain(uncordoned).collect(),
         response: GivenUp::ToBeReplaced,
     }
 }

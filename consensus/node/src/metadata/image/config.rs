@@ -6,6 +6,9 @@ use std::fmt;
 /// The values that were set on a resource, by property name.
 pub type Overrides = BTreeMap<String, String>;
 
+/// The property by which a broker is kept from getting replicas.
+pub const CORDONED: &str = "cordoned.log.dirs";
+
 /// About the bytes that a resource with overrides takes in memory, beside its name: the map of them.
 const RESOURCE_BYTES: usize = 600;
 /// The same for one override beside its texts.

@@ -24,7 +24,7 @@ use uuid::Uuid;
 
 pub use broker::Broker;
 pub use builder::{ImageBuilder, ImageError};
-pub use config::{ConfigResource, Overrides, ResourceType, config_bytes};
+pub use config::{CORDONED, ConfigResource, Overrides, ResourceType, config_bytes};
 pub use topic::{Moved, Partition, Refounded, Topic};
 
 use shared_map::SharedMap;
@@ -130,6 +130,13 @@ impl Image {
             .get(&kind)
             .and_then(|resources| resources.get(name))
             .map_or(&NONE, |overrides| overrides)
+    }
+
+    /// Whether a broker is to get no replicas that others can take, nor to vote on the metadata. It has one directory, so any that
+    /// [`CORDONED`] names is that one.
+    pub fn is_cordoned(&self, broker: i32) -> bool {
+        let dirs = self.overrides(ResourceType::Broker, &broker.to_string()).get(CORDONED);
+        dirs.is_some_and(|dirs| !dirs.trim().is_empty())
     }
 
     /// The names of the resources of a kind that have overrides, with them, ordered by name.

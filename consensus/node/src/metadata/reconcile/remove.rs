@@ -57,7 +57,7 @@ impl Reconciler {
             if !in_image.replicas.contains(&self.node_id) {
                 left.push(partition.clone());
             } else if in_image.is_shared() && !partition.has_company() {
-                partition.keep_company(&self.errands);
+                partition.keep_company(&self.errands, &self.flusher);
             }
         }
         if left.is_empty() {

@@ -158,6 +158,7 @@ impl Node {
             stop,
             durability,
             max_uncommitted_bytes: 20_000,
+            files_from_bytes: u64::MAX,
         });
         let Ok(replica) = opened else { return false };
         if stop != StopKind::Clean && journal.started(&boot_id).is_err() {

@@ -1,4 +1,4 @@
-//! How fast the log cleaner goes: what it has read and written is owed, and paid off at the configured rate.
+//! How fast the log cleaner goes, and files between nodes: what was read and written is owed, and paid off at the configured rate.
 //!
 //! Invariant: no rate makes it panic, and none makes anybody wait for longer than a moment at a time: then the rate may be
 //! another. One that is no rate (zero, below, not a number) lets nothing be paid off, as in Kafka.
@@ -9,7 +9,7 @@ mod tests;
 use std::time::{Duration, Instant};
 
 /// The longest wait before the rate is looked at again.
-pub(super) const LOOK: Duration = Duration::from_secs(1);
+pub(crate) const LOOK: Duration = Duration::from_secs(1);
 /// Bytes that are read and written before it is looked whether to go on.
 const MAX_STEP: f64 = (4 << 20) as f64;
 /// Into how many steps a second's bytes are cut, where they are bounded.
@@ -17,7 +17,7 @@ const STEPS_PER_SECOND: f64 = 10.0;
 
 /// What is owed, of all threads together.
 #[derive(Debug)]
-pub(super) struct Pace {
+pub(crate) struct Pace {
     /// As of when.
     at: Instant,
     /// Bytes, not below zero: what was not used is not saved up.
@@ -26,24 +26,24 @@ pub(super) struct Pace {
 
 impl Pace {
     /// Nothing is owed.
-    pub(super) fn new(now: Instant) -> Self {
+    pub(crate) fn new(now: Instant) -> Self {
         Pace { at: now, owed: 0.0 }
     }
 
     /// The bytes of a step at `rate` bytes a second; at least one.
-    pub(super) fn step(rate: f64) -> u64 {
+    pub(crate) fn step(rate: f64) -> u64 {
         let bytes = rate / STEPS_PER_SECOND;
         // Not a number is not more than one.
         if bytes > 1.0 { bytes.min(MAX_STEP) as u64 } else { 1 }
     }
 
     /// So many bytes more were read and written.
-    pub(super) fn add(&mut self, bytes: u64) {
+    pub(crate) fn add(&mut self, bytes: u64) {
         self.owed += bytes as f64;
     }
 
     /// How long to wait now, at `rate` bytes a second, before it is asked again; `None` where nothing is owed.
-    pub(super) fn wait(&mut self, now: Instant, rate: f64) -> Option<Duration> {
+    pub(crate) fn wait(&mut self, now: Instant, rate: f64) -> Option<Duration> {
         let elapsed = now.saturating_duration_since(self.at).as_secs_f64();
         self.at = now;
         let is_rate = rate > 0.0;

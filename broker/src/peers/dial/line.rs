@@ -1,0 +1,73 @@
+//! The socket to another node. Its own thread may wait for it and for the disk; while that has little to do, whoever has something
+//! light to say sends it himself, and waits for nothing.
+
+use std::io;
+use std::net::TcpStream;
+use std::time::{Duration, Instant};
+
+use bytes::{Buf, BytesMut};
+use node::peers::{Courier, Outbox};
+use parking_lot::Mutex;
+use rustix::net::SendFlags;
+
+use super::parts;
+
+/// A buffer that a large batch has made larger than this is given back.
+const USUAL_BUFFER: usize = 4 << 20;
+/// Where messages follow each other faster, the time that the thread needs to wake up is one in which more come that it takes along.
+const QUIET: Duration = Duration::from_micros(200);
+
+#[derive(Debug)]
+pub(super) struct Line(Mutex<Sending>);
+
+#[derive(Debug)]
+struct Sending {
+    stream: TcpStream,
+    /// Frames that were taken from the outbox, and not by the socket yet.
+    buffer: BytesMut,
+    /// When something was sent last.
+    last: Instant,
+}
+
+impl Line {
+    pub(super) fn new(stream: TcpStream) -> Self {
+        Line(Mutex::new(Sending {
+            stream,
+            buffer: BytesMut::new(),
+            last: Instant::now(),
+        }))
+    }
+
+    /// Sends what was left, and some of what waits.
+    pub(super) fn send(&self, outbox: &Outbox) -> io::Result<()> {
+        let Sending { stream, buffer, last } = &mut *self.0.lock();
+        let mut in_files = Vec::new();
+        outbox.take_in_parts(buffer, &mut in_files);
+        parts::send(stream, buffer, &in_files)?;
+        buffer.clear();
+        if buffer.capacity() > USUAL_BUFFER {
+            *buffer = BytesMut::new();
+        }
+        *last = Instant::now();
+        Ok(())
+    }
+}
+
+impl Courier for Line {
+    fn carry(&self, outbox: &Outbox) -> bool {
+        let now = Instant::now();
+        let Some(mut sending) = self.0.try_lock().filter(|it| it.last + QUIET <= now) else {
+            return false;
+        };
+        let Sending { stream, buffer, last } = &mut *sending;
+        outbox.take_light(buffer);
+        // The thread meets an error again.
+        if !buffer.is_empty()
+            && let Ok(sent) = rustix::net::send(stream, buffer, SendFlags::DONTWAIT)
+        {
+            buffer.advance(sent);
+            *last = now;
+        }
+        buffer.is_empty()
+    }
+}

@@ -1,0 +1,80 @@
+//! What a leader does so that its partition gets the members that the metadata wants.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+
+use storage::journal::GroupId;
+
+use crate::Node;
+use crate::flush::Urgency;
+use crate::metadata::decide::settle;
+use crate::metadata::image::Partition as Assignment;
+use crate::partition::Partition;
+
+/// How things stood when all partitions were last looked at.
+#[derive(Debug, Default)]
+pub(crate) struct Changes {
+    /// The offset of the metadata.
+    seen: AtomicI64,
+    /// One that is led here was changing.
+    are_under_way: AtomicBool,
+}
+
+impl Node {
+    /// A change takes several steps: they follow each other at each tick. A node without changes pays nothing for that.
+    pub(crate) fn hurry_changes(&self) {
+        let is_seen = self.changes.seen.load(Ordering::Relaxed) == self.image().offset();
+        if !is_seen || self.changes.are_under_way.load(Ordering::Relaxed) {
+            self.tend_members();
+        }
+    }
+
+    /// Takes the next step for each partition that this node leads.
+    pub(super) fn tend_members(&self) {
+        let (image, topics) = (self.image(), self.held.topics.load_full());
+        let mut are_under_way = false;
+        // A leader may need members that lack files before it is established.
+        for partition in topics
+            .partitions()
+            .filter(|it| it.has_company() && it.leader_epoch().is_some())
+        {
+            self.tell_lagging(partition);
+            let wanted = image.partition(partition.id).filter(|wanted| wanted.is_changing());
+            if let Some(wanted) = wanted.filter(|_| partition.established_epoch().is_some()) {
+                are_under_way = true;
+                self.change_members(partition, wanted);
+            }
+        }
+        self.changes.seen.store(image.offset(), Ordering::Relaxed);
+        self.changes.are_under_way.store(are_under_way, Ordering::Relaxed);
+    }
+
+    fn change_members(&self, partition: &Arc<Partition>, wanted: &Assignment) {
+        let mut target: Vec<u64> = wanted.target().filter_map(|node| wanted.member(node)).collect();
+        target.sort_unstable();
+        let epoch = wanted.partition_epoch;
+        let is_settled = partition.tend_members(&target, epoch, self.ground.clock.monotonic_ms());
+        if partition.wants_flush() {
+            self.flusher.push(partition, Urgency::Now);
+        }
+        if !is_settled {
+            return;
+        }
+        match self.metadata_partition().known_leader() {
+            Some((leader, _)) if leader == self.meta.node_id => self.settled(partition.id, epoch),
+            Some((leader, _)) => self.peers.each(|id, outbox| {
+                if id == leader {
+                    outbox.push_settled(partition.id, epoch);
+                }
+            }),
+            None => {}
+        }
+    }
+
+    /// A change of a partition's replicas is over, as its leader says.
+    pub(crate) fn settled(&self, group: GroupId, partition_epoch: i32) {
+        if self.is_controller() {
+            self.decide("ending a reassignment", |image| settle(image, group, partition_epoch));
+        }
+    }
+}
