@@ -74,8 +74,7 @@ def _run_replicated(options: argparse.Namespace, chosen: list, directory: Path, 
     kind = "kafka" if options.broker == "kafka" else "weir"
     modes = options.cluster or []
     if _is_whole(options) and kind == "weir":
-        # Which error a client meets under kills depends on the moment, and the programs do not know them all yet.
-        modes, chosen = ["steady"], [suites.SUITES[name] for name in matrix.FIRSTS]
+        modes, chosen = list(matrix.MODES), [suites.SUITES[name] for name in matrix.FIRSTS]
     for mode in dict.fromkeys(modes):
         begin = time.monotonic()
         matrix.run_all(chosen, mode, Run(kind, directory / f"{kind}-{mode}", settings, results))

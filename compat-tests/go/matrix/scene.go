@@ -30,6 +30,10 @@ func (c *Cluster) newScene(what string, options client.GroupOptions) *scene {
 	options.Group, options.Topic = c.Unique(what), c.Topic(what, sceneParts, nil)
 	if options.Session == 0 {
 		options.Session = 6 * time.Second
+		if checks.WithKills {
+			// It has to outlast the election of a coordinator, and the search for it.
+			options.Session = 12 * time.Second
+		}
 	}
 	return &scene{cluster: c, options: options, members: map[string]client.Member{}}
 }

@@ -51,6 +51,11 @@ func (c *Client) Consume(options client.GroupOptions, count int) ([]record.Recor
 	defer cancel()
 	h := &taker{options: options, count: count, done: cancel}
 	err = group.Consume(ctx, []string{options.Topic}, h)
+	// A session that could not begin is left to the program.
+	for c.goesOn(err) && len(h.records) == 0 && ctx.Err() == nil {
+		time.Sleep(100 * time.Millisecond)
+		err = group.Consume(ctx, []string{options.Topic}, h)
+	}
 	if closed := group.Close(); err == nil && !c.goesOn(closed) {
 		err = closed
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/IBM/sarama"
 
+	"weir/compat/checks"
 	"weir/compat/client"
 )
 
@@ -50,6 +51,11 @@ func (c *Client) Reader(topic string, starts map[int32]int64, options client.Rea
 
 func (r *reader) open(partition int32, offset int64) error {
 	opened, err := r.consumer.ConsumePartition(r.topic, partition, offset)
+	// It begins with a look-up of offsets, which the library makes once.
+	for end := time.Now().Add(checks.Patience); r.goesOn(err) && time.Now().Before(end); {
+		time.Sleep(100 * time.Millisecond)
+		opened, err = r.consumer.ConsumePartition(r.topic, partition, offset)
+	}
 	if err != nil {
 		return err
 	}

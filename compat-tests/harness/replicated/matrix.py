@@ -19,8 +19,8 @@ from .relay import Relay
 
 MODES = ("steady", "kills")
 
-CLIENTS = ("java", "java-3.9.1", "java-2.8.2", "python", "kcat", "kafka-python", "aiokafka", "franz-go", "sarama", "kafka-go",
-           "kafkajs")
+CLIENTS = ("java", "java-3.9.1", "java-2.8.2", "python", "kcat", "rust", "kafka-python", "aiokafka", "franz-go", "sarama",
+           "kafka-go", "kafkajs")
 # In a whole run these stand for their families: Java, librdkafka, and those that speak the protocol by themselves.
 FIRSTS = ("java", "python", "franz-go")
 

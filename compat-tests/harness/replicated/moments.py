@@ -56,6 +56,10 @@ MOMENTS = {
     # setOffsets of kafkajs commits each partition by itself, and says nothing of one that fails.
     "kafkajs commit.lag": _at("Produce"),
     "kafkajs admin.group_offsets": _at("Produce"),
+    # librdkafka gives up a partition whose OffsetFetch meets the former coordinator, which may be back by then.
+    **{f"{suite} commit.reset": _at("SyncGroup") for suite in ("python", "rust", "kcat")},
+    # Once it is stopping, aiokafka looks for no coordinator, and tries its last commit for ever.
+    "aiokafka commit.auto": _at("SyncGroup"),
     "* commit.reset": _at("OffsetFetch"),
     "* commit.*": _at("OffsetCommit"),
     # A member of these that loses its coordinator joins anew, which must not fall into a round of records.

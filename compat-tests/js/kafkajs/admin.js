@@ -4,7 +4,7 @@ import { isDeepStrictEqual } from 'node:util'
 
 import kafkajs from 'kafkajs'
 
-import { equal, eventually, isTrue } from '../common/checks.js'
+import { WITH_KILLS, equal, eventually, isTrue } from '../common/checks.js'
 import { byPartition, same } from '../common/lines.js'
 import { noise, samples } from '../common/samples.js'
 import { codeOf, entries } from './cluster.js'
@@ -68,7 +68,9 @@ async function createTopics(cluster) {
 async function deleteTopics(cluster) {
   const topic = await cluster.topic('delete', 2)
   await cluster.send(topic, samples(2, 50, 1))
-  await cluster.admin.deleteTopics({ topics: [topic] })
+  const code = await codeOf(() => cluster.impatient.deleteTopics({ topics: [topic] }))
+  // The call also fails if the broker dies after its answer; made again, it finds no topic (UNKNOWN_TOPIC_OR_PARTITION).
+  isTrue(code === 0 || (WITH_KILLS && code === 3), `deleting: error ${code}`)
   await eventually('gone', async () => !(await exists(cluster, topic)))
   await eventually('the name is free', async () => {
     const made = await codeOf(async () => isTrue(await cluster.create({ topic, numPartitions: 1 }), 'not created'))

@@ -14,10 +14,13 @@ const { Kafka, Partitioners, logLevel } = kafkajs
 const RETRY = { initialRetryTime: 100, maxRetryTime: 1000, retries: Math.ceil(PATIENCE_MS / 1000) }
 // By default a second, in which a busy machine may not come to it.
 const CONNECT_MS = 20_000
+// A consumer that begins no fetch for so long has crashed.
+const SILENT_MS = 10_000
 // Of calls that must fail: what can be retried is not retried for long.
 const FEW = { initialRetryTime: 50, retries: 3 }
-// LEADER_NOT_AVAILABLE, NOT_LEADER_OR_FOLLOWER, the three errors of a coordinator that moves, OFFSET_NOT_AVAILABLE.
-const LEAD_MOVES = [5, 6, 14, 15, 16, 78]
+// LEADER_NOT_AVAILABLE, NOT_LEADER_OR_FOLLOWER, the three errors of a coordinator that moves, the two of a leader's epoch,
+// OFFSET_NOT_AVAILABLE.
+const LEAD_MOVES = [5, 6, 14, 15, 16, 74, 75, 78]
 
 // A client; its own log is left out, as what must fail would fill it.
 export function connect(bootstrap, clientId = 'weir-compat') {
@@ -41,12 +44,16 @@ function isOfKill(problem) {
     Boolean(problem.cause && isOfKill(problem.cause))
 }
 
-// kafkajs gives most admin calls up when their broker dies, whatever broker that is; so they are made again after a kill.
-async function withAdmin(kafka, options, use) {
+function withAdmin(kafka, options, use) {
+  return again(() => once(kafka, options, use))
+}
+
+// kafkajs gives commits and most admin calls up when their broker dies, whatever broker that is; so they are made again after a kill.
+export async function again(call) {
   const end = Date.now() + PATIENCE_MS
   for (;;) {
     try {
-      return await once(kafka, options, use)
+      return await call()
     } catch (problem) {
       if (!WITH_KILLS || !isOfKill(problem) || Date.now() > end) throw problem
       console.error(`again after ${problem}`)
@@ -233,6 +240,16 @@ async function steadily(action) {
   }
 }
 
+// When the list of brokers changes, a consumer of kafkajs ends its fetchers and starts new ones, even if it was stopped in
+// between. These never wait for anything, so nothing else in the process runs any more. Between the end and the start no fetch
+// begins; so a consumer is stopped when one has just begun, or when it fetches no more.
+export async function disconnect(consumer) {
+  if (WITH_KILLS) {
+    await Promise.race([new Promise(resolve => consumer.on(consumer.events.FETCH_START, resolve)), sleep(SILENT_MS)])
+  }
+  await consumer.disconnect()
+}
+
 let readers = 0
 
 // All that a consumer of one topic reads.
@@ -295,7 +312,7 @@ export class Reader {
   }
 
   close() {
-    return this.consumer.disconnect()
+    return disconnect(this.consumer)
   }
 }
 

@@ -3,7 +3,7 @@
 import { equal, eventually, isTrue } from '../common/checks.js'
 import { line, same } from '../common/lines.js'
 import { samples } from '../common/samples.js'
-import { fromLibrary, toLibrary } from './cluster.js'
+import { again, disconnect, fromLibrary, toLibrary } from './cluster.js'
 import { LocalMember } from './member.js'
 import { committed } from './scene.js'
 
@@ -42,8 +42,8 @@ async function consume(cluster, { group, topic, ...options }, count, act) {
     if (records.length === count) done()
   } })
   await Promise.race([enough, eventually(`${count} records`, () => records.length === count)])
-  if (act) await act({ consumer, records })
-  await consumer.disconnect()
+  if (act) await again(() => act({ consumer, records }))
+  await disconnect(consumer)
   return records
 }
 

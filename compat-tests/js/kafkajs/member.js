@@ -7,7 +7,7 @@ import kafkajs from 'kafkajs'
 
 import { sleep } from '../common/checks.js'
 import { line } from '../common/lines.js'
-import { connect, fromLibrary } from './cluster.js'
+import { connect, disconnect, fromLibrary } from './cluster.js'
 
 const { PartitionAssigners } = kafkajs
 
@@ -75,7 +75,7 @@ export class LocalMember {
   }
 
   async close() {
-    await this.consumer.disconnect()
+    await disconnect(this.consumer)
   }
 }
 

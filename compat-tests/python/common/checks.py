@@ -16,6 +16,8 @@ RESTART = "restart."
 WITH_RESTARTS = "WEIR_COMPAT_CONTROL" in os.environ
 # Whether the runner kills a leader in each check. It then names the checks, one at a time.
 WITH_KILLS = "WEIR_COMPAT_KILLS" in os.environ
+# A member's session has to outlast the election of a coordinator, and the search for it.
+SESSION_MS = 12_000 if WITH_KILLS else 6000
 
 Body = Callable[[], str]
 T = TypeVar("T")

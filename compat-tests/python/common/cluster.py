@@ -143,14 +143,14 @@ class Cluster:
         return [text_of(message) for message in self.read_messages(topic, **configs)]
 
     def read_messages(self, topic: str, **configs) -> list[Message]:
-        """Every record of the topic, by partition and offset."""
+        """Every record of the topic, by partition and in the order in which they came."""
         consumer = self.consumer(**configs)
         try:
             partitions = list(consumer.list_topics(topic, timeout=PATIENCE_SECONDS).topics[topic].partitions)
             ends = {number: consumer.get_watermark_offsets(TopicPartition(topic, number), timeout=PATIENCE_SECONDS)[1]
                     for number in partitions}
             consumer.assign([TopicPartition(topic, number, OFFSET_BEGINNING) for number in partitions])
-            return sorted(poll(consumer, sum(ends.values())), key=lambda m: (m.partition(), m.offset()))
+            return sorted(poll(consumer, sum(ends.values())), key=Message.partition)
         finally:
             consumer.close()
 

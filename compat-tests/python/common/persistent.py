@@ -11,7 +11,8 @@ from .checks import PATIENCE_SECONDS, again
 # The broker is gone, or the lead is on its way to another.
 OF_KILLS = {KafkaError._TRANSPORT, KafkaError._ALL_BROKERS_DOWN, KafkaError._WAIT_COORD, KafkaError.LEADER_NOT_AVAILABLE,
             KafkaError.NOT_LEADER_FOR_PARTITION, KafkaError.OFFSET_NOT_AVAILABLE, KafkaError.NOT_COORDINATOR,
-            KafkaError.COORDINATOR_NOT_AVAILABLE, KafkaError.COORDINATOR_LOAD_IN_PROGRESS, KafkaError._NOENT}
+            KafkaError.COORDINATOR_NOT_AVAILABLE, KafkaError.COORDINATOR_LOAD_IN_PROGRESS, KafkaError._NOENT,
+            KafkaError.FENCED_LEADER_EPOCH, KafkaError.UNKNOWN_LEADER_EPOCH}
 
 
 def is_of_kill(problem: BaseException | None) -> bool:
@@ -19,15 +20,26 @@ def is_of_kill(problem: BaseException | None) -> bool:
     return isinstance(problem, KafkaException) and problem.args[0].code() in OF_KILLS
 
 
+def _raise_what_a_kill_did(future: Future) -> None:
+    if problem := future.exception():
+        if is_of_kill(problem):
+            raise problem
+        return
+    # So list_consumer_groups tells of the brokers that did not answer.
+    for error in getattr(future.result(), "errors", []):
+        if error.code() in OF_KILLS:
+            raise KafkaException(error)
+    # So list_offsets says that its broker did not answer.
+    if getattr(future.result(), "offset", 0) == OFFSET_INVALID:
+        raise KafkaException(KafkaError(KafkaError._TRANSPORT))
+
+
 def _persistent(method: Callable) -> Callable:
     def once(*arguments, **options) -> Any:
         answer = method(*arguments, **options)
         for part in answer.values() if isinstance(answer, dict) else [answer]:
-            if isinstance(part, Future) and is_of_kill(part.exception()):
-                part.result()
-            # So list_offsets says that its broker did not answer.
-            if isinstance(part, Future) and not part.exception() and getattr(part.result(), "offset", 0) == OFFSET_INVALID:
-                raise KafkaException(KafkaError(KafkaError._TRANSPORT))
+            if isinstance(part, Future):
+                _raise_what_a_kill_did(part)
         return answer
 
     return lambda *arguments, **options: again(lambda: once(*arguments, **options), is_of_kill)
@@ -42,8 +54,9 @@ class PersistentAdmin:
 
     def __getattr__(self, name: str) -> Callable:
         def call(*arguments, **options) -> Any:
-            # A client that remembers a coordinator of the past may crash (librdkafka's issues 3663 and 5040).
-            if "consumer_group" in name:
+            # A client that remembers a coordinator of the past may crash (librdkafka's issues 3663 and 5040), and one
+            # that knows a partition without a leader does not ask for another.
+            if "consumer_group" in name or name == "list_offsets":
                 self._admin = AdminClient(self._configs)
             return getattr(self._admin, name)(*arguments, **options)
 
@@ -65,8 +78,9 @@ class PersistentConsumer(Consumer):
 
     def _look_up(self, part: TopicPartition, call: Callable) -> Any:
         def lacks_leader(problem: Exception) -> bool:
-            """The library may call a partition unknown that the brokers do list."""
-            return (isinstance(problem, KafkaException) and problem.args[0].code() == KafkaError._UNKNOWN_PARTITION
-                    and part.partition in self.list_topics(part.topic, PATIENCE_SECONDS).topics[part.topic].partitions)
+            """The library keeps the leader that it knows, or calls a partition without one unknown, until it asks anew."""
+            listed = self.list_topics(part.topic, PATIENCE_SECONDS).topics[part.topic].partitions
+            return is_of_kill(problem) or (isinstance(problem, KafkaException) and part.partition in listed
+                                           and problem.args[0].code() == KafkaError._UNKNOWN_PARTITION)
 
-        return again(call, lambda problem: is_of_kill(problem) or lacks_leader(problem))
+        return again(call, lacks_leader)

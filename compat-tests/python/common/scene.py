@@ -102,7 +102,7 @@ class Scene:
         eventually(f"a round of {len(expected)} records in {self.group}", all_read)
         for name, share in shares.items():
             same(sorted((text for text in expected if partition_of(text) in share), key=place),
-                 sorted(found[name], key=place))
+                 sorted(found[name], key=partition_of))
 
         def committed() -> bool:
             offsets = self.cluster.committed(self.group, self.topic, PARTITIONS)

@@ -2,7 +2,7 @@
 
 from confluent_kafka import KafkaError, KafkaException
 
-from common.checks import WITH_RESTARTS, true
+from common.checks import SESSION_MS, WITH_RESTARTS, true
 from common.cluster import text_of
 from common.member import ThreadMember
 from common.persistent import PersistentConsumer
@@ -14,7 +14,7 @@ class LocalMember(ThreadMember):
     def __init__(self, bootstrap: str, group: str, topic: str, configs: dict):
         super().__init__()
         self._consumer = PersistentConsumer({"bootstrap.servers": bootstrap, "group.id": group, "enable.auto.commit": False,
-                                             "auto.offset.reset": "earliest", "session.timeout.ms": 6000,
+                                             "auto.offset.reset": "earliest", "session.timeout.ms": SESSION_MS,
                                              "heartbeat.interval.ms": 500} | configs)
         self._consumer.subscribe([topic], on_revoke=self._on_revoke)
         self._thread.start()

@@ -5,7 +5,7 @@ import signal
 import subprocess
 import threading
 
-from common.checks import Checks, equal
+from common.checks import SESSION_MS, Checks, equal
 from common.cluster import Cluster
 from common.lines import same
 from common.member import Watched
@@ -24,7 +24,7 @@ class KcatMember(Watched):
         super().__init__()
         self._process = subprocess.Popen(
             ["kcat", "-b", bootstrap, *SETTINGS, *options, "-G", group, "-J", "-u",
-             "-X", f"partition.assignment.strategy={strategy}", "-X", "session.timeout.ms=6000",
+             "-X", f"partition.assignment.strategy={strategy}", "-X", f"session.timeout.ms={SESSION_MS}",
              "-X", "heartbeat.interval.ms=500", "-X", "auto.commit.interval.ms=200",
              "-X", "topic.auto.offset.reset=earliest", topic],
             stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)

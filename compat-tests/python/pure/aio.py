@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+from concurrent.futures import CancelledError
 
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, ConsumerRebalanceListener, TopicPartition
 from aiokafka.admin import AIOKafkaAdminClient, NewPartitions, NewTopic
@@ -9,7 +10,7 @@ from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
 from aiokafka.coordinator.assignors.range import RangePartitionAssignor
 from aiokafka.errors import KafkaError, for_code
 
-from common.checks import PATIENCE_SECONDS
+from common.checks import PATIENCE_SECONDS, WITH_KILLS
 from common.lines import Record
 
 _loop = asyncio.new_event_loop()
@@ -156,7 +157,13 @@ class Consumer:
         return None if found is None else (found, "")
 
     def close(self, commit: bool = True) -> None:
-        _wait(self._raw.stop())
+        try:
+            _wait(self._raw.stop())
+        except CancelledError:
+            # It has left its group, and stumbles over a fetch that pauses after a broken connection.
+            if not WITH_KILLS:
+                raise
+            _wait(self._raw._client.close())
 
 
 class Admin:

@@ -58,7 +58,7 @@ class Bench:
             consumer.assign(parts)
             consumer.seek_to_beginning(parts)
             messages = poll(consumer, sum(consumer.ends(parts)))
-            return sorted(messages, key=lambda message: (message.partition, message.offset))
+            return sorted(messages, key=lambda message: message.partition)
         finally:
             consumer.close()
 

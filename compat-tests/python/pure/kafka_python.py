@@ -8,8 +8,9 @@ from kafka.coordinator.assignors.range import RangePartitionAssignor
 from kafka.errors import KafkaError
 from kafka.structs import OffsetAndMetadata
 
-from common.checks import PATIENCE_SECONDS
+from common.checks import PATIENCE_SECONDS, WITH_KILLS, again
 from common.lines import Record
+from pure.persistent import is_of_kill
 
 
 class Client:
@@ -95,7 +96,8 @@ class Consumer:
         return {part.partition for part in self._raw.assignment()}
 
     def poll(self, milliseconds: int, most: int = 500) -> list:
-        polled = self._raw.poll(timeout_ms=milliseconds, max_records=most)
+        # Its search for the coordinator lets the error of a dead broker through.
+        polled = again(lambda: self._raw.poll(timeout_ms=milliseconds, max_records=most), is_of_kill)
         return [message for messages in polled.values() for message in messages]
 
     def seek(self, part, offset: int) -> None:
@@ -111,11 +113,16 @@ class Consumer:
         return self._raw.position(TopicPartition(*part), timeout_ms=PATIENCE_SECONDS * 1000)
 
     def ends(self, parts) -> list[int]:
+        if WITH_KILLS and len(parts) > 1:
+            # Of several partitions it forgets those without a leader; for one alone it waits.
+            return [self.ends([part])[0] for part in parts]
         ends = self._raw.end_offsets([TopicPartition(*part) for part in parts])
         return [ends[TopicPartition(*part)] for part in parts]
 
     def at_times(self, times) -> dict:
         """The offset and timestamp of the first record at or after a time, by partition; None if there is none."""
+        if WITH_KILLS and len(times) > 1:
+            return {part: self.at_times({part: time})[part] for part, time in times.items()}
         found = self._raw.offsets_for_times({TopicPartition(*part): time for part, time in times.items()})
         return {(part.topic, part.partition): answer and (answer.offset, answer.timestamp)
                 for part, answer in found.items()}

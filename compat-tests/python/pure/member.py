@@ -2,7 +2,7 @@
 
 import time
 
-from common.checks import WITH_RESTARTS
+from common.checks import SESSION_MS, WITH_RESTARTS
 from common.member import ThreadMember
 from pure.base import text_of
 
@@ -17,7 +17,7 @@ class LocalMember(ThreadMember):
         self._client = client
         self._topic = topic
         self._make = lambda: client.consumer(**{
-            "group_id": group, "auto_offset_reset": "earliest", "session_timeout_ms": 6000,
+            "group_id": group, "auto_offset_reset": "earliest", "session_timeout_ms": SESSION_MS,
             "heartbeat_interval_ms": 500, "partition_assignment_strategy": strategy} | settings)
         self._thread.start()
 

@@ -7,7 +7,7 @@ from common.checks import WITH_KILLS, again
 # The broker is gone, or the lead is on its way to another; by name, as each client has classes of its own.
 OF_KILLS = {"KafkaConnectionError", "NodeNotReadyError", "LeaderNotAvailableError", "NotLeaderForPartitionError",
             "OffsetNotAvailableError", "NotCoordinatorError", "CoordinatorNotAvailableError",
-            "CoordinatorLoadInProgressError"}
+            "CoordinatorLoadInProgressError", "FencedLeaderEpochError", "UnknownLeaderEpochError"}
 
 
 def is_of_kill(problem: Exception) -> bool:

@@ -4,15 +4,17 @@ use std::sync::Arc;
 
 use futures_executor::block_on;
 use rdkafka::admin::{
-    AdminOptions, AlterConfig, ConfigResource, ConfigSource, NewPartitions, NewTopic, ResourceSpecifier,
+    AdminClient, AdminOptions, AlterConfig, ConfigResource, ConfigSource, NewPartitions, NewTopic, ResourceSpecifier,
     TopicReplication,
 };
+use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::Consumer;
 use rdkafka::types::RDKafkaErrorCode;
 
 use crate::checks::{Checks, Outcome, Problem, equal, eventually, holds, patience};
-use crate::cluster::{Body, Cluster, Settings};
+use crate::cluster::{Body, Cluster, Settings, config};
 use crate::errors::produce_code;
+use crate::persistent::{administer, again};
 use crate::record::{noise, samples};
 use crate::scene::Scene;
 
@@ -35,22 +37,12 @@ pub fn register(checks: &mut Checks, cluster: &Arc<Cluster>) {
 }
 
 fn names(cluster: &Cluster) -> Result<Vec<String>, Problem> {
-    let metadata = cluster.admin.inner().fetch_metadata(None, patience())?;
+    let metadata = cluster.metadata(None)?;
     Ok(metadata.topics().iter().map(|topic| topic.name().to_owned()).collect())
 }
 
-fn partitions(cluster: &Cluster, topic: &str) -> Result<usize, Problem> {
-    let metadata = cluster.admin.inner().fetch_metadata(Some(topic), patience())?;
-    Ok(metadata.topics().first().map_or(0, |topic| topic.partitions().len()))
-}
-
-fn node(cluster: &Cluster) -> Result<i32, Problem> {
-    let metadata = cluster.admin.inner().fetch_metadata(None, patience())?;
-    Ok(metadata.brokers().first().ok_or("no broker")?.id())
-}
-
 pub fn configs(cluster: &Cluster, resource: ResourceSpecifier<'_>) -> Result<ConfigResource, Problem> {
-    let mut answers = block_on(cluster.admin.describe_configs([&resource], &AdminOptions::new()))?;
+    let mut answers = again(|| block_on(cluster.admin.describe_configs([&resource], &AdminOptions::new())))?;
     Ok(answers.pop().ok_or("no answer")??)
 }
 
@@ -62,11 +54,11 @@ pub fn value(configs: &ConfigResource, name: &str) -> Option<String> {
 fn create_topics(cluster: &Cluster) -> Outcome {
     let [counted, assigned, validated] =
         ["counted", "assigned", "validated"].map(|w| cluster.name(&format!("create-{w}")));
-    let node = node(cluster)?;
-    let replicas = [&[node][..], &[node]];
+    let nodes = cluster.nodes()?;
+    let replicas = [&nodes[..], &nodes];
     let options = AdminOptions::new();
     cluster.create(
-        &NewTopic::new(&counted, 3, TopicReplication::Fixed(1)).set("retention.ms", "123456"),
+        &NewTopic::new(&counted, 3, TopicReplication::Fixed(cluster.replicas)).set("retention.ms", "123456"),
         &options,
     )?;
     cluster.create(
@@ -77,13 +69,15 @@ fn create_topics(cluster: &Cluster) -> Outcome {
         &NewTopic::new(&validated, 1, TopicReplication::Fixed(1)),
         &options.validate_only(true),
     )?;
+    cluster.await_known(&counted, 3)?;
+    cluster.await_known(&assigned, 2)?;
     eventually("topics", || {
         let names = names(cluster)?;
         Ok(names.contains(&counted) && names.contains(&assigned))
     })?;
     equal(
         (3, 2),
-        (partitions(cluster, &counted)?, partitions(cluster, &assigned)?),
+        (cluster.partitions(&counted)?, cluster.partitions(&assigned)?),
         "partitions",
     )?;
     let found = configs(cluster, ResourceSpecifier::Topic(&counted))?;
@@ -96,13 +90,13 @@ fn create_topics(cluster: &Cluster) -> Outcome {
 fn delete_topics(cluster: &Cluster) -> Outcome {
     let topic = cluster.topic("delete", 2, &[])?;
     cluster.send(&topic, &samples(2, 50, 1), &[])?;
-    for answer in block_on(cluster.admin.delete_topics(&[&topic], &AdminOptions::new()))? {
-        answer.map_err(|(_, code)| code)?;
-    }
+    let options = AdminOptions::new();
+    administer(|| cluster.admin.delete_topics(&[&topic], &options))?;
+    cluster.await_known(&topic, 0)?;
     eventually("gone", || Ok(!names(cluster)?.contains(&topic)))?;
     eventually("the name is free", || {
-        let again = NewTopic::new(&topic, 1, TopicReplication::Fixed(1));
-        match cluster.create(&again, &AdminOptions::new()) {
+        let anew = NewTopic::new(&topic, 1, TopicReplication::Fixed(cluster.replicas));
+        match cluster.create(&anew, &options) {
             Ok(()) => Ok(true),
             Err(RDKafkaErrorCode::TopicAlreadyExists) => Ok(false),
             Err(other) => Err(other.into()),
@@ -112,41 +106,48 @@ fn delete_topics(cluster: &Cluster) -> Outcome {
     cluster.round_trip(&topic, &samples(1, 40, 2), &[])
 }
 
+/// Gives a topic so many partitions.
+pub fn grow(cluster: &Cluster, topic: &str, count: usize) -> Result<(), RDKafkaErrorCode> {
+    let (wanted, options) = (NewPartitions::new(topic, count), AdminOptions::new());
+    administer(|| cluster.admin.create_partitions([&wanted], &options))
+}
+
 fn create_partitions(cluster: &Cluster) -> Outcome {
     let topic = cluster.topic("create-partitions", 1, &[])?;
-    for answer in block_on(
-        cluster
-            .admin
-            .create_partitions([&NewPartitions::new(&topic, 4)], &AdminOptions::new()),
-    )? {
-        answer.map_err(|(_, code)| code)?;
-    }
+    grow(cluster, &topic, 4)?;
     cluster.await_partitions(&topic, 4)?;
-    equal(4, partitions(cluster, &topic)?, "partitions")?;
+    equal(4, cluster.partitions(&topic)?, "partitions")?;
     cluster.round_trip(&topic, &samples(4, 100, 2), &[])
 }
 
 fn describe_topics(cluster: &Cluster) -> Outcome {
     let topic = cluster.topic("describe", 3, &[])?;
-    let metadata = cluster.admin.inner().fetch_metadata(Some(&topic), patience())?;
-    let broker = metadata.brokers().first().ok_or("no broker")?;
-    equal(
-        cluster.bootstrap.clone(),
-        format!("{}:{}", broker.host(), broker.port()),
-        "address",
-    )?;
-    let found = metadata.topics().first().ok_or("no topic")?;
-    for (index, partition) in found.partitions().iter().enumerate() {
-        let expected = (index as i32, broker.id(), &[broker.id()][..], &[broker.id()][..]);
-        let found = (
-            partition.id(),
-            partition.leader(),
-            partition.replicas(),
-            partition.isr(),
-        );
-        equal(expected, found, "number, leader, replicas, in-sync ones")?;
-    }
-    equal(3, found.partitions().len(), "partitions")?;
+    let nodes = cluster.nodes()?;
+    let sorted = |ids: &[i32]| {
+        let mut ids = ids.to_vec();
+        ids.sort_unstable();
+        ids
+    };
+    eventually(format_args!("3 partitions in sync on {nodes:?}"), || {
+        let metadata = cluster.metadata(Some(&topic))?;
+        for broker in metadata.brokers() {
+            let address = format!("{}:{}", broker.host(), broker.port());
+            let mut expected = nodes.iter().zip(cluster.bootstrap.split(','));
+            holds(
+                expected.any(|each| each == (&broker.id(), &address)),
+                format_args!("a broker at {address}"),
+            )?;
+        }
+        let partitions = metadata.topics().first().ok_or("no topic")?.partitions();
+        equal(
+            vec![0, 1, 2],
+            partitions.iter().map(|part| part.id()).collect(),
+            "partitions",
+        )?;
+        Ok(partitions.iter().all(|part| {
+            nodes.contains(&part.leader()) && sorted(part.replicas()) == nodes && sorted(part.isr()) == nodes
+        }))
+    })?;
     Ok("3 partitions".into())
 }
 
@@ -172,7 +173,7 @@ fn describe_configs(cluster: &Cluster) -> Outcome {
 }
 
 fn describe_broker(cluster: &Cluster) -> Outcome {
-    let found = configs(cluster, ResourceSpecifier::Broker(node(cluster)?))?;
+    let found = configs(cluster, ResourceSpecifier::Broker(cluster.nodes()?[0]))?;
     equal(
         Some("false".into()),
         value(&found, "auto.create.topics.enable"),
@@ -196,13 +197,8 @@ pub fn alter(cluster: &Cluster, topic: &str, settings: Settings<'_>) -> Result<(
     for (name, value) in settings {
         change = change.set(name, value);
     }
-    match block_on(cluster.admin.alter_configs([&change], &AdminOptions::new())) {
-        Ok(answers) => match answers.into_iter().next() {
-            Some(Err((_, code))) => Err(code),
-            _ => Ok(()),
-        },
-        Err(error) => Err(error.rdkafka_error_code().unwrap_or(RDKafkaErrorCode::Unknown)),
-    }
+    let options = AdminOptions::new();
+    administer(|| cluster.admin.alter_configs([&change], &options))
 }
 
 fn alter_configs(cluster: &Cluster) -> Outcome {
@@ -249,13 +245,14 @@ fn groups(cluster: &Cluster) -> Outcome {
         "the group",
     )?;
     let listed = |group: &str| -> Result<bool, Problem> {
-        let found = cluster.consumer(&[])?.fetch_group_list(None, patience())?;
+        let consumer = cluster.consumer(&[])?;
+        let found = again(|| consumer.fetch_group_list(None, patience()))?;
         Ok(found.groups().iter().any(|each| each.name() == group))
     };
     holds(listed(&scene.group)?, "not listed")?;
     equal(
         Some(RDKafkaErrorCode::NonEmptyGroup),
-        delete_group(cluster, &scene.group)?,
+        delete_group(cluster, &scene.group),
         "deleting with members",
     )?;
     scene.end("a");
@@ -263,18 +260,17 @@ fn groups(cluster: &Cluster) -> Outcome {
     eventually("empty", || {
         Ok(scene.describe()?.is_some_and(|(state, _, _)| state == "Empty"))
     })?;
-    equal(None, delete_group(cluster, &scene.group)?, "deleting")?;
+    equal(None, delete_group(cluster, &scene.group), "deleting")?;
     holds(!listed(&scene.group)?, "listed after it was deleted")?;
     Ok("listed, described, deleted".into())
 }
 
 /// Deletes a group, or says why not.
-pub fn delete_group(cluster: &Cluster, group: &str) -> Result<Option<RDKafkaErrorCode>, Problem> {
-    let answers = block_on(cluster.admin.delete_groups(&[group], &AdminOptions::new()))?;
-    Ok(answers
-        .into_iter()
-        .next()
-        .ok_or("no answer")?
-        .err()
-        .map(|(_, code)| code))
+pub fn delete_group(cluster: &Cluster, group: &str) -> Option<RDKafkaErrorCode> {
+    administer(|| async {
+        // A client that remembers a coordinator of the past may crash (librdkafka's issues 3663 and 5040).
+        let admin: AdminClient<DefaultClientContext> = config(&cluster.bootstrap, &[]).create()?;
+        admin.delete_groups(&[group], &AdminOptions::new()).await
+    })
+    .err()
 }

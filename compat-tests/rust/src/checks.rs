@@ -2,7 +2,6 @@
 
 use std::fmt::{Debug, Display};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
@@ -44,27 +43,46 @@ impl Checks {
         for (name, _) in &chosen {
             println!("PLAN\t{name}");
         }
+        if with_kills() {
+            println!("NEXT");
+            for asked in std::io::stdin().lines().map_while(Result::ok) {
+                let (name, body) = chosen
+                    .iter()
+                    .find(|(name, _)| *name == asked)
+                    .expect("it is a planned one");
+                report(name, body);
+                println!("NEXT");
+            }
+            return;
+        }
         let next = AtomicUsize::new(0);
-        let output = Mutex::new(());
         std::thread::scope(|scope| {
             for _ in 0..threads {
                 scope.spawn(|| {
                     while let Some((name, body)) = chosen.get(next.fetch_add(1, Ordering::Relaxed)) {
-                        let start = Instant::now();
-                        let outcome =
-                            catch_unwind(AssertUnwindSafe(body)).unwrap_or_else(|_| Err("it panicked".into()));
-                        let (verdict, detail) = match outcome {
-                            Ok(detail) => ("ok", detail),
-                            Err(Problem(text)) => ("fail", text),
-                        };
-                        let detail = detail.replace(['\t', '\n'], " ");
-                        let _one_at_a_time = output.lock();
-                        println!("CHECK\t{name}\t{verdict}\t{}\t{detail}", start.elapsed().as_millis());
+                        report(name, body);
                     }
                 });
             }
         });
     }
+}
+
+/// Runs a check and prints how it ended.
+fn report(name: &str, body: &Body) {
+    let start = Instant::now();
+    let outcome = catch_unwind(AssertUnwindSafe(body)).unwrap_or_else(|_| Err("it panicked".into()));
+    let (verdict, detail) = match outcome {
+        Ok(detail) => ("ok", detail),
+        Err(Problem(text)) => ("fail", text),
+    };
+    let detail = detail.replace(['\t', '\n'], " ");
+    println!("CHECK\t{name}\t{verdict}\t{}\t{detail}", start.elapsed().as_millis());
+}
+
+/// Whether the runner kills a leader in each check. It then names the checks, one at a time.
+pub fn with_kills() -> bool {
+    std::env::var_os("WEIR_COMPAT_KILLS").is_some()
 }
 
 /// Where to ask for a restart.

@@ -1,26 +1,31 @@
 //! The broker under test, and clients of it. Names are unique for each run, so that a broker can be used again.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-use futures_executor::block_on;
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::config::{ClientConfig, RDKafkaLogLevel};
 use rdkafka::consumer::{BaseConsumer, Consumer};
-use rdkafka::error::KafkaError;
+use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::message::{Header, Message, OwnedHeaders, Timestamp};
+use rdkafka::metadata::Metadata;
 use rdkafka::producer::{BaseRecord, DeliveryResult, Producer, ProducerContext, ThreadedProducer};
 use rdkafka::types::RDKafkaErrorCode;
 use rdkafka::{ClientContext, Offset, TopicPartitionList};
 
-use crate::checks::{Outcome, Problem, equal, eventually, holds, patience};
+use crate::checks::{Outcome, Problem, equal, eventually, holds, patience, with_kills};
+use crate::known::partitions_known;
+use crate::persistent::{administer, again, look_up, next};
 use crate::record::{Record, by_partition, now_ms, same};
 
-/// One broker, reached as a client reaches it.
+/// The brokers, reached as a client reaches them.
 pub struct Cluster {
     pub bootstrap: String,
+    /// Of every topic: one on each broker, and the bootstrap names them all.
+    pub replicas: i32,
     pub admin: AdminClient<DefaultClientContext>,
     run: String,
 }
@@ -37,6 +42,7 @@ impl Cluster {
         let run = format!("{:x}-{:x}", now_ms() & 0xFF_FFFF, std::process::id());
         Self {
             bootstrap: bootstrap.to_owned(),
+            replicas: bootstrap.split(',').count() as i32,
             admin,
             run,
         }
@@ -50,7 +56,7 @@ impl Cluster {
     /// Creates a topic, waits until its partitions answer, and returns its name.
     pub fn topic(&self, what: &str, partitions: i32, configs: Settings<'_>) -> Result<String, Problem> {
         let name = self.name(what);
-        let mut topic = NewTopic::new(&name, partitions, TopicReplication::Fixed(1));
+        let mut topic = NewTopic::new(&name, partitions, TopicReplication::Fixed(self.replicas));
         for (key, value) in configs {
             topic = topic.set(key, value);
         }
@@ -62,17 +68,56 @@ impl Cluster {
 
     /// Creates a topic, or says which error the broker answered.
     pub fn create(&self, topic: &NewTopic<'_>, options: &AdminOptions) -> Result<(), RDKafkaErrorCode> {
-        match block_on(self.admin.create_topics([topic], options)) {
-            Ok(answers) => match answers.into_iter().next() {
-                Some(Err((_, code))) => Err(code),
-                _ => Ok(()),
-            },
-            Err(error) => Err(error.rdkafka_error_code().unwrap_or(RDKafkaErrorCode::Unknown)),
+        administer(|| self.admin.create_topics([topic], options))
+    }
+
+    /// What a broker says of the cluster, and of one topic or of all.
+    pub fn metadata(&self, topic: Option<&str>) -> KafkaResult<Metadata> {
+        again(|| self.admin.inner().fetch_metadata(topic, patience()))
+    }
+
+    /// How many partitions the topic has.
+    pub fn partitions(&self, topic: &str) -> KafkaResult<i32> {
+        let metadata = self.metadata(Some(topic))?;
+        Ok(metadata
+            .topics()
+            .first()
+            .map_or(0, |topic| topic.partitions().len() as i32))
+    }
+
+    /// The ids of the brokers, once all of them are there.
+    pub fn nodes(&self) -> Result<Vec<i32>, Problem> {
+        let mut nodes = Vec::new();
+        eventually("all brokers", || {
+            nodes = self
+                .metadata(None)?
+                .brokers()
+                .iter()
+                .map(|broker| broker.id())
+                .collect();
+            Ok(nodes.len() == self.replicas as usize)
+        })?;
+        nodes.sort_unstable();
+        Ok(nodes)
+    }
+
+    /// Waits until each of several brokers lists so many partitions. One that was killed learns before it serves again.
+    pub fn await_known(&self, topic: &str, partitions: i32) -> Result<(), Problem> {
+        use ErrorKind::{BrokenPipe, ConnectionRefused, ConnectionReset, UnexpectedEof};
+        let gone = [BrokenPipe, ConnectionRefused, ConnectionReset, UnexpectedEof];
+        for address in self.bootstrap.split(',').filter(|_| self.replicas > 1) {
+            let knows = || match partitions_known(address, topic) {
+                Err(error) if with_kills() && gone.contains(&error.kind()) => Ok(true),
+                known => Ok(known? == partitions),
+            };
+            eventually(format_args!("{address} knows {topic}"), knows)?;
         }
+        Ok(())
     }
 
     /// Waits until the partitions lead. Kafka answers CreateTopics before; with acks=0 records would be lost.
     pub fn await_partitions(&self, topic: &str, partitions: i32) -> Result<(), Problem> {
+        self.await_known(topic, partitions)?;
         let consumer = self.consumer(&[])?;
         eventually(format_args!("{topic} leads"), || {
             // What librdkafka knows of a topic can be older than the partitions.
@@ -93,7 +138,11 @@ impl Cluster {
 
     pub fn producer(&self, settings: Settings<'_>) -> Result<Sender, Problem> {
         let answers = Answers::default();
-        let config = config(&self.bootstrap, &[&[("linger.ms", "5")], settings].concat());
+        let mut config = config(&self.bootstrap, &[&[("linger.ms", "5")], settings].concat());
+        if with_kills() && config.get("acks").is_none_or(|acks| acks == "all") {
+            // Any other producer may double and reorder what it sends again, on Apache Kafka too.
+            config.set("enable.idempotence", "true");
+        }
         let raw = config.create_with_context(answers.clone())?;
         Ok(Sender { raw, answers, sent: 0 })
     }
@@ -127,25 +176,27 @@ impl Cluster {
             .any(|setting| [("acks", "0"), ("acks", "1")].contains(setting))
         {
             // Nobody says when the records can be read: with acks=1 they are written, and not yet committed.
+            let consumer = self.consumer(&[])?;
             eventually("all records are committed", || {
-                Ok(self.read(topic, &[])?.len() >= records.len())
+                Ok(self.count(&consumer, topic)? >= records.len())
             })?;
         }
         same(&expected, &self.read(topic, &[])?)
     }
 
+    /// How many records of the topic can be read.
+    fn count(&self, consumer: &BaseConsumer, topic: &str) -> KafkaResult<usize> {
+        (0..self.partitions(topic)?)
+            .map(|number| Ok(ends(consumer, topic, number)?.1 as usize))
+            .sum()
+    }
+
     /// Every record of the topic, by partition and offset.
     pub fn read(&self, topic: &str, settings: Settings<'_>) -> Result<Vec<Record>, Problem> {
         let consumer = self.consumer(settings)?;
-        let metadata = consumer.fetch_metadata(Some(topic), patience())?;
-        let partitions = metadata
-            .topics()
-            .first()
-            .map_or(0, |topic| topic.partitions().len() as i32);
+        let count = self.count(&consumer, topic)?;
         let mut parts = TopicPartitionList::new();
-        let mut count = 0;
-        for number in 0..partitions {
-            count += consumer.fetch_watermarks(topic, number, patience())?.1 as usize;
+        for number in 0..self.partitions(topic)? {
             parts.add_partition_offset(topic, number, Offset::Beginning)?;
         }
         consumer.assign(&parts)?;
@@ -159,11 +210,18 @@ impl Cluster {
     }
 }
 
+/// The first offset of a partition, and the one behind its last.
+pub fn ends(consumer: &BaseConsumer, topic: &str, partition: i32) -> KafkaResult<(i64, i64)> {
+    look_up(consumer, topic, partition, || {
+        consumer.fetch_watermarks(topic, partition, patience())
+    })
+}
+
 /// What the consumer's group has committed for each partition, -1 for nothing.
 pub fn committed(consumer: &BaseConsumer, topic: &str, partitions: i32) -> Result<Vec<i64>, Problem> {
     let mut parts = TopicPartitionList::new();
     parts.add_partition_range(topic, 0, partitions - 1);
-    let found = consumer.committed_offsets(parts, patience())?;
+    let found = again(|| consumer.committed_offsets(parts.clone(), patience()))?;
     let offset = |offset| {
         if let Offset::Offset(number) = offset {
             number
@@ -183,8 +241,8 @@ pub fn poll(consumer: &BaseConsumer, count: usize) -> Result<Vec<Record>, Proble
             Instant::now() < end,
             format_args!("{} of {count} records came", records.len()),
         )?;
-        if let Some(message) = consumer.poll(std::time::Duration::from_millis(200)) {
-            records.push(Record::read(&message?));
+        if let Some(record) = next(consumer, std::time::Duration::from_millis(200)) {
+            records.push(record?);
         }
     }
     Ok(records)

@@ -7,8 +7,9 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::types::RDKafkaErrorCode;
 use rdkafka::{Offset, TopicPartitionList};
 
-use crate::checks::{Checks, Outcome, Problem, equal, eventually, holds, patience};
-use crate::cluster::{Body, Cluster, committed, poll};
+use crate::checks::{Checks, Outcome, Problem, equal, eventually, holds, patience, with_kills};
+use crate::cluster::{Body, Cluster, committed, ends, poll};
+use crate::persistent::{again, next};
 use crate::record::{Record, now_ms, same, samples};
 
 pub fn register(checks: &mut Checks, cluster: &Arc<Cluster>) {
@@ -33,7 +34,7 @@ fn commit(consumer: &BaseConsumer, topic: &str, offsets: &[(i32, i64, &str)], mo
         part.set_offset(Offset::Offset(*offset))?;
         part.set_metadata(*metadata);
     }
-    Ok(consumer.commit(&parts, mode)?)
+    Ok(again(|| consumer.commit(&parts, mode))?)
 }
 
 /// Offset and metadata come back, to another client; never committed ones are nothing.
@@ -53,7 +54,7 @@ fn commit_sync(cluster: &Cluster) -> Outcome {
         let other = cluster.consumer(&[("group.id", &group)])?;
         let mut asked = TopicPartitionList::new();
         asked.add_partition_range(&topic, 0, 2);
-        let found = other.committed_offsets(asked, patience())?;
+        let found = again(|| other.committed_offsets(asked.clone(), patience()))?;
         let found: Vec<_> = found
             .elements()
             .iter()
@@ -82,6 +83,10 @@ fn commit_async(cluster: &Cluster) -> Outcome {
         commit(&consumer, &topic, &[(0, offset, "")], CommitMode::Async)?;
     }
     eventually("the last is committed", || {
+        if with_kills() {
+            // Each is tried again by itself, and not for long: some may fail, or overtake others.
+            commit(&consumer, &topic, &[(0, 50, "")], CommitMode::Async)?;
+        }
         consumer.poll(Duration::from_millis(20));
         Ok(cluster.committed(&group, &topic, 1)? == [50])
     })?;
@@ -97,7 +102,7 @@ fn resume(cluster: &Cluster) -> Outcome {
         let consumer = cluster.consumer(&[("group.id", &group), ("auto.offset.reset", "earliest")])?;
         consumer.subscribe(&[&topic])?;
         same(quarter, &poll(&consumer, 50)?)?;
-        consumer.commit_consumer_state(CommitMode::Sync)?;
+        again(|| consumer.commit_consumer_state(CommitMode::Sync))?;
     }
     Ok("4 consumers, 200 records".into())
 }
@@ -134,16 +139,19 @@ fn reset(cluster: &Cluster) -> Outcome {
     let latest = member("latest")?;
     eventually("assigned", || {
         holds(
-            latest.poll(Duration::from_millis(100)).is_none(),
+            next(&latest, Duration::from_millis(100)).is_none(),
             "a record before the end",
         )?;
         Ok(latest.assignment()?.count() > 0)
     })?;
-    holds(latest.poll(Duration::from_secs(1)).is_none(), "a record before the end")?;
+    holds(
+        next(&latest, Duration::from_secs(1)).is_none(),
+        "a record before the end",
+    )?;
     let failing = member("error")?;
     let mut code = None;
     eventually("an error", || {
-        if let Some(Err(error)) = failing.poll(Duration::from_millis(100)) {
+        if let Some(Err(error)) = next(&failing, Duration::from_millis(100)) {
             code = error.rdkafka_error_code();
         }
         Ok(code.is_some())
@@ -167,7 +175,7 @@ fn lag(cluster: &Cluster) -> Outcome {
     let lags = || -> Result<Vec<i64>, Problem> {
         let mut lags = committed(&consumer, &topic, 3)?;
         for (number, lag) in lags.iter_mut().enumerate() {
-            *lag = consumer.fetch_watermarks(&topic, number as i32, patience())?.1 - *lag;
+            *lag = ends(&consumer, &topic, number as i32)?.1 - *lag;
         }
         Ok(lags)
     };

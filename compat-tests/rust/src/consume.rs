@@ -7,7 +7,8 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::{Offset, TopicPartitionList};
 
 use crate::checks::{Checks, Outcome, Problem, equal, holds, patience};
-use crate::cluster::{Body, Cluster, poll};
+use crate::cluster::{Body, Cluster, ends, poll};
+use crate::persistent::{look_up, next};
 use crate::record::{Record, by_partition, now_ms, same, samples};
 
 pub fn register(checks: &mut Checks, cluster: &Arc<Cluster>) {
@@ -36,7 +37,7 @@ fn assign_at(consumer: &BaseConsumer, topic: &str, partitions: &[i32], offset: O
 /// Nothing more comes.
 fn quiet(consumer: &BaseConsumer) -> Result<(), Problem> {
     holds(
-        consumer.poll(Duration::from_millis(500)).is_none(),
+        next(consumer, Duration::from_millis(500)).is_none(),
         "more came than was produced",
     )
 }
@@ -103,11 +104,7 @@ fn seek_ends(cluster: &Cluster) -> Outcome {
     let early = cluster.send(&topic, &samples(2, 100, 9), &[])?;
     let consumer = cluster.consumer(&[])?;
     for number in [0, 1] {
-        equal(
-            (0, 50),
-            consumer.fetch_watermarks(&topic, number, patience())?,
-            "ends of the log",
-        )?;
+        equal((0, 50), ends(&consumer, &topic, number)?, "ends of the log")?;
     }
     assign_at(&consumer, &topic, &[0, 1], Offset::End)?;
     quiet(&consumer)?;
@@ -147,7 +144,9 @@ fn seek_time(cluster: &Cluster) -> Outcome {
         let mut asked = TopicPartitionList::new();
         asked.add_partition_offset(&topic, 0, Offset::Offset(time))?;
         asked.add_partition_offset(&topic, 1, Offset::Offset(time))?;
-        let found = consumer.offsets_for_times(asked, patience())?;
+        let found = look_up(&consumer, &topic, 0, || {
+            consumer.offsets_for_times(asked.clone(), patience())
+        })?;
         let place = |number| found.find_partition(&topic, number).map(|part| part.offset());
         equal(
             Some(offset.map_or(Offset::End, Offset::Offset)),

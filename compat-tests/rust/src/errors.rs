@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_executor::block_on;
-use rdkafka::admin::{AdminOptions, NewPartitions, NewTopic, ResourceSpecifier, TopicReplication};
+use rdkafka::admin::{AdminOptions, NewTopic, ResourceSpecifier, TopicReplication};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::types::RDKafkaErrorCode as Code;
 use rdkafka::{Offset, TopicPartitionList};
 
-use crate::admin::{alter, configs, delete_group};
-use crate::checks::{Checks, Outcome, Problem, equal, eventually, holds, patience};
-use crate::cluster::{Body, Cluster, poll};
+use crate::admin::{alter, configs, delete_group, grow};
+use crate::checks::{Checks, Outcome, Problem, equal, eventually, holds};
+use crate::cluster::{Body, Cluster, ends, poll};
+use crate::persistent::{administer, next};
 use crate::record::{Record, noise, now_ms, same, samples};
 
 pub fn register(checks: &mut Checks, cluster: &Arc<Cluster>) {
@@ -58,26 +58,12 @@ pub fn produce_code(
 fn error_of(consumer: &BaseConsumer) -> Result<Option<Code>, Problem> {
     let mut code = None;
     eventually("an error", || {
-        if let Some(Err(error)) = consumer.poll(Duration::from_millis(200)) {
+        if let Some(Err(error)) = next(consumer, Duration::from_millis(200)) {
             code = error.rdkafka_error_code();
         }
         Ok(code.is_some())
     })?;
     Ok(code)
-}
-
-fn grow(cluster: &Cluster, topic: &str, count: usize) -> Result<Option<Code>, Problem> {
-    let answers = block_on(
-        cluster
-            .admin
-            .create_partitions([&NewPartitions::new(topic, count)], &AdminOptions::new()),
-    )?;
-    Ok(answers
-        .into_iter()
-        .next()
-        .ok_or("no answer")?
-        .err()
-        .map(|(_, code)| code))
 }
 
 /// Producing to a missing topic and reading it fail, and do not create it.
@@ -91,15 +77,15 @@ fn unknown_topic(cluster: &Cluster) -> Outcome {
     let consumer = cluster.consumer(&[])?;
     consumer.subscribe(&[&missing])?;
     equal(Some(Code::UnknownTopicOrPartition), error_of(&consumer)?, "reading")?;
-    let deleted = block_on(cluster.admin.delete_topics(&[&missing], &AdminOptions::new()))?;
-    let deleted = deleted.into_iter().next().and_then(Result::err).map(|(_, code)| code);
+    let options = AdminOptions::new();
+    let deleted = administer(|| cluster.admin.delete_topics(&[&missing], &options)).err();
     equal(Some(Code::UnknownTopicOrPartition), deleted, "deleting")?;
     equal(
         Some(Code::UnknownTopicOrPartition),
-        grow(cluster, &missing, 2)?,
+        grow(cluster, &missing, 2).err(),
         "growing",
     )?;
-    let metadata = cluster.admin.inner().fetch_metadata(None, patience())?;
+    let metadata = cluster.metadata(None)?;
     holds(
         metadata.topics().iter().all(|topic| topic.name() != missing),
         "it was created",
@@ -172,10 +158,13 @@ fn invalid_config(cluster: &Cluster) -> Outcome {
 fn invalid_shape(cluster: &Cluster) -> Outcome {
     let topic = cluster.topic("shape", 3, &[])?;
     let other = cluster.name("shape-other");
-    let code = creating(cluster, &NewTopic::new(&other, 1, TopicReplication::Fixed(3)));
-    equal(Some(Code::InvalidReplicationFactor), code, "three replicas")?;
+    let code = creating(
+        cluster,
+        &NewTopic::new(&other, 1, TopicReplication::Fixed(cluster.replicas + 2)),
+    );
+    equal(Some(Code::InvalidReplicationFactor), code, "more replicas than brokers")?;
     for count in [2, 3] {
-        let code = grow(cluster, &topic, count)?;
+        let code = grow(cluster, &topic, count).err();
         equal(
             Some(Code::InvalidPartitions),
             code,
@@ -207,8 +196,8 @@ fn unknown_partition(cluster: &Cluster) -> Outcome {
         produce_code(cluster, &topic, None, Some(b"v"), None, 2)?,
         "producing",
     )?;
-    let ends = cluster.consumer(&[])?.fetch_watermarks(&topic, 2, patience());
-    let code = ends.err().and_then(|error| error.rdkafka_error_code());
+    let found = ends(&cluster.consumer(&[])?, &topic, 2);
+    let code = found.err().and_then(|error| error.rdkafka_error_code());
     equal(Some(Code::UnknownPartition), code, "asking for its ends")?;
     equal(Vec::new(), cluster.read(&topic, &[])?, "records")?;
     Ok("partition 2 of 2".into())
@@ -237,7 +226,7 @@ fn timestamp(cluster: &Cluster) -> Outcome {
 }
 
 fn group_not_found(cluster: &Cluster) -> Outcome {
-    let code = delete_group(cluster, &cluster.name("nobody"))?;
+    let code = delete_group(cluster, &cluster.name("nobody"));
     equal(Some(Code::GroupIdNotFound), code, "deleting")?;
     Ok("GroupIdNotFound".into())
 }

@@ -13,8 +13,9 @@ use rdkafka::error::KafkaError;
 use rdkafka::types::RDKafkaErrorCode;
 use rdkafka::{ClientContext, TopicPartitionList};
 
-use crate::checks::{Problem, control};
+use crate::checks::{Problem, control, with_kills};
 use crate::cluster::config;
+use crate::persistent::{again, next};
 use crate::record::Record;
 
 /// What a member has and did.
@@ -98,7 +99,8 @@ impl LocalMember {
         let defaults = [
             ("enable.auto.commit", "false"),
             ("auto.offset.reset", "earliest"),
-            ("session.timeout.ms", "6000"),
+            // A session has to outlast the election of a coordinator, and the search for it.
+            ("session.timeout.ms", if with_kills() { "12000" } else { "6000" }),
             ("heartbeat.interval.ms", "500"),
         ];
         let own: Vec<_> = settings
@@ -136,9 +138,9 @@ impl LocalMember {
 fn step(consumer: &BaseConsumer<Watch>, state: &Shared, committed: &mut bool) -> Result<(), KafkaError> {
     let mut records = Vec::new();
     let mut wait = Duration::from_millis(100);
-    while let Some(message) = consumer.poll(wait) {
-        match message {
-            Ok(message) => records.push(Record::read(&message)),
+    while let Some(found) = next(consumer, wait) {
+        match found {
+            Ok(record) => records.push(record),
             // The broker is away; librdkafka comes back by itself.
             Err(error) if control().is_some() && !is_fatal(&error) => {}
             Err(error) => return Err(error),
@@ -149,7 +151,7 @@ fn step(consumer: &BaseConsumer<Watch>, state: &Shared, committed: &mut bool) ->
         wait = Duration::ZERO;
     }
     if !records.is_empty() || !*committed {
-        *committed = match consumer.commit_consumer_state(CommitMode::Sync) {
+        *committed = match again(|| consumer.commit_consumer_state(CommitMode::Sync)) {
             Ok(()) => true,
             // While the broker is away a commit may fail; it is tried again after the next poll.
             Err(error) if control().is_some() && error.rdkafka_error_code() != Some(RDKafkaErrorCode::NoOffset) => {

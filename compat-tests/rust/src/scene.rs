@@ -8,7 +8,8 @@ use rdkafka::consumer::Consumer;
 use crate::checks::{Problem, eventually, holds, patience};
 use crate::cluster::{Cluster, Settings};
 use crate::member::{ChildMember, LocalMember, Member};
-use crate::record::{Record, now_ms, same};
+use crate::persistent::again;
+use crate::record::{Record, by_partition, now_ms, same};
 
 pub const PARTITIONS: i32 = 6;
 
@@ -68,7 +69,7 @@ impl<'a> Scene<'a> {
     /// The group; nothing if there is none of this name.
     pub fn describe(&self) -> Result<Option<Described>, Problem> {
         let consumer = self.cluster.consumer(&[])?;
-        let found = consumer.fetch_group_list(Some(&self.group), patience())?;
+        let found = again(|| consumer.fetch_group_list(Some(&self.group), patience()))?;
         Ok(found
             .groups()
             .iter()
@@ -133,8 +134,7 @@ impl<'a> Scene<'a> {
             },
         )?;
         for (name, share) in shares {
-            let mut own = found.remove(name).unwrap_or_default();
-            own.sort();
+            let own = by_partition(found.remove(name).unwrap_or_default());
             let wanted: Vec<_> = expected
                 .iter()
                 .filter(|record| share.contains(&record.partition))

@@ -135,7 +135,7 @@ final class Cluster implements AutoCloseable {
         return new KafkaConsumer<>(configs, new ByteArrayDeserializer(), new ByteArrayDeserializer());
     }
 
-    /** Every record of the topic, by partition and offset. */
+    /** Every record of the topic, by partition and in the order in which they came. */
     List<ConsumerRecord<byte[], byte[]>> readAll(String topic, Map<String, ?> extra) {
         try (KafkaConsumer<byte[], byte[]> consumer = consumer(extra)) {
             List<TopicPartition> partitions = partitionsOf(consumer, topic);
@@ -148,8 +148,7 @@ final class Cluster implements AutoCloseable {
                 Expect.that(System.nanoTime() < deadline, "read " + records.size() + " records, the end is " + ends);
                 consumer.poll(Duration.ofMillis(200)).forEach(records::add);
             }
-            records.sort(Comparator.<ConsumerRecord<byte[], byte[]>>comparingInt(ConsumerRecord::partition)
-                    .thenComparingLong(ConsumerRecord::offset));
+            records.sort(Comparator.comparingInt(ConsumerRecord::partition));
             return records;
         }
     }

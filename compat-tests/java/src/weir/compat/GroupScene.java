@@ -32,8 +32,10 @@ final class GroupScene implements AutoCloseable {
         this.cluster = cluster;
         group = cluster.name(what);
         topic = cluster.topic(what, PARTITIONS);
+        // A session has to outlast the election of a coordinator, and the search for it.
+        int session = Checks.WITH_KILLS ? 12_000 : 6000;
         configs = new HashMap<>(Map.of("group.id", group, "auto.offset.reset", "earliest",
-                "session.timeout.ms", 6000, "heartbeat.interval.ms", 500));
+                "session.timeout.ms", session, "heartbeat.interval.ms", 500));
         configs.putAll(extra);
     }
 
@@ -121,7 +123,7 @@ final class GroupScene implements AutoCloseable {
         for (Map.Entry<String, Set<Integer>> share : shares.entrySet()) {
             List<String> own = share.getValue().stream().flatMap(p -> expected.get(p).stream()).toList();
             List<String> read = found.get(share.getKey()).stream()
-                    .sorted(Comparator.comparing(GroupScene::place)).toList();
+                    .sorted(Comparator.comparing(GroupScene::partitionOf)).toList();
             Expect.sameLines(own, read);
         }
     }
@@ -146,7 +148,7 @@ final class GroupScene implements AutoCloseable {
         return lines;
     }
 
-    private static String place(String line) {
+    private static String partitionOf(String line) {
         return line.substring(0, line.indexOf(' '));
     }
 

@@ -1,0 +1,96 @@
+//! librdkafka soon gives up admin calls, commits and look-ups of offsets, whatever the broker. Where leaders are
+//! killed, these make them again. Producing, fetching and rebalancing are left to the library.
+
+use std::time::{Duration, Instant};
+
+use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext};
+use rdkafka::error::{KafkaError, KafkaResult};
+use rdkafka::types::RDKafkaErrorCode as Code;
+
+use crate::checks::{patience, with_kills};
+use crate::record::Record;
+
+/// A broker is gone.
+const GONE: [Code; 2] = [Code::BrokerTransportFailure, Code::AllBrokersDown];
+
+/// The lead is on its way to another broker.
+const LEAD_MOVES: [Code; 10] = [
+    Code::WaitingForCoordinator,
+    Code::LeaderNotAvailable,
+    Code::NotLeaderForPartition,
+    Code::OffsetNotAvailable,
+    Code::NotCoordinator,
+    Code::CoordinatorNotAvailable,
+    Code::CoordinatorLoadInProgress,
+    Code::NoEnt,
+    Code::FencedLeaderEpoch,
+    Code::UnknownLeaderEpoch,
+];
+
+/// The code in an error of the library.
+pub fn code(error: &KafkaError) -> Code {
+    match error {
+        KafkaError::AdminOp(code) => *code,
+        other => other.rdkafka_error_code().unwrap_or(Code::Unknown),
+    }
+}
+
+/// Makes a call again as long as a dead leader explains its error.
+pub fn again<T>(call: impl FnMut() -> KafkaResult<T>) -> KafkaResult<T> {
+    again_also(|_| false, call)
+}
+
+/// The same for a call about a partition's offsets. The library calls a partition unknown that had no leader when it
+/// last asked, until the program has it ask again.
+pub fn look_up<T>(
+    consumer: &BaseConsumer,
+    topic: &str,
+    partition: i32,
+    call: impl FnMut() -> KafkaResult<T>,
+) -> KafkaResult<T> {
+    let is_listed = || {
+        let metadata = again(|| consumer.fetch_metadata(Some(topic), patience()));
+        metadata.is_ok_and(|found| {
+            found
+                .topics()
+                .iter()
+                .any(|topic| (partition as usize) < topic.partitions().len())
+        })
+    };
+    again_also(|code| is_listed() && code == Code::UnknownPartition, call)
+}
+
+fn again_also<T>(explained: impl Fn(Code) -> bool, mut call: impl FnMut() -> KafkaResult<T>) -> KafkaResult<T> {
+    let is_of_kill = |code| explained(code) || GONE.contains(&code) || LEAD_MOVES.contains(&code);
+    let end = Instant::now() + patience();
+    loop {
+        match call() {
+            Err(error) if with_kills() && is_of_kill(code(&error)) && Instant::now() < end => {
+                eprintln!("again after {error}");
+                std::thread::sleep(Duration::from_millis(100));
+            }
+            answer => return answer,
+        }
+    }
+}
+
+/// What an admin call about one thing was answered.
+pub fn administer<T, N, F>(call: impl Fn() -> F) -> Result<(), Code>
+where
+    F: Future<Output = KafkaResult<Vec<Result<T, (N, Code)>>>>,
+{
+    again(|| match futures_executor::block_on(call())?.pop() {
+        Some(Ok(_)) => Ok(()),
+        Some(Err((_, code))) => Err(KafkaError::AdminOp(code)),
+        None => Err(KafkaError::AdminOp(Code::BadMessage)),
+    })
+    .map_err(|error| code(&error))
+}
+
+/// The next record or error. A consumer also tells of a killed broker, and goes on by itself.
+pub fn next<C: ConsumerContext>(consumer: &BaseConsumer<C>, wait: Duration) -> Option<KafkaResult<Record>> {
+    match consumer.poll(wait)? {
+        Err(error) if with_kills() && GONE.contains(&code(&error)) => None,
+        found => Some(found.map(|message| Record::read(&message))),
+    }
+}
