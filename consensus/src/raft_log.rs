@@ -355,6 +355,12 @@ impl RaftLog {
         }
     }
 
+    /// Gives back the memory of entries that are not needed any more.
+    pub(crate) fn shrink(&mut self) {
+        self.ring.shrink_to_fit();
+        self.fetched = Vec::new();
+    }
+
     /// The segment `base` is about to become the first: nothing that is not committed, and may be cut yet, counts as being
     /// before it.
     pub(crate) fn cap_anchor(&mut self, base: i64, committed: u64) {

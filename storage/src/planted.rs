@@ -42,6 +42,8 @@ pub enum Bug {
     VoteBeforeSync,
     /// A replica that journals a membership change does not journal that the one before is committed.
     NoCommitBesideEntries,
+    /// It journals that, and takes it back with its next mark.
+    CommitTakenBack,
     /// A leader that is no member any more stays in office.
     LeaderOutsideItsMembers,
     /// A follower keeps in mind the batches that its disk refuses, though there is no leader any more.
@@ -54,8 +56,6 @@ pub enum Bug {
     InstallBeforeSync,
     /// A replica forgets its vote with the log that files take the place of.
     InstallDropsVote,
-    /// A transfer of files goes on with what an earlier one has left, whatever the leader has there by now.
-    LeftFilesTrusted,
     /// A node makes and removes replicas before its journal has that the metadata which says so is committed.
     DeedsNotNoted,
     /// Nodes that are not in a partition's new target go at once, though its group may still need them.

@@ -81,7 +81,9 @@ caught! {
     deposed_coordinator_answers: DeposedCoordinatorAnswers in 0,
     vote_before_sync: VoteBeforeSync in 0,
     install_drops_vote: InstallDropsVote in 0,
-    left_files_trusted: LeftFilesTrusted in 0,
+    no_commit_beside_entries: NoCommitBesideEntries in 0,
+    commit_taken_back: CommitTakenBack in 0,
+    member_id_reused: MemberIdReused in 0,
     empty_disk_votes: EmptyDiskVotes in 0,
     settled_without_confirmation: SettledWithoutConfirmation in 0,
 }

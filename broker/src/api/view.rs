@@ -4,6 +4,8 @@
 
 use std::sync::Arc;
 
+use kafka_protocol::messages::ApiKey;
+
 use super::Context;
 use crate::connection::Request;
 use crate::controller::describe::{LeaderAndEpoch, PartitionLeaders, View};
@@ -33,6 +35,13 @@ pub(super) fn describe<R>(context: &Context, request: &Request, describe: impl F
             .metadata_partition()
             .known_leader()
             .map(|(leader, _)| leader),
+    };
+    // Any broker passes admin requests on, and waits for an election. librdkafka asks no more once it is told of nobody.
+    let controller = match request.header.api.key {
+        ApiKey::Metadata => controller
+            .filter(|id| image.broker(*id).is_some_and(|it| !it.fenced))
+            .or(Some(config.node_id)),
+        _ => controller,
     };
     describe(&View {
         image: &image,

@@ -192,10 +192,10 @@ impl Cluster {
     pub fn connect(self: &Arc<Self>, node: &Arc<Node>) -> Result<(), ClusterError> {
         _ = self.node.set(node.clone());
         node.sessions().set_timeout(self.config.session_timeout_ms);
-        for number in 0..files::AT_ONCE {
+        for (number, lane) in files::LANES.into_iter().enumerate() {
             let (cluster, node) = (self.clone(), node.clone());
             let thread = Builder::new().name(format!("weir-install-{number}"));
-            let take_over = move || files::take_over_all(&cluster, &node);
+            let take_over = move || files::take_over_all(&cluster, &node, lane);
             thread.spawn(take_over).map_err(ClusterError::Threads)?;
         }
         let (cluster, node) = (self.clone(), node.clone());

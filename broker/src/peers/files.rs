@@ -3,10 +3,11 @@
 
 mod rate;
 
+use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use consensus::Offer;
 use node::Node;
@@ -23,18 +24,28 @@ use super::hello::{self, Purpose};
 use rate::{Rate, Side};
 
 /// Transfers that a node takes at a time, and as many that it sends.
-pub(super) const AT_ONCE: usize = 2;
+const AT_ONCE: usize = 2;
+/// One more of each is for replicas that are throttled, and may take days: they keep no other waiting.
+pub(super) const LANES: [Lane; AT_ONCE + 1] = [Lane::Free, Lane::Free, Lane::Throttled];
 /// A transfer that stands still for so long is given up. Either side may have to read a whole segment before it goes on.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Between two looks whether the cluster is left.
-const LOOK: Duration = Duration::from_millis(500);
+/// Between two looks for something to take over; and so long a leader that gave nothing is left alone.
+const PAUSE: Duration = Duration::from_millis(200);
 /// Bytes that are sent before other threads get their turn.
 const SENT_AT_ONCE: u64 = 128 << 10;
+
+/// Which transfers a thread takes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Lane {
+    Free,
+    Throttled,
+}
 
 /// What all transfers of a node share.
 #[derive(Debug)]
 pub(super) struct Transfers {
     sending: Semaphore,
+    sending_throttled: Semaphore,
     taken: Rate,
     sent: Rate,
 }
@@ -43,6 +54,7 @@ impl Default for Transfers {
     fn default() -> Self {
         Transfers {
             sending: Semaphore::new(AT_ONCE),
+            sending_throttled: Semaphore::new(1),
             taken: Rate::new(Side::Follower),
             sent: Rate::new(Side::Leader),
         }
@@ -61,29 +73,44 @@ enum Ask {
 }
 
 /// Takes over what this node's replicas lack, one after the other, until the cluster is left.
-pub(super) fn take_over_all(cluster: &Arc<Cluster>, node: &Arc<Node>) {
+pub(super) fn take_over_all(cluster: &Arc<Cluster>, node: &Arc<Node>, lane: Lane) {
+    let mut left_alone = BTreeMap::<i32, Instant>::new();
     while !cluster.is_ending() {
-        if let Some((group, leader)) = node.next_install(LOOK)
-            && let Err(error) = take_over(cluster, node, group, leader)
-            && let Some(repeated) = node.may_say("taking over a replica", &error)
-        {
-            tracing::warn!(?group, leader, %error, repeated, "the files of a replica are asked for again");
+        left_alone.retain(|_, since| since.elapsed() < PAUSE);
+        let takes = |group, leader| {
+            let is_throttled =
+                Side::Leader.throttles(node, group, leader) || Side::Follower.throttles(node, group, cluster.node_id);
+            !left_alone.contains_key(&leader) && is_throttled == (lane == Lane::Throttled)
+        };
+        let Some((group, leader)) = node.next_install(takes) else {
+            node.await_lacking(PAUSE);
+            continue;
+        };
+        let is_served = take_over(cluster, node, group, leader).unwrap_or_else(|error| {
+            if let Some(repeated) = node.may_say("taking over a replica", &error) {
+                tracing::warn!(?group, leader, %error, repeated, "the files of a replica are asked for again");
+            }
+            false
+        });
+        if !is_served {
+            left_alone.insert(leader, Instant::now());
         }
     }
 }
 
-fn take_over(cluster: &Cluster, node: &Node, group: GroupId, leader: i32) -> Result<(), InstallError> {
-    if let Some((manifest, stream)) = ask_for_manifest(cluster, group, leader)? {
-        let mut leader = Leader {
-            cluster,
-            group,
-            stream,
-            segments: &manifest.segments,
-            coming: 0,
-        };
-        node.take_over(group, &manifest, &mut leader)?;
-    }
-    Ok(())
+/// Whether the leader has offered files.
+fn take_over(cluster: &Cluster, node: &Node, group: GroupId, leader: i32) -> Result<bool, InstallError> {
+    let Some((manifest, stream)) = ask_for_manifest(cluster, group, leader)? else {
+        return Ok(false);
+    };
+    let mut leader = Leader {
+        cluster,
+        group,
+        stream,
+        segments: &manifest.segments,
+        coming: 0,
+    };
+    node.take_over(group, &manifest, &mut leader).map(|_| true)
 }
 
 /// `None`: not now. The leader says again that files are missing.
@@ -174,7 +201,11 @@ impl Source for Leader<'_> {
 
 /// Sends a replica what it lacks, until it hangs up.
 pub(super) fn send(cluster: &Cluster, stream: &mut TcpStream, group: GroupId) -> io::Result<()> {
-    let Ok(_place) = cluster.transfers.sending.try_acquire() else {
+    let places = match cluster.transfers.sent.is_throttled(cluster, group) {
+        true => &cluster.transfers.sending_throttled,
+        false => &cluster.transfers.sending,
+    };
+    let Ok(_place) = places.try_acquire() else {
         return call::write(stream, &Answer::Later("it sends other files".to_owned()), &[]);
     };
     let Some(mut offer) = cluster.node().and_then(|node| node.offer(group)) else {

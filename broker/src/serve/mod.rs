@@ -64,6 +64,8 @@ const HOUSEKEEPING_INTERVAL: Duration = Duration::from_millis(20);
 const ENDING_INTERVAL: Duration = Duration::from_secs(1);
 /// How often is tried again what the disk has refused.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+/// Between two looks whether there are enough brokers for the replicas of internal topics.
+const GROWTH_INTERVAL: Duration = Duration::from_secs(1);
 /// Into how many portions the scrub's rate is cut.
 const SCRUBS_PER_SECOND: u64 = 10;
 /// At least so long it leaves the disk alone after each.
@@ -222,7 +224,6 @@ async fn serve(
     match &cluster {
         None => listen::register(&node, &config, &listeners).await?,
         Some(cluster) => {
-            tracing::warn!("clusters are a preview: the next release may need empty data directories");
             cluster.connect(&node)?;
             tokio::spawn(housekeep_node(node.clone()));
             let (cluster, registration) = (cluster.clone(), listen::registration(&config, &listeners));
@@ -303,10 +304,20 @@ async fn serve(
     }
     let ending = watch::Sender::new(false);
     let housekeeping = tokio::spawn(housekeep(node.clone(), coordinators.clone(), ending.subscribe()));
-    let retries = tokio::spawn(retry_refused(node.clone(), ending.subscribe()));
+    let retries = tokio::spawn(now_and_then(
+        node.clone(),
+        RETRY_INTERVAL,
+        ending.subscribe(),
+        Node::retry_refused,
+    ));
     let tables_kept = tokio::spawn(housekeep_tables(tables.clone(), ending.subscribe()));
     if let Some(each) = config.cluster.as_ref().and_then(|cluster| cluster.leads_return_each) {
-        tokio::spawn(return_leads(node.clone(), each, ending.subscribe()));
+        tokio::spawn(now_and_then(node.clone(), each, ending.subscribe(), Node::return_leads));
+    }
+    if cluster.is_some() {
+        let replicas = config.offsets.topic_replication_factor;
+        let grow = move |node: &Node| node.grow_internal_topics(replicas);
+        tokio::spawn(now_and_then(node.clone(), GROWTH_INTERVAL, ending.subscribe(), grow));
     }
     let scrub = tokio::spawn(scrub(node.clone(), config.clone(), ending.subscribe()));
     let cleaner = cleaner::CleanerThreads::start(node.clone(), context.config.clone()).map_err(ServeError::Threads)?;
@@ -482,29 +493,22 @@ async fn housekeep(node: Arc<Node>, coordinators: Arc<Coordinators>, mut ending:
     }
 }
 
-/// Tries again what the disk has refused. Apart from the housekeeping, which must not wait for a disk that fails.
-async fn retry_refused(node: Arc<Node>, mut ending: watch::Receiver<bool>) {
-    loop {
-        tokio::select! {
-            () = tokio::time::sleep(RETRY_INTERVAL) => {}
-            _ = ending.wait_for(|ending| *ending) => return,
-        }
-        let node = node.clone();
-        if let Err(error) = tokio::task::spawn_blocking(move || node.retry_refused()).await {
-            tracing::error!(%error, "what was refused cannot be tried again");
-        }
-    }
-}
-
-/// Gives the lead of partitions back to their first replicas, now and then.
-async fn return_leads(node: Arc<Node>, each: Duration, mut ending: watch::Receiver<bool>) {
+/// Does something again and again. Apart from the housekeeping, which must not wait for a disk that fails.
+async fn now_and_then(
+    node: Arc<Node>,
+    each: Duration,
+    mut ending: watch::Receiver<bool>,
+    act: impl Fn(&Node) + Copy + Send + 'static,
+) {
     loop {
         tokio::select! {
             () = tokio::time::sleep(each) => {}
             _ = ending.wait_for(|ending| *ending) => return,
         }
         let node = node.clone();
-        let _ = tokio::task::spawn_blocking(move || node.return_leads()).await;
+        if let Err(error) = tokio::task::spawn_blocking(move || act(&node)).await {
+            tracing::error!(%error, "something that is done now and then has failed");
+        }
     }
 }
 

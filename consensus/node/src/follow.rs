@@ -66,8 +66,11 @@ impl<T: ?Sized> Seat<T> {
 pub struct Errand {
     errands: Arc<Errands>,
     step: Mutex<Step>,
-    run: Box<dyn Fn() + Send + Sync>,
+    run: Box<dyn Fn() -> Option<Sequel> + Send + Sync>,
 }
+
+/// What the thread of an errand does right behind it, while another thread may run the errand again.
+pub(crate) type Sequel = Box<dyn FnOnce()>;
 
 /// How an errand stands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -100,7 +103,7 @@ impl Errand {
 
     fn run(self: &Arc<Self>) {
         *self.step.lock() = Step::Running;
-        (self.run)();
+        let sequel = (self.run)();
         let mut step = self.step.lock();
         *step = match *step {
             Step::RunningAndAsked => {
@@ -109,6 +112,8 @@ impl Errand {
             }
             _ => Step::Idle,
         };
+        drop(step);
+        sequel.into_iter().for_each(|sequel| sequel());
     }
 }
 
@@ -128,6 +133,17 @@ struct Waiting {
 impl Errands {
     /// An errand that does `run` whenever it is asked for.
     pub fn errand(self: &Arc<Self>, run: impl Fn() + Send + Sync + 'static) -> Arc<Errand> {
+        self.errand_with_sequel(move || {
+            run();
+            None
+        })
+    }
+
+    /// The same for one that may leave something to be done behind it.
+    pub(crate) fn errand_with_sequel(
+        self: &Arc<Self>,
+        run: impl Fn() -> Option<Sequel> + Send + Sync + 'static,
+    ) -> Arc<Errand> {
         Arc::new(Errand {
             errands: self.clone(),
             step: Mutex::new(Step::Idle),

@@ -1,8 +1,8 @@
-//! What a leader knows of the others, and what a replica is told of nodes that have died.
+//! What a leader knows of the others.
 
 use raft::StateRole;
 
-use super::{Core, ELECTION_TICKS, HEARTBEAT_TICKS, Membership, MembershipChange, Replica, State};
+use super::{Core, HEARTBEAT_TICKS, Membership, MembershipChange, Replica, State};
 use crate::error::ReplicaError;
 use crate::member::node_of;
 
@@ -95,13 +95,6 @@ impl Replica {
             core.pump()
         })
     }
-
-    /// The leader has died, or the group is new: campaigns before long, the one at the first place first.
-    pub fn hasten_election(&mut self, place: usize) {
-        if let State::Up(core) = &mut self.state {
-            core.hasten_election(place);
-        }
-    }
 }
 
 impl Core {
@@ -119,17 +112,6 @@ impl Core {
             .any(|(member, known)| *member != raft.id && known.committed_index < last)
         {
             self.node.ping();
-        }
-    }
-
-    /// From now on the last leader keeps nobody from voting, either.
-    fn hasten_election(&mut self, place: usize) {
-        let raft = &mut self.node.raft;
-        if raft.state == StateRole::Follower {
-            raft.election_elapsed = ELECTION_TICKS;
-            // The ones behind it have time to hear of the first one, which may lack what they have.
-            let turn = ELECTION_TICKS + 1 + place;
-            raft.set_randomized_election_timeout(turn.min(2 * ELECTION_TICKS - 1));
         }
     }
 }

@@ -17,6 +17,7 @@ mod clean;
 mod doubt;
 mod flush;
 mod followers;
+mod haste;
 mod lead;
 mod leadership;
 mod log_start;
@@ -60,6 +61,7 @@ use crate::raft_log::RaftLog;
 use caching::Cache;
 use doubt::Ballot;
 use flush::Flight;
+use haste::Haste;
 use log_start::LogStart;
 use membership::decode_membership;
 use patience::Patience;
@@ -168,8 +170,13 @@ pub(crate) struct Core {
     patience: Patience,
     log_start: LogStart,
     turns: Turns,
+    haste: Option<Haste>,
     reading: Reading,
     applied: u64,
+    /// The commit index that the journal was told with the last of Raft's own entries.
+    commit_beside_entries: u64,
+    /// Since something was applied last.
+    idle_ticks: usize,
     uncommitted_bytes: u64,
     max_uncommitted_bytes: u64,
     /// Flushes that are taken and not reported, in order.
@@ -341,8 +348,11 @@ impl Replica {
             patience: Patience::default(),
             log_start,
             turns: Turns::default(),
+            haste: None,
             reading: Reading::new(RandomState::new().build_hasher().finish()),
             applied,
+            commit_beside_entries: 0,
+            idle_ticks: 0,
             uncommitted_bytes: 0,
             max_uncommitted_bytes: open.max_uncommitted_bytes,
             flights: VecDeque::new(),
@@ -431,8 +441,10 @@ impl Replica {
         self.run(|core| {
             core.lose_patience()?;
             core.tick_cache();
+            core.release_if_idle();
             core.tries_refused = true;
             if core.node.raft.state == StateRole::Leader || core.is_persisted() {
+                core.keep_haste();
                 core.node.tick();
                 core.beat_between();
             }

@@ -207,11 +207,16 @@ impl Replica {
 impl Core {
     fn placed(&self, mut message: Message) -> Outbound {
         to_be_sent(&mut message);
+        let progress = self.node.raft.prs().get(message.to);
+        // Who is asked how far he is refuses most often, and for as long as he waits for files: that needs no batches.
+        let is_probe = progress.is_some_and(|it| it.state == ProgressState::Probe && message.index > it.matched);
+        if is_probe && message.entries.iter().any(is_batch) {
+            message.entries.clear();
+        }
         message.entries.iter_mut().for_each(in_own_form);
         let named = message.entries.iter().filter(|entry| is_batch(entry));
         let descriptors = named.clone().filter_map(|entry| Descriptor::decode(&entry.data));
         let bytes = descriptors.map(|descriptor| descriptor.size as usize).sum();
-        let progress = self.node.raft.prs().get(message.to);
         let is_flowing = progress.is_some_and(|it| it.state == ProgressState::Replicate);
         let places = named.map(|entry| self.place_of(entry)).collect();
         let reader = self.node.store().log.reader().clone();

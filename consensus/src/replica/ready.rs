@@ -14,6 +14,9 @@ use crate::error::ReplicaError;
 
 /// Entries kept in memory for followers that are a little behind; a group of one has none.
 const KEPT_FOR_FOLLOWERS: usize = 256;
+/// Those that stay when nothing was committed for [`IDLE_TICKS`]: by then all have them that live.
+const KEPT_WHEN_IDLE: usize = 4;
+const IDLE_TICKS: usize = 100;
 
 impl Core {
     /// Goes on until Raft has nothing more to say and nothing more is known to be durable.
@@ -63,8 +66,11 @@ impl Core {
         let has_own = records.iter().any(|(_, record)| matches!(record, Record::Entry(_)));
         if has_own && !self.is_alone() && !is_planted(Bug::NoCommitBesideEntries) {
             // Who starts with a membership change in its log knows, then, whether the one before is committed.
-            let record = self.checkpoint_up_to(self.node.raft.raft_log.committed, self.applied);
-            records.push((self.group, record));
+            self.commit_beside_entries = self.node.raft.raft_log.committed;
+            records.push((
+                self.group,
+                self.checkpoint_up_to(self.commit_beside_entries, self.applied),
+            ));
         }
         let journal = self.write_journal(&records)?;
         if is_vote {
@@ -247,7 +253,18 @@ impl Core {
         self.node.advance_apply_to(index);
         let keep = if self.is_alone() { 0 } else { KEPT_FOR_FOLLOWERS };
         self.raft_log().release(index, keep);
+        self.idle_ticks = 0;
         Ok(())
+    }
+
+    /// At each tick.
+    pub(super) fn release_if_idle(&mut self) {
+        self.idle_ticks = self.idle_ticks.saturating_add(1);
+        if self.idle_ticks == IDLE_TICKS {
+            let applied = self.applied;
+            self.raft_log().release(applied, KEPT_WHEN_IDLE);
+            self.raft_log().shrink();
+        }
     }
 
     /// The high watermark is about to move to `end`, which is what acks=all and consumers go by.
@@ -263,10 +280,15 @@ impl Core {
         );
     }
 
-    /// What a restart needs to know of Raft's progress, when all up to `applied` has acted.
+    /// What a restart needs to know of Raft's progress, when all up to `applied` has acted. It takes the place of the one before, so
+    /// it says no less than stands beside Raft's own entries, though those may not be synced yet.
     pub(super) fn checkpoint_record(&self, applied: u64) -> Record {
         let raft_log = &self.node.raft.raft_log;
-        self.checkpoint_up_to(raft_log.committed.min(raft_log.persisted), applied)
+        let commit = raft_log.committed.min(raft_log.persisted);
+        match is_planted(Bug::CommitTakenBack) {
+            true => self.checkpoint_up_to(commit, applied),
+            false => self.checkpoint_up_to(commit.max(self.commit_beside_entries), applied),
+        }
     }
 
     fn checkpoint_up_to(&self, commit: u64, applied: u64) -> Record {

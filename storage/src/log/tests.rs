@@ -2,6 +2,7 @@
 
 mod compaction;
 mod damage;
+mod incoming;
 mod lookup;
 mod model;
 mod random;

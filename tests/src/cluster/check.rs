@@ -176,7 +176,14 @@ impl History {
 
     fn look_at(&mut self, node: &Node, partition: &Partition, is_damaged: bool) -> Result<(), Broken> {
         let (id, reader) = (node.meta().node_id, partition.reader());
-        let looked = self.looked.entry((partition.member(), partition.id)).or_default();
+        let mut is_first = false;
+        let looked = self
+            .looked
+            .entry((partition.member(), partition.id))
+            .or_insert_with(|| {
+                is_first = true;
+                Looked::default()
+            });
         let before = *looked;
         *looked = Looked {
             mark: reader.high_watermark(),
@@ -185,7 +192,7 @@ impl History {
             is_established: partition.established_epoch().is_some(),
         };
         let now = *looked;
-        if now == before {
+        if now == before && !is_first {
             return Ok(());
         }
         let line = *self.lines.entry((partition.id, partition.member())).or_insert_with(|| {

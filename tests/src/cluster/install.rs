@@ -1,7 +1,6 @@
 //! Files that go from a leader to a replica that is new, or behind the beginning of its log.
 
 use std::io;
-use std::time::Duration;
 
 use consensus::Offer;
 use node::peers::{Manifest, Source};
@@ -47,7 +46,7 @@ impl World {
         let Some(node) = self.member(id).node.clone() else {
             return Ok(());
         };
-        while let Some((group, leader)) = node.next_install(Duration::ZERO) {
+        while let Some((group, leader)) = node.next_install(|_, _| true) {
             let is_cut = !self.link((id, leader)).is_open() || self.member(leader).paused_until > self.now;
             let Some(source) = self.member(leader).node.clone().filter(|_| !is_cut) else {
                 continue;

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use consensus::PeerMessage;
+use consensus::{PeerMessage, TERMS_SKIPPED};
 use node::Node;
 use node::metadata::image::Partition as Assignment;
-use storage::journal::GroupId;
+use storage::journal::{EntryKind, GroupId, GroupState};
 use uuid::Uuid;
 
 use super::admin::partitions_of;
@@ -15,6 +15,7 @@ use crate::simulation::Broken;
 
 const ONE_DISK: &str = "a member lives on one disk";
 const VOTE_STAYS: &str = "a vote that was told is never forgotten";
+const ONE_CHANGE: &str = "who has two changes of the members knows that the first is committed";
 const KNOWN_TO_BE_OVER: &str = "when replicas may go, a majority of the others knows that they are no members any more";
 
 /// Of all members.
@@ -49,17 +50,35 @@ impl Promises {
                 let what = format!("{partition} of node {id} is member {} on a second disk", member.1);
                 return Err(Broken::new(ONE_DISK, what));
             }
-            let Some(&(term, vote)) = self.votes.get(&member).filter(|_| partition.out_of_service().is_none()) else {
+            let known = node.journal().group(partition.id);
+            let Some(known) = known.filter(|_| partition.out_of_service().is_none()) else {
                 continue;
             };
-            let known = node.journal().group(partition.id).unwrap_or_default().hard_state;
-            if known.term < term || (known.term == term && known.vote != vote) {
-                let what = format!("{partition} of node {id} voted for {vote} in {term}, and has {known:?}");
+            let has = known.hard_state;
+            if let Some(&(term, vote)) = self.votes.get(&member)
+                && (has.term < term || (has.term == term && has.vote != vote))
+            {
+                let what = format!("{partition} of node {id} voted for {vote} in {term}, and has {has:?}");
                 return Err(Broken::new(VOTE_STAYS, what));
+            }
+            if let Some(index) = change_not_known_to_be_committed(&known).filter(|_| has.term < TERMS_SKIPPED) {
+                let what = format!("{partition} of node {id} has a change behind that at {index}, and {known:?}");
+                return Err(Broken::new(ONE_CHANGE, what));
             }
         }
         Ok(())
     }
+}
+
+/// The index of the last change of the members but one, if a start would not apply it.
+fn change_not_known_to_be_committed(known: &GroupState) -> Option<u64> {
+    let changes = known.entries.iter().filter(|entry| entry.kind == EntryKind::ConfChange);
+    let commits = known.anchors.values().map(|anchor| anchor.commit);
+    let commit = commits.chain(known.checkpoint.as_ref().map(|it| it.commit)).max();
+    changes
+        .map(|entry| entry.index)
+        .nth_back(1)
+        .filter(|index| Some(*index) > commit)
 }
 
 impl World {

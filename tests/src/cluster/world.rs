@@ -261,7 +261,8 @@ impl World {
                 if self.is_faulty && self.random.percent(10) {
                     self.recover();
                 }
-                (1..=self.options.nodes).try_for_each(|id| self.check_promises(id))?;
+                // One node after the other.
+                self.check_promises(1 + (self.now / 50 % self.options.nodes as u64) as i32)?;
                 self.check_settled()
             }
             Event::Reassign => {

@@ -59,7 +59,8 @@ impl Cluster {
                 "the cluster".to_owned()
             })?;
             id = Some(answer.cluster_id.to_string());
-            controller = Some(answer.controller_id.0).filter(|id| *id >= 0).or(controller);
+            // Metadata names some broker while none is the controller.
+            controller = Some(answer.controller_id.0).filter(|id| *id >= 0);
         }
         let version = connection.version::<ApiVersionsRequest>()?;
         let mut request = ApiVersionsRequest::default();

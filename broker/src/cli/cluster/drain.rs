@@ -175,15 +175,34 @@ fn after_moves(mut topics: Vec<Topic>, leaving: &BTreeMap<TopicPartition, Vec<i3
 
 /// Says whether a node is kept from new replicas, and from the vote on the metadata.
 async fn cordon(cluster: &Cluster, node: i32, is_cordoned: bool) -> Result<(), ClientError> {
-    let broker = Resource {
-        kind: ResourceKind::Broker,
-        name: node.to_string(),
-    };
     let change = match is_cordoned {
         true => ConfigChange::Set(CORDONED.to_owned(), "*".to_owned()),
         false => ConfigChange::Unset(CORDONED.to_owned()),
     };
-    cluster.alter_configs(&broker, &[change], false).await
+    cluster.alter_configs(&broker(node), &[change], false).await
+}
+
+/// The nodes that take replicas: not those that were drained before.
+async fn uncordoned(cluster: &Cluster, nodes: Vec<Node>) -> Result<Vec<Node>, ClientError> {
+    let mut open = Vec::new();
+    for node in nodes {
+        let settings = cluster.configs(&broker(node.id), false).await?;
+        let dirs = settings
+            .into_iter()
+            .find(|it| it.name == CORDONED)
+            .and_then(|it| it.value);
+        if dirs.is_none_or(|dirs| dirs.is_empty()) {
+            open.push(node);
+        }
+    }
+    Ok(open)
+}
+
+fn broker(node: i32) -> Resource {
+    Resource {
+        kind: ResourceKind::Broker,
+        name: node.to_string(),
+    }
 }
 
 pub(super) fn run(args: &DrainArgs) -> Result<(), ToolError> {
@@ -215,7 +234,12 @@ pub(super) fn run(args: &DrainArgs) -> Result<(), ToolError> {
             .into_iter()
             .filter(|(_, value)| value == "true")
             .map(|(topic, _)| topic);
-        let (moved, stay) = plan(args.node, &topics, &nodes, &tables.collect());
+        let (moved, stay) = plan(
+            args.node,
+            &topics,
+            &uncordoned(&cluster, nodes).await?,
+            &tables.collect(),
+        );
         if !args.dry_run {
             let targets = moved
                 .iter()

@@ -4,10 +4,12 @@
 use std::io;
 use std::time::Instant;
 
+use node::Node;
 use node::metadata::image::ResourceType;
 use parking_lot::Mutex;
 use storage::journal::GroupId;
 
+use super::PATIENCE;
 use crate::pace::Pace;
 use crate::peers::Cluster;
 
@@ -16,6 +18,20 @@ use crate::peers::Cluster;
 pub(super) enum Side {
     Leader,
     Follower,
+}
+
+impl Side {
+    /// Whether the partition's topic names the replica of this node among those that are throttled on this side.
+    pub(super) fn throttles(self, node: &Node, group: GroupId, node_id: i32) -> bool {
+        let list = match self {
+            Side::Leader => "leader.replication.throttled.replicas",
+            Side::Follower => "follower.replication.throttled.replicas",
+        };
+        let image = node.image();
+        let topic = image.topic_by_id(group.topic_id);
+        let replicas = topic.and_then(|topic| image.overrides(ResourceType::Topic, &topic.name).get(list));
+        replicas.is_some_and(|replicas| names(replicas, group.partition, node_id))
+    }
 }
 
 /// Of all transfers in one direction.
@@ -36,9 +52,11 @@ impl Rate {
         }
     }
 
-    /// Waits until bytes of a partition may go; how many of those that are wanted. An error when the cluster is left.
+    /// Waits until bytes of a partition may go; how many of those that are wanted. An error when the cluster is left, or the
+    /// other side has given up.
     pub(super) fn allow(&self, cluster: &Cluster, group: GroupId, wanted: u64) -> io::Result<u64> {
-        while !cluster.is_ending() {
+        let begun = Instant::now();
+        while !cluster.is_ending() && begun.elapsed() < PATIENCE {
             let limits = self.limits(cluster, group);
             let waits = limits
                 .iter()
@@ -48,7 +66,7 @@ impl Rate {
                 None => return Ok(limits.iter().map(|(_, rate)| Pace::step(*rate)).fold(wanted, u64::min)),
             }
         }
-        Err(io::Error::other("the node stops"))
+        Err(io::Error::other("the node stops, or its rate lets nothing through"))
     }
 
     /// So many go.
@@ -58,20 +76,23 @@ impl Rate {
         }
     }
 
+    /// Whether Kafka's rate holds for a partition.
+    pub(super) fn is_throttled(&self, cluster: &Cluster, group: GroupId) -> bool {
+        cluster
+            .node()
+            .is_some_and(|node| self.side.throttles(&node, group, cluster.node_id))
+    }
+
     /// Those that hold for a partition now, with their bytes a second.
     fn limits(&self, cluster: &Cluster, group: GroupId) -> Vec<(&Mutex<Pace>, f64)> {
         let rates = cluster.transfer_rates();
-        let (rate, list) = match self.side {
-            Side::Leader => (rates.throttled_leader, "leader.replication.throttled.replicas"),
-            Side::Follower => (rates.throttled_follower, "follower.replication.throttled.replicas"),
+        let rate = match self.side {
+            Side::Leader => rates.throttled_leader,
+            Side::Follower => rates.throttled_follower,
         };
-        let is_throttled = cluster.node().is_some_and(|node| {
-            let image = node.image();
-            let topic = image.topic_by_id(group.topic_id);
-            let replicas = topic.and_then(|topic| image.overrides(ResourceType::Topic, &topic.name).get(list));
-            replicas.is_some_and(|replicas| names(replicas, group.partition, cluster.node_id))
-        });
-        let throttled = is_throttled.then_some((&self.throttled, rate as f64));
+        let throttled = self
+            .is_throttled(cluster, group)
+            .then_some((&self.throttled, rate as f64));
         [(&self.all, rates.all as f64)].into_iter().chain(throttled).collect()
     }
 }

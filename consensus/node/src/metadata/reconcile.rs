@@ -134,6 +134,8 @@ impl Reconciler {
         let metadata = &self.held.metadata;
         let noted = metadata.with_replica(|replica| {
             let records: Vec<_> = replica.take_mark().into_iter().map(|it| (metadata.id, it)).collect();
+            // One that is out of service has no mark to give, whatever it has committed.
+            replica.check_sound()?;
             let noted = self
                 .ground
                 .journal

@@ -4,7 +4,7 @@
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use consensus::{BatchEnd, Follower};
+use consensus::{BatchEnd, Follower, Membership};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -47,7 +47,7 @@ pub(super) struct InSync {
     count: AtomicUsize,
     /// How many have what is committed, at least.
     quorum: AtomicUsize,
-    /// Since when a voter is known not to be in sync, on the monotonic clock; 0: all are. Followers know that, too.
+    /// Since when a member is known not to be in sync, on the monotonic clock; 0: all are. Followers know that, too.
     away_ms: AtomicU64,
     /// Told whenever something was heard of a follower.
     pub(super) moved: Notify,
@@ -146,13 +146,18 @@ impl Partition {
         }
     }
 
-    /// Whether a voter is not in sync, as the leader tells, and has not been so for longer than the cleaner waits.
+    /// Whether a member is not in sync, as the leader tells, and has not been so for longer than the cleaner waits.
     pub(crate) fn awaits_replica(&self, now_ms: u64) -> bool {
         let led = self.company.peers.leaders().of(self.id);
-        let voters = self.members().voters.into_iter();
+        let Membership {
+            voters,
+            outgoing,
+            learners,
+        } = self.members();
+        let members = [voters, outgoing, learners].into_iter().flatten();
         let is_away = |node| led.as_ref().is_some_and(|led| !led.in_sync.contains(&node));
         let away_ms = &self.company.in_sync.away_ms;
-        if !voters.filter_map(consensus::node_of).any(is_away) {
+        if !members.filter_map(consensus::node_of).any(is_away) {
             away_ms.store(0, Ordering::Relaxed);
             return false;
         }

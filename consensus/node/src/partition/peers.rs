@@ -17,7 +17,7 @@ use super::in_sync::InSync;
 use super::reads::Reads;
 use super::{Partition, SETTLED, Waiters};
 use crate::flush::{Flusher, Urgency};
-use crate::follow::{Errand, Errands};
+use crate::follow::{Errand, Errands, Sequel};
 use crate::peers::{KnownLeader, Peers};
 use crate::say;
 
@@ -148,11 +148,12 @@ impl Partition {
     pub(crate) fn keep_company(self: &Arc<Self>, errands: &Arc<Errands>, flusher: &Arc<Flusher>) {
         let (partition, flusher) = (Arc::downgrade(self), Arc::downgrade(flusher));
         let tend = move || {
-            if let (Some(partition), Some(flusher)) = (partition.upgrade(), flusher.upgrade()) {
-                partition.tend(&flusher);
-            }
+            let (partition, flusher) = (partition.upgrade()?, flusher.upgrade()?);
+            // Not within the errand: heartbeats are answered though the sync hangs.
+            let is_flush_due = partition.tend();
+            is_flush_due.then(|| Box::new(move || flusher.flush_here_if_fast(&partition)) as Sequel)
         };
-        _ = self.company.errand.set(errands.errand(tend));
+        _ = self.company.errand.set(errands.errand_with_sequel(tend));
     }
 
     /// What waits for other nodes leaves now.
@@ -213,7 +214,6 @@ impl Partition {
     fn take_in(self: &Arc<Self>) -> bool {
         let company = &self.company;
         let mut is_flush_due = false;
-        // The next message may be one for another thread to write.
         if company.has_mail()
             && let Some(mut replica) = self.try_lock_replica()
         {
@@ -273,17 +273,16 @@ impl Partition {
         }
     }
 
-    /// What the errand does: steps what waits, and reads what a slow follower lacks.
-    fn tend(self: &Arc<Self>, flusher: &Flusher) {
-        if self.take_in() {
-            flusher.flush_here_if_fast(self);
-        }
+    /// What the errand does: steps what waits, and reads what a slow follower lacks. Whether it is to be flushed now.
+    fn tend(self: &Arc<Self>) -> bool {
+        let is_flush_due = self.take_in();
         self.read_on();
         // One read, then other groups have their turn: who lets go of the replica asks again while more is wanted.
         if let Some(Some(lacking)) = self.with_replica(|replica| Ok(replica.take_catch_up())) {
             let read = lacking.read();
             self.with_replica(|replica| replica.caught_up(read));
         }
+        is_flush_due
     }
 
     /// Brings the group a step nearer to these members, which are sorted, if this replica leads it. Whether it has them, and all

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use consensus::{MembershipChange, member_of};
 
 use crate::flush::Urgency;
-use crate::metadata::decide::{note_founder, set_fenced};
+use crate::metadata::decide::{grow_internal_topics, note_founder, set_fenced};
 use crate::metadata::image::Image;
 use crate::{Node, say};
 
@@ -90,6 +90,15 @@ impl Node {
                 say::info!(node = broker.id, "a broker is heard again");
                 self.decide("letting a broker in again", |image| set_fenced(image, broker.id, false));
             }
+        }
+    }
+
+    /// As the controller: see [`grow_internal_topics`].
+    pub fn grow_internal_topics(&self, replicas: i16) {
+        if self.is_controller() {
+            self.decide("giving internal topics their replicas", |image| {
+                grow_internal_topics(image, replicas)
+            });
         }
     }
 

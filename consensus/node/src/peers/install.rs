@@ -12,7 +12,6 @@ use parking_lot::{Condvar, Mutex};
 use storage::disk::{NoRoom, read_exact_at};
 use storage::journal::{CleanedSegment, GroupId};
 use storage::log::{Beginning, IncomingError, IncomingLog, LogError, Outline, install_dir};
-use storage::planted::{Bug, is_planted};
 
 use super::Manifest;
 use crate::partition::Partition;
@@ -102,18 +101,19 @@ impl Node {
         partition.with_replica(Replica::offer).flatten()
     }
 
-    /// A partition whose replica here lacks files, and the node that leads it; for one it waits so long.
-    pub fn next_install(&self, patience: Duration) -> Option<(GroupId, i32)> {
-        let mut state = self.installs.state.lock();
-        if state.lacking.is_empty() && !patience.is_zero() {
-            self.installs.wanted.wait_for(&mut state, patience);
-        }
-        loop {
-            let ((_, group), (leader, dir)) = state.lacking.pop_first()?;
-            if !state.under_way.contains(&dir) {
-                return Some((group, leader));
-            }
-        }
+    /// A partition whose replica here lacks files, and the node that leads it, of those that the caller takes.
+    pub fn next_install(&self, takes: impl Fn(GroupId, i32) -> bool) -> Option<(GroupId, i32)> {
+        let State { lacking, under_way, .. } = &mut *self.installs.state.lock();
+        let mut taken = lacking.extract_if(.., |(_, group), (leader, _)| takes(*group, *leader));
+        let ((_, group), (leader, _)) = taken.find(|(_, (_, dir))| !under_way.contains(dir))?;
+        Some((group, leader))
+    }
+
+    /// Waits so long, or until a replica lacks files where none did.
+    pub fn await_lacking(&self, for_at_most: Duration) {
+        self.installs
+            .wanted
+            .wait_for(&mut self.installs.state.lock(), for_at_most);
     }
 
     /// Takes the files of a manifest, which then take the place of what the replica has. `false`: it needs none, or is busy, and is told
@@ -233,7 +233,7 @@ impl Node {
     ) -> Result<(), InstallError> {
         // By their bytes: the cleaner may have been there since, or another node may lead.
         let mut position = match incoming.left_of(&outline)? {
-            Some(left) if is_planted(Bug::LeftFilesTrusted) || source.begins_with(place, left)? => left.len,
+            Some(left) if source.begins_with(place, left)? => left.len,
             _ => 0,
         };
         incoming.begin_segment(outline, position)?;
@@ -301,8 +301,10 @@ impl Node {
         let mut state = self.installs.state.lock();
         if state.lacking.len() < LACKING_AT_ONCE || !is_of_users {
             let dir = install_dir(&partition.reader().files().dir);
+            if state.lacking.is_empty() {
+                self.installs.wanted.notify_all();
+            }
             state.lacking.insert((is_of_users, group), (leader, dir));
-            self.installs.wanted.notify_one();
         }
     }
 }

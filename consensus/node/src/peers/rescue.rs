@@ -99,6 +99,17 @@ impl Node {
         let last_led = self.peers.leaders().last(group).map_or(0, |it| it.epoch.max(0) as u64);
         let term = terms.fold(last_led, u64::max) + TERMS_SKIPPED;
         let chosen = survivors.iter().find(|it| node_of(it.member) == Some(node));
+        // Each waits by its own clock before it tells: the first one need not be the best.
+        let is_untold = |id: &&i32| self.lives(**id) && !survivors.iter().any(|it| node_of(it.member) == Some(**id));
+        if let Some((chosen, untold)) = chosen.zip(known.replicas.iter().find(is_untold))
+            && !self
+                .strand
+                .is_old(group, chosen.member, self.ground.clock.monotonic_ms())
+        {
+            return Err(refusal(format!(
+                "node {untold} has not said yet how much it has: ask again in some seconds"
+            )));
+        }
         let record = chosen.and_then(|it| renew(image, group, it.member, Renewal::Group { node, term }));
         record.ok_or_else(|| {
             refusal(format!("node {node} has not said that its replica finds no leader: see that it runs, and ask again in some seconds"))

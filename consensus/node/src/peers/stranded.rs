@@ -65,14 +65,29 @@ impl Stranded {
 pub(crate) struct Strand {
     /// Since when the members here have no leader. One that is new waits anew: the group may just have been founded by another.
     leaderless: Mutex<BTreeMap<(GroupId, u64), u64>>,
-    /// What was told of each member, and when.
-    told: Mutex<BTreeMap<(GroupId, u64), (Stranded, u64)>>,
+    /// What was told of each member.
+    told: Mutex<BTreeMap<(GroupId, u64), Told>>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Told {
+    stranded: Stranded,
+    /// When it was told for the first time, and for the last.
+    first_ms: u64,
+    last_ms: u64,
 }
 
 impl Strand {
     /// What a member has said of itself a moment ago.
     pub(super) fn of(&self, group: GroupId, member: u64) -> Option<Stranded> {
-        self.told.lock().get(&(group, member)).map(|(told, _)| *told)
+        self.told.lock().get(&(group, member)).map(|told| told.stranded)
+    }
+
+    /// Whether a member has said so for long enough that all others of its group that can have, too.
+    pub(super) fn is_old(&self, group: GroupId, member: u64, now_ms: u64) -> bool {
+        let told = self.told.lock();
+        told.get(&(group, member))
+            .is_some_and(|told| now_ms >= told.first_ms + LEADERLESS_MS + TOLD_MS)
     }
 
     /// Those that are damaged.
@@ -80,7 +95,7 @@ impl Strand {
         self.told
             .lock()
             .values()
-            .map(|(told, _)| *told)
+            .map(|told| told.stranded)
             .filter(|it| it.is_damaged)
             .collect()
     }
@@ -93,7 +108,7 @@ impl Node {
         self.strand
             .told
             .lock()
-            .retain(|_, (_, told_ms)| now_ms < *told_ms + TOLD_MS);
+            .retain(|_, told| now_ms < told.last_ms + TOLD_MS);
         for some in self.stranded(now_ms).chunks(AT_ONCE) {
             self.told_stranded(self.meta.node_id, some.to_vec());
             self.peers.each(|_, outbox| outbox.push_stranded(some.to_vec()));
@@ -141,10 +156,18 @@ impl Node {
         let (image, now_ms) = (self.image(), self.ground.clock.monotonic_ms());
         let is_its_own =
             |it: &Stranded| image.partition(it.group).and_then(|known| known.member(from)) == Some(it.member);
-        let told = stranded.into_iter().filter(is_its_own);
-        self.strand
-            .told
-            .lock()
-            .extend(told.map(|it| ((it.group, it.member), (it, now_ms))));
+        let mut told = self.strand.told.lock();
+        for stranded in stranded.into_iter().filter(is_its_own) {
+            let member = (stranded.group, stranded.member);
+            let first_ms = told.get(&member).map_or(now_ms, |told| told.first_ms);
+            told.insert(
+                member,
+                Told {
+                    stranded,
+                    first_ms,
+                    last_ms: now_ms,
+                },
+            );
+        }
     }
 }

@@ -330,7 +330,7 @@ impl World {
     /// Gives a replica its leader's files, where the cleaner has removed what it lacks.
     fn install(&mut self, id: i32) {
         if let Some(node) = self.process(id).map(|process| process.node.clone())
-            && let Some((group, leader)) = node.next_install(std::time::Duration::ZERO)
+            && let Some((group, leader)) = node.next_install(|_, _| true)
             && self.reaches(id, leader)
             && let Some(mut offer) = self.node(leader).offer(group)
         {
