@@ -86,7 +86,10 @@ final class CommitChecks {
             } else {
                 answer.get();
             }
-            Expect.equal(new OffsetAndMetadata(77, "async"), consumer.committed(Set.of(partition)).get(partition),
+        }
+        // The first one may answer from an OffsetFetch that a poll sent before the last commit, and did not wait for.
+        try (KafkaConsumer<byte[], byte[]> other = member(group)) {
+            Expect.equal(new OffsetAndMetadata(77, "async"), other.committed(Set.of(partition)).get(partition),
                     "committed");
         }
         return "50 commits";
