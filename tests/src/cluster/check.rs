@@ -176,6 +176,10 @@ impl History {
 
     fn look_at(&mut self, node: &Node, partition: &Partition, is_damaged: bool) -> Result<(), Broken> {
         let (id, reader) = (node.meta().node_id, partition.reader());
+        if partition.has_company() && partition.leader_epoch().is_none() && reader.damage().is_some() {
+            // It cannot tell what is committed, and shows nobody anything.
+            return Ok(());
+        }
         let mut is_first = false;
         let looked = self
             .looked
