@@ -86,7 +86,7 @@ pub struct Joined(());
 pub enum Forwarded {
     /// The whole frame of the answer.
     Answered(Bytes),
-    /// No controller is known for now, and nobody has it.
+    /// No other node is known to be the controller, and nobody has it.
     NotSent,
     /// Nobody knows.
     Unknown,

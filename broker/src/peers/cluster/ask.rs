@@ -125,6 +125,9 @@ impl Cluster {
             let asking = tokio::task::spawn_blocking(move || cluster.call_controller((&question, &frame)));
             match asking.await {
                 Ok(Called::Answered(Answer::Done { applied }, response)) => break (applied, response),
+                Ok(Called::Nobody) if self.node().is_some_and(|node| node.is_controller()) => {
+                    return Forwarded::NotSent;
+                }
                 // A controller is being elected, most likely.
                 Ok(Called::Nobody) if begun.elapsed() < ELECTED_WITHIN => tokio::time::sleep(AGAIN).await,
                 Ok(Called::Nobody) => return Forwarded::NotSent,

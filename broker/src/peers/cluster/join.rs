@@ -2,11 +2,12 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use consensus::{FOUNDER, member_of};
 use node::metadata::decide::Registration;
 use node::metadata::record::{BrokerEndpoint, Directory};
-use node::{DataDirError, Meta, Place, read_meta, topic_id, write_meta};
+use node::{DataDirError, Meta, Node, Place, read_meta, topic_id, write_meta};
 use storage::disk::{Disk, read_file, replace_file};
 use uuid::Uuid;
 
@@ -14,6 +15,11 @@ use super::{Cluster, ClusterError, Joined, PEER_LISTENER, ROUND};
 use crate::config::HostPort;
 use crate::peers::call::{Answer, Endpoint, Question};
 use crate::peers::founding::{Decision, decide};
+
+/// So long a start waits to hear who leads: the others connect anew, and may have to elect.
+const LEADERS_HEARD_WITHIN: Duration = Duration::from_secs(3);
+/// Between two looks at that.
+const LEADERS_LOOK: Duration = Duration::from_millis(10);
 
 impl Cluster {
     /// Sees to it that the data directory belongs to the cluster: one that does is opened as it is, an empty one joins the others,
@@ -161,7 +167,7 @@ impl Cluster {
                 .filter(|broker| has_registered(broker) || is_given_up(broker));
             let known = known.count();
             if image.topic_count() > 0 || (known >= wanted && node.has_metadata_voters()) {
-                return;
+                return self.await_leaders(&node);
             }
             if !std::mem::replace(&mut said, true) {
                 tracing::info!(
@@ -171,6 +177,14 @@ impl Cluster {
                 );
             }
             self.pause(ROUND);
+        }
+    }
+
+    /// A topic whose leaders were not heard yet is taken for one that is being made, of which clients are not told.
+    fn await_leaders(&self, node: &Node) {
+        let begun = Instant::now();
+        while !node.has_heard_all_leaders() && begun.elapsed() < LEADERS_HEARD_WITHIN && !self.is_ending() {
+            self.pause(LEADERS_LOOK);
         }
     }
 

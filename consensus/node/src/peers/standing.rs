@@ -215,6 +215,21 @@ impl Node {
         })
     }
 
+    /// Whether this node knows of each partition that it has been led, but for those that too few brokers are left for.
+    pub fn has_heard_all_leaders(&self) -> bool {
+        let (image, held) = (self.image(), self.topics().load_full());
+        let is_there = |id: &&i32| image.broker(**id).is_none_or(|broker| !broker.fenced);
+        image.topics().all(|topic| {
+            topic.partitions.iter().zip(0..).all(|(known, partition)| {
+                let topic_id = topic.id;
+                let own = held.by_id(topic_id).and_then(|topic| topic.partitions.get(&partition));
+                let is_heard = self.peers().leaders().has_had(GroupId { topic_id, partition });
+                (is_heard && own.is_none_or(|own| own.made_at().is_none()))
+                    || 2 * known.replicas.iter().filter(is_there).count() <= known.replicas.len()
+            })
+        })
+    }
+
     pub(super) fn lives(&self, node_id: i32) -> bool {
         node_id == self.meta().node_id || self.sessions.was_heard(node_id, HEARD_MS, self.clock().monotonic_ms())
     }
