@@ -32,6 +32,8 @@ def main() -> int:
             install.libs()
         for suite in chosen:
             suite.prepare()
+        if options.prepare:
+            return 0
         paths.RUNS.mkdir(parents=True, exist_ok=True)
         directory = Path(tempfile.mkdtemp(prefix="run-", dir=paths.RUNS))
         for answers in _kept_answers(options.compare_with):
@@ -145,6 +147,7 @@ def _options() -> argparse.Namespace:
     parser.add_argument("--keep", action="store_true", help="keep logs and data of a run without failures")
     parser.add_argument("--compare-with", type=Path, metavar="RUN",
                         help="with --broker weir: go by what Kafka answered in a run that was kept with --keep, its folder")
+    parser.add_argument("--prepare", action="store_true", help="install and build what the suites need, and end")
     parser.add_argument("--list", action="store_true", help="name the suites and end")
     options = parser.parse_args()
     if options.cluster and (options.proxy or not set(options.suite or []) <= set(matrix.CLIENTS)):
