@@ -16,7 +16,6 @@ use node::peers::{Frame, Manifest};
 use node::{Node, Place};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use storage::disk::read_exact_at;
 use storage::disk::simulated::{CrashOptions, Keep};
 use storage::journal::GroupId;
 use storage::record_batch::Records;
