@@ -33,6 +33,8 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
     let mut known: Option<Uuid> = None;
     // Tries since the last connection broke that came right behind each other.
     let mut hasty = 0;
+    // The last connection broke as soon as it was made.
+    let mut was_brief = false;
     while !cluster.is_ending() {
         let Some(address) = cluster.address_of(peer) else {
             cluster.pause(PAUSE);
@@ -63,8 +65,9 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
                         .map_or_else(|| "it hung up".to_owned(), |error| error.to_string());
                     tracing::warn!(peer, reason, "the connection to another node broke");
                 }
-                // Whether the node is gone, or only the connection, the next try tells. One that takes no stream is not pressed.
-                if begun.elapsed() < PAUSE {
+                // Whether the node is gone, or only the connection, the next try tells. One that takes no stream, again, is not pressed.
+                let is_brief = begun.elapsed() < PAUSE;
+                if std::mem::replace(&mut was_brief, is_brief) && is_brief {
                     cluster.pause(PAUSE);
                 }
                 continue;

@@ -1,5 +1,6 @@
 //! What other nodes send, and ask.
 
+mod spares;
 mod strangers;
 
 use std::collections::BTreeMap;
@@ -9,7 +10,6 @@ use std::sync::Arc;
 use std::thread::Builder;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use node::Node;
 use node::peers::{Frame, LENGTH, MAX_FRAME};
 use parking_lot::Mutex;
@@ -20,14 +20,13 @@ use super::call::{self, Answer, Question};
 use super::cluster::Cluster;
 use super::files;
 use super::hello::{self, Identity, Purpose};
+use spares::Spares;
 use strangers::{Place, Strangers};
 
 /// Who was heard within this time lives: each says so every second.
 const LIVES: Duration = Duration::from_secs(3);
 /// Bytes that are read at once.
 const READ_BYTES: usize = 64 << 10;
-/// Room that a frame gets before it has come: beyond, it grows with what arrives.
-const USUAL_FRAME: usize = 2 << 20;
 
 /// The streams that other nodes send on.
 #[derive(Debug, Default)]
@@ -165,11 +164,11 @@ fn greet(cluster: &Arc<Cluster>, mut stream: TcpStream, place: Place) -> io::Res
 
 fn receive(node: &Arc<Node>, peer: i32, stream: &mut TcpStream, incoming: &Incoming) -> io::Result<()> {
     let mut stream = BufReader::with_capacity(READ_BYTES, stream);
-    let mut frames = Vec::new();
+    let (mut frames, mut spares) = (Vec::new(), Spares::default());
     while !stream.fill_buf()?.is_empty() {
-        frames.push(read_frame(&mut stream)?);
+        frames.push(read_frame(&mut stream, &mut spares)?);
         while has_frame(stream.buffer()) {
-            frames.push(read_frame(&mut stream)?);
+            frames.push(read_frame(&mut stream, &mut spares)?);
         }
         *incoming.heard.lock() = Some(Instant::now());
         let is_newest = incoming.turn.lock();
@@ -188,17 +187,17 @@ fn has_frame(bytes: &[u8]) -> bool {
 }
 
 /// Each frame has memory of its own: one that waits for its replica holds on to no other.
-fn read_frame(stream: &mut impl BufRead) -> io::Result<Frame> {
+fn read_frame(stream: &mut impl BufRead, spares: &mut Spares) -> io::Result<Frame> {
     let mut length = [0; LENGTH];
     stream.read_exact(&mut length)?;
     let length = u32::from_be_bytes(length) as usize;
     if length > MAX_FRAME {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "a frame that is too large"));
     }
-    let mut bytes = Vec::with_capacity(length.min(USUAL_FRAME));
+    let mut bytes = spares.take(length);
     if stream.take(length as u64).read_to_end(&mut bytes)? < length {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
-    Frame::decode(Bytes::from(bytes))
+    Frame::decode(spares.lend(bytes))
         .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "bytes that are no frame"))
 }

@@ -48,10 +48,18 @@ impl Core {
             self.haste = None;
             return;
         }
+        let is_first = haste.ticks_left == ELECTION_TICKS;
         haste.ticks_left -= 1;
-        let campaigns = matches!(raft.state, StateRole::PreCandidate | StateRole::Candidate);
-        if campaigns && raft.election_elapsed > 2 * haste.place {
-            raft.election_elapsed = raft.randomized_election_timeout();
+        match raft.state {
+            StateRole::PreCandidate | StateRole::Candidate if raft.election_elapsed > 2 * haste.place => {
+                raft.election_elapsed = raft.randomized_election_timeout();
+            }
+            // The dead leader's last message has come after the news of its death. One that is heard later on lives.
+            StateRole::Follower if is_first && raft.term == haste.term && raft.election_elapsed < ELECTION_TICKS => {
+                let turn = 1 + haste.place;
+                self.campaign_in(turn);
+            }
+            _ => {}
         }
     }
 
