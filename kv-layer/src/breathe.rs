@@ -7,6 +7,11 @@ use std::task::Poll;
 /// So many calls are answered before other tasks get their turn.
 const CALLS_AT_ONCE: u32 = 64;
 
+thread_local! {
+    /// How often [`breathe_at_times`] was called. A simulation begins with 0, or its run would depend on those before it.
+    pub(crate) static CALLS: Cell<u32> = const { Cell::new(0) };
+}
+
 /// Lets the executor's other tasks run, and goes on at once.
 pub async fn breathe() {
     let mut breathed = false;
@@ -23,9 +28,6 @@ pub async fn breathe() {
 
 /// The same once in a while: for what is done at once most often, and so would never let others have their turn.
 pub(crate) async fn breathe_at_times() {
-    thread_local! {
-        static CALLS: Cell<u32> = const { Cell::new(0) };
-    }
     let calls = CALLS.with(|calls| calls.replace(calls.get().wrapping_add(1)));
     if calls.is_multiple_of(CALLS_AT_ONCE) {
         breathe().await;

@@ -1,7 +1,7 @@
 //! Rows that a commit over several partitions is about to write: until all of them are in their tables, nobody else writes one
 //! or reads one. In a cluster, where its partitions are not checked at one moment, nobody writes what it has read either.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -157,14 +157,18 @@ impl Holds {
             return of_rows.values().next().map(|held| (held.hold.clone(), false));
         }
         let is_meant = |held: &&Held| held.value.as_ref().is_some_and(|value| is_meant(&held.key, value));
-        of_rows.values().find(is_meant).map(|held| (held.hold.clone(), true))
+        // The same one whatever the order of the map, so that simulations replay.
+        let first = of_rows.values().filter(is_meant).min_by_key(|held| &held.key);
+        first.map(|held| (held.hold.clone(), true))
     }
 
+    /// In the order of their first keys.
     fn all(&self) -> Vec<Arc<Hold>> {
-        let mut all: Vec<_> = self.of_rows.lock().values().map(|held| held.hold.clone()).collect();
-        all.sort_by_key(Arc::as_ptr);
-        all.dedup_by(|one, other| Arc::ptr_eq(one, other));
-        all
+        let of_rows = self.of_rows.lock();
+        let (mut all, mut seen): (Vec<_>, HashSet<_>) = (of_rows.values().collect(), HashSet::new());
+        all.sort_unstable_by_key(|held| &held.key);
+        all.retain(|held| seen.insert(Arc::as_ptr(&held.hold)));
+        all.into_iter().map(|held| held.hold.clone()).collect()
     }
 }
 

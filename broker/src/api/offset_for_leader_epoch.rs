@@ -15,7 +15,14 @@ use crate::error_codes as errors;
 use crate::wire::Response;
 use node::TopicKey;
 
+/// In its turn, as in Kafka: a Fetch before it may still wait. With an end below what that one brings, librdkafka takes the log for cut,
+/// goes on at that end, and drops the records that it had not handed out yet.
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
+    let context = context.clone();
+    Outcome::later(async move { answer(&context, &request) })
+}
+
+fn answer(context: &Context, request: &Request) -> Outcome {
     let body: OffsetForLeaderEpochRequest = match request.decode() {
         Ok(body) => body,
         Err(error) => return error.into(),
@@ -58,4 +65,42 @@ fn end_offset(context: &Context, topic: &str, asked: &OffsetForLeaderPartition) 
     // A log that is damaged does not end where the damage begins: who believed that would cut off its own.
     reader.check_damage(end).map_err(|error| errors::of_log(&error))?;
     Ok((epoch, end))
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::messages::ApiKey;
+    use kafka_protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderTopic;
+
+    use super::*;
+    use crate::api::test_node::{TestNode, batch, decode, name, request};
+    use crate::connection::Service;
+
+    #[tokio::test]
+    async fn the_end_is_that_of_the_time_when_earlier_requests_are_answered() {
+        const VERSION: i16 = 4;
+        let node = TestNode::start(&[]);
+        node.create_topic("t", 1, &[]).await;
+        let partition = node.context.node.topics().partition("t", 0).unwrap();
+        let asked = OffsetForLeaderPartition::default().with_leader_epoch(partition.leader_epoch().unwrap());
+        let topic = OffsetForLeaderTopic::default()
+            .with_topic(name("t"))
+            .with_partitions(vec![asked]);
+        let body = OffsetForLeaderEpochRequest::default().with_topics(vec![topic]);
+        let called = node
+            .api()
+            .call(request(ApiKey::OffsetForLeaderEpoch as i16, VERSION, &body));
+        let Outcome::Later(in_turn) = called else {
+            panic!("{called:?}")
+        };
+        node.context
+            .node
+            .append(&partition, &batch(b"fetched meanwhile"))
+            .unwrap();
+        let Outcome::Ready(response) = in_turn.await else {
+            panic!("it is answered")
+        };
+        let answer: OffsetForLeaderEpochResponse = decode(response, VERSION);
+        assert_eq!(answer.topics[0].partitions[0].end_offset, 1);
+    }
 }

@@ -25,7 +25,12 @@ fn transactions_over_several_nodes_happen_one_after_the_other() {
 
 #[test]
 fn a_seed_replays() {
-    assert!(World::new(1, false).run() == World::new(1, false).run());
+    let [(_, first), (_, second)] = [(); 2].map(|()| World::new(1, false).run());
+    let differing = first
+        .split("Operation")
+        .zip(second.split("Operation"))
+        .find(|(a, b)| a != b);
+    assert!(first == second, "{differing:?}");
 }
 
 #[test]

@@ -72,6 +72,7 @@ fn group(table: usize) -> GroupId {
 
 impl World {
     pub(super) fn new(seed: u64, speaks: bool) -> Self {
+        crate::breathe::CALLS.set(0);
         let mut world = World {
             random: StdRng::seed_from_u64(seed),
             speaks,
