@@ -24,7 +24,8 @@ pub(super) struct Promises {
     disks: BTreeMap<(GroupId, u64), Uuid>,
     /// The last term in which each has voted for another, and for whom.
     votes: BTreeMap<(GroupId, u64), (u64, u64)>,
-    /// The offset of the newest metadata that any node has had.
+    /// The offset of each node's metadata, and of the newest that any has had.
+    images: BTreeMap<i32, i64>,
     newest_image: i64,
 }
 
@@ -37,8 +38,11 @@ impl Promises {
         }
     }
 
-    pub(super) fn see_image(&mut self, node: &Node) {
-        self.newest_image = self.newest_image.max(node.image().offset());
+    /// Whether the node has other metadata than at the last look, and so may have other replicas.
+    pub(super) fn see_image(&mut self, node: &Node) -> bool {
+        let offset = node.image().offset();
+        self.newest_image = self.newest_image.max(offset);
+        self.images.insert(node.meta().node_id, offset) != Some(offset)
     }
 
     /// Looks at the replicas of a node, which has this data directory.

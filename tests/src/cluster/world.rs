@@ -329,7 +329,9 @@ impl World {
         }
         let is_damaged = member.is_damaged;
         self.send(id);
-        self.promises.see_image(&node);
+        if self.promises.see_image(&node) {
+            self.check_promises(id)?;
+        }
         self.history.look(&node, is_damaged)
     }
 
