@@ -108,6 +108,7 @@ impl Api {
                 local: nowhere,
                 listener: listener.into(),
                 software: OnceLock::new(),
+                turned_away: Default::default(),
             }),
             received_at: Instant::now(),
         };

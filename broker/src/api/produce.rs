@@ -27,7 +27,7 @@ pub(super) use heavy::HeavyBatches;
 
 use super::located::{self, here};
 use super::{Context, leader_hints};
-use crate::connection::{Outcome, Request};
+use crate::connection::{ConnectionInfo, Outcome, Request};
 use crate::error_codes as errors;
 use crate::metrics::Limit;
 use crate::wire::produce::{self, ProducePartition, ProduceTopic};
@@ -54,7 +54,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let (connection, timeout_ms) = (request.connection.id, body.timeout_ms);
     let mut work = Work {
         context: context.clone(),
-        listener: request.connection.listener.clone(),
+        connection: request.connection.clone(),
         version,
         acks: body.acks,
         topics: body.topics,
@@ -157,7 +157,7 @@ fn finish(header: RequestHeader, work: Work, timeout_ms: i32) -> Outcome {
         responses,
         waiting,
         context,
-        listener,
+        connection,
         ..
     } = work;
     let response = ProduceResponse::default().with_responses(responses);
@@ -168,7 +168,7 @@ fn finish(header: RequestHeader, work: Work, timeout_ms: i32) -> Outcome {
         };
     }
     if waiting.is_empty() {
-        return answer(&context, &listener, &header, response);
+        return answer(&context, &connection.listener, &header, response);
     }
     let deadline = Instant::now() + Duration::from_millis(timeout_ms.max(0) as u64);
     Outcome::later(async move {
@@ -202,7 +202,7 @@ fn finish(header: RequestHeader, work: Work, timeout_ms: i32) -> Outcome {
                 Ok(Committed::Unknown) | Err(_) => place.error_code = ResponseError::RequestTimedOut.code(),
             }
         }
-        answer(&context, &listener, &header, response)
+        answer(&context, &connection.listener, &header, response)
     })
 }
 
@@ -240,8 +240,7 @@ enum Place {
 /// A request, as far as its batches are appended.
 struct Work {
     context: Arc<Context>,
-    /// The listener that the client came by.
-    listener: Arc<str>,
+    connection: Arc<ConnectionInfo>,
     version: i16,
     acks: i16,
     topics: Vec<ProduceTopic>,
@@ -315,6 +314,11 @@ impl Work {
                     Err(weight) => return Some(weight),
                 },
                 Err(error) => refused(produced.index, error, None),
+            };
+            let turned_away = &self.connection.turned_away;
+            let response = match turned_away.instead(&topic.name, topic.id, produced.index, response.error_code) {
+                Some(error) => refused(produced.index, error, None),
+                None => response,
             };
             *place = Place::Connection;
             self.responses_of(topic).push(response);

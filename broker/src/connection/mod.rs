@@ -19,10 +19,12 @@ mod output;
 pub mod response_memory;
 mod sending;
 pub mod service;
+mod turned_away;
 
 pub use driver::{Connection, Control, Order, Shared};
 pub use limits::Limits;
 pub use service::{ClientSoftware, ConnectionInfo, Outcome, Request, Service};
+pub use turned_away::TurnedAway;
 
 #[cfg(test)]
 pub(crate) mod test_file;

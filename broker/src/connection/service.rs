@@ -9,6 +9,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use kafka_protocol::protocol::{Encodable, Request as CodecRequest};
 
+use super::TurnedAway;
 use crate::wire::{self, DecodeError, EncodeError, RequestHeader, Response};
 
 /// What answers requests.
@@ -137,6 +138,8 @@ pub struct ConnectionInfo {
     pub listener: Arc<str>,
     /// What the client calls itself, once it has said so.
     pub software: OnceLock<ClientSoftware>,
+    /// What its produced batches were last told to come again for.
+    pub turned_away: TurnedAway,
 }
 
 /// From ApiVersions 3 on (KIP-511).

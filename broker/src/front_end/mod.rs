@@ -245,6 +245,7 @@ impl<S: Service> Server<S> {
             local,
             listener: listener.clone(),
             software: Default::default(),
+            turned_away: Default::default(),
         });
         let shared = self.shared.clone();
         // Its reactor is another one from now on.

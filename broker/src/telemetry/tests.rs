@@ -74,6 +74,7 @@ fn connection() -> Arc<ConnectionInfo> {
         local: client().source,
         listener: "PLAINTEXT".into(),
         software: Default::default(),
+        turned_away: Default::default(),
     })
 }
 

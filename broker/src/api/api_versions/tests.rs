@@ -35,6 +35,7 @@ fn ask(version: i16, body: &[u8]) -> (Bytes, Arc<ConnectionInfo>) {
         local: address,
         listener: "PLAINTEXT".into(),
         software: Default::default(),
+        turned_away: Default::default(),
     });
     let request = Request {
         header,

@@ -3,11 +3,12 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
-use kafka_protocol::messages::{IncrementalAlterConfigsRequest, ProduceRequest};
+use kafka_protocol::messages::{IncrementalAlterConfigsRequest, ProduceRequest, ProduceResponse};
 use storage::compression::Codec;
 use storage::record_batch::BatchBuilder;
 
-use crate::api::test_node::{TestNode, batch, name, text};
+use crate::api::test_node::{self, TestNode, batch, name, text};
+use crate::connection::Outcome;
 
 pub(super) fn request(topics: &[(&str, &[(i32, Bytes)])]) -> ProduceRequest {
     let topics = topics.iter().map(|(topic, partitions)| {
@@ -141,4 +142,34 @@ async fn a_repeat_from_before_its_topic_was_a_table_is_answered_as_one() {
     assert_eq!(node.call(1, &request).await.responses[0].error_code, 0);
     assert_eq!(send(0).await, (0, 0));
     assert_eq!(send(1).await, (ResponseError::InvalidRecord.code(), -1));
+}
+
+#[tokio::test]
+async fn a_batch_behind_one_that_was_turned_away_is_told_the_same() {
+    let node = TestNode::start(&[]);
+    node.create_topic("t", 1, &[]).await;
+    let sent = |sequence| {
+        let mut batch = BatchBuilder::new(Codec::None).producer(7, 0, sequence);
+        batch.push(0, None, Some(b"v"), &[]);
+        test_node::request(0, 9, &request(&[("t", &[(0, batch.build())])]))
+    };
+    let (ours, other) = (sent(0).connection, sent(0).connection);
+    let not_leader = ResponseError::NotLeaderOrFollower.code();
+    let gap = ResponseError::OutOfOrderSequenceNumber.code();
+    ours.turned_away.instead("t", Default::default(), 0, not_leader);
+    for (connection, sequence, code) in [
+        (&other, 0, 0),
+        (&ours, 2, not_leader),
+        (&other, 2, gap),
+        (&ours, 1, 0),
+        (&ours, 3, gap),
+    ] {
+        let mut request = sent(sequence);
+        request.connection = connection.clone();
+        let Outcome::Ready(response) = node.settled(request).await else {
+            panic!("batch {sequence} is not answered");
+        };
+        let response: ProduceResponse = test_node::decode(response, 9);
+        assert_eq!(response.responses[0].partition_responses[0].error_code, code);
+    }
 }

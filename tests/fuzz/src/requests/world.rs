@@ -461,5 +461,6 @@ fn connection(id: u64) -> Arc<ConnectionInfo> {
         local: address,
         listener: "PLAINTEXT".into(),
         software: Default::default(),
+        turned_away: Default::default(),
     })
 }
