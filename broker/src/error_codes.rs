@@ -18,6 +18,8 @@ pub(crate) fn of_append(error: &AppendError) -> ResponseError {
             ResponseError::NotLeaderOrFollower
         }
         AppendError::Record { .. } => ResponseError::InvalidRecord,
+        // Clients take it for a success without offsets.
+        AppendError::WrittenEarlier { .. } => ResponseError::DuplicateSequenceNumber,
         // Retriable, and true: the replicas are behind.
         AppendError::Backlog { .. } => ResponseError::RequestTimedOut,
         // It was waited for, and is still there.

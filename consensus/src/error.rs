@@ -5,7 +5,7 @@ use storage::log::LogError;
 
 use crate::batch_end::BatchEnd;
 
-/// Why a batch was not appended. Nothing of it is in the log.
+/// Why a batch was not appended. Nothing of it was written now.
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError {
     /// This replica does not lead (NOT_LEADER_OR_FOLLOWER).
@@ -38,6 +38,12 @@ pub enum AppendError {
         reason: String,
         /// The end of what that rests on, where it is not committed yet.
         rests_on: Option<BatchEnd>,
+    },
+    /// It repeats a batch that is in the log, and whose offsets are not remembered any more (DUPLICATE_SEQUENCE_NUMBER).
+    #[error("the batch was written before its producer's last ones")]
+    WrittenEarlier {
+        /// The end of a later batch: once that is committed, so is the original.
+        rests_on: BatchEnd,
     },
     /// The log refused.
     #[error(transparent)]

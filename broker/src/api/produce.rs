@@ -283,9 +283,11 @@ impl Work {
     /// Answers what is not appended yet with an error.
     fn refuse_rest(&mut self, error: ResponseError, message: Option<&str>) {
         for topic in std::mem::take(&mut self.topics).iter().skip(self.next.0) {
-            let responses = self.responses_of(topic);
-            let rest = topic.partitions.iter().skip(responses.len());
-            responses.extend(rest.map(|produced| refused(produced.index, error, message.map(String::from))));
+            for produced in topic.partitions.iter().skip(self.responses_of(topic).len()) {
+                self.connection.turned_away.note(topic, produced, error.code());
+                let response = refused(produced.index, error, message.map(String::from));
+                self.responses_of(topic).push(response);
+            }
             self.next.0 += 1;
         }
     }
@@ -309,22 +311,43 @@ impl Work {
         self.responses_of(topic);
         for produced in &topic.partitions[self.next.1..] {
             let response = match here(locator.find(key, produced.index), key) {
-                Ok(partition) => match self.partition(partition, produced, *place) {
+                Ok(partition) => match self.in_order(partition, topic, produced, *place) {
                     Ok(response) => response,
                     Err(weight) => return Some(weight),
                 },
-                Err(error) => refused(produced.index, error, None),
-            };
-            let turned_away = &self.connection.turned_away;
-            let response = match turned_away.instead(&topic.name, topic.id, produced.index, response.error_code) {
-                Some(error) => refused(produced.index, error, None),
-                None => response,
+                Err(error) => {
+                    self.connection.turned_away.note(topic, produced, error.code());
+                    refused(produced.index, error, None)
+                }
             };
             *place = Place::Connection;
             self.responses_of(topic).push(response);
             self.next.1 += 1;
         }
         None
+    }
+
+    /// As [`Work::partition`], unless the batch follows one that was turned away.
+    fn in_order(
+        &mut self,
+        partition: &Arc<Partition>,
+        topic: &ProduceTopic,
+        produced: &ProducePartition,
+        place: Place,
+    ) -> Result<PartitionProduceResponse, usize> {
+        // Of a producer that it does not know a partition takes any sequence.
+        let is_new = |id| partition.with_producers(|known| known.get(id).is_none()) == Some(true);
+        if let Some(error) = self.connection.turned_away.error_behind(topic, produced, is_new) {
+            return Ok(refused(produced.index, error, None));
+        }
+        let response = self.partition(partition, produced, place)?;
+        let turned_away = &self.connection.turned_away;
+        let is_gap = response.error_code == ResponseError::OutOfOrderSequenceNumber.code();
+        if is_gap && let Some(error) = turned_away.error_behind(topic, produced, |_| true) {
+            return Ok(refused(produced.index, error, None));
+        }
+        turned_away.note(topic, produced, response.error_code);
+        Ok(response)
     }
 
     /// The answer for a partition, or the bytes that its batch may take if it is too heavy for this place.
@@ -479,6 +502,7 @@ struct Refusal {
 fn rests_on(error: &AppendError) -> Option<BatchEnd> {
     match error {
         AppendError::Record { rests_on, .. } => *rests_on,
+        AppendError::WrittenEarlier { rests_on } => Some(*rests_on),
         _ => None,
     }
 }

@@ -2,77 +2,185 @@
 //!
 //! A producer sends up to five batches of a partition without waiting. Where one is turned away for a moment (the leader is
 //! not ready yet, say) and the moment ends, the next leaves a gap. Told of the gap, librdkafka takes a new epoch and sends
-//! all that is unanswered under new numbers, also what an earlier leader has written: it would be in the log twice. So the
-//! batches behind one that was turned away are told what that one was told.
+//! all that is unanswered under new numbers, also what an earlier leader has written: it would be in the log twice. And of a
+//! producer that the partition does not know yet the next would be taken, and stand before the first. So the batches behind one
+//! that was turned away are told what that one was told.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
+use std::hash::BuildHasher;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use kafka_protocol::error::ResponseError;
-use uuid::Uuid;
+use storage::record_batch::BatchHeader;
+
+use crate::wire::produce::{ProducePartition, ProduceTopic};
 
 /// So many batches can be on their way behind one. A gap that outlasts them is a true one.
 const BEHIND: u8 = 4;
+/// After so long without another refusal none is on its way any more.
+const KEPT: Duration = Duration::from_secs(30);
+/// Partitions that are remembered of one connection.
+const MOST: usize = 10_000;
 
-/// A partition as a request names it: by its topic's name or id, and its index.
-type Named = (String, Uuid, i32);
-
-/// The partitions whose last batch on a connection was turned away: with which error, and how many more may be told it.
+/// The partitions of which a batch on a connection was turned away.
 #[derive(Debug, Default)]
-pub struct TurnedAway(Mutex<HashMap<Named, (ResponseError, u8)>>);
+pub struct TurnedAway(Mutex<Option<Notes>>);
+
+#[derive(Debug)]
+struct Notes {
+    /// By a hash of the partition's name.
+    of: HashMap<u64, Note>,
+    last: Instant,
+}
+
+#[derive(Debug)]
+struct Note {
+    error: ResponseError,
+    /// The earliest batch that was turned away.
+    batch: Numbered,
+    /// So many more may be told the error.
+    left: u8,
+}
+
+/// A batch of an idempotent producer.
+#[derive(Debug, Clone, Copy)]
+struct Numbered {
+    producer: (i64, i16),
+    sequence: i32,
+}
+
+impl Numbered {
+    fn of(produced: &ProducePartition) -> Option<Self> {
+        let header = BatchHeader::parse(produced.records.as_ref()?).ok()?;
+        header.has_producer().then_some(Numbered {
+            producer: (header.producer_id, header.producer_epoch),
+            sequence: header.base_sequence,
+        })
+    }
+
+    /// Sequences go round.
+    fn is_behind(self, other: Self) -> bool {
+        let ahead = self.sequence.wrapping_sub(other.sequence) & i32::MAX;
+        self.producer == other.producer && (1..1 << 30).contains(&ahead)
+    }
+}
+
+impl Notes {
+    fn key(&self, topic: &ProduceTopic, produced: &ProducePartition) -> u64 {
+        self.of.hasher().hash_one((&*topic.name, topic.id, produced.index))
+    }
+}
 
 impl TurnedAway {
-    /// Notes the error code that a batch has got, and gives the error to tell in its place, if there is one.
-    pub(crate) fn instead(&self, topic: &str, id: Uuid, index: i32, code: i16) -> Option<ResponseError> {
-        let mut turned = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if code == 0 && turned.is_empty() {
-            return None;
+    /// The error for a batch that follows one which was turned away. `leaves_gap` says, by its producer's id, whether that matters.
+    pub(crate) fn error_behind(
+        &self,
+        topic: &ProduceTopic,
+        produced: &ProducePartition,
+        leaves_gap: impl FnOnce(i64) -> bool,
+    ) -> Option<ResponseError> {
+        let mut notes = self.notes();
+        let notes = notes.as_mut()?;
+        let (key, batch) = (notes.key(topic, produced), Numbered::of(produced)?);
+        let note = notes.of.get_mut(&key)?;
+        (note.left > 0 && batch.is_behind(note.batch) && leaves_gap(batch.producer.0)).then(|| {
+            note.left -= 1;
+            note.error
+        })
+    }
+
+    /// Notes the error code that a batch has got for itself.
+    pub(crate) fn note(&self, topic: &ProduceTopic, produced: &ProducePartition, code: i16) {
+        let error = ResponseError::try_from_code(code).filter(ResponseError::is_retriable);
+        let mut all = self.notes();
+        if error.is_none() && all.is_none() {
+            return;
         }
-        let named = (topic.to_owned(), id, index);
-        let last = turned.remove(&named);
-        match (ResponseError::try_from_code(code)?, last) {
-            (
-                error @ (ResponseError::NotLeaderOrFollower
-                | ResponseError::NotEnoughReplicas
-                | ResponseError::RequestTimedOut),
-                _,
-            ) => {
-                turned.insert(named, (error, BEHIND));
-                None
+        let Some(batch) = Numbered::of(produced) else { return };
+        let notes = all.get_or_insert_with(|| Notes {
+            of: HashMap::new(),
+            last: Instant::now(),
+        });
+        let key = notes.key(topic, produced);
+        let noted = notes.of.get(&key).map(|note| note.batch);
+        match error {
+            Some(error) if noted.is_some() || notes.of.len() < MOST => {
+                let batch = noted.filter(|noted| batch.is_behind(*noted)).unwrap_or(batch);
+                let left = BEHIND;
+                notes.of.insert(key, Note { error, batch, left });
+                notes.last = Instant::now();
             }
-            (ResponseError::OutOfOrderSequenceNumber, Some((error, left @ 1..))) => {
-                turned.insert(named, (error, left - 1));
-                Some(error)
-            }
-            _ => None,
+            // One that was sent before it, and has taken longer, says nothing of it.
+            None if noted.is_some_and(|noted| !noted.is_behind(batch)) => _ = notes.of.remove(&key),
+            _ => {}
         }
+    }
+
+    fn notes(&self) -> MutexGuard<'_, Option<Notes>> {
+        let mut notes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        notes.take_if(|notes| notes.of.is_empty() || notes.last.elapsed() > KEPT);
+        notes
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use storage::compression::Codec;
+    use storage::record_batch::BatchBuilder;
+
     use super::*;
 
-    const GAP: i16 = 45;
     const NOT_LEADER: i16 = 6;
+    const FULL: i16 = 56;
 
-    fn told(turned: &TurnedAway, index: i32, code: i16) -> i16 {
-        let instead = turned.instead("t", Uuid::nil(), index, code);
-        instead.map_or(code, |error| error.code())
+    fn sent(index: i32, sequence: i32) -> (ProduceTopic, ProducePartition) {
+        let mut batch = BatchBuilder::new(Codec::None).producer(7, 0, sequence);
+        batch.push(0, None, Some(b"v"), &[]);
+        let topic = ProduceTopic {
+            name: "t".into(),
+            id: uuid::Uuid::nil(),
+            partitions: Vec::new(),
+        };
+        let records = Some(batch.build());
+        (topic, ProducePartition { index, records })
+    }
+
+    fn note(turned: &TurnedAway, index: i32, sequence: i32, code: i16) {
+        let (topic, produced) = sent(index, sequence);
+        turned.note(&topic, &produced, code);
+    }
+
+    fn told(turned: &TurnedAway, index: i32, sequence: i32) -> i16 {
+        let (topic, produced) = sent(index, sequence);
+        let error = turned.error_behind(&topic, &produced, |_| true);
+        error.map_or(0, |error| error.code())
     }
 
     #[test]
-    fn a_gap_is_told_once_no_batch_can_be_behind_the_one_turned_away() {
+    fn only_as_many_are_told_as_can_be_behind_the_one_turned_away() {
         let turned = TurnedAway::default();
-        assert_eq!(told(&turned, 0, NOT_LEADER), NOT_LEADER);
-        assert_eq!(told(&turned, 1, GAP), GAP);
-        assert_eq!([GAP; 6].map(|code| told(&turned, 0, code)), [6, 6, 6, 6, GAP, GAP]);
+        note(&turned, 0, i32::MAX, NOT_LEADER);
+        assert_eq!([told(&turned, 1, 0), told(&turned, 0, i32::MAX)], [0, 0]);
+        assert_eq!([0, 1, 2, 3, 4].map(|it| told(&turned, 0, it)), [6, 6, 6, 6, 0]);
     }
 
     #[test]
-    fn a_batch_that_is_taken_ends_it() {
+    fn it_ends_when_the_earliest_one_is_taken() {
         let turned = TurnedAway::default();
-        let codes = [NOT_LEADER, 0, GAP];
-        assert_eq!(codes.map(|code| told(&turned, 0, code)), codes);
+        note(&turned, 0, 5, NOT_LEADER);
+        note(&turned, 0, 6, FULL);
+        note(&turned, 0, 4, 0);
+        assert_eq!(told(&turned, 0, 6), FULL);
+        note(&turned, 0, 5, 0);
+        assert_eq!(told(&turned, 0, 6), 0);
+        assert!(turned.notes().is_none());
+    }
+
+    #[test]
+    fn a_connection_has_notes_of_so_many_partitions_at_most() {
+        let turned = TurnedAway::default();
+        (0..=MOST as i32).for_each(|index| note(&turned, index, 0, NOT_LEADER));
+        assert_eq!([told(&turned, 0, 1), told(&turned, MOST as i32, 1)], [NOT_LEADER, 0]);
     }
 }

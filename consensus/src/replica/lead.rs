@@ -98,8 +98,21 @@ impl Core {
         if !header.has_producer() {
             return Ok(None);
         }
+        let is_alone = self.is_alone();
         let log = &mut self.node.mut_store().log;
         let mut check = log.check_producer(header);
+        // While one batch waits at a leader that hangs, the next leader takes any number of later ones. A replica by itself meets
+        // no such thing, and answers as Kafka does.
+        if check.is_err()
+            && !is_alone
+            && let Some(later) = log.producers().forgotten_repeat(header)
+        {
+            let rests_on = BatchEnd {
+                offset: later + 1,
+                epoch: log.reader().epoch_of(later).unwrap_or(header.leader_epoch),
+            };
+            return Err(AppendError::WrittenEarlier { rests_on });
+        }
         if let Err(LogError::Sequence(
             SequenceError::TooManyProducers { .. } | SequenceError::TooManyProducersOnNode { .. },
         )) = check

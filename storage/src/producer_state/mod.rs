@@ -27,6 +27,9 @@ use room::Share;
 /// Batches of each producer that are kept to recognise repeats; a Java client has at most this many in flight.
 pub const BATCHES_KEPT: usize = 5;
 
+/// Sequences go round: one that lies further back than this cannot be told from one that lies ahead.
+const MOST_FORGOTTEN: i32 = 1 << 30;
+
 const NO_SEQUENCE: i32 = -1;
 /// The least epoch of a batch: that of one without a producer.
 const NO_EPOCH: i16 = -1;
@@ -117,6 +120,11 @@ impl BatchMetadata {
     }
 }
 
+/// How many steps lead from one sequence to another.
+fn distance(from: i32, to: i32) -> i32 {
+    to.wrapping_sub(from) & i32::MAX
+}
+
 /// One producer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProducerEntry {
@@ -125,6 +133,8 @@ pub struct ProducerEntry {
     last_timestamp: i64,
     transaction_first_offset: Option<i64>,
     kept: usize,
+    /// So many sequences right before the first kept batch are known to be in the log.
+    forgotten: i32,
     batches: [BatchMetadata; BATCHES_KEPT],
 }
 
@@ -136,6 +146,7 @@ impl ProducerEntry {
             last_timestamp: -1,
             transaction_first_offset: None,
             kept: 0,
+            forgotten: 0,
             batches: Default::default(),
         }
     }
@@ -172,6 +183,11 @@ impl ProducerEntry {
 
     fn push(&mut self, batch: BatchMetadata) {
         if self.kept == BATCHES_KEPT {
+            let [oldest, next, ..] = self.batches;
+            self.forgotten = match distance(oldest.last_sequence, next.first_sequence()) {
+                1 => (self.forgotten.saturating_add(oldest.offset_delta).saturating_add(1)).min(MOST_FORGOTTEN),
+                _ => 0,
+            };
             self.batches.rotate_left(1);
             self.kept -= 1;
         }
@@ -291,6 +307,19 @@ impl ProducerStates {
         Ok(SequenceCheck::New)
     }
 
+    /// Whether a batch repeats sequences that were written before all the batches that are kept; then the last offset of the oldest
+    /// of these, which lies behind it in the log.
+    ///
+    /// A lower sequence alone does not say so: a producer that was not known may have begun with any. And a snapshot does not hold
+    /// what was before the kept batches, so those that have left them before it are not recognised.
+    pub fn forgotten_repeat(&self, header: &BatchHeader) -> Option<i64> {
+        let known = self.producers.get(&header.producer_id)?;
+        let oldest = known.batches().first()?;
+        let before = distance(header.base_sequence, oldest.first_sequence());
+        let is_written = header.last_offset_delta < before && before <= known.forgotten;
+        (known.epoch == header.producer_epoch && header.base_sequence >= 0 && is_written).then_some(oldest.last_offset)
+    }
+
     /// Notes a batch that was written at `header.base_offset`. `append_timestamp` is the time of the append, ms since the
     /// epoch; in recovery, where it is not known, the time of the recovery keeps a live producer from expiring.
     ///
@@ -310,6 +339,7 @@ impl ProducerStates {
         if entry.epoch != header.producer_epoch {
             entry.epoch = header.producer_epoch;
             entry.kept = 0;
+            entry.forgotten = 0;
         }
         entry.last_timestamp = append_timestamp;
         self.oldest_timestamp = self.oldest_timestamp.min(append_timestamp);

@@ -359,3 +359,57 @@ proptest! {
         let _ = ProducerStates::decode_snapshot(&bytes, LIMIT);
     }
 }
+
+#[test]
+fn what_was_before_an_unknown_producer_s_first_batch_is_no_repeat() {
+    let batches: Vec<_> = (1..9).map(|n| (7, 0, n * 10, 10, i64::from(n) * 10)).collect();
+    let states = with(&batches);
+    let repeat = |epoch, first, count| states.forgotten_repeat(&header(7, epoch, first, count, 0));
+    assert_eq!([repeat(0, 10, 10), repeat(0, 30, 10)], [Some(49); 2]);
+    // Never written, partly written, kept, yet to come, of another epoch.
+    let others = [
+        (0, 0, 10),
+        (0, 9, 2),
+        (0, 30, 11),
+        (0, 40, 10),
+        (0, 100, 1),
+        (1, 10, 10),
+    ];
+    assert_eq!(
+        others.map(|(epoch, first, count)| repeat(epoch, first, count)),
+        [None; 6]
+    );
+}
+
+proptest! {
+    /// With gaps, as the cleaner leaves them, new epochs, and sequences that go round.
+    #[test]
+    fn a_forgotten_repeat_is_in_the_log_and_nothing_is_missing_since(
+        start in prop_oneof![0..5, i32::MAX - 40..=i32::MAX],
+        steps in proptest::collection::vec((1..4i32, 0..20u8), 1..40),
+    ) {
+        let mut states = ProducerStates::new(LIMIT);
+        let (mut epoch, mut next, mut offset) = (0, start, 0);
+        // Each batch, whether it was written or left out.
+        let mut all = Vec::new();
+        for (count, fate) in steps {
+            if fate == 0 {
+                (epoch, next) = (epoch + 1, 0);
+            }
+            let batch = header(7, epoch, next, count, offset);
+            if fate != 1 {
+                states.record(&batch, 0);
+            }
+            all.push((batch, fate != 1));
+            (next, offset) = (next.wrapping_add(count) & i32::MAX, offset + i64::from(count));
+        }
+        let written = all.iter().enumerate().filter(|(_, (batch, is))| *is && batch.producer_epoch == epoch);
+        let oldest_kept = written.rev().nth(BATCHES_KEPT - 1).map_or(0, |(place, _)| place);
+        for (place, (batch, _)) in all.iter().enumerate() {
+            let is_whole = |since: &[(BatchHeader, bool)]| since.iter().all(|(_, is_written)| *is_written);
+            let is_repeat = place < oldest_kept && batch.producer_epoch == epoch && is_whole(&all[place..oldest_kept]);
+            let expected = is_repeat.then(|| all[oldest_kept].0.last_offset());
+            prop_assert_eq!(states.forgotten_repeat(batch), expected, "batch {}", place);
+        }
+    }
+}

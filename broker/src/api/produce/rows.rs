@@ -80,7 +80,8 @@ pub(super) fn check(
         }
     }
     let Some(first) = records.first() else { return Ok(()) };
-    if matches!(partition.repeat_of(batch, now_ms), Ok(Some(_))) {
+    let repeat = partition.repeat_of(batch, now_ms);
+    if matches!(repeat, Ok(Some(_)) | Err(AppendError::WrittenEarlier { .. })) {
         // It was taken before the topic became a table.
         return Ok(());
     }

@@ -156,8 +156,11 @@ async fn a_batch_behind_one_that_was_turned_away_is_told_the_same() {
     let (ours, other) = (sent(0).connection, sent(0).connection);
     let not_leader = ResponseError::NotLeaderOrFollower.code();
     let gap = ResponseError::OutOfOrderSequenceNumber.code();
-    ours.turned_away.instead("t", Default::default(), 0, not_leader);
+    let first = &crate::wire::produce::decode(&sent(0).body, 9).unwrap().topics[0];
+    ours.turned_away.note(first, &first.partitions[0], not_leader);
     for (connection, sequence, code) in [
+        // It would be taken as the producer's first.
+        (&ours, 1, not_leader),
         (&other, 0, 0),
         (&ours, 2, not_leader),
         (&other, 2, gap),
