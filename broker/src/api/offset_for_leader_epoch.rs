@@ -10,6 +10,7 @@ use kafka_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpoch
 use super::Context;
 use super::epochs::check_current_epoch;
 use super::located::here;
+use crate::connection::limits::LARGE_REQUEST;
 use crate::connection::{Outcome, Request};
 use crate::error_codes as errors;
 use crate::wire::Response;
@@ -19,7 +20,12 @@ use node::TopicKey;
 /// goes on at that end, and drops the records that it had not handed out yet.
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let context = context.clone();
-    Outcome::later(async move { answer(&context, &request) })
+    Outcome::later(async move {
+        match request.body.len() > LARGE_REQUEST {
+            true => Outcome::large(move || answer(&context, &request)),
+            false => answer(&context, &request),
+        }
+    })
 }
 
 fn answer(context: &Context, request: &Request) -> Outcome {

@@ -9,6 +9,9 @@ pub const FRAME_STEP: usize = 256 * 1024;
 /// Frames up to this size have a part of the budget to themselves, and their requests are not charged while they wait.
 pub const SMALL_FRAME: usize = 64 * 1024;
 
+/// Requests above this size, in bytes, whose answers may be larger still are handled in their turn.
+pub const LARGE_REQUEST: usize = 16 * 1024;
+
 /// Of a frame that is arriving, so much is not charged.
 pub const FREE_BYTES: usize = 4 * 1024;
 

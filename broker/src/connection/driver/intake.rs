@@ -16,11 +16,9 @@ use super::super::limits::{DECODED_MULTIPLE, FRAME_STEP, FREE_BYTES, SMALL_FRAME
 use super::super::response_memory::{POLL, may_be_large};
 use super::super::service::{Outcome, Request, Service};
 use super::{Connection, Ended, Pending, in_turn, ready_bytes};
+use crate::connection::limits::LARGE_REQUEST;
 use crate::metrics::Limit;
 use crate::wire::{RequestHeader, versions};
-
-/// Requests above this size, in bytes, whose answers may be larger still are handled in their turn.
-const LARGE_REQUEST: usize = 16 * 1024;
 
 impl<S: Service> Connection<S> {
     /// The limit that keeps the connection from being read.
