@@ -192,18 +192,21 @@ impl Tables {
         if is_internal_topic(topic) {
             return Err(Error::invalid(own_topic(topic).message));
         }
-        let image = self.node.image();
-        let known = indexes_of(&image, topic);
-        let has_all = made.is_given || made.indexes.iter().all(|index| known.contains(index));
-        let is_defined = is_table(&image, topic) && has_all;
-        drop(image);
-        if !is_defined {
+        if !self.is_defined(topic, made) {
             self.change(topic, &Definition::Define(made.clone())).await?;
         }
         // While that is waited for it may become another one.
         let id = self.id_of(topic);
         self.unique_settled(topic, &made.indexes).await;
         Ok(id)
+    }
+
+    /// Whether a topic of users is such a table already.
+    pub fn is_defined(&self, topic: &str, made: &Made) -> bool {
+        let image = self.node.image();
+        let known = indexes_of(&image, topic);
+        let has_all = made.is_given || made.indexes.iter().all(|index| known.contains(index));
+        !is_internal_topic(topic) && is_table(&image, topic) && has_all
     }
 
     /// Gives a topic other settings.

@@ -41,6 +41,8 @@ pub(super) enum Question {
     Request { listener: String, client: String },
     /// To change a topic that is a table, or becomes one.
     Table { topic: String, change: TableChange },
+    /// To answer once it has applied the metadata below this offset.
+    Applied { until: i64 },
 }
 
 /// What is made of such a topic, as its settings say it.

@@ -106,12 +106,12 @@ impl Controller for ByCluster {
         topic: &'c str,
         change: &'c Definition,
     ) -> Pin<Box<dyn Future<Output = Result<bool>> + Send + 'c>> {
-        Box::pin(self.0.change_table(topic, TableChange::of(change)))
+        Box::pin(self.0.change_table(topic, change))
     }
 }
 
 impl TableChange {
-    fn of(change: &Definition) -> Self {
+    pub(super) fn of(change: &Definition) -> Self {
         match change {
             Definition::Define(made) => TableChange::Define {
                 keys: made.keys.to_string(),

@@ -102,6 +102,8 @@ pub struct Cluster {
     own_address: Mutex<HostPort>,
     /// For each request that is passed on.
     passed_on: Semaphore,
+    /// Held while a table is changed for a client of this node.
+    changing_tables: tokio::sync::Mutex<()>,
     /// Empty before it belongs to one.
     cluster_id: ArcSwap<String>,
     node: OnceLock<Arc<Node>>,
@@ -157,6 +159,7 @@ impl Cluster {
             life: Uuid::new_v4(),
             own_address: Mutex::new(own_address),
             passed_on: Semaphore::new(MAX_PASSED_ON),
+            changing_tables: tokio::sync::Mutex::default(),
             cluster_id: ArcSwap::from_pointee(String::new()),
             node: OnceLock::new(),
             api: OnceLock::new(),

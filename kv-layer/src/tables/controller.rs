@@ -1,4 +1,4 @@
-//! How topics become tables where another node decides on the metadata.
+//! How topics become tables in a cluster.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use super::Tables;
 use crate::Definition;
 
 /// Has the node that decides on the metadata change a topic, by its [`Tables::change_here`]. Answers what that did, once it is in force on
-/// this node.
+/// all nodes that answer.
 pub trait Controller: Send + Sync {
     /// See above.
     fn change<'c>(
@@ -20,7 +20,7 @@ pub trait Controller: Send + Sync {
 }
 
 impl Tables {
-    /// Who is asked to change topics as long as this node does not decide on them. Set once.
+    /// Who is asked to change topics in a cluster. Set once.
     pub fn set_controller(&self, controller: Arc<dyn Controller>) {
         let _ = self.controller.set(controller);
     }
@@ -32,8 +32,8 @@ impl Tables {
 
     pub(crate) async fn change(&self, topic: &str, change: &Definition) -> Result<bool> {
         match self.controller.get() {
-            Some(controller) if !self.node.is_controller() => controller.change(topic, change).await,
-            _ => self.change_here(topic, change).await,
+            Some(controller) => controller.change(topic, change).await,
+            None => self.change_here(topic, change).await,
         }
     }
 }

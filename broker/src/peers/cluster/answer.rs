@@ -12,6 +12,7 @@ use node::metadata::record::{BrokerEndpoint, Directory};
 use uuid::Uuid;
 
 use super::Cluster;
+use super::ask::APPLIED_WITHIN;
 use crate::peers::call::{Answer, Endpoint, Question, TableChange};
 use crate::peers::founding::Told;
 
@@ -69,6 +70,11 @@ impl Cluster {
             }
             Question::Request { listener, client } => return self.answer_request(&listener, &client, body),
             Question::Table { topic, change } => return self.runtime.block_on(self.change_here(&topic, change)),
+            Question::Applied { until } => {
+                self.runtime.block_on(self.await_applied(until, APPLIED_WITHIN));
+                let applied = self.node().map_or(0, |node| *node.applied().borrow());
+                Answer::Done { applied }
+            }
             // Answered where the connection is.
             Question::Files { .. } => Answer::Refused("it is asked for apart".to_owned()),
         };

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use model::{Error, Result};
+use tables::Definition;
 
 use super::{Cluster, Forwarded};
 use crate::config::HostPort;
@@ -20,6 +22,8 @@ const SLOW: Duration = Duration::from_secs(40);
 const ELECTED_WITHIN: Duration = Duration::from_secs(3);
 /// So long a change of a topic does.
 const CHANGED_WITHIN: Duration = Duration::from_secs(15);
+/// So long a node that hangs, and is not fenced yet, holds its answer up.
+pub(super) const APPLIED_WITHIN: Duration = Duration::from_secs(5);
 /// Between two tries to pass one on.
 const AGAIN: Duration = Duration::from_millis(50);
 
@@ -134,52 +138,82 @@ impl Cluster {
                 _ => return Forwarded::Unknown,
             }
         };
-        if let Some(node) = self.node() {
-            let mut applied = node.applied();
-            _ = tokio::time::timeout(SLOW, applied.wait_for(|applied| *applied >= until)).await;
-        }
+        self.await_applied(until, SLOW).await;
         Forwarded::Answered(response)
     }
-}
 
-impl Cluster {
-    /// Has the node that decides on the metadata change a topic, which may be this one by then.
-    pub(in crate::peers) async fn change_table(self: &Arc<Self>, topic: &str, change: TableChange) -> Result<bool> {
-        let topic = topic.to_owned();
-        let question = Arc::new(Question::Table { topic, change });
-        let begun = Instant::now();
-        let (until, answer) = loop {
-            let (cluster, question) = (self.clone(), question.clone());
-            let asking = move || match cluster.node().is_some_and(|node| node.is_controller()) {
-                true => Called::of(cluster.answer(Question::clone(&question), Bytes::new())),
-                false => cluster.call_controller((&question, &[])),
-            };
-            match tokio::task::spawn_blocking(asking).await {
-                Ok(Called::Answered(Answer::Done { applied }, answer)) => break (applied, answer),
-                Ok(Called::Answered(Answer::Refused(reason), _)) => return Err(Error::invalid(reason)),
-                // It can be asked for twice. A controller is being elected, most likely.
-                _ if begun.elapsed() < CHANGED_WITHIN => tokio::time::sleep(AGAIN).await,
-                _ => {
-                    let reason =
-                        "no node of the cluster decides on topics for now: a majority of those that do has to run";
-                    return Err(Error::Unavailable(reason.to_owned()));
-                }
-            }
-        };
+    /// Waits until this node has applied the metadata below an offset.
+    pub(super) async fn await_applied(&self, until: i64, within: Duration) {
         if let Some(node) = self.node() {
             let mut applied = node.applied();
-            _ = tokio::time::timeout(SLOW, applied.wait_for(|applied| *applied >= until)).await;
+            _ = tokio::time::timeout(within, applied.wait_for(|applied| *applied >= until)).await;
         }
-        Ok(answer.first() != Some(&0))
     }
-}
 
-impl Called {
-    fn of((answer, body): (Answer, Bytes)) -> Self {
-        match answer {
-            Answer::NotController { .. } | Answer::Later(_) => Called::Nobody,
-            answer => Called::Answered(answer, body),
-        }
+    /// The same of the other nodes that serve clients, as far as they answer soon.
+    async fn await_applied_by_others(self: &Arc<Self>, until: i64) {
+        let Some(image) = self.node().map(|node| node.image().clone()) else {
+            return;
+        };
+        let others = image.brokers().filter(|it| it.id != self.node_id && !it.fenced);
+        let asking = others.filter_map(|it| self.address_of(it.id)).map(|address| {
+            let (cluster, question) = (self.clone(), Question::Applied { until });
+            let ask = move || {
+                ask(
+                    &address,
+                    &cluster.identity(),
+                    &cluster.secret,
+                    (&question, &[]),
+                    APPLIED_WITHIN,
+                )
+            };
+            tokio::task::spawn_blocking(ask)
+        });
+        _ = tokio::time::timeout(APPLIED_WITHIN, join_all(asking)).await;
+    }
+
+    /// Has the node that decides on the metadata change a topic, which may be this one. The next request of who has asked for that may be
+    /// answered by any node, so it is answered once the change is in force on all.
+    pub(in crate::peers) async fn change_table(self: &Arc<Self>, topic: &str, change: &Definition) -> Result<bool> {
+        let reason = "no node of the cluster decides on topics for now: a majority of those that do has to run";
+        let (begun, undecided) = (Instant::now(), || Error::Unavailable(reason.to_owned()));
+        // One at a time, for each takes threads and connections: all first writes to a table ask for the same.
+        let turn = tokio::time::timeout(CHANGED_WITHIN, self.changing_tables.lock()).await;
+        let _turn = turn.map_err(|_| undecided())?;
+        let question = Arc::new(Question::Table {
+            topic: topic.to_owned(),
+            change: TableChange::of(change),
+        });
+        let (until, had_it) = loop {
+            match self.node().zip(self.served.tables.get()) {
+                Some((_, tables)) if matches!(change, Definition::Define(made) if tables.is_defined(topic, made)) => {
+                    return Ok(true);
+                }
+                Some((node, tables)) if node.is_controller() => match tables.change_here(topic, change).await {
+                    Ok(had_it) => break (*node.applied().borrow(), had_it),
+                    Err(error) if node.is_controller() => return Err(error),
+                    Err(_) => {}
+                },
+                _ => {
+                    let (cluster, question) = (self.clone(), question.clone());
+                    match tokio::task::spawn_blocking(move || cluster.call_controller((&question, &[]))).await {
+                        Ok(Called::Answered(Answer::Done { applied }, had)) => {
+                            break (applied, had.first() != Some(&0));
+                        }
+                        Ok(Called::Answered(Answer::Refused(reason), _)) => return Err(Error::invalid(reason)),
+                        _ => {}
+                    }
+                }
+            }
+            // It can be asked for twice. A controller is being elected, most likely.
+            if begun.elapsed() >= CHANGED_WITHIN {
+                return Err(undecided());
+            }
+            tokio::time::sleep(AGAIN).await;
+        };
+        self.await_applied(until, SLOW).await;
+        self.await_applied_by_others(until).await;
+        Ok(had_it)
     }
 }
 
