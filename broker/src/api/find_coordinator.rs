@@ -103,8 +103,15 @@ fn is_ready(context: &Context, keys: &[StrBytes]) -> bool {
     })
 }
 
+/// Who serves a group.
+struct Server {
+    node_id: i32,
+    /// It is taken to run even where it is fenced: others may reach whom the controller does not.
+    is_believed: bool,
+}
+
 /// The other node that serves this key's group, if it is known.
-fn leader_elsewhere(context: &Context, key: &str) -> Option<i32> {
+fn leader_elsewhere(context: &Context, key: &str) -> Option<Server> {
     let index = context.coordinators.partition_of(key)?;
     let image = context.node.image();
     let group = GroupId {
@@ -115,8 +122,11 @@ fn leader_elsewhere(context: &Context, key: &str) -> Option<i32> {
     let known = here
         .and_then(|partition| partition.known_leader())
         .map(|(leader, _)| leader);
-    let leader = known.or_else(|| context.node.peers().leaders().of(group).map(|known| known.node_id))?;
-    (leader != context.config.load().node_id).then_some(leader)
+    let likely = || Some(context.node.likely_leader(group, image.partition(group)?)?.node_id);
+    let told = || Some(context.node.peers().leaders().of(group)?.node_id);
+    let believed = known.or_else(likely);
+    let (node_id, is_believed) = (believed.or_else(told)?, believed.is_some());
+    (node_id != context.config.load().node_id).then_some(Server { node_id, is_believed })
 }
 
 /// Makes `__consumer_offsets` if it is not there, and waits until the partitions of these keys take batches.
@@ -165,16 +175,16 @@ fn locate(context: &Context, listener: &str, key: &str) -> Result<Coordinator, R
     let index = context.coordinators.partition_of(key);
     let partition = index.and_then(|index| image.topic(CONSUMER_OFFSETS_TOPIC)?.partition(index));
     let partition = partition.ok_or_else(|| unavailable("there is no __consumer_offsets yet."))?;
-    let leader = match context.coordinators.find(key) {
-        Ok(local) if serves(&local) => config.node_id,
+    let (leader, is_believed) = match context.coordinators.find(key) {
+        Ok(local) if serves(&local) => (config.node_id, true),
         Ok(local) if local.service() != Service::Elsewhere => {
             return Err(unavailable(
                 "the group's partition of __consumer_offsets is loading or out of service.",
             ));
         }
-        _ => leader_elsewhere(context, key).unwrap_or(partition.leader),
+        _ => leader_elsewhere(context, key).map_or((partition.leader, false), |it| (it.node_id, it.is_believed)),
     };
-    let broker = image.broker(leader).filter(|broker| !broker.fenced);
+    let broker = image.broker(leader).filter(|broker| is_believed || !broker.fenced);
     let endpoint = broker.and_then(|broker| broker.endpoint(listener));
     let endpoint = endpoint.ok_or_else(|| unavailable("it has no address on this listener."))?;
     Ok(Coordinator::default()

@@ -81,10 +81,12 @@ impl PartitionLeaders for LocalLeaders<'_> {
                     // It is being made.
                     told = told.min(index as usize);
                 }
-                leaders.push(known.map_or(NO_LEADER, |known| LeaderAndEpoch {
+                let told = known.map(|known| LeaderAndEpoch {
                     leader: known.node_id,
                     epoch: known.epoch,
-                }));
+                });
+                let likely = self.likely(group, partition).filter(|_| self.can_be_led(partition));
+                leaders.push(likely.or(told).unwrap_or(NO_LEADER));
                 continue;
             }
             let local = local.and_then(|topic| topic.partitions.get(&index));
@@ -97,12 +99,7 @@ impl PartitionLeaders for LocalLeaders<'_> {
             if leader.is_none() && self.can_be_led(partition) {
                 told = told.min(made_at.unwrap_or(told));
             }
-            let likely = || {
-                self.node.likely_leader(local?.id, partition).map(|it| LeaderAndEpoch {
-                    leader: it.node_id,
-                    epoch: it.epoch,
-                })
-            };
+            let likely = || self.likely(local?.id, partition);
             leaders.push(leader.or_else(likely).unwrap_or(NO_LEADER));
         }
         // Its partitions go one by one.
@@ -123,6 +120,13 @@ impl LocalLeaders<'_> {
     fn can_be_led(&self, partition: &image::Partition) -> bool {
         let is_there = |id: &&i32| self.image.broker(**id).is_none_or(|broker| !broker.fenced);
         2 * partition.replicas.iter().filter(is_there).count() > partition.replicas.len()
+    }
+
+    fn likely(&self, group: GroupId, partition: &image::Partition) -> Option<LeaderAndEpoch> {
+        self.node.likely_leader(group, partition).map(|it| LeaderAndEpoch {
+            leader: it.node_id,
+            epoch: it.epoch,
+        })
     }
 
     /// What the leader of a partition has told all nodes.

@@ -71,7 +71,7 @@ public record Client(String bootstrap, String name, List<String> partitions) {
     private void consume(String who) {
         var settings = settings(Map.of("group.id", name.split("\\.")[0], "enable.auto.commit", false,
                 "auto.offset.reset", "earliest", "session.timeout.ms", 10_000, "heartbeat.interval.ms", 1000,
-                "max.poll.records", 10_000));
+                "max.poll.interval.ms", 30_000, "max.poll.records", 10_000));
         var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer());
         consumer.subscribe(partitions.stream().map(it -> it.split("-")[0]).distinct().toList(), new Assignments(who));
         while (true) {

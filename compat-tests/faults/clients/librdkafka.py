@@ -67,7 +67,8 @@ def commit(who: str, consumer: Consumer, ends: dict[str, int]) -> None:
 
 def consume(who: str) -> None:
     consumer = Consumer(COMMON | {"group.id": NAME.split(".")[0], "enable.auto.commit": False, "auto.offset.reset": "earliest",
-                                  "session.timeout.ms": 10_000, "heartbeat.interval.ms": 1000, "check.crcs": True})
+                                  "session.timeout.ms": 10_000, "heartbeat.interval.ms": 1000, "check.crcs": True,
+                                  "max.poll.interval.ms": 30_000})
     ends: dict[str, int] = {}
 
     def assigned(_: Consumer, partitions: list[TopicPartition]) -> None:

@@ -1,4 +1,4 @@
-//! A node that clients reach, and the other nodes do not. If it said that nobody leads, clients that always ask the same broker would
+//! A node that clients reach, and other nodes do not. If it said that nobody leads, clients that always ask the same broker would
 //! wait there for as long as it lasts: it sends them to those that may lead, who know better.
 
 use storage::journal::GroupId;
@@ -8,39 +8,98 @@ use crate::{Leader, Node};
 
 /// Where nothing speaks for one of them, each is named for so long.
 const NAMED_MS: u64 = 2_000;
+/// A leader that is silent for so long may have a successor of whom this node does not hear.
+const TRUSTED_MS: u64 = 6_000;
+
+/// What this node knows of another one that has a replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Other {
+    /// It is heard, and does not say that it lacks a leader.
+    Content,
+    /// It is heard, and says so.
+    Stranded,
+    Silent,
+    /// The controller does not hear it either.
+    Fenced,
+    Dead,
+}
+
+/// Who is named, one after the other. `said`: who has said last that it leads.
+fn turns(said: Option<i32>, others: &[(i32, Other)], replicas: usize) -> Vec<i32> {
+    // Whom that one follows runs, though the controller may not reach it.
+    let is_led = others.iter().any(|(_, it)| *it == Other::Content);
+    let may_run = |it: Other| it != Other::Dead && (it != Other::Fenced || is_led);
+    let running: Vec<_> = others.iter().filter(|(_, it)| may_run(*it)).collect();
+    let said = said.filter(|said| running.iter().any(|(id, _)| id == said));
+    let is_rival = |(id, it): &&&(i32, Other)| Some(*id) != said && matches!(it, Other::Silent | Other::Fenced);
+    let rivals = running.iter().filter(is_rival).filter(|_| 2 * running.len() > replicas);
+    // The last one most likely leads still: every other turn is its own.
+    let turns: Vec<i32> = rivals.flat_map(|(id, _)| said.into_iter().chain([*id])).collect();
+    match turns.is_empty() {
+        true => Vec::from_iter(said),
+        false => turns,
+    }
+}
 
 impl Node {
-    /// Who may lead a partition whose replica here knows no leader: who has said so last, else one of those that are not heard, if
-    /// with them a majority may be there. The epoch is the last one known, so that a client that knows of a later one stays with that.
+    /// Who may lead a partition of which no replica here knows a leader: who has said so last, in turns with those that are not heard,
+    /// if with them a majority may be there. The epoch is the last one known, so that a client that knows of a later one stays with that.
     pub fn likely_leader(&self, group: GroupId, known: &Partition) -> Option<Leader> {
         let last = self.peers.leaders().last(group)?;
-        let own = self.meta.node_id;
-        let is_out = |id: i32| {
-            self.sessions.has_died(id)
-                || (self.living_leader(self.held.metadata.id).is_some()
-                    && self.image().broker(id).is_none_or(|it| it.fenced))
-        };
-        if last.node_id != own && !last.in_sync.is_empty() && !is_out(last.node_id) {
-            return Some(Leader {
-                node_id: last.node_id,
-                epoch: last.epoch,
-            });
-        }
-        let may_run: Vec<i32> = known
-            .replicas
-            .iter()
-            .copied()
-            .filter(|id| *id != own && !is_out(*id))
-            .collect();
-        let unheard: Vec<i32> = may_run.iter().copied().filter(|id| !self.lives(*id)).collect();
-        if unheard.is_empty() || 2 * may_run.len() <= known.replicas.len() {
-            return None;
-        }
-        let turn = (self.ground.clock.monotonic_ms() / NAMED_MS) as usize;
-        let node_id = unheard[turn % unheard.len()];
-        Some(Leader {
+        let (own, now_ms) = (self.meta.node_id, self.ground.clock.monotonic_ms());
+        let named = |node_id| Leader {
             node_id,
             epoch: last.epoch,
-        })
+        };
+        let said = Some(last.node_id).filter(|id| *id != own && !last.in_sync.is_empty());
+        if said.is_some_and(|id| self.sessions.was_heard(id, TRUSTED_MS, now_ms) && !self.sessions.has_died(id)) {
+            return said.map(named);
+        }
+        let others = known.replicas.iter().filter(|id| **id != own);
+        let others: Vec<_> = others.map(|id| (*id, self.other(*id, group, known))).collect();
+        let turns = turns(said, &others, known.replicas.len());
+        let turn = (now_ms / NAMED_MS) as usize % turns.len().max(1);
+        turns.get(turn).copied().map(named)
+    }
+
+    fn other(&self, id: i32, group: GroupId, known: &Partition) -> Other {
+        // Without a controller the image may be old.
+        let is_fenced = || {
+            self.living_leader(self.held.metadata.id).is_some() && self.image().broker(id).is_none_or(|it| it.fenced)
+        };
+        let is_stranded = || known.member(id).is_none_or(|it| self.strand.of(group, it).is_some());
+        match self.lives(id) {
+            _ if self.sessions.has_died(id) => Other::Dead,
+            true if is_stranded() => Other::Stranded,
+            true => Other::Content,
+            false if is_fenced() => Other::Fenced,
+            false => Other::Silent,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Other::*;
+    use super::*;
+
+    #[test]
+    fn all_are_named_that_may_lead() {
+        // As node 1 sees nodes 2 and 3.
+        let named = |said, two, three| turns(said, &[(2, two), (3, three)], 3);
+        assert_eq!(named(Some(2), Silent, Silent), [2, 3]);
+        assert_eq!(named(None, Silent, Silent), [2, 3]);
+        assert_eq!(named(Some(3), Content, Silent), [3]);
+        assert_eq!(named(None, Content, Fenced), [3], "node 2 follows somebody");
+        let five = [(2, Silent), (3, Silent), (4, Silent), (5, Stranded)];
+        assert_eq!(turns(Some(3), &five, 5), [3, 2, 3, 4]);
+    }
+
+    #[test]
+    fn nobody_is_named_where_nobody_can_lead() {
+        for (two, three) in [(Dead, Silent), (Fenced, Fenced), (Stranded, Fenced), (Content, Dead)] {
+            let said = Some(3).filter(|_| three != Silent);
+            assert_eq!(turns(said, &[(2, two), (3, three)], 3), [0; 0], "{two:?} {three:?}");
+        }
     }
 }
