@@ -113,7 +113,8 @@ impl GroupState {
         let Some((&first, anchor)) = self.anchors.first_key_value() else {
             return;
         };
-        if self.epochs.is_empty() && self.entries.first().is_none_or(|entry| entry.index > 1) {
+        // The entry that began the term in force there has expired, or was never here: files have taken its place.
+        if self.entries.first().is_none_or(|entry| entry.index > 1) {
             self.push_epoch(EpochStart {
                 term: anchor.term_before,
                 start: first,

@@ -589,7 +589,14 @@ fn the_terms_of_cleaned_segments_go_with_the_last_of_them() {
     append(vec![entry(152, 2, 150), anchor(200, 202, 2)]);
     append(vec![Record::AnchorsDropped { below: 200 }]);
     append(vec![entry(253, 3, 250), anchor(300, 304, 3), cleaned(200, 300)]);
-    let epochs = journal.group(group(1)).unwrap().epochs;
-    let found: Vec<_> = epochs.iter().map(|epoch| (epoch.term, epoch.start)).collect();
-    assert_eq!(found, [(2, 200), (3, 250)]);
+    let found = || -> Vec<_> {
+        let epochs = journal.group(group(1)).unwrap().epochs;
+        epochs.iter().map(|epoch| (epoch.term, epoch.start)).collect()
+    };
+    assert_eq!(found(), [(2, 200), (3, 250)]);
+    // Files end where term 5 begins, and the cleaner passes that place.
+    let before = Record::Epoch(EpochStart { term: 4, start: 0 });
+    append(vec![Record::GroupRemoved, before, cleaned(0, 400), anchor(400, 406, 5)]);
+    append(vec![anchor(500, 506, 5), cleaned(0, 500)]);
+    assert_eq!(found(), [(4, 0), (5, 400)]);
 }
