@@ -38,6 +38,8 @@ pub enum Bug {
     RefusalTakenForDamage,
     /// Who waits for a batch is told once the watermark has passed its offset, whoever's batch stands there.
     WaiterByOffset,
+    /// The same of a block of producer ids, and of all else in the metadata.
+    IdBlockByOffset,
     /// A voter answers before its vote is synced.
     VoteBeforeSync,
     /// A replica that journals a membership change does not journal that the one before is committed.
@@ -54,6 +56,8 @@ pub enum Bug {
     MemberIdReused,
     /// Files that take the place of a replica's log count before they are synced.
     InstallBeforeSync,
+    /// What has come of a transfer that broke off takes that place.
+    PartialInstall,
     /// A replica forgets its vote with the log that files take the place of.
     InstallDropsVote,
     /// A node makes and removes replicas before its journal has that the metadata which says so is committed.

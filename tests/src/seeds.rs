@@ -82,6 +82,10 @@ pub fn catch(
     }
     for seed in seeds {
         if let Err(violation) = run(seed, false) {
+            plant(None);
+            if let Err(violation) = run(seed, false) {
+                panic!("without {bug:?} it fails, too: {violation}");
+            }
             eprintln!("{bug:?} is caught by seed {seed}: {violation}");
             return;
         }

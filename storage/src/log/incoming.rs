@@ -233,7 +233,7 @@ impl IncomingLog {
     /// durable.
     pub fn finish(self, end: i64) -> Result<Vec<CleanedSegment>, IncomingError> {
         let is_whole = self.current.is_none() && self.segments.last().is_none_or(|last| last.end_offset == end);
-        if !is_whole {
+        if !is_whole && !is_planted(Bug::PartialInstall) {
             return Err(wrong("too few segments"));
         }
         let others = [

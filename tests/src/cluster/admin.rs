@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::fragile::{FRAGILE, Fragile};
 use super::world::{Event, World};
-use crate::simulation::Broken;
+use crate::simulation::{Broken, Random};
 
 const CLUSTER: &str = "simulated-cluster";
 /// The topics that stay, and how many partitions each has.
@@ -62,6 +62,14 @@ impl World {
                 // Who runs it starts it again.
                 self.report.outcome("starts that the disk refused");
                 self.member_mut(id).kill(false);
+                self.at(self.now + 300, Event::Start(id));
+                Ok(())
+            }
+            Err(error) if self.weak == Some(id) && error.contains("weir cluster replace") => {
+                // Who runs it does as it says.
+                self.report.outcome("disks replaced for their damaged metadata");
+                let mut random = Random::new(self.random.next());
+                self.member_mut(id).lose_disk(&mut random);
                 self.at(self.now + 300, Event::Start(id));
                 Ok(())
             }

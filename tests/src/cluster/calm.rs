@@ -105,7 +105,7 @@ impl World {
         let can_go =
             |known: &Assignment| !known.is_changing() && (known.replicas.len() >= 3 || !known.replicas.contains(&id));
         let is_spared = self.have_all_disks(&image)
-            && controller.has_metadata_voters()
+            && self.all_know_the_voters()
             && partitions_of(&image).all(|(_, _, known)| can_go(known));
         is_spared.then_some(id)
     }

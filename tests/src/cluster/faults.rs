@@ -91,13 +91,19 @@ impl World {
         let may_go = self.weak.is_none_or(|weak| weak == id)
             && self.have_all_disks(&image)
             && image.topic_count() > 0
-            && controller.has_metadata_voters()
+            && self.all_know_the_voters()
             && partitions_of(&image).all(|(topic, _, known)| topic == FRAGILE || is_whole(known));
         drop(image);
         if may_go {
             let mut random = Random::new(self.random.next());
             self.stop(id, "lost its disk", |member, _| member.lose_disk(&mut random));
         }
+    }
+
+    /// Whether the metadata has its voters, as each node knows that runs: until then none says that it is ready.
+    pub(super) fn all_know_the_voters(&self) -> bool {
+        let mut nodes = self.members.iter().filter_map(|member| member.node.as_ref());
+        nodes.all(|node| node.has_metadata_voters())
     }
 
     /// Whether the cluster knows the disk that each node has now.

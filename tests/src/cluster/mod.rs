@@ -5,9 +5,10 @@
 //! majority of each partition's replicas keeps its disk, but for one topic that is [`fragile`].
 //!
 //! Checked all along: one leader in a term; what one node shows as committed at an offset, all do; what was acknowledged stays,
-//! once. When the faults are over, all take batches again, and become equal.
+//! once; no producer id is given twice. When the faults are over, all take batches again, and become equal.
 
 mod admin;
+mod answers;
 mod calm;
 mod check;
 mod damage;

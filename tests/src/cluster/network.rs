@@ -1,5 +1,6 @@
 //! What nodes send each other, and who is connected to whom.
 
+use consensus::PeerMessage;
 use node::peers::Frame;
 
 use super::link::{Parcel, frames};
@@ -8,6 +9,8 @@ use crate::simulation::Broken;
 
 /// A connection whose bytes are not acknowledged for so long is given up.
 const UNACKNOWLEDGED_MS: u64 = 3_000;
+/// A message with fewer is never shortened.
+const MANY_ENTRIES: u64 = 10;
 
 impl World {
     pub(super) fn send_all(&mut self) {
@@ -54,13 +57,26 @@ impl World {
             return Ok(());
         }
         let Parcel { from, to, bytes, .. } = parcel;
-        let frames: Vec<_> = frames(bytes).collect();
-        for frame in &frames {
+        let mut frames: Vec<_> = frames(bytes).collect();
+        for frame in &mut frames {
             if let Frame::Raft(group, message) = frame {
                 self.promises.hear(*group, message);
+                self.shorten(message);
             }
         }
         self.with_node(to, |node| node.receive_all(from, frames.into_iter()))
+    }
+
+    /// Logs are so small here that one message takes all that a replica lacks. This makes it the first of several, whose others are lost.
+    fn shorten(&mut self, PeerMessage { message, .. }: &mut PeerMessage) {
+        let count = message.entries.len() as u64;
+        if count < MANY_ENTRIES || !self.random.percent(40) {
+            return;
+        }
+        self.report.fault("a catch-up in several messages");
+        // Batches that no entry names are passed over.
+        let kept = self.random.between(1, count - 1) as usize;
+        message.entries.truncate(kept);
     }
 
     /// Makes the connections that can be made, and ends those that are given up.

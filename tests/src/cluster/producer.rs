@@ -1,25 +1,15 @@
 //! Producers: one batch at a time each, sent again to whoever leads until it is acknowledged.
 
-use std::sync::Arc;
-
-use consensus::{Append, AppendError, BatchEnd, Fate};
-use node::Partition;
+use consensus::{Append, AppendError, Fate};
 use storage::compression::Codec;
 use storage::log::LogError;
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 use uuid::Uuid;
 
+use super::answers::{Asked, Waiting};
+use super::fragile::FRAGILE;
 use super::world::World;
 use crate::simulation::{Broken, Random};
-
-/// A batch that is in a leader's log, and not yet acknowledged.
-struct Waiting {
-    node: i32,
-    life: u64,
-    partition: Arc<Partition>,
-    base_offset: i64,
-    end: BatchEnd,
-}
 
 /// Who writes to one partition of one topic.
 pub(super) struct Producer {
@@ -78,23 +68,24 @@ impl World {
     }
 
     fn step_producer(&mut self, producer: &mut Producer) -> Result<&'static str, Broken> {
-        if let Some(waiting) = &producer.waiting {
-            let is_there = self.member(waiting.node).life == waiting.life && self.member(waiting.node).is_up();
-            let fate = is_there.then(|| waiting.partition.fate(waiting.end));
+        if let Some(waiting) = producer.waiting.take() {
+            let fate = self.fate(&waiting);
             if fate == Some(Fate::Committed) {
                 let batch = producer.batch.take().expect("one is waiting");
-                let (group, base_offset) = (self.history.line_of(&waiting.partition), waiting.base_offset);
                 producer.sequence += batch.header.record_count;
                 producer.acknowledged += 1;
-                producer.waiting = None;
-                self.history.acknowledge(group, base_offset, batch.header.crc)?;
+                self.answer(&waiting)?;
                 return Ok("acknowledged");
             }
-            let leads = is_there && waiting.partition.leader_epoch() == Some(waiting.end.epoch);
+            let leads = waiting.partition.leader_epoch() == Some(waiting.end.epoch);
             if fate == Some(Fate::Open) && (leads || self.random.percent(95)) {
+                producer.waiting = Some(waiting);
                 return Ok("waits");
             }
-            producer.waiting = None;
+            // It goes on elsewhere, and the answer may still come.
+            if producer.topic != FRAGILE {
+                self.answers.waiting.push(waiting);
+            }
             if producer.id < 0 {
                 // Nobody knows what became of it.
                 producer.batch = None;
@@ -110,7 +101,7 @@ impl World {
         if partition.id.topic_id > producer.topic_id {
             (producer.topic_id, producer.batch, producer.sequence) = (partition.id.topic_id, None, 0);
         }
-        if producer.topic == super::fragile::FRAGILE {
+        if producer.topic == FRAGILE {
             // Where its epoch has begun is seen before anything is written in it.
             self.with_node(id, |_| ())?;
         }
@@ -144,8 +135,11 @@ impl World {
             node: id,
             life,
             partition,
-            base_offset,
             end: appended.end(),
+            asked: Asked::Batch {
+                base_offset,
+                crc: batch.header.crc,
+            },
         });
         Ok(answer)
     }

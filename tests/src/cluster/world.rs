@@ -7,6 +7,7 @@ use node::{Partition, TroubleKind};
 
 use super::Options;
 use super::admin::{Deletion, PASSING, TOPICS};
+use super::answers::Answers;
 use super::check::History;
 use super::fragile::{FRAGILE, Fragile};
 use super::link::{Link, Parcel};
@@ -50,6 +51,7 @@ pub(super) struct World {
     pub(super) members: Vec<Member>,
     pub(super) links: BTreeMap<(i32, i32), Link>,
     pub(super) producers: Vec<Producer>,
+    pub(super) answers: Answers,
     pub(super) groups: Groups,
     pub(super) history: History,
     pub(super) promises: Promises,
@@ -98,6 +100,7 @@ impl World {
             members: (1..=options.nodes).map(|id| Member::new(id, &mut random)).collect(),
             links: BTreeMap::new(),
             producers,
+            answers: Answers::default(),
             groups: Groups::default(),
             history: History::default(),
             promises: Promises::default(),
@@ -261,6 +264,10 @@ impl World {
                 if self.is_faulty && self.random.percent(10) {
                     self.recover();
                 }
+                if self.is_faulty {
+                    self.ask_for_producer_ids();
+                }
+                self.answer_late()?;
                 // One node after the other.
                 self.check_promises(1 + (self.now / 50 % self.options.nodes as u64) as i32)?;
                 self.check_settled()

@@ -335,9 +335,12 @@ impl Partition {
 
     /// What has become of a batch.
     pub fn fate(&self, end: BatchEnd) -> Fate {
-        match is_planted(Bug::AckBeforeSync) {
-            true => Fate::Committed,
-            false => end.fate(&self.reader),
+        match end.fate(&self.reader) {
+            _ if is_planted(Bug::AckBeforeSync) => Fate::Committed,
+            Fate::Overruled if is_planted(Bug::IdBlockByOffset) && self.id.topic_id == crate::METADATA_TOPIC_ID => {
+                Fate::Committed
+            }
+            fate => fate,
         }
     }
 

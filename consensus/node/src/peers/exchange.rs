@@ -28,6 +28,8 @@ impl Node {
     /// A connection to another node is there: what is to go to it is in the outbox from now on.
     pub fn connect_peer(&self, node_id: i32) -> Arc<Outbox> {
         let outbox = self.peers.connect(node_id);
+        // Before what it leads: the lead of a node that is not heard counts for nothing.
+        outbox.push_alive(*self.metadata.applied().borrow());
         self.tell_all.0.store(true, Ordering::Release);
         outbox
     }

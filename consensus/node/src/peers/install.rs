@@ -12,6 +12,7 @@ use parking_lot::{Condvar, Mutex};
 use storage::disk::{NoRoom, read_exact_at};
 use storage::journal::{CleanedSegment, GroupId};
 use storage::log::{Beginning, IncomingError, IncomingLog, LogError, Outline, install_dir};
+use storage::planted::{Bug, is_planted};
 
 use super::Manifest;
 use crate::partition::Partition;
@@ -211,6 +212,7 @@ impl Node {
         for segment in manifest.segments.iter().copied().enumerate() {
             match self.transfer_segment(partition, &mut incoming, segment, source, bytes) {
                 Ok(()) => {}
+                Err(InstallError::BrokeOff(_)) if is_planted(Bug::PartialInstall) => break,
                 Err(error @ InstallError::BrokeOff(_)) => return incoming.pause().map_err(Into::into).and(Err(error)),
                 Err(error) => {
                     if matches!(error, InstallError::Refused(IncomingError::Wrong(_))) {
