@@ -164,7 +164,9 @@ fn a_node_is_drained_and_another_one_replaced() {
             .contains("stop it first")
     );
     kill_process(demo.process_of(3), Signal::KILL).unwrap();
-    std::fs::remove_dir_all(demo.data.path().join("3/data")).unwrap();
+    // It may still be renaming something.
+    let data = demo.data.path().join("3/data");
+    assert!((0..100).any(|_| std::fs::remove_dir_all(&data).is_ok()));
     let begun = Instant::now();
     while demo.say(&["cluster", "replace", "3", "--yes"]).code != Some(0) {
         assert!(begun.elapsed() < PATIENCE, "it is not given up");

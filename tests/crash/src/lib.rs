@@ -13,6 +13,7 @@ pub mod broker_process;
 pub mod check;
 pub mod client;
 pub mod cluster;
+pub mod ending;
 pub mod ledger;
 pub mod load;
 pub mod payload;

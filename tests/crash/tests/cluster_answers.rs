@@ -1,6 +1,7 @@
 //! What Kafka's clients and tools expect of several brokers, asked of real processes: who leads, who is in sync, and what is answered
 //! while some are away.
 
+use std::collections::BTreeSet;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -63,13 +64,15 @@ fn await_in_sync(cluster: &Cluster, at: i32, count: usize) -> MetadataResponsePa
     topic.partitions[0].clone()
 }
 
-/// The leader of the topic's partition, once that says so itself and all replicas are in sync.
+/// The leader of the topic's partition, once that says so itself, all replicas are in sync, and a majority confirms it.
 fn await_leader(cluster: &Cluster) -> i32 {
     let begun = Instant::now();
     loop {
         let leader = await_in_sync(cluster, 1, 3).leader_id;
         let own = cluster.describe(leader.0, TOPIC).partitions[0].clone();
-        if own.leader_id == leader && own.isr_nodes.len() == 3 {
+        // Only then is an offset beyond the end said to be out of range.
+        let is_confirmed = || fetch(cluster, leader.0, 1 << 40, "").0.error_code == 1;
+        if own.leader_id == leader && own.isr_nodes.len() == 3 && is_confirmed() {
             return leader.0;
         }
         assert!(
@@ -138,13 +141,11 @@ fn who_asks_the_wrong_broker_is_told_the_leader() {
     for replicas in [3, 1] {
         create(&cluster, TOPIC, 1, replicas, &[]);
         let partition = await_in_sync(&cluster, 1, replicas as usize);
-        let leader = partition.leader_id.0;
+        let (leader, id) = (partition.leader_id.0, cluster.describe(1, TOPIC).topic_id);
         for other in (1..=3).filter(|id| *id != leader) {
             cluster.await_topic(other, TOPIC, "all know the leader", |topic| {
-                topic
-                    .partitions
-                    .first()
-                    .is_some_and(|known| known.leader_id.0 == leader)
+                let first = topic.partitions.first();
+                topic.topic_id == id && first.is_some_and(|known| known.leader_id.0 == leader)
             });
             let answer = produce(&mut cluster.connect(other), 0, 1_000);
             let hint = &answer.responses[0].partition_responses[0].current_leader;
@@ -189,7 +190,7 @@ fn set(cluster: &Cluster, at: i32, setting: &str, value: &str) {
 fn acks_all_needs_as_many_replicas_as_are_asked_for() {
     let mut cluster = Cluster::start(3, plain);
     create(&cluster, TOPIC, 1, 3, &[("min.insync.replicas", "3")]);
-    let leader = await_in_sync(&cluster, 1, 3).leader_id.0;
+    let leader = await_leader(&cluster);
     let mut connection = cluster.connect(leader);
     assert_eq!(code_of(&produce(&mut connection, 0, 10_000)), 0);
 
@@ -240,6 +241,7 @@ fn the_lead_goes_to_the_preferred_replica_when_somebody_asks() {
     const UNCLEAN: i8 = 1;
     let mut cluster = Cluster::start(3, plain);
     create(&cluster, TOPIC, 1, 3, &[]);
+    cluster.await_whole();
     let first = await_in_sync(&cluster, 1, 3).replica_nodes[0].0;
     let others: Vec<i32> = (1..=3).filter(|id| *id != first).collect();
     cluster.kill(first);
@@ -290,9 +292,10 @@ fn replicas_are_spread_over_racks_and_read_in_their_own() {
     let follower = replicas.iter().find(|id| id.0 != leader).expect("there are two").0;
     let rack = |id: i32| if id <= 2 { "a" } else { "b" };
     let mut connection = cluster.connect(leader);
-    connection
-        .produce(TOPIC, 0, batch(0), Acks::All)
-        .expect("it takes batches");
+    cluster.await_that("it takes batches", || {
+        let produced = connection.produce(TOPIC, 0, batch(0), Acks::All);
+        produced.map_err(|error| error.to_string())
+    });
     // Who is in the leader's rack, or in none, stays there.
     for near in [rack(leader), "", "c"] {
         let (data, _) = fetch(&cluster, leader, 0, near);
@@ -333,13 +336,9 @@ fn replicas_are_spread_over_racks_and_read_in_their_own() {
         let members = quorum.current_voters.iter().chain(&quorum.observers);
         let has_all = members
             .clone()
-            .all(|member| member.log_end_offset >= quorum.high_watermark);
+            .all(|member| member.log_end_offset >= quorum.high_watermark && member.last_caught_up_timestamp > 0);
         if (quorum.current_voters.len(), quorum.observers.len()) == (3, 1) && has_all {
-            assert!(
-                members
-                    .clone()
-                    .all(|it| !it.replica_directory_id.is_nil() && it.last_caught_up_timestamp > 0)
-            );
+            assert!(members.clone().all(|it| !it.replica_directory_id.is_nil()));
             assert_eq!(answer.nodes.len(), 3);
             break;
         }
@@ -391,7 +390,6 @@ fn who_may_have_been_deposed_answers_nothing_that_could_be_old() {
 
     // Nor does a leader that nobody confirms send a consumer back, who may have been further at the next one.
     let leader = await_leader(&cluster);
-    assert_eq!(fetch(&cluster, leader, 50, "").0.error_code, 1);
     others(leader).for_each(|id| cluster.pause(id));
     assert_eq!(fetch(&cluster, leader, 50, "").0.error_code, 6);
     others(leader).for_each(|id| cluster.resume(id));
@@ -451,4 +449,73 @@ fn a_broker_that_hears_no_other_sends_clients_to_them() {
     cluster.resume(2);
     cluster.resume(3);
     cluster.stop();
+}
+
+#[test]
+fn the_next_leader_knows_a_repeat_of_a_batch_before_the_last_five() {
+    let mut cluster = Cluster::start(3, plain);
+    create(&cluster, TOPIC, 1, 3, &[]);
+    let identity = cluster.identity();
+    // The offset that it gets, or the error.
+    let send = |cluster: &Cluster, sequence: i32| {
+        let batch = payload::batch(
+            0,
+            sequence as u64,
+            1,
+            Some((identity, sequence)),
+            Codec::None,
+            TIMESTAMP,
+        );
+        cluster.await_that("a leader answers", || {
+            let mut told = cluster.running().into_iter().map(|id| {
+                match cluster.connect(id).produce(TOPIC, 0, batch.clone(), Acks::All) {
+                    Ok(offset) => Some(Ok(offset)),
+                    Err(ClientError::Refused {
+                        code: code @ 45..=46, ..
+                    }) => Some(Err(code)),
+                    Err(_) => None,
+                }
+            });
+            told.find_map(|told| told).ok_or_else(|| "none leads".to_owned())
+        })
+    };
+    // It begins with 1, as where its first batch was lost on the way.
+    for sequence in 1..=8 {
+        assert_eq!(send(&cluster, sequence), Ok(i64::from(sequence) - 1));
+    }
+    cluster.kill(await_leader(&cluster));
+    let told = [0, 1, 3, 4, 10, 9].map(|sequence| send(&cluster, sequence));
+    assert_eq!(told, [Err(45), Err(46), Err(46), Ok(3), Err(45), Ok(8)]);
+}
+
+/// Clients that always ask the same broker would stay with a node that has long been succeeded.
+#[test]
+fn who_hears_nobody_names_in_turns_all_that_may_lead() {
+    let cluster = Cluster::start(3, plain);
+    create(&cluster, TOPIC, 1, 3, &[]);
+    let coordinator = |at: i32| {
+        let found = cluster.connect(at).find_coordinator("readers");
+        let (_, port) = found.map_err(|error| error.to_string())?;
+        let is_there = |id: &i32| i32::from(cluster.address(*id).port()) == port;
+        Ok((1..=3).find(is_there).expect("it is one of them"))
+    };
+    cluster.await_that("there is a coordinator", || coordinator(1));
+    cluster.await_whole();
+    let busy = [
+        await_leader(&cluster),
+        cluster.await_that("it stays", || coordinator(1)),
+    ];
+    let (alone, others): (Vec<i32>, Vec<i32>) = {
+        let idle = (1..=3).find(|id| !busy.contains(id));
+        (1..=3).partition(|id| Some(*id) == idle)
+    };
+    others.iter().for_each(|id| cluster.pause(*id));
+    let mut named = BTreeSet::new();
+    cluster.await_that("each is named as leader and as coordinator", || {
+        named.insert(("leader", cluster.describe(alone[0], TOPIC).partitions[0].leader_id.0));
+        named.insert(("coordinator", coordinator(alone[0])?));
+        let is_named = |id: &i32| named.contains(&("leader", *id)) && named.contains(&("coordinator", *id));
+        others.iter().all(is_named).then_some(()).ok_or(format!("{named:?}"))
+    });
+    others.iter().for_each(|id| cluster.resume(*id));
 }

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use crash_tests::client::{Acks, ClientError, Connection, ProducerIdentity};
 use crash_tests::cluster::{Addresses, Cluster, PATIENCE, create_topic, hurried};
+use crash_tests::ending::Ending;
 use crash_tests::payload;
 use crash_tests::summary::{Durations, from_env, say};
 use kafka_protocol::messages::DeleteRecordsRequest;
@@ -110,14 +111,13 @@ fn write(
     (acknowledged, longest)
 }
 
-/// Reads a partition from its beginning, which it returns, and compares it with what was answered.
-fn check(addresses: &Addresses, partition: i32, acknowledged: &[Acknowledged]) -> i64 {
-    let mut connection = leader(addresses, partition).expect("it has a leader");
+/// Where a partition begins, and the offset of each record from there on.
+fn read(connection: &mut Connection, partition: i32) -> Result<(i64, BTreeMap<u64, i64>), ClientError> {
     let mut found = BTreeMap::new();
-    let beginning = connection.list_offset(TOPIC, partition, -2).expect("it begins");
+    let beginning = connection.list_offset(TOPIC, partition, -2)?;
     let mut next = beginning;
     loop {
-        let fetched = connection.fetch(TOPIC, partition, next, 100).expect("it is read");
+        let fetched = connection.fetch(TOPIC, partition, next, 100)?;
         for record in fetched
             .batches
             .iter()
@@ -131,9 +131,24 @@ fn check(addresses: &Addresses, partition: i32, acknowledged: &[Acknowledged]) -
                 "record {sequence} of {partition} is there twice"
             );
         }
-        let Some(last) = fetched.batches.last() else { break };
+        let Some(last) = fetched.batches.last() else {
+            return Ok((beginning, found));
+        };
         next = last.header.next_offset();
     }
+}
+
+/// Reads a partition from its beginning, which it returns, and compares it with what was answered.
+fn check(addresses: &Addresses, partition: i32, acknowledged: &[Acknowledged]) -> i64 {
+    let begun = Instant::now();
+    // Meanwhile the lead may go back, and retention may move the beginning.
+    let (beginning, found) = loop {
+        match leader(addresses, partition).map(|mut leader| read(&mut leader, partition)) {
+            Some(Ok(read)) => break read,
+            other => assert!(begun.elapsed() < PATIENCE, "{partition} is not read: {other:?}"),
+        }
+        sleep(Duration::from_millis(50));
+    };
     for Acknowledged { offset, first, count } in acknowledged.iter().filter(|it| it.offset >= beginning) {
         for (place, sequence) in (*first..first + u64::from(*count)).enumerate() {
             let at = found.get(&sequence).copied();
@@ -164,6 +179,7 @@ fn nothing_that_was_answered_is_lost_when_leaders_are_killed() {
     let ends = AtomicBool::new(false);
     let (mut failovers, mut written) = (Durations::default(), 0);
     scope(|scope| {
+        let _ending = Ending(&ends);
         let writers: Vec<_> = (0..PARTITIONS)
             .map(|partition| {
                 let (addresses, identity, ends) = (cluster.addresses.clone(), cluster.identity(), &ends);
@@ -279,7 +295,8 @@ fn a_broker_that_was_away_for_longer_than_the_log_goes_back_takes_over_files() {
 #[test]
 fn deleted_records_stay_deleted_under_the_next_leader() {
     const TRIES: i64 = 3;
-    let mut cluster = Cluster::start(NODES, hurried);
+    // Who leads stays, until it is killed.
+    let mut cluster = Cluster::start(NODES, |_| vec![("auto.leader.rebalance.enable", "false".to_owned())]);
     create_topic(cluster.any(), TOPIC, (PARTITIONS, 3), &[]);
     let identity = cluster.identity();
     for first in 0..TRIES * 10 {
@@ -291,8 +308,8 @@ fn deleted_records_stay_deleted_under_the_next_leader() {
             Codec::None,
             now_ms(),
         );
-        let mut leader = await_leader(&cluster.addresses);
-        leader.produce(TOPIC, 0, batch, Acks::All).unwrap();
+        let produce = |broker: &mut Connection| broker.produce(TOPIC, 0, batch.clone(), Acks::All);
+        cluster.connect_all().ask(produce).unwrap();
     }
     for number in 1..=TRIES {
         let offset = number * 10;

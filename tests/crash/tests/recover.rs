@@ -123,6 +123,7 @@ fn one_node_of_three_is_left_and_the_cluster_is_made_of_it_again() {
 fn a_node_that_was_given_up_for_lost_comes_back_and_keeps_its_log_aside() {
     let mut cluster = Cluster::start(3, hurried);
     create_topic(cluster.any(), "pair", (1, 2), &[]);
+    await_whole(&cluster);
     weir(&cluster, "produce pair", "a\n").unwrap();
     await_whole(&cluster);
     let refused = weir(&cluster, "cluster recover other --accept-loss", "").unwrap_err();

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use crash_tests::client::Connection;
 use crash_tests::cluster::{Addresses, Cluster, PATIENCE, create_topic, hurried};
+use crash_tests::ending::Ending;
 use crash_tests::summary::{Durations, from_env, say};
 use rand::RngExt;
 
@@ -272,6 +273,7 @@ fn rows_are_written_and_read_through_all_nodes_while_leaders_are_killed() {
     let (mut reads, mut counts) = (0, Vec::new());
     let addresses = cluster.addresses.clone();
     scope(|scope| {
+        let _ending = Ending(&ends);
         let (ends, rows, addresses) = (&ends, &rows, &addresses);
         let writers: Vec<_> = rows
             .iter()

@@ -7,6 +7,7 @@ use std::thread::{scope, sleep};
 use std::time::Duration;
 
 use crash_tests::cluster::{Addresses, Cluster, create_topic, hurried};
+use crash_tests::ending::Ending;
 use crash_tests::summary::{from_env, say};
 use rand::RngExt;
 
@@ -33,15 +34,6 @@ struct Transfer {
     receipt: String,
     /// `None`: nobody knows.
     is_done: Option<bool>,
-}
-
-/// Ends the clients, also where the test fails.
-struct Ending<'e>(&'e AtomicBool);
-
-impl Drop for Ending<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
 }
 
 impl Client {
