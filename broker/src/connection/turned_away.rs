@@ -92,7 +92,9 @@ impl TurnedAway {
 
     /// Notes the error code that a batch has got for itself.
     pub(crate) fn note(&self, topic: &ProduceTopic, produced: &ProducePartition, code: i16) {
-        let error = ResponseError::try_from_code(code).filter(ResponseError::is_retriable);
+        // A corrupt batch says nothing of the moment, and librdkafka does not send it again.
+        let passes = |error: &ResponseError| error.is_retriable() && *error != ResponseError::CorruptMessage;
+        let error = ResponseError::try_from_code(code).filter(passes);
         let mut all = self.notes();
         if error.is_none() && all.is_none() {
             return;
@@ -175,6 +177,13 @@ mod tests {
         note(&turned, 0, 5, 0);
         assert_eq!(told(&turned, 0, 6), 0);
         assert!(turned.notes().is_none());
+    }
+
+    #[test]
+    fn what_is_wrong_with_a_batch_is_not_told_to_the_next() {
+        let turned = TurnedAway::default();
+        note(&turned, 0, 0, ResponseError::CorruptMessage.code());
+        assert_eq!(told(&turned, 0, 1), 0);
     }
 
     #[test]

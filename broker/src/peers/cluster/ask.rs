@@ -175,11 +175,11 @@ impl Cluster {
     /// Has the node that decides on the metadata change a topic, which may be this one. The next request of who has asked for that may be
     /// answered by any node, so it is answered once the change is in force on all.
     pub(in crate::peers) async fn change_table(self: &Arc<Self>, topic: &str, change: &Definition) -> Result<bool> {
-        let reason = "no node of the cluster decides on topics for now: a majority of those that do has to run";
-        let (begun, undecided) = (Instant::now(), || Error::Unavailable(reason.to_owned()));
+        let begun = Instant::now();
         // One at a time, for each takes threads and connections: all first writes to a table ask for the same.
         let turn = tokio::time::timeout(CHANGED_WITHIN, self.changing_tables.lock()).await;
-        let _turn = turn.map_err(|_| undecided())?;
+        let _turn = turn
+            .map_err(|_| Error::Unavailable("earlier changes of tables wait for other nodes: try again".to_owned()))?;
         let question = Arc::new(Question::Table {
             topic: topic.to_owned(),
             change: TableChange::of(change),
@@ -207,7 +207,8 @@ impl Cluster {
             }
             // It can be asked for twice. A controller is being elected, most likely.
             if begun.elapsed() >= CHANGED_WITHIN {
-                return Err(undecided());
+                let reason = "no node of the cluster decides on topics for now: a majority of those that do has to run";
+                return Err(Error::Unavailable(reason.to_owned()));
             }
             tokio::time::sleep(AGAIN).await;
         };

@@ -52,7 +52,10 @@ impl Node {
             epoch: last.epoch,
         };
         let said = Some(last.node_id).filter(|id| *id != own && !last.in_sync.is_empty());
-        if said.is_some_and(|id| self.sessions.was_heard(id, TRUSTED_MS, now_ms) && !self.sessions.has_died(id)) {
+        // If it is heard and leads still, the replica here follows it.
+        let has_left = |id| self.lives(id) && known.replicas.contains(&own);
+        let is_trusted = |id| self.sessions.was_heard(id, TRUSTED_MS, now_ms) && !self.sessions.has_died(id);
+        if said.is_some_and(|id| is_trusted(id) && !has_left(id)) {
             return said.map(named);
         }
         let others = known.replicas.iter().filter(|id| **id != own);
@@ -90,6 +93,7 @@ mod tests {
         assert_eq!(named(Some(2), Silent, Silent), [2, 3]);
         assert_eq!(named(None, Silent, Silent), [2, 3]);
         assert_eq!(named(Some(3), Content, Silent), [3]);
+        assert_eq!(named(Some(2), Content, Silent), [2, 3], "node 2 may have handed over");
         assert_eq!(named(None, Content, Fenced), [3], "node 2 follows somebody");
         let five = [(2, Silent), (3, Silent), (4, Silent), (5, Stranded)];
         assert_eq!(turns(Some(3), &five, 5), [3, 2, 3, 4]);
