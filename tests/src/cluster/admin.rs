@@ -244,7 +244,11 @@ impl World {
         while target.len() < count {
             target.push(nodes.swap_remove(self.random.below(nodes.len() as u64) as usize));
         }
-        self.reassign_to(topic, index, &target);
+        // Of fewer than three none can be spared, and a leader may not have noticed yet that a disk has just been lost.
+        let is_lost = |id: &i32| self.member(*id).lost_disks > 0 && !self.member(*id).is_settled();
+        if count == REPLICAS || !target.iter().any(is_lost) {
+            self.reassign_to(topic, index, &target);
+        }
     }
 
     /// Drains the metadata's vote from some node, or lets it have that again.
