@@ -43,6 +43,17 @@ pub(super) enum Question {
     Table { topic: String, change: TableChange },
     /// To answer once it has applied the metadata below this offset.
     Applied { until: i64 },
+    /// What a third node leads, which who asks does not hear.
+    LedBy { node_id: i32 },
+}
+
+/// A partition that a node leads: see [`Led`](node::peers::Led).
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Lead {
+    pub(super) partition: (Uuid, i32),
+    pub(super) epoch: i32,
+    pub(super) in_sync: Box<[i32]>,
+    pub(super) indispensable: Box<[i32]>,
 }
 
 /// What is made of such a topic, as its settings say it.
@@ -84,6 +95,8 @@ pub(super) enum Answer {
     /// It is done, and stands in the metadata below this offset. The answer to a request follows; to [`Question::Table`] it is a byte, and 0
     /// where there was no such index.
     Done { applied: i64 },
+    /// That node is heard here, and leads these.
+    Leads(Vec<Lead>),
     /// Another node decides, this one if it is known.
     NotController { controller: Option<i32> },
     /// It cannot be, and will not be.

@@ -2,6 +2,7 @@
 
 mod answer;
 mod ask;
+mod hearsay;
 mod join;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -224,6 +225,9 @@ impl Cluster {
         };
         let thread = Builder::new().name("weir-nodes".to_owned());
         thread.spawn(look_for_others).map_err(ClusterError::Threads)?;
+        let (cluster, thread) = (self.clone(), Builder::new().name("weir-hearsay".to_owned()));
+        let ask_about_unheard = move || cluster.ask_about_unheard();
+        thread.spawn(ask_about_unheard).map_err(ClusterError::Threads)?;
         Ok(())
     }
 

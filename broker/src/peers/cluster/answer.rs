@@ -75,6 +75,7 @@ impl Cluster {
                 let applied = self.node().map_or(0, |node| *node.applied().borrow());
                 Answer::Done { applied }
             }
+            Question::LedBy { node_id } => self.led_by(node_id),
             // Answered where the connection is.
             Question::Files { .. } => Answer::Refused("it is asked for apart".to_owned()),
         };

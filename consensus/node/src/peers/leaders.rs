@@ -76,19 +76,24 @@ impl Leaders {
         self.known.read().get(&group).cloned()
     }
 
-    /// What a node is said to lead, as it would say that it does so no longer.
-    pub(super) fn of_node(&self, node_id: i32) -> Vec<Led> {
+    /// What a node is said to lead.
+    pub(super) fn led_by(&self, node_id: i32) -> Vec<Led> {
         let known = self.known.read();
-        let led = known
+        let its = known
             .iter()
             .filter(|(_, it)| it.node_id == node_id && !it.in_sync.is_empty());
-        let lost = led.map(|(group, known)| Led {
+        let led = its.map(|(group, known)| Led {
             group: *group,
             epoch: known.epoch,
-            in_sync: [].into(),
-            indispensable: [].into(),
+            in_sync: known.in_sync.clone(),
+            indispensable: known.indispensable.clone(),
         });
-        lost.collect()
+        led.collect()
+    }
+
+    /// The same, as it would say that it does so no longer.
+    pub(super) fn of_node(&self, node_id: i32) -> Vec<Led> {
+        self.led_by(node_id).into_iter().map(Led::lost).collect()
     }
 
     /// A node has begun anew: it leads nothing of what it has told.

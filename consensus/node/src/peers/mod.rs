@@ -11,6 +11,7 @@ mod exchange;
 mod frame;
 mod full_disk;
 mod hand_over;
+mod hearsay;
 mod install;
 mod leaders;
 mod manifest;

@@ -9,6 +9,8 @@ use parking_lot::Mutex;
 #[derive(Debug)]
 pub struct Sessions {
     heard: Mutex<BTreeMap<i32, Session>>,
+    /// When a third node has said last that it hears each.
+    vouched: Mutex<BTreeMap<i32, u64>>,
     timeout_ms: AtomicU64,
 }
 
@@ -16,6 +18,7 @@ impl Default for Sessions {
     fn default() -> Self {
         Sessions {
             heard: Mutex::default(),
+            vouched: Mutex::default(),
             timeout_ms: AtomicU64::new(9_000),
         }
     }
@@ -49,6 +52,17 @@ impl Sessions {
             has_died: false,
         };
         self.heard.lock().insert(node_id, session);
+    }
+
+    /// A third node hears this one.
+    pub(super) fn vouch_for(&self, node_id: i32, now_ms: u64) {
+        self.vouched.lock().insert(node_id, now_ms);
+    }
+
+    /// Whether one has said so within this time.
+    pub(super) fn is_vouched_for(&self, node_id: i32, within_ms: u64, now_ms: u64) -> bool {
+        let vouched = self.vouched.lock();
+        vouched.get(&node_id).is_some_and(|at| now_ms < at + within_ms)
     }
 
     /// The process of a node has ended.

@@ -1,0 +1,37 @@
+//! What a node learns from a third one about a node that it does not hear itself. Only clients are sent by it: who may be stopped, replaced
+//! or given up is judged by what is heard at first hand.
+
+use super::Led;
+use crate::Node;
+
+impl Node {
+    /// The other brokers: those that are heard here, and those that are not.
+    pub fn heard_and_unheard(&self) -> (Vec<i32>, Vec<i32>) {
+        let image = self.image();
+        let others = image
+            .brokers()
+            .filter(|it| it.id != self.meta.node_id && it.has_registered());
+        others.map(|it| it.id).partition(|id| self.hears(*id))
+    }
+
+    /// What another node leads, if it is heard here.
+    pub fn led_by(&self, node_id: i32) -> Option<Vec<Led>> {
+        self.hears(node_id).then(|| self.peers.leaders().led_by(node_id))
+    }
+
+    /// A third node hears this one, and has been told that it leads these.
+    pub fn hear_of(&self, node_id: i32, mut led: Vec<Led>) {
+        // What it has said itself meanwhile is newer.
+        if self.hears(node_id) {
+            return;
+        }
+        let image = self.image();
+        led.retain(|it| image.partition(it.group).is_some());
+        self.peers.leaders().told(node_id, led);
+        self.sessions.vouch_for(node_id, self.ground.clock.monotonic_ms());
+    }
+
+    fn hears(&self, node_id: i32) -> bool {
+        self.lives(node_id) && !self.sessions.has_died(node_id)
+    }
+}
