@@ -16,8 +16,8 @@ use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
     ApiKey, CreateTopicsRequest, DescribeQuorumRequest, ElectLeadersRequest, FetchRequest,
-    IncrementalAlterConfigsRequest, ProduceRequest, TopicName, describe_quorum_request, fetch_response,
-    produce_response,
+    IncrementalAlterConfigsRequest, MetadataRequest, ProduceRequest, TopicName, describe_quorum_request,
+    fetch_response, produce_response,
 };
 use kafka_protocol::protocol::StrBytes;
 use storage::compression::Codec;
@@ -518,4 +518,30 @@ fn who_hears_nobody_names_in_turns_all_that_may_lead() {
         others.iter().all(is_named).then_some(()).ok_or(format!("{named:?}"))
     });
     others.iter().for_each(|id| cluster.resume(*id));
+}
+
+#[test]
+fn a_leader_that_is_not_heard_is_known_through_a_third_node() {
+    let mut cluster = Cluster::start(3, plain);
+    create(&cluster, TOPIC, 3, 1, &[]);
+    let metadata = cluster.connect(1).call(&MetadataRequest::default());
+    let witness = metadata.expect("an answer").controller_id.0;
+    let (leader, deaf) = (witness % 3 + 1, (witness + 1) % 3 + 1);
+    // It comes back in a new epoch, and looks for one node where that is not.
+    cluster.kill(leader);
+    let right = cluster.peer_address(deaf);
+    let wrong = format!("{}:{}", right.ip(), right.port() + 1);
+    for (_, value) in &mut cluster.options(leader).settings {
+        *value = value.replace(&right.to_string(), &wrong);
+    }
+    cluster.restart(leader);
+    let epoch_at = |at: i32| {
+        let partitions = cluster.describe(at, TOPIC).partitions;
+        let led = partitions.iter().find(|it| it.leader_id.0 == leader);
+        led.map(|it| it.leader_epoch).ok_or(format!("{partitions:?}"))
+    };
+    cluster.await_that("both say the same", || {
+        let epochs = (epoch_at(leader)?, epoch_at(deaf)?);
+        (epochs.0 == epochs.1).then_some(()).ok_or(format!("{epochs:?}"))
+    });
 }
