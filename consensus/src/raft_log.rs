@@ -187,11 +187,6 @@ impl RaftLog {
         }
     }
 
-    /// The entries that the journal has.
-    pub(crate) fn own_entries(&self) -> impl Iterator<Item = &RaftEntry> {
-        self.own.values()
-    }
-
     pub(crate) fn last(&self) -> u64 {
         self.last_index
     }

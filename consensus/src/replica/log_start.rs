@@ -11,7 +11,6 @@ use storage::planted::{Bug, is_planted};
 
 use super::{Core, Replica, State};
 use crate::error::AppendError;
-use crate::raft_log::RaftLog;
 
 /// What such an entry begins with; an offset follows, i64, big-endian. None is as long as a batch's descriptor.
 const START: u8 = b'S';
@@ -26,10 +25,11 @@ pub(super) struct LogStart {
 }
 
 impl LogStart {
-    /// As the entries say that were applied before.
-    pub(super) fn of(raft_log: &RaftLog, applied: u64) -> Self {
+    /// As the journal's entries say that were applied before. Raft's log may begin behind one of them while older batches are there:
+    /// those that came as files.
+    pub(super) fn of(own: &[RaftEntry], applied: u64) -> Self {
         let is_applied = |own: &&RaftEntry| own.kind == EntryKind::Empty && own.index <= applied;
-        let entries = raft_log.own_entries().filter(is_applied);
+        let entries = own.iter().filter(is_applied);
         let starts = entries.filter_map(|own| decode(&own.payload));
         LogStart {
             wanted: starts.max().unwrap_or(0),
@@ -116,6 +116,18 @@ fn decode(bytes: &[u8]) -> Option<i64> {
 mod tests {
     use super::*;
     use crate::replica::{MembershipChange, membership};
+
+    #[test]
+    fn a_start_finds_what_was_applied_among_all_of_the_journal_s_entries() {
+        let own = [(1, 173), (9, 200)].map(|(index, offset)| RaftEntry {
+            index,
+            term: 1,
+            next_offset: 278,
+            kind: EntryKind::Empty,
+            payload: encode(offset).into(),
+        });
+        assert_eq!([0, 8, 9].map(|it| LogStart::of(&own, it).wanted()), [0, 173, 200]);
+    }
 
     #[test]
     fn no_other_entry_passes_for_a_start() {

@@ -293,7 +293,7 @@ impl Replica {
             return Err(ReplicaError::Damaged(reason));
         }
         raft_log.log.set_high_watermark(visible);
-        let log_start = LogStart::of(&raft_log, applied);
+        let log_start = LogStart::of(&open.state.entries, applied);
         let new_anchors = raft_log
             .anchored()
             .filter(|base| !open.state.anchors.contains_key(base))
