@@ -47,6 +47,9 @@ pub(crate) struct RaftLog {
     ring: VecDeque<Slot>,
     /// The base offset of the segment that has the first entry.
     begin: i64,
+    /// The base offset of the last segment that is to have it, or has. The anchors up to there stay: a start takes all before the
+    /// first entry for committed.
+    pinned: i64,
     first_index: u64,
     term_before: u64,
     last_index: u64,
@@ -136,6 +139,7 @@ impl RaftLog {
             anchors,
             ring: VecDeque::new(),
             begin: start,
+            pinned: start,
             first_index,
             term_before,
             last_index,
@@ -283,8 +287,12 @@ impl RaftLog {
         self.own.insert(own.index, own);
     }
 
+    /// The first batch of a segment follows the entry at `index`.
     pub(crate) fn anchor(&mut self, segment_base: i64, index: u64) {
-        self.anchors.insert(segment_base, index);
+        let anchor = self.anchors.entry(segment_base).or_insert(index);
+        if segment_base > self.pinned {
+            *anchor = index;
+        }
     }
 
     /// The log's end after the entry at `index`.
@@ -361,6 +369,7 @@ impl RaftLog {
     pub(crate) fn cap_anchor(&mut self, base: i64, committed: u64) {
         if let Some(index) = self.anchors.get_mut(&base) {
             *index = (*index).min(committed);
+            self.pinned = self.pinned.max(base);
         }
     }
 

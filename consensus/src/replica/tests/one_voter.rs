@@ -437,3 +437,28 @@ fn segments_are_cleaned_whenever_it_stops() {
     let header = BatchHeader::parse(&slice.read().expect("readable")).expect("a header");
     assert_eq!(header.next_offset(), first, "of one key the last record is left");
 }
+
+/// A start takes all before Raft's first entry for committed, and the entries before a first batch need not be.
+#[test]
+fn raft_begins_where_it_did_when_the_segment_behind_cleaned_ones_gets_its_first_batch() {
+    let disk = new_disk(3);
+    let mut node = open(&disk, StopKind::Clean, Durability::Synced);
+    node.flush();
+    (0..12).for_each(|number| _ = node.append(&format!("{number}, padded so that a segment has few")));
+    node.flush();
+    let rolled = node.replica.expired_before(i64::MAX).expect("a sound replica");
+    assert_eq!((rolled, clean(&mut node, usize::MAX)), (Some(12), Some(())));
+    let first_after_start = |node: &mut Node| {
+        node.mark();
+        node.journal.sync().expect("a sound journal");
+        disk.kill(false);
+        *node = open(&disk, StopKind::Killed, Durability::Synced);
+        node.flush();
+        let first = node.replica.run(|core| Ok(core.node.store().first()));
+        first.expect("a sound replica")
+    };
+    let first = first_after_start(&mut node);
+    node.append("behind the entry that has begun a term");
+    node.flush();
+    assert_eq!(first_after_start(&mut node), first);
+}
