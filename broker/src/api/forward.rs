@@ -109,6 +109,8 @@ impl Api {
                 listener: listener.into(),
                 software: OnceLock::new(),
                 turned_away: Default::default(),
+                taken: Default::default(),
+                astray: Default::default(),
             }),
             received_at: Instant::now(),
         };

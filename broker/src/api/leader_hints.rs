@@ -2,14 +2,18 @@
 //! without asking for metadata first.
 
 use std::collections::BTreeSet;
+use std::time::Instant;
 
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::produce_response::{LeaderIdAndEpoch, NodeEndpoint, ProduceResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use super::{Context, located};
+use crate::connection::ConnectionInfo;
+use node::TopicKey;
 use node::metadata::image::Broker;
 use node::metadata::record::BrokerEndpoint;
+use storage::journal::GroupId;
 
 /// From this version on a producer is told.
 const PRODUCE_FROM: i16 = 10;
@@ -24,20 +28,34 @@ pub(super) fn is_of_leader(error: ResponseError) -> bool {
     )
 }
 
-/// Names the leaders of those partitions of an answer that were produced to at the wrong broker.
-pub(super) fn tell_producer(context: &Context, listener: &str, version: i16, response: &mut ProduceResponse) {
-    if version < PRODUCE_FROM {
-        return;
-    }
+/// Names the leaders of those partitions of an answer that were produced to at the wrong broker, and notes them.
+pub(super) fn tell_producer(
+    context: &Context,
+    connection: &ConnectionInfo,
+    version: i16,
+    response: &mut ProduceResponse,
+) {
+    let (image, now) = (context.node.image(), Instant::now());
     let (locator, mut named) = (context.node.locator(), BTreeSet::new());
     for topic in &mut response.responses {
         let key = located::key(&topic.name, topic.topic_id, version >= PRODUCE_TOPIC_IDS_FROM);
+        let topic_id = match key {
+            TopicKey::Name(name) => image.topic(name).map(|it| it.id),
+            TopicKey::Id(id) => Some(id),
+        };
         for partition in &mut topic.partition_responses {
             let error = ResponseError::try_from_code(partition.error_code);
             if !error.is_some_and(is_of_leader) {
                 continue;
             }
-            if let Some(leader) = locator.find(key, partition.index).leader() {
+            let Some(leader) = locator.find(key, partition.index).leader() else {
+                continue;
+            };
+            if let Some(topic_id) = topic_id {
+                let partition = partition.index;
+                connection.astray.note(GroupId { topic_id, partition }, now);
+            }
+            if version >= PRODUCE_FROM {
                 named.insert(leader.node_id);
                 partition.current_leader = LeaderIdAndEpoch::default()
                     .with_leader_id(leader.node_id.into())
@@ -45,7 +63,7 @@ pub(super) fn tell_producer(context: &Context, listener: &str, version: i16, res
             }
         }
     }
-    response.node_endpoints = endpoints(context, listener, named, |broker, endpoint| {
+    response.node_endpoints = endpoints(context, &connection.listener, named, |broker, endpoint| {
         NodeEndpoint::default()
             .with_node_id(broker.id.into())
             .with_host(StrBytes::from_string(endpoint.host.clone()))

@@ -168,7 +168,7 @@ fn finish(header: RequestHeader, work: Work, timeout_ms: i32) -> Outcome {
         };
     }
     if waiting.is_empty() {
-        return answer(&context, &connection.listener, &header, response);
+        return answer(&context, &connection, &header, response);
     }
     let deadline = Instant::now() + Duration::from_millis(timeout_ms.max(0) as u64);
     Outcome::later(async move {
@@ -202,14 +202,19 @@ fn finish(header: RequestHeader, work: Work, timeout_ms: i32) -> Outcome {
                 Ok(Committed::Unknown) | Err(_) => place.error_code = ResponseError::RequestTimedOut.code(),
             }
         }
-        answer(&context, &connection.listener, &header, response)
+        answer(&context, &connection, &header, response)
     })
 }
 
-fn answer(context: &Context, listener: &str, header: &RequestHeader, mut response: ProduceResponse) -> Outcome {
+fn answer(
+    context: &Context,
+    connection: &ConnectionInfo,
+    header: &RequestHeader,
+    mut response: ProduceResponse,
+) -> Outcome {
     let failed = first_error(&response).is_some();
     if failed {
-        leader_hints::tell_producer(context, listener, header.api_version, &mut response);
+        leader_hints::tell_producer(context, connection, header.api_version, &mut response);
     }
     Response::encode(header, &response)
         .map(|encoded| encoded.failed(failed))
@@ -327,7 +332,7 @@ impl Work {
         None
     }
 
-    /// As [`Work::partition`], unless the batch follows one that was turned away.
+    /// As [`Work::partition`], unless the batch follows one that was turned away, or lost with an earlier lead.
     fn in_order(
         &mut self,
         partition: &Arc<Partition>,
@@ -335,18 +340,35 @@ impl Work {
         produced: &ProducePartition,
         place: Place,
     ) -> Result<PartitionProduceResponse, usize> {
+        let lead = || partition.has_company().then(|| partition.leader_epoch())?;
+        let error_behind = |connection: &ConnectionInfo, leaves_gap: &dyn Fn(i64) -> bool| {
+            let is_lost = |lead| {
+                connection
+                    .taken
+                    .is_behind_lost(partition.id, lead, produced, leaves_gap)
+            };
+            let turned_away = connection.turned_away.error_behind(topic, produced, leaves_gap);
+            turned_away.or_else(|| {
+                lead()
+                    .is_some_and(is_lost)
+                    .then_some(ResponseError::NotLeaderOrFollower)
+            })
+        };
         // Of a producer that it does not know a partition takes any sequence.
         let is_new = |id| partition.with_producers(|known| known.get(id).is_none()) == Some(true);
-        if let Some(error) = self.connection.turned_away.error_behind(topic, produced, is_new) {
+        let lead_before = lead();
+        if let Some(error) = error_behind(&self.connection, &is_new) {
             return Ok(refused(produced.index, error, None));
         }
         let response = self.partition(partition, produced, place)?;
-        let turned_away = &self.connection.turned_away;
         let is_gap = response.error_code == ResponseError::OutOfOrderSequenceNumber.code();
-        if is_gap && let Some(error) = turned_away.error_behind(topic, produced, |_| true) {
+        if is_gap && let Some(error) = error_behind(&self.connection, &|_| true) {
             return Ok(refused(produced.index, error, None));
         }
-        turned_away.note(topic, produced, response.error_code);
+        self.connection.turned_away.note(topic, produced, response.error_code);
+        if let Some(lead) = lead_before.or_else(lead).filter(|_| response.error_code == 0) {
+            self.connection.taken.note(partition.id, lead, produced);
+        }
         Ok(response)
     }
 

@@ -251,6 +251,8 @@ fn connection(listener: &str) -> Arc<ConnectionInfo> {
         listener: listener.into(),
         software: Default::default(),
         turned_away: Default::default(),
+        taken: Default::default(),
+        astray: Default::default(),
     })
 }
 

@@ -3,11 +3,12 @@
 //! Invariant: the epoch of a leader is the Raft term of its group, known before the first batch of that term is written.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use kafka_protocol::messages::ApiKey;
 
 use super::Context;
-use crate::connection::Request;
+use crate::connection::{Astray, Request};
 use crate::controller::describe::{LeaderAndEpoch, PartitionLeaders, View};
 use node::metadata::image::{self, Image, Topic};
 use node::peers::KnownLeader;
@@ -27,6 +28,7 @@ pub(super) fn describe<R>(context: &Context, request: &Request, describe: impl F
         image: &image,
         topics: context.node.topics().load_full(),
         node_id: config.node_id,
+        astray: &request.connection.astray,
     };
     let controller = match context.node.metadata_partition().leader_epoch() {
         Some(_) => Some(config.node_id),
@@ -56,6 +58,7 @@ struct LocalLeaders<'a> {
     image: &'a Image,
     topics: Arc<Topics>,
     node_id: i32,
+    astray: &'a Astray,
 }
 
 impl PartitionLeaders for LocalLeaders<'_> {
@@ -107,11 +110,20 @@ impl PartitionLeaders for LocalLeaders<'_> {
             told = 0;
         }
         leaders.truncate(told);
+        for index in self.astray.take(topic.id, Instant::now()) {
+            if let Some(other) = leaders.get_mut(index as usize).filter(|it| it.leader != self.node_id) {
+                *other = NO_LEADER;
+            }
+        }
         leaders
     }
 
     fn in_sync(&self, topic: &Topic, index: i32) -> Option<Box<[i32]>> {
         self.known(topic, index).map(|known| known.in_sync)
+    }
+
+    fn leads_though_fenced(&self, broker: i32) -> bool {
+        self.node.is_known_to_run(broker) && self.node.peers().leaders().leads_any(broker)
     }
 }
 

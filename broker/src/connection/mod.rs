@@ -8,6 +8,7 @@
 //! output, [`budget`] and [`response_memory`] what all connections together may hold. [`handover`] is for connections that turn out
 //! to speak another protocol, which this port serves, too.
 
+mod astray;
 pub mod budget;
 pub mod driver;
 pub mod fault_in;
@@ -19,11 +20,14 @@ mod output;
 pub mod response_memory;
 mod sending;
 pub mod service;
+mod taken;
 mod turned_away;
 
+pub use astray::Astray;
 pub use driver::{Connection, Control, Order, Shared};
 pub use limits::Limits;
 pub use service::{ClientSoftware, ConnectionInfo, Outcome, Request, Service};
+pub use taken::Taken;
 pub use turned_away::TurnedAway;
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use kafka_protocol::protocol::{Encodable, Request as CodecRequest};
 
-use super::TurnedAway;
+use super::{Astray, Taken, TurnedAway};
 use crate::wire::{self, DecodeError, EncodeError, RequestHeader, Response};
 
 /// What answers requests.
@@ -140,6 +140,10 @@ pub struct ConnectionInfo {
     pub software: OnceLock<ClientSoftware>,
     /// What its produced batches were last told to come again for.
     pub turned_away: TurnedAway,
+    /// What replicated partitions have taken of it last.
+    pub taken: Taken,
+    /// The partitions for which it was sent to another broker.
+    pub astray: Astray,
 }
 
 /// From ApiVersions 3 on (KIP-511).

@@ -17,11 +17,11 @@ use storage::record_batch::BatchHeader;
 use crate::wire::produce::{ProducePartition, ProduceTopic};
 
 /// So many batches can be on their way behind one. A gap that outlasts them is a true one.
-const BEHIND: u8 = 4;
+pub(super) const BEHIND: u8 = 4;
 /// After so long without another refusal none is on its way any more.
 const KEPT: Duration = Duration::from_secs(30);
 /// Partitions that are remembered of one connection.
-const MOST: usize = 10_000;
+pub(super) const MOST: usize = 10_000;
 
 /// The partitions of which a batch on a connection was turned away.
 #[derive(Debug, Default)]
@@ -45,13 +45,13 @@ struct Note {
 
 /// A batch of an idempotent producer.
 #[derive(Debug, Clone, Copy)]
-struct Numbered {
-    producer: (i64, i16),
+pub(super) struct Numbered {
+    pub(super) producer: (i64, i16),
     sequence: i32,
 }
 
 impl Numbered {
-    fn of(produced: &ProducePartition) -> Option<Self> {
+    pub(super) fn of(produced: &ProducePartition) -> Option<Self> {
         let header = BatchHeader::parse(produced.records.as_ref()?).ok()?;
         header.has_producer().then_some(Numbered {
             producer: (header.producer_id, header.producer_epoch),
@@ -60,7 +60,7 @@ impl Numbered {
     }
 
     /// Sequences go round.
-    fn is_behind(self, other: Self) -> bool {
+    pub(super) fn is_behind(self, other: Self) -> bool {
         let ahead = self.sequence.wrapping_sub(other.sequence) & i32::MAX;
         self.producer == other.producer && (1..1 << 30).contains(&ahead)
     }
@@ -127,7 +127,7 @@ impl TurnedAway {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use storage::compression::Codec;
     use storage::record_batch::BatchBuilder;
 
@@ -136,7 +136,7 @@ mod tests {
     const NOT_LEADER: i16 = 6;
     const FULL: i16 = 56;
 
-    fn sent(index: i32, sequence: i32) -> (ProduceTopic, ProducePartition) {
+    pub(in crate::connection) fn sent(index: i32, sequence: i32) -> (ProduceTopic, ProducePartition) {
         let mut batch = BatchBuilder::new(Codec::None).producer(7, 0, sequence);
         batch.push(0, None, Some(b"v"), &[]);
         let topic = ProduceTopic {

@@ -246,6 +246,8 @@ impl<S: Service> Server<S> {
             listener: listener.clone(),
             software: Default::default(),
             turned_away: Default::default(),
+            taken: Default::default(),
+            astray: Default::default(),
         });
         let shared = self.shared.clone();
         // Its reactor is another one from now on.

@@ -75,6 +75,8 @@ fn connection() -> Arc<ConnectionInfo> {
         listener: "PLAINTEXT".into(),
         software: Default::default(),
         turned_away: Default::default(),
+        taken: Default::default(),
+        astray: Default::default(),
     })
 }
 

@@ -173,6 +173,26 @@ fn who_asks_the_wrong_broker_is_told_the_leader() {
     cluster.stop();
 }
 
+/// librdkafka leaves a wrong broker only when it is told of another leader than the last time.
+#[test]
+fn who_keeps_producing_at_the_wrong_broker_is_told_once_that_nobody_leads() {
+    let cluster = Cluster::start(3, plain);
+    create(&cluster, TOPIC, 1, 1, &[]);
+    let leader = await_in_sync(&cluster, 1, 1).leader_id.0;
+    let mut connection = cluster.connect(leader % 3 + 1);
+    for named in [leader, -1, leader] {
+        cluster.await_that("the answer changes", || {
+            assert_ne!(code_of(&produce(&mut connection, 0, 1_000)), 0);
+            let all = MetadataRequest::default().with_topics(None);
+            let topics = connection.call(&all).expect("an answer").topics;
+            let mut partitions = topics.iter().flat_map(|it| &it.partitions);
+            let is_named = partitions.any(|it| it.leader_id.0 == named);
+            is_named.then_some(()).ok_or(format!("{topics:?}"))
+        });
+    }
+    cluster.stop();
+}
+
 fn set(cluster: &Cluster, at: i32, setting: &str, value: &str) {
     let config = AlterableConfig::default()
         .with_name(text(setting))
@@ -544,4 +564,50 @@ fn a_leader_that_is_not_heard_is_known_through_a_third_node() {
         let epochs = (epoch_at(leader)?, epoch_at(deaf)?);
         (epochs.0 == epochs.1).then_some(()).ok_or(format!("{epochs:?}"))
     });
+}
+
+/// Told of a gap, librdkafka sends anew, under other numbers, what other partitions have not answered yet and may have written.
+#[test]
+fn a_batch_behind_one_that_went_with_an_earlier_lead_is_told_to_come_again() {
+    let mut cluster = Cluster::start(3, plain);
+    create(&cluster, TOPIC, 1, 3, &[]);
+    let identity = cluster.identity();
+    let leader = await_in_sync(&cluster, 1, 3).replica_nodes[0].0;
+    let give_lead = |cluster: &Cluster| {
+        cluster.await_that("the preferred replica leads", || {
+            let code = elect(cluster, leader, 0);
+            (await_leader(cluster) == leader).then_some(()).ok_or(format!("{code}"))
+        });
+    };
+    give_lead(&cluster);
+    let mut connection = cluster.connect(leader);
+    let mut send = |sequence: i32| {
+        let numbered = Some((identity, sequence));
+        let batch = payload::batch(0, sequence as u64, 1, numbered, Codec::None, TIMESTAMP);
+        match connection.produce(TOPIC, 0, batch, Acks::All) {
+            Ok(offset) => Ok(offset),
+            Err(ClientError::Refused { code, .. }) => Err(code),
+            Err(other) => panic!("{other}"),
+        }
+    };
+    cluster.await_that("it takes batches", || send(0).map_err(|code| code.to_string()));
+
+    // The leader alone gets the next one, and the others go on without it.
+    let others: Vec<i32> = (1..=3).filter(|id| *id != leader).collect();
+    others.iter().for_each(|id| cluster.pause(*id));
+    assert!(send(1).is_err());
+    others.iter().for_each(|id| cluster.kill(*id));
+    cluster.pause(leader);
+    cluster.start_together(&others);
+    cluster.await_that("another takes batches", || {
+        let take = |id: &i32| cluster.connect(*id).produce(TOPIC, 0, batch(9), Acks::All).ok();
+        others.iter().find_map(take).ok_or("none leads".to_owned())
+    });
+    cluster.resume(leader);
+    give_lead(&cluster);
+
+    assert!(matches!(send(2), Err(6 | 19)));
+    let mut offset = |it| cluster.await_that("it is taken", || send(it).map_err(|code| code.to_string()));
+    assert_eq!(offset(1) + 1, offset(2));
+    cluster.stop();
 }

@@ -36,6 +36,8 @@ fn ask(version: i16, body: &[u8]) -> (Bytes, Arc<ConnectionInfo>) {
         listener: "PLAINTEXT".into(),
         software: Default::default(),
         turned_away: Default::default(),
+        taken: Default::default(),
+        astray: Default::default(),
     });
     let request = Request {
         header,

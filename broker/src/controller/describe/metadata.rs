@@ -97,12 +97,14 @@ pub fn metadata(view: &View<'_>, request: &MetadataRequest, version: i16) -> Met
             return MetadataResponse::default().with_topics(topics.iter().map(malformed).collect());
         }
     };
-    // One that the controller does not hear may lead all the same.
+    // One that the controller does not hear may lead all the same. It is told whatever topics were asked for: librdkafka drops a
+    // broker that one answer lacks, with its connection, its requests and the group that it coordinates.
     let leads = |id: i32| {
         let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
         partitions.any(|partition| partition.leader_id == BrokerId(id))
     };
-    let told = |(broker, _): &(&Broker, _)| !broker.fenced || leads(broker.id);
+    let told =
+        |(broker, _): &(&Broker, _)| !broker.fenced || leads(broker.id) || view.leaders.leads_though_fenced(broker.id);
     let brokers: Vec<_> = view.brokers(true).filter(told).collect();
     let operations = if request.include_topic_authorized_operations {
         ON_TOPIC

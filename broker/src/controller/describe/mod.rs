@@ -58,6 +58,11 @@ pub trait PartitionLeaders {
     fn in_sync(&self, _topic: &Topic, _index: i32) -> Option<Box<[i32]>> {
         None
     }
+
+    /// Whether a broker that is fenced runs and leads some partition all the same.
+    fn leads_though_fenced(&self, _broker: i32) -> bool {
+        false
+    }
 }
 
 /// Tells the leaders that the image holds.

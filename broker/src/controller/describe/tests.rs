@@ -246,6 +246,31 @@ fn the_leaders_of_the_moment_win_over_the_recorded_ones() {
 }
 
 #[test]
+fn a_fenced_broker_that_leads_is_told_whatever_is_asked_for() {
+    struct Unheard;
+    impl PartitionLeaders for Unheard {
+        fn leaders(&self, topic: &Topic) -> Vec<LeaderAndEpoch> {
+            RecordedLeaders.leaders(topic)
+        }
+
+        fn leads_though_fenced(&self, broker: i32) -> bool {
+            broker == 2
+        }
+    }
+    let mut cluster = cluster();
+    fence(&mut cluster, 2);
+    let brokers = |leaders: &dyn PartitionLeaders| {
+        let view = View {
+            leaders,
+            ..view(&cluster)
+        };
+        let brokers = metadata(&view, &named(&[]), 9).brokers;
+        Vec::from_iter(brokers.iter().map(|it| it.node_id.0))
+    };
+    assert_eq!((brokers(&RecordedLeaders), brokers(&Unheard)), (vec![1], vec![1, 2]));
+}
+
+#[test]
 fn what_is_being_made_or_deleted_is_not_told() {
     /// "a" is there as a whole, "b" is growing, and the other is new or going.
     struct Changing;

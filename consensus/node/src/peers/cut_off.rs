@@ -10,8 +10,6 @@ use crate::{Leader, Node};
 const NAMED_MS: u64 = 2_000;
 /// A leader that is silent for so long may have a successor of whom this node does not hear.
 const TRUSTED_MS: u64 = 6_000;
-/// So long it counts that a third node [hears](super::hearsay) it.
-const VOUCHED_MS: u64 = 3_000;
 
 /// What this node knows of another one that has a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,8 +55,7 @@ impl Node {
         // If it is heard and leads still, the replica here follows it.
         let has_left = |id| self.lives(id) && known.replicas.contains(&own);
         let is_trusted = |id| self.sessions.was_heard(id, TRUSTED_MS, now_ms) && !self.sessions.has_died(id);
-        let is_vouched_for = |id| self.sessions.is_vouched_for(id, VOUCHED_MS, now_ms);
-        if said.is_some_and(|id| (is_trusted(id) && !has_left(id)) || is_vouched_for(id)) {
+        if said.is_some_and(|id| (is_trusted(id) && !has_left(id)) || self.is_vouched_for(id)) {
             return said.map(named);
         }
         let others = known.replicas.iter().filter(|id| **id != own);

@@ -4,6 +4,9 @@
 use super::Led;
 use crate::Node;
 
+/// So long it counts that a third node hears one.
+const VOUCHED_MS: u64 = 3_000;
+
 impl Node {
     /// The other brokers: those that are heard here, and those that are not.
     pub fn heard_and_unheard(&self) -> (Vec<i32>, Vec<i32>) {
@@ -29,6 +32,16 @@ impl Node {
         led.retain(|it| image.partition(it.group).is_some());
         self.peers.leaders().told(node_id, led);
         self.sessions.vouch_for(node_id, self.ground.clock.monotonic_ms());
+    }
+
+    /// Whether a node is heard, here or by a third one. Clients may need it then, though the controller has fenced it.
+    pub fn is_known_to_run(&self, node_id: i32) -> bool {
+        self.hears(node_id) || (self.is_vouched_for(node_id) && !self.sessions.has_died(node_id))
+    }
+
+    pub(super) fn is_vouched_for(&self, node_id: i32) -> bool {
+        let now_ms = self.ground.clock.monotonic_ms();
+        self.sessions.is_vouched_for(node_id, VOUCHED_MS, now_ms)
     }
 
     fn hears(&self, node_id: i32) -> bool {

@@ -71,6 +71,12 @@ impl Leaders {
         self.known.read().contains_key(&group)
     }
 
+    /// Whether a node is said to lead some partition.
+    pub fn leads_any(&self, node_id: i32) -> bool {
+        let known = self.known.read();
+        known.values().any(|it| it.node_id == node_id && !it.in_sync.is_empty())
+    }
+
     /// Who has led a partition last, whether it still does or not.
     pub(super) fn last(&self, group: GroupId) -> Option<KnownLeader> {
         self.known.read().get(&group).cloned()

@@ -462,5 +462,7 @@ fn connection(id: u64) -> Arc<ConnectionInfo> {
         listener: "PLAINTEXT".into(),
         software: Default::default(),
         turned_away: Default::default(),
+        taken: Default::default(),
+        astray: Default::default(),
     })
 }
