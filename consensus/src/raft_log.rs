@@ -314,6 +314,19 @@ impl RaftLog {
             .ok_or_else(|| ReplicaError::Damaged(format!("no entry at index {index}")))
     }
 
+    /// Where the log is to end without the entries from `index` on. That is never in a segment that is gone, cleaned, or about to be.
+    pub(crate) fn place_of_cut(&self, index: u64) -> Result<LogPosition, ReplicaError> {
+        let end = self.end_of(index - 1)?;
+        debug_assert!(
+            end.offset >= self.pinned,
+            "what is before a pinned segment is committed"
+        );
+        Ok(match end.offset == self.pinned {
+            true => self.start_of(self.pinned).1,
+            false => end,
+        })
+    }
+
     /// The beginning of segment `base`, with the index of the last entry before it.
     pub(crate) fn start_of(&self, base: i64) -> (u64, LogPosition) {
         let index = self.anchors.get(&base).copied().unwrap_or(self.first_index - 1);

@@ -275,7 +275,7 @@ impl Core {
         self.is_refused &= !self.queued.is_empty();
         self.proposed.clear();
         if self.queued.is_empty() {
-            let to = self.node.store().end_of(index - 1)?;
+            let to = self.node.store().place_of_cut(index)?;
             let from = self.node.store().log.end().offset;
             if to.offset < from {
                 self.lower_mark(index - 1, to)?;

@@ -438,16 +438,55 @@ fn segments_are_cleaned_whenever_it_stops() {
     assert_eq!(header.next_offset(), first, "of one key the last record is left");
 }
 
-/// A start takes all before Raft's first entry for committed, and the entries before a first batch need not be.
-#[test]
-fn raft_begins_where_it_did_when_the_segment_behind_cleaned_ones_gets_its_first_batch() {
-    let disk = new_disk(3);
-    let mut node = open(&disk, StopKind::Clean, Durability::Synced);
+/// Twelve batches that are cleaned, and an empty segment behind them.
+fn with_all_cleaned(disk: &SimulatedDisk) -> Node {
+    let mut node = open(disk, StopKind::Clean, Durability::Synced);
     node.flush();
     (0..12).for_each(|number| _ = node.append(&format!("{number}, padded so that a segment has few")));
     node.flush();
     let rolled = node.replica.expired_before(i64::MAX).expect("a sound replica");
     assert_eq!((rolled, clean(&mut node, usize::MAX)), (Some(12), Some(())));
+    node
+}
+
+#[test]
+fn a_cut_of_raft_s_first_batch_leaves_no_mark_in_a_cleaned_segment() {
+    let disk = new_disk(4);
+    let mut node = with_all_cleaned(&disk);
+    node.append("overruled");
+    let entry = Entry {
+        index: 14,
+        term: 9,
+        ..Entry::default()
+    };
+    let message = Message {
+        msg_type: MessageType::MsgAppend,
+        from: 2,
+        to: 1,
+        term: 9,
+        index: 13,
+        log_term: 1,
+        entries: vec![entry].into(),
+        ..Message::default()
+    };
+    let batches = Vec::new();
+    node.replica
+        .step(PeerMessage { message, batches }, 0)
+        .expect("a sound replica");
+    assert_eq!(node.replica.reader().end_offset(), 12);
+    disk.crash(CrashOptions {
+        data: Keep::Nothing,
+        names: Keep::Nothing,
+    });
+    let node = open(&disk, StopKind::Rebooted, Durability::Synced);
+    assert_eq!(node.replica.reader().end_offset(), 12);
+}
+
+/// A start takes all before Raft's first entry for committed, and the entries before a first batch need not be.
+#[test]
+fn raft_begins_where_it_did_when_the_segment_behind_cleaned_ones_gets_its_first_batch() {
+    let disk = new_disk(3);
+    let mut node = with_all_cleaned(&disk);
     let first_after_start = |node: &mut Node| {
         node.mark();
         node.journal.sync().expect("a sound journal");
