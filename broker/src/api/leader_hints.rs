@@ -51,11 +51,13 @@ pub(super) fn tell_producer(
             let Some(leader) = locator.find(key, partition.index).leader() else {
                 continue;
             };
-            if let Some(topic_id) = topic_id {
-                let partition = partition.index;
-                connection.astray.note(GroupId { topic_id, partition }, now);
-            }
-            if version >= PRODUCE_FROM {
+            let id = topic_id.map(|topic_id| GroupId {
+                topic_id,
+                partition: partition.index,
+            });
+            // Who does not go where he is sent has to ask for metadata.
+            let is_astray = id.is_some_and(|id| connection.astray.note(id, now));
+            if version >= PRODUCE_FROM && !is_astray {
                 named.insert(leader.node_id);
                 partition.current_leader = LeaderIdAndEpoch::default()
                     .with_leader_id(leader.node_id.into())

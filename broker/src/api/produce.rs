@@ -342,17 +342,16 @@ impl Work {
     ) -> Result<PartitionProduceResponse, usize> {
         let lead = || partition.has_company().then(|| partition.leader_epoch())?;
         let error_behind = |connection: &ConnectionInfo, leaves_gap: &dyn Fn(i64) -> bool| {
-            let is_lost = |lead| {
-                connection
-                    .taken
-                    .is_behind_lost(partition.id, lead, produced, leaves_gap)
-            };
-            let turned_away = connection.turned_away.error_behind(topic, produced, leaves_gap);
-            turned_away.or_else(|| {
-                lead()
-                    .is_some_and(is_lost)
-                    .then_some(ResponseError::NotLeaderOrFollower)
-            })
+            if let Some(error) = connection.turned_away.error_behind(topic, produced, leaves_gap) {
+                return Some(error);
+            }
+            let is_lost = connection
+                .taken
+                .is_behind_lost(partition.id, lead()?, produced, leaves_gap);
+            let error = is_lost.then_some(ResponseError::NotLeaderOrFollower)?;
+            // Those behind it must not get in before it, however often it is told so.
+            connection.turned_away.note(topic, produced, error.code());
+            Some(error)
         };
         // Of a producer that it does not know a partition takes any sequence.
         let is_new = |id| partition.with_producers(|known| known.get(id).is_none()) == Some(true);

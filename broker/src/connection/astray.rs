@@ -29,8 +29,8 @@ struct Refusals {
 }
 
 impl Astray {
-    /// A batch was refused, for another broker leads.
-    pub(crate) fn note(&self, partition: GroupId, now: Instant) {
+    /// A batch was refused, for another broker leads. Whether that has gone on for long.
+    pub(crate) fn note(&self, partition: GroupId, now: Instant) -> bool {
         let mut all = self.refusals();
         if all.len() >= MOST && !all.contains_key(&partition) {
             all.clear();
@@ -38,6 +38,7 @@ impl Astray {
         let going_on = all.get(&partition).filter(|it| now < it.last + FORGOTTEN);
         let first = going_on.map_or(now, |it| it.first);
         all.insert(partition, Refusals { first, last: now });
+        now >= first + STUBBORN
     }
 
     /// The partitions of a topic of which the client is to be told now that nobody leads them.

@@ -36,7 +36,7 @@ impl Node {
 
     /// Whether a node is heard, here or by a third one. Clients may need it then, though the controller has fenced it.
     pub fn is_known_to_run(&self, node_id: i32) -> bool {
-        self.hears(node_id) || (self.is_vouched_for(node_id) && !self.sessions.has_died(node_id))
+        self.hears(node_id) || self.is_vouched_for(node_id)
     }
 
     pub(super) fn is_vouched_for(&self, node_id: i32) -> bool {

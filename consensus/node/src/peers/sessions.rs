@@ -68,6 +68,7 @@ impl Sessions {
     /// The process of a node has ended.
     pub(crate) fn died(&self, node_id: i32) {
         self.heard.lock().entry(node_id).or_default().has_died = true;
+        self.vouched.lock().remove(&node_id);
     }
 
     /// Whether it has.
