@@ -64,6 +64,8 @@ pub enum Bug {
     DeedsNotNoted,
     /// Nodes that are not in a partition's new target go at once, though its group may still need them.
     TargetDropsMembers,
+    /// A leader changes its group's members by metadata that is older than its election.
+    MoveByOldMetadata,
     /// A coordinator answers what is committed though another may have taken its place.
     DeposedCoordinatorAnswers,
     /// A leader deletes records, and the others do not.

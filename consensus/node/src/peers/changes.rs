@@ -1,14 +1,18 @@
 //! What a leader does so that its partition gets the members that the metadata wants.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
+use parking_lot::Mutex;
 use storage::journal::GroupId;
+use storage::planted::{Bug, is_planted};
+use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use crate::Node;
 use crate::flush::Urgency;
 use crate::metadata::decide::settle;
-use crate::metadata::image::Partition as Assignment;
+use crate::metadata::image::{Image, Partition as Assignment};
 use crate::partition::Partition;
 
 /// How things stood when all partitions were last looked at.
@@ -18,6 +22,40 @@ pub(crate) struct Changes {
     seen: AtomicI64,
     /// One that is led here was changing.
     are_under_way: AtomicBool,
+    /// Of each that was, by the epoch of its lead.
+    briefings: Mutex<BTreeMap<(GroupId, i32), Briefing>>,
+}
+
+/// How a leader learns all that the metadata said when it was elected. A node that was away may know of a move that is cancelled by
+/// now, and whose new replicas are gone. What is cancelled later is over only once this leader or its successor has said so.
+#[derive(Debug)]
+enum Briefing {
+    /// It waits for the controller's word.
+    Asked(oneshot::Receiver<()>),
+    /// It has to have applied the metadata up to this offset.
+    Until(i64),
+}
+
+impl Briefing {
+    /// Goes on, or begins.
+    fn advance(briefing: Option<Self>, metadata: &Arc<Partition>) -> Self {
+        let committed = || Briefing::Until(metadata.reader().high_watermark().offset);
+        let ask = || metadata.readable().map_or_else(committed, Briefing::Asked);
+        match briefing {
+            Some(Briefing::Asked(mut answer)) => match answer.try_recv() {
+                Ok(()) => committed(),
+                Err(TryRecvError::Empty) => Briefing::Asked(answer),
+                Err(TryRecvError::Closed) => ask(),
+            },
+            Some(until) => until,
+            None if is_planted(Bug::MoveByOldMetadata) => Briefing::Until(0),
+            None => ask(),
+        }
+    }
+
+    fn is_over(&self, image: &Image) -> bool {
+        matches!(self, Briefing::Until(end) if image.offset() + 1 >= *end)
+    }
 }
 
 impl Node {
@@ -32,7 +70,8 @@ impl Node {
     /// Takes the next step for each partition that this node leads.
     pub(super) fn tend_members(&self) {
         let (image, topics) = (self.image(), self.held.topics.load_full());
-        let mut are_under_way = false;
+        let mut before = std::mem::take(&mut *self.changes.briefings.lock());
+        let mut briefings = BTreeMap::new();
         // A leader may need members that lack files before it is established.
         for partition in topics
             .partitions()
@@ -40,11 +79,17 @@ impl Node {
         {
             self.tell_lagging(partition);
             let wanted = image.partition(partition.id).filter(|wanted| wanted.is_changing());
-            if let Some(wanted) = wanted.filter(|_| partition.established_epoch().is_some()) {
-                are_under_way = true;
-                self.change_members(partition, wanted);
+            if let Some((wanted, epoch)) = wanted.zip(partition.established_epoch()) {
+                let lead = (partition.id, epoch);
+                let briefing = Briefing::advance(before.remove(&lead), &self.held.metadata);
+                if briefing.is_over(&image) {
+                    self.change_members(partition, wanted);
+                }
+                briefings.insert(lead, briefing);
             }
         }
+        let are_under_way = !briefings.is_empty();
+        *self.changes.briefings.lock() = briefings;
         self.changes.seen.store(image.offset(), Ordering::Relaxed);
         self.changes.are_under_way.store(are_under_way, Ordering::Relaxed);
     }
