@@ -92,6 +92,10 @@ class Client:
         idle = [f"a consumer of {self.name} has not committed"] if len(self._committers) < CONSUMERS else []
         return idle + [f"{self.name} has not read {it}" for it in partitions if it not in self._read]
 
+    def last_words(self) -> str:
+        """The end of its library's log, for a failure."""
+        return f"the log of {self.name} ends with:\n{tail(self._log, 12)}"
+
     def flush(self) -> None:
         """Has the producer end. The consumers go on."""
         assert self._process.stdin

@@ -147,7 +147,11 @@ class Scene:
         self.watch()
         for client in self._clients.values():
             client.mark()
-        self.wait(what, lambda: [it for client in self._clients.values() for it in lacks(client)])
+        try:
+            self.wait(what, lambda: [it for client in self._clients.values() for it in lacks(client)])
+        except Failure as problem:
+            stalled = [client.last_words() for client in self._clients.values() if lacks(client)]
+            raise Failure("\n".join([*stalled, str(problem)])) from None
 
     def _unequal_replicas(self) -> list[str]:
         unequal = []

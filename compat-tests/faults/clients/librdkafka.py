@@ -34,7 +34,9 @@ def answered(partition: str, value: str, error: KafkaError | None, message: Mess
 
 
 def produce() -> None:
-    producer = Producer(COMMON | {"enable.idempotence": True, "request.timeout.ms": 4000, "message.timeout.ms": 600_000})
+    # Its log then says where it sends to, and when it numbers its batches anew.
+    producer = Producer(COMMON | {"enable.idempotence": True, "request.timeout.ms": 4000, "message.timeout.ms": 600_000,
+                                  "debug": "topic,eos"})
     number = 0
     while not select.select([sys.stdin], [], [], 1 / int(RATE))[0]:
         partition, value = PARTITIONS[number // 3 % len(PARTITIONS)], f"{NAME}:{number}"
