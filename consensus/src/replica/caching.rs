@@ -54,7 +54,7 @@ impl Cache {
         self.last_change = self.last_change.min(index - 1);
     }
 
-    /// The power was cut. Where that may have taken what was reported: the records that say so, and take back what the journal
+    /// The power was cut, or a sync has failed. Where that may have taken what was reported: the records that say so, and take back what the journal
     /// knows to be committed beyond the log's end, since other entries may come to stand there.
     pub(super) fn after_power_cut(&mut self, raft_log: &mut RaftLog, state: &GroupState) -> Vec<Record> {
         if !self.noted.is_on {

@@ -248,7 +248,7 @@ impl Replica {
             open.journal.written(),
             last_index,
         );
-        if open.stop == StopKind::Rebooted {
+        if open.stop == StopKind::Rebooted || open.recovered.has_failed_sync {
             let records = cache.after_power_cut(&mut raft_log, open.state).into_iter();
             let records: Vec<_> = records.map(|record| (group, record)).collect();
             if !records.is_empty() {

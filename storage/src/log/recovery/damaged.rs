@@ -224,6 +224,7 @@ impl Recovery<'_> {
             drop_entries_from: None,
             damage: Some(damage),
             cut_bytes: 0,
+            has_failed_sync: false,
             is_replaced: false,
         }
     }

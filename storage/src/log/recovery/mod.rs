@@ -89,6 +89,8 @@ pub struct Recovered {
     pub damage: Option<Damage>,
     /// Bytes that were cut off the tail.
     pub cut_bytes: u64,
+    /// They were written whole, and a sync of them had failed: what counted before its sync is lost as by a power cut.
+    pub has_failed_sync: bool,
     /// The cleaned segment that still had to be put in its place is there now, durably: the journal is to be told.
     pub is_replaced: bool,
 }
@@ -458,6 +460,7 @@ impl Recovery<'_> {
             drop_entries_from,
             damage: None,
             cut_bytes,
+            has_failed_sync: false,
             is_replaced: self.group.replacing.is_some(),
         })
     }

@@ -21,8 +21,17 @@ const SEARCH: usize = 1 << 20;
 /// How a walk over a segment of the tail ended.
 enum Verdict {
     Whole,
-    Cut { reason: String },
-    Damaged { position: u64, reason: String },
+    Cut {
+        reason: String,
+    },
+    /// To be cut, though it was written whole: a sync had failed.
+    Lost {
+        reason: String,
+    },
+    Damaged {
+        position: u64,
+        reason: String,
+    },
 }
 
 /// What is wrong with the bytes where a batch should stand.
@@ -73,6 +82,11 @@ impl Recovery<'_> {
                     return self.damaged(log, stopped(place, position, reason));
                 }
                 Verdict::Cut { reason } => return self.cut(log, tail, terms, end, place + 1, reason),
+                Verdict::Lost { reason } => {
+                    let mut recovered = self.cut(log, tail, terms, end, place + 1, reason)?;
+                    recovered.has_failed_sync = true;
+                    return Ok(recovered);
+                }
             }
         }
         *log.reader.end.write() = end;
@@ -150,15 +164,12 @@ impl Recovery<'_> {
         }
         let path = self.files.path(segment.base_offset(), LOG);
         let io = |error| LogError::io("read", &path, error);
-        let is_torn = match read_batch(segment, position, false).map_err(io)? {
-            // The page cache has it and the device does not: a sync had failed, and it was never acknowledged.
-            Ok(header) => in_place(header, at.offset, term).is_ok(),
+        Ok(match read_batch(segment, position, false).map_err(io)? {
+            // The page cache has it and the device does not.
+            Ok(header) if in_place(header, at.offset, term).is_ok() => Verdict::Lost { reason },
             // The last write, cut off by the kill.
-            Err(_) => is_last && self.is_cut_off(segment, position).map_err(io)?,
-        };
-        Ok(match is_torn {
-            true => Verdict::Cut { reason },
-            false => Verdict::Damaged { position, reason },
+            Err(_) if is_last && self.is_cut_off(segment, position).map_err(io)? => Verdict::Cut { reason },
+            _ => Verdict::Damaged { position, reason },
         })
     }
 

@@ -102,3 +102,24 @@ fn a_follower_remembers_producers_by_when_their_batches_came() {
     plant(Some(Bug::ProducersByRecordTime));
     assert!(!knows_a_backfill_after_failover(), "the bug shows");
 }
+
+/// Its leader counts on batches that it had reported before their sync.
+#[test]
+fn a_follower_that_lost_cached_batches_by_a_failed_sync_catches_up() {
+    for seed in 0..10 {
+        let mut world = World::new(seed, 3, &[1, 2, 3], Durability::Written, Faults::NONE);
+        world.run_until(1_000);
+        let leader = world.leader().expect("three sound nodes elect one");
+        let failing = leader % 3 + 1;
+        let disk = &world.nodes[failing as usize - 1].disk;
+        disk.fail_next(Fault::SyncDataError, Path::new(PARTITION), 1);
+        world.run_until(world.now + 1_000);
+        world.restart(failing);
+        let committed = world.nodes[leader as usize - 1].high_watermark();
+        world.run_until(world.now + 3_000);
+        assert!(
+            world.nodes[failing as usize - 1].high_watermark() >= committed,
+            "seed {seed}"
+        );
+    }
+}
