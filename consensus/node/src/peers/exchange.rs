@@ -133,7 +133,7 @@ impl Node {
         };
         self.peers.together(|| self.held.each(tick));
         if all {
-            // A replica that was removed, or opened anew, has not said that its lead is over.
+            // A replica that was removed, or opened anew, has not said that its lead is over; and what another has said may have been lost.
             let (mut lost, image) = (self.peers.leaders().of_node(self.meta.node_id), self.image());
             let is_over = |it: Arc<Partition>| it.known_leader().is_none() && !it.has_told_lead();
             lost.retain(|it| image.partition(it.group).is_some() && self.partition_of(it.group).is_none_or(is_over));

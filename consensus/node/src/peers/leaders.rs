@@ -84,10 +84,19 @@ impl Leaders {
 
     /// What a node is said to lead.
     pub(super) fn led_by(&self, node_id: i32) -> Vec<Led> {
+        let mut led = self.last_led_by(node_id);
+        led.retain(|it| !it.in_sync.is_empty());
+        led
+    }
+
+    /// What a node has led last, as it would say that it does so no longer.
+    pub(super) fn of_node(&self, node_id: i32) -> Vec<Led> {
+        self.last_led_by(node_id).into_iter().map(Led::lost).collect()
+    }
+
+    fn last_led_by(&self, node_id: i32) -> Vec<Led> {
         let known = self.known.read();
-        let its = known
-            .iter()
-            .filter(|(_, it)| it.node_id == node_id && !it.in_sync.is_empty());
+        let its = known.iter().filter(|(_, it)| it.node_id == node_id);
         let led = its.map(|(group, known)| Led {
             group: *group,
             epoch: known.epoch,
@@ -95,11 +104,6 @@ impl Leaders {
             indispensable: known.indispensable.clone(),
         });
         led.collect()
-    }
-
-    /// The same, as it would say that it does so no longer.
-    pub(super) fn of_node(&self, node_id: i32) -> Vec<Led> {
-        self.led_by(node_id).into_iter().map(Led::lost).collect()
     }
 
     /// A node has begun anew: it leads nothing of what it has told.
@@ -145,6 +149,11 @@ mod tests {
         assert_eq!(leaders.of(group).map(|known| known.node_id), Some(2));
         leaders.told(2, led(4).into_iter().map(Led::lost).collect());
         assert_eq!(leaders.of(group), None);
+        assert_eq!(
+            (leaders.led_by(2).len(), leaders.of_node(2).len()),
+            (0, 1),
+            "its end is told again"
+        );
         leaders.told(2, led(5));
         assert_eq!(leaders.elections(), 2);
         leaders.forget(group.topic_id);
