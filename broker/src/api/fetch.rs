@@ -29,7 +29,7 @@ use super::located::{self, here, isolation_of};
 use super::patience::Waiting;
 use super::{Context, leader_hints};
 use crate::connection::limits::SMALL_FRAME;
-use crate::connection::{Outcome, Request};
+use crate::connection::{ConnectionInfo, Outcome, Request};
 use crate::error_codes as errors;
 use crate::fetch_session::{Asked, FetchKey, Fetching, Told};
 use crate::wire::fetch_response::{
@@ -85,7 +85,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     };
     let by_replica = replica_id(&body, version) >= 0;
     let fetch = Fetch {
-        listener: request.connection.listener.clone(),
+        connection: request.connection.clone(),
         header: request.header,
         limits: Limits {
             min_bytes: body.min_bytes.max(0) as u64,
@@ -187,8 +187,7 @@ struct Limits {
 
 struct Fetch {
     header: RequestHeader,
-    /// The listener that the client came by.
-    listener: Arc<str>,
+    connection: Arc<ConnectionInfo>,
     limits: Limits,
     isolation: Isolation,
     /// Whether it is a broker that asks, to replicate.
@@ -281,7 +280,8 @@ impl Fetch {
         let mut found = Vec::with_capacity(self.fetching.asked.len());
         for asked in &self.fetching.asked {
             let located = locate(&locator, &asked.key, self.header.api_version);
-            let partition = here(located, topic_key(&asked.key, self.header.api_version));
+            let topic = topic_key(&asked.key, self.header.api_version);
+            let partition = here(located, topic);
             let exists = located.exists();
             let mut room = Room::default();
             let mut answer = match partition {
@@ -295,8 +295,10 @@ impl Fetch {
                 }
                 Err(error) => FetchPartition::error(asked.key.partition, error.code()),
             };
-            if self.tells_leader(answer.error_code) {
-                answer.current_leader = located.leader().map(|leader| LeaderIdAndEpoch {
+            if !self.by_replica && leader_hints::is_of_leader(answer.error_code) {
+                let hint = leader_hints::hint(context, &self.connection, topic, asked.key.partition);
+                let hint = hint.filter(|_| self.header.api_version >= LEADERS_FROM);
+                answer.current_leader = hint.map(|leader| LeaderIdAndEpoch {
                     leader_id: leader.node_id,
                     leader_epoch: leader.epoch,
                 });
@@ -434,12 +436,6 @@ impl Fetch {
         }
     }
 
-    /// Whether an error comes with who leads.
-    fn tells_leader(&self, error_code: i16) -> bool {
-        let error = ResponseError::try_from_code(error_code);
-        self.header.api_version >= LEADERS_FROM && !self.by_replica && error.is_some_and(leader_hints::is_of_leader)
-    }
-
     /// Whether the answer goes out at once: enough bytes, an error, a divergence, or nothing to wait for. `aside` says
     /// which partitions did not exist at first.
     fn is_enough(&self, found: &[Found], aside: &[bool]) -> bool {
@@ -481,11 +477,13 @@ impl Fetch {
         let leaders = found.iter().filter_map(|found| found.answer.current_leader);
         let named = leaders.map(|leader| leader.leader_id).collect();
         response.node_endpoints =
-            leader_hints::endpoints(context, &self.listener, named, |broker, endpoint| NodeEndpoint {
-                node_id: broker.id,
-                host: StrBytes::from_string(endpoint.host.clone()),
-                port: endpoint.port.into(),
-                rack: broker.rack.clone().map(StrBytes::from_string),
+            leader_hints::endpoints(context, &self.connection.listener, named, |broker, endpoint| {
+                NodeEndpoint {
+                    node_id: broker.id,
+                    host: StrBytes::from_string(endpoint.host.clone()),
+                    port: endpoint.port.into(),
+                    rack: broker.rack.clone().map(StrBytes::from_string),
+                }
             });
         response.topics = by_topic(found);
         response.into_response(&self.header).into()

@@ -10,9 +10,9 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::{Context, located};
 use crate::connection::ConnectionInfo;
-use node::TopicKey;
 use node::metadata::image::Broker;
 use node::metadata::record::BrokerEndpoint;
+use node::{Leader, TopicKey};
 use storage::journal::GroupId;
 
 /// From this version on a producer is told.
@@ -21,43 +21,48 @@ const PRODUCE_FROM: i16 = 10;
 const PRODUCE_TOPIC_IDS_FROM: i16 = 13;
 
 /// Whether an error comes with who leads.
-pub(super) fn is_of_leader(error: ResponseError) -> bool {
+pub(super) fn is_of_leader(error_code: i16) -> bool {
     matches!(
-        error,
-        ResponseError::FencedLeaderEpoch | ResponseError::NotLeaderOrFollower
+        ResponseError::try_from_code(error_code),
+        Some(ResponseError::FencedLeaderEpoch | ResponseError::NotLeaderOrFollower)
     )
 }
 
-/// Names the leaders of those partitions of an answer that were produced to at the wrong broker, and notes them.
+/// Whom to name to a client that was refused so. One that does not go where it is sent is named nobody: it has to ask for metadata, where
+/// it is [set right](crate::connection::Astray).
+pub(super) fn hint(
+    context: &Context,
+    connection: &ConnectionInfo,
+    key: TopicKey<'_>,
+    partition: i32,
+) -> Option<Leader> {
+    let leader = context.node.locator().find(key, partition).leader()?;
+    if leader.node_id == context.node.meta().node_id {
+        return Some(leader);
+    }
+    let topic_id = match key {
+        TopicKey::Name(name) => context.node.image().topic(name)?.id,
+        TopicKey::Id(id) => id,
+    };
+    let is_astray = connection.astray.note(GroupId { topic_id, partition }, Instant::now());
+    (!is_astray).then_some(leader)
+}
+
+/// Names the leaders of those partitions of an answer that were produced to at the wrong broker.
 pub(super) fn tell_producer(
     context: &Context,
     connection: &ConnectionInfo,
     version: i16,
     response: &mut ProduceResponse,
 ) {
-    let (image, now) = (context.node.image(), Instant::now());
-    let (locator, mut named) = (context.node.locator(), BTreeSet::new());
+    let mut named = BTreeSet::new();
     for topic in &mut response.responses {
         let key = located::key(&topic.name, topic.topic_id, version >= PRODUCE_TOPIC_IDS_FROM);
-        let topic_id = match key {
-            TopicKey::Name(name) => image.topic(name).map(|it| it.id),
-            TopicKey::Id(id) => Some(id),
-        };
         for partition in &mut topic.partition_responses {
-            let error = ResponseError::try_from_code(partition.error_code);
-            if !error.is_some_and(is_of_leader) {
+            if !is_of_leader(partition.error_code) {
                 continue;
             }
-            let Some(leader) = locator.find(key, partition.index).leader() else {
-                continue;
-            };
-            let id = topic_id.map(|topic_id| GroupId {
-                topic_id,
-                partition: partition.index,
-            });
-            // Who does not go where he is sent has to ask for metadata.
-            let is_astray = id.is_some_and(|id| connection.astray.note(id, now));
-            if version >= PRODUCE_FROM && !is_astray {
+            if let Some(leader) = hint(context, connection, key, partition.index).filter(|_| version >= PRODUCE_FROM) {
                 named.insert(leader.node_id);
                 partition.current_leader = LeaderIdAndEpoch::default()
                     .with_leader_id(leader.node_id.into())

@@ -1,4 +1,4 @@
-//! Producers that keep sending to this broker though they are told who leads.
+//! Clients that keep producing to this broker, or fetching from it, though they are told who leads.
 //!
 //! librdkafka can end up at a broker that it does not take for the leader itself, when answers name two leaders within a moment
 //! (its issue 4976). It then stays there for as long as every answer names the true leader. So a connection that is refused on and
@@ -29,7 +29,7 @@ struct Refusals {
 }
 
 impl Astray {
-    /// A batch was refused, for another broker leads. Whether that has gone on for long.
+    /// A request was refused, for another broker leads. Whether that has gone on for long.
     pub(crate) fn note(&self, partition: GroupId, now: Instant) -> bool {
         let mut all = self.refusals();
         if all.len() >= MOST && !all.contains_key(&partition) {

@@ -10,8 +10,9 @@ from functools import partial
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 
 BOOTSTRAP, NAME, RATE, CONSUMERS, *PARTITIONS = sys.argv[1:]
+# Its log says which broker it takes for each partition, and when it numbers its batches anew.
 COMMON = {"bootstrap.servers": BOOTSTRAP, "socket.timeout.ms": 4000, "socket.connection.setup.timeout.ms": 4000,
-          "reconnect.backoff.max.ms": 1000, "topic.metadata.refresh.interval.ms": 5000}
+          "reconnect.backoff.max.ms": 1000, "topic.metadata.refresh.interval.ms": 5000, "debug": "topic,eos"}
 BALLAST = bytes(500)
 REFUSALS = (KafkaError.OUT_OF_ORDER_SEQUENCE_NUMBER, KafkaError.INVALID_PRODUCER_EPOCH, KafkaError.PRODUCER_FENCED)
 # The other libraries repeat a commit while the coordinator moves; this one leaves that to the program.
@@ -34,9 +35,7 @@ def answered(partition: str, value: str, error: KafkaError | None, message: Mess
 
 
 def produce() -> None:
-    # Its log then says where it sends to, and when it numbers its batches anew.
-    producer = Producer(COMMON | {"enable.idempotence": True, "request.timeout.ms": 4000, "message.timeout.ms": 600_000,
-                                  "debug": "topic,eos"})
+    producer = Producer(COMMON | {"enable.idempotence": True, "request.timeout.ms": 4000, "message.timeout.ms": 600_000})
     number = 0
     while not select.select([sys.stdin], [], [], 1 / int(RATE))[0]:
         partition, value = PARTITIONS[number // 3 % len(PARTITIONS)], f"{NAME}:{number}"

@@ -113,13 +113,27 @@ fn fetch(
     offset: i64,
     rack: &str,
 ) -> (fetch_response::PartitionData, fetch_response::FetchResponse) {
+    fetch_by(
+        &mut cluster.connect(at),
+        cluster.describe(at, TOPIC).topic_id,
+        offset,
+        rack,
+    )
+}
+
+fn fetch_by(
+    connection: &mut Connection,
+    topic_id: uuid::Uuid,
+    offset: i64,
+    rack: &str,
+) -> (fetch_response::PartitionData, fetch_response::FetchResponse) {
     let partition = FetchPartition::default()
         .with_current_leader_epoch(-1)
         .with_fetch_offset(offset)
         .with_log_start_offset(-1)
         .with_partition_max_bytes(1 << 20);
     let topic = FetchTopic::default()
-        .with_topic_id(cluster.describe(at, TOPIC).topic_id)
+        .with_topic_id(topic_id)
         .with_partitions(vec![partition]);
     let request = FetchRequest::default()
         .with_max_wait_ms(300)
@@ -128,7 +142,6 @@ fn fetch(
         .with_session_epoch(-1)
         .with_rack_id(text(rack))
         .with_topics(vec![topic]);
-    let mut connection = cluster.connect(at);
     connection.use_version(ApiKey::Fetch, 17);
     let answer = connection.call(&request).expect("an answer");
     (answer.responses[0].partitions[0].clone(), answer)
@@ -175,20 +188,25 @@ fn who_asks_the_wrong_broker_is_told_the_leader() {
 
 /// librdkafka leaves a wrong broker only when it is told of another leader than the last time.
 #[test]
-fn who_keeps_producing_at_the_wrong_broker_is_told_once_that_nobody_leads() {
+fn who_keeps_asking_the_wrong_broker_is_told_once_that_nobody_leads() {
     let cluster = Cluster::start(3, plain);
     create(&cluster, TOPIC, 1, 1, &[]);
     let leader = await_in_sync(&cluster, 1, 1).leader_id.0;
-    let mut connection = cluster.connect(leader % 3 + 1);
-    for named in [leader, -1, leader] {
-        cluster.await_that("the answer changes", || {
-            assert_ne!(code_of(&produce(&mut connection, 0, 1_000)), 0);
-            let all = MetadataRequest::default().with_topics(None);
-            let topics = connection.call(&all).expect("an answer").topics;
-            let mut partitions = topics.iter().flat_map(|it| &it.partitions);
-            let is_named = partitions.any(|it| it.leader_id.0 == named);
-            is_named.then_some(()).ok_or(format!("{topics:?}"))
-        });
+    let id = cluster.describe(1, TOPIC).topic_id;
+    let producing = |connection: &mut Connection| code_of(&produce(connection, 0, 1_000));
+    let fetching = |connection: &mut Connection| fetch_by(connection, id, 0, "").0.error_code;
+    for ask in [&producing as &dyn Fn(&mut Connection) -> i16, &fetching] {
+        let mut connection = cluster.connect(leader % 3 + 1);
+        for named in [leader, -1, leader] {
+            cluster.await_that("the answer changes", || {
+                assert_ne!(ask(&mut connection), 0);
+                let all = MetadataRequest::default().with_topics(None);
+                let topics = connection.call(&all).expect("an answer").topics;
+                let mut partitions = topics.iter().flat_map(|it| &it.partitions);
+                let is_named = partitions.any(|it| it.leader_id.0 == named);
+                is_named.then_some(()).ok_or(format!("{topics:?}"))
+            });
+        }
     }
     cluster.stop();
 }
