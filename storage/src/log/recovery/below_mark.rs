@@ -1,5 +1,6 @@
 //! What was synced: only headers are read, from the newest checkpoint to the synced mark, for the indexes and the
-//! producers. Here nothing is ever cut.
+//! producers. Here nothing is ever cut. In a cluster the batches of idempotent producers are verified as well: a replica that leads by a
+//! damaged header would take a repeat for a new batch, and the others would keep that.
 
 use std::sync::Arc;
 
@@ -8,6 +9,7 @@ use super::super::error::LogError;
 use super::super::files::{INDEX, LOG, TIME_INDEX};
 use super::super::segment::{LiveIndex, Segment};
 use super::super::walk::{HeaderWalk, Step};
+use super::tail::{Fault, read_batch};
 use super::{Recovery, StopKind, Stopped};
 use crate::journal::SyncedMark;
 
@@ -107,6 +109,13 @@ impl Recovery<'_> {
             expected.offset = Some(header.next_offset());
             expected.epoch = header.leader_epoch;
             if header.base_offset >= from {
+                // Any other id may have been a producer's.
+                if self.group.member.is_some() && header.producer_id != -1 {
+                    let read = read_batch(segment, position, false).map_err(|error| LogError::io("read", &path, error));
+                    if let Err(Fault::Torn(reason) | Fault::Misplaced(reason)) = read? {
+                        return Ok(Some((position, reason)));
+                    }
+                }
                 log.note(segment, &header, position, self.now_ms);
             } else {
                 segment.with_live(|index| index.note(&header, position, self.config.index_interval_bytes));

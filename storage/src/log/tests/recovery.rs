@@ -106,6 +106,26 @@ fn after_a_kill_a_bad_batch_before_good_ones_is_damage_and_after_a_power_cut_the
 }
 
 #[test]
+fn a_replica_of_several_remembers_no_producer_by_a_damaged_header() {
+    /// Where a header has the producer's id: the first byte, with the sign, and the last.
+    const ID: [u64; 2] = [43, 50];
+    for at in ID {
+        let mut scenario = Scenario::with_two_segments(LogConfig::default());
+        let position = scenario.log.end().position;
+        assert!(scenario.append(&[scenario.now_ms], 100, Some((1_004, 0, 0))).unwrap());
+        scenario.flush().unwrap();
+        scenario.journal.append(&[(GROUP, Record::Member(1))]).unwrap();
+        scenario.sync_journal().unwrap();
+        scenario
+            .disk
+            .flip_bit(&scenario.path(3, LOG), position + at, 7)
+            .unwrap();
+        scenario.power_cut(Keep::Nothing);
+        assert_eq!(scenario.restart().damage.map(|it| it.offset), Some(6));
+    }
+}
+
+#[test]
 fn a_batch_whose_term_the_journal_does_not_know_is_not_taken() {
     for is_kill in [true, false] {
         let mut scenario = Scenario::with_two_segments(LogConfig::default());
