@@ -44,7 +44,9 @@ pub(super) fn hint(
         TopicKey::Name(name) => context.node.image().topic(name)?.id,
         TopicKey::Id(id) => id,
     };
-    let is_astray = connection.astray.note(GroupId { topic_id, partition }, Instant::now());
+    let is_astray = connection
+        .astray
+        .note(GroupId { topic_id, partition }, leader.epoch, Instant::now());
     (!is_astray).then_some(leader)
 }
 

@@ -24,20 +24,31 @@ pub struct Astray(Mutex<BTreeMap<GroupId, Refusals>>);
 
 #[derive(Debug)]
 struct Refusals {
+    /// The leader's.
+    epoch: i32,
     first: Instant,
     last: Instant,
 }
 
 impl Astray {
-    /// A request was refused, for another broker leads. Whether that has gone on for long.
-    pub(crate) fn note(&self, partition: GroupId, now: Instant) -> bool {
+    /// A request was refused, for another broker leads in this epoch. Whether that has gone on for long.
+    pub(crate) fn note(&self, partition: GroupId, epoch: i32, now: Instant) -> bool {
         let mut all = self.refusals();
         if all.len() >= MOST && !all.contains_key(&partition) {
             all.clear();
         }
-        let going_on = all.get(&partition).filter(|it| now < it.last + FORGOTTEN);
+        let going_on = all
+            .get(&partition)
+            .filter(|it| it.epoch == epoch && now < it.last + FORGOTTEN);
         let first = going_on.map_or(now, |it| it.first);
-        all.insert(partition, Refusals { first, last: now });
+        all.insert(
+            partition,
+            Refusals {
+                epoch,
+                first,
+                last: now,
+            },
+        );
         now >= first + STUBBORN
     }
 
@@ -59,12 +70,12 @@ impl Astray {
 mod tests {
     use super::*;
 
-    /// What is taken at this time, after refusals at those.
+    /// What is taken at this time, after refusals at those. The epoch changes at ten seconds.
     fn taken(refused_ms: &[u64], at_ms: u64) -> Vec<i32> {
         let (astray, begun, topic_id) = (Astray::default(), Instant::now(), Uuid::from_u128(7));
         let at = |ms| begun + Duration::from_millis(ms);
         for ms in refused_ms {
-            astray.note(GroupId { topic_id, partition: 3 }, at(*ms));
+            astray.note(GroupId { topic_id, partition: 3 }, (*ms >= 10_000).into(), at(*ms));
         }
         assert_eq!(astray.take(Uuid::from_u128(8), at(at_ms)), [0; 0]);
         let taken = astray.take(topic_id, at(at_ms));
@@ -81,6 +92,7 @@ mod tests {
             [0; 0],
             "it has come back after another election"
         );
+        assert_eq!(taken(&[8_000, 10_000], 10_000), [0; 0], "another leads by now");
         assert_eq!(taken(&[0, 1_000], 7_000), [0; 0], "it has found its way");
     }
 }
