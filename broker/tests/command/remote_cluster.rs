@@ -2,19 +2,22 @@
 
 use std::process::Stdio;
 use std::sync::atomic::{AtomicU8, Ordering};
+use std::time::{Duration, Instant};
 
+use serde_json::{Value, json};
 use weir::Weir as Database;
 
-use crate::shared::run_all;
+use crate::shared::watch::told;
+use crate::shared::{User, run_all, user};
 use crate::starter::Weir;
 
 /// Three brokers, and a program's way to one after the other of them.
 async fn served() -> (Database, Vec<Weir>) {
-    served_from(tempfile::tempdir().unwrap()).await
+    served_from(tempfile::tempdir().unwrap(), 2).await
 }
 
-/// The same where the first broker has this data directory.
-async fn served_from(data: tempfile::TempDir) -> (Database, Vec<Weir>) {
+/// The same where the first broker has this data directory, and tables have so many replicas.
+async fn served_from(data: tempfile::TempDir, replicas: u8) -> (Database, Vec<Weir>) {
     static CLUSTERS: AtomicU8 = AtomicU8::new(0);
     let cluster = CLUSTERS.fetch_add(1, Ordering::Relaxed);
     // Nobody else has any of these addresses.
@@ -31,7 +34,7 @@ async fn served_from(data: tempfile::TempDir) -> (Database, Vec<Weir>) {
             Weir::start_as(data, |command| {
                 command.args(["--node-id", &node.to_string(), "--cluster", &nodes]);
                 command.arg("--cluster-secret-file").arg(secret);
-                command.args(["--set", "default.replication.factor=2"]);
+                command.args(["--set", &format!("default.replication.factor={replicas}")]);
                 command.stderr(Stdio::null());
             })
         })
@@ -64,7 +67,7 @@ async fn transfer(db: &Database, from: &'static str, to: &'static str) {
 async fn transactions_over_several_tables_go_on_when_a_node_has_become_one_of_three() {
     let data = tempfile::tempdir().unwrap();
     transfer(&Database::open(data.path()).unwrap(), "giro", "savings").await;
-    let (db, brokers) = served_from(data).await;
+    let (db, brokers) = served_from(data, 2).await;
     let at_each = brokers.iter().map(async |broker| {
         let db = Database::connect(&*broker.kafka).await.unwrap();
         transfer(&db, "giro", "savings").await;
@@ -74,6 +77,41 @@ async fn transactions_over_several_tables_go_on_when_a_node_has_become_one_of_th
     for (table, balance) in [("giro", -4), ("savings", 1), ("shares", 3)] {
         assert_eq!(db.kv(table).increment("ana", 0).await, Ok(balance));
     }
+}
+
+#[tokio::test]
+async fn a_program_and_its_watch_go_on_at_the_next_leader() {
+    let (db, mut brokers) = served_from(tempfile::tempdir().unwrap(), 3).await;
+    let users = db.collection::<User>();
+    users.put(&user("ana", 1)).await.unwrap();
+    let mut watch = users.watch().with_current();
+    assert_eq!(told(&mut watch, 1).await, ["ana 1"]);
+    let can_spare_any = |broker: &Weir| {
+        let status = broker.json(&["cluster", "status"]);
+        let is_spared = |node: &Value| node["lives"] == true && node["needed_by"] == json!([]);
+        status["lacking"] == json!([])
+            && status["nodes"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .filter(|it| is_spared(it))
+                .count()
+                == 3
+    };
+    let begun = Instant::now();
+    while !brokers.iter().all(can_spare_any) {
+        assert!(begun.elapsed() < Duration::from_secs(120), "the cluster is not whole");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    let described = brokers[0].json(&["topic", "describe", "users"]);
+    // An election may be under way: then any of them is killed.
+    let leader = described[0]["partitions"][0]["leader"].as_u64().unwrap_or(1);
+    drop(brokers.remove(leader as usize - 1));
+    // Who cannot tell whether it was written says so.
+    while users.get("bo").await.unwrap().is_none() {
+        _ = users.put(&user("bo", 1)).await;
+    }
+    assert_eq!(told(&mut watch, 1).await, ["bo 1"]);
 }
 
 run_all! { crate::remote_cluster::served();

@@ -5,7 +5,7 @@ use weir::Weir;
 use super::{User, user};
 
 /// What a watcher is told, in short: a row that was written, one that was deleted.
-async fn told(changes: &mut weir::Changes<User>, count: usize) -> Vec<String> {
+pub(crate) async fn told(changes: &mut weir::Changes<User>, count: usize) -> Vec<String> {
     let mut told = Vec::new();
     for _ in 0..count {
         let change = tokio::time::timeout(std::time::Duration::from_secs(60), changes.next());
