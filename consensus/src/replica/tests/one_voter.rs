@@ -442,6 +442,10 @@ fn segments_are_cleaned_whenever_it_stops() {
 fn with_all_cleaned(disk: &SimulatedDisk) -> Node {
     let mut node = open(disk, StopKind::Clean, Durability::Synced);
     node.flush();
+    // For others a replica keeps applied entries in memory, with their places in segments that may go.
+    let learner = crate::MembershipChange::AddLearner(2);
+    node.replica.propose_membership(&learner).expect("it leads");
+    node.flush();
     (0..12).for_each(|number| _ = node.append(&format!("{number}, padded so that a segment has few")));
     node.flush();
     let rolled = node.replica.expired_before(i64::MAX).expect("a sound replica");
@@ -455,7 +459,7 @@ fn a_cut_of_raft_s_first_batch_leaves_no_mark_in_a_cleaned_segment() {
     let mut node = with_all_cleaned(&disk);
     node.append("overruled");
     let entry = Entry {
-        index: 14,
+        index: 15,
         term: 9,
         ..Entry::default()
     };
@@ -464,7 +468,7 @@ fn a_cut_of_raft_s_first_batch_leaves_no_mark_in_a_cleaned_segment() {
         from: 2,
         to: 1,
         term: 9,
-        index: 13,
+        index: 14,
         log_term: 1,
         entries: vec![entry].into(),
         ..Message::default()
