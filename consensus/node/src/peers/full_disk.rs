@@ -65,6 +65,10 @@ impl Node {
     /// Takes room for what a message brings; `false` where there is none, and it is to be dropped.
     pub(super) fn make_room(&self, partition: &Partition, message: &PeerMessage) -> bool {
         let bytes: usize = message.batches.iter().map(|batch| batch.len()).sum();
+        if partition.id.topic_id == METADATA_TOPIC_ID && self.room.is_full() {
+            // Whoever fills the disk may have taken the reserve as well since, while the lead is being handed over.
+            self.room.measure();
+        }
         if bytes == 0 || partition.topic.starts_with("__") {
             return !self.rests(partition);
         }
@@ -73,5 +77,35 @@ impl Node {
             self.room.take(bytes);
         }
         has_room
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::disk::{Disk, SimulatedDisk};
+
+    use super::*;
+    use crate::fixture::TestNode;
+
+    #[test]
+    fn the_metadata_hears_nothing_from_the_moment_in_which_the_reserve_is_gone() {
+        let broker = TestNode::open(SimulatedDisk::new(1), 1 << 20);
+        let leave_free = |bytes: u64| {
+            let all = u64::MAX / 2;
+            broker.disk.set_capacity(Some(all));
+            let used = all - broker.disk.free_bytes("/data".as_ref()).unwrap();
+            broker.disk.set_capacity(Some(used + bytes));
+        };
+        let message = PeerMessage {
+            message: Default::default(),
+            batches: Vec::new(),
+        };
+        let is_heard = || broker.node.make_room(broker.node.metadata_partition(), &message);
+        leave_free(1 << 19);
+        broker.node.room.measure();
+        assert!(is_heard());
+        leave_free(0);
+        assert!(!is_heard());
+        broker.disk.set_capacity(None);
     }
 }
