@@ -103,7 +103,18 @@ impl World {
     /// Whether the metadata has its voters, as each node knows that runs: until then none says that it is ready.
     pub(super) fn all_know_the_voters(&self) -> bool {
         let mut nodes = self.members.iter().filter_map(|member| member.node.as_ref());
-        nodes.all(|node| node.has_metadata_voters())
+        self.knowing_voters.len() == self.members.len() && nodes.all(|node| node.has_metadata_voters())
+    }
+
+    /// Notes who has known the voters. One that went down before may still need the founder's vote.
+    pub(super) fn note_founding(&mut self) {
+        for member in &self.members {
+            if !self.knowing_voters.contains(&member.id)
+                && member.node.as_ref().is_some_and(|it| it.has_metadata_voters())
+            {
+                self.knowing_voters.insert(member.id);
+            }
+        }
     }
 
     /// Whether the cluster knows the disk that each node has now.

@@ -1,6 +1,6 @@
 //! The scheduler: what happens when.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use node::{Partition, TroubleKind};
@@ -64,6 +64,8 @@ pub(super) struct World {
     pub(super) is_faulty: bool,
     /// The node whose disk may lose what it has synced, and whatever a failed sync covered.
     pub(super) weak: Option<i32>,
+    /// The nodes that have known the voters of the metadata at some time.
+    pub(super) knowing_voters: BTreeSet<i32>,
     pub(super) fragile: Fragile,
     pub(super) deletion: Option<Deletion>,
     /// A node that never comes back.
@@ -110,6 +112,7 @@ impl World {
             now: 0,
             is_faulty: true,
             weak,
+            knowing_voters: BTreeSet::new(),
             fragile,
             deletion: None,
             gone: None,
@@ -260,6 +263,7 @@ impl World {
             }
             Event::Administer => {
                 self.at(self.now + 50, Event::Administer);
+                self.note_founding();
                 self.administer();
                 if self.is_faulty && self.random.percent(10) {
                     self.recover();
