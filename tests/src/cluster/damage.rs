@@ -39,7 +39,8 @@ fn flip(member: &Member, random: &mut crate::simulation::Random) -> Option<Strin
         true => mark.position,
         false => segment.size(),
     };
-    let position = random.below(end);
+    // Above the mark a changed byte passes for a torn write.
+    let position = Some(random.below(end)).filter(|it| *it < end)?;
     let path = partition.reader().files().path(segment.base_offset(), LOG);
     member.disk.flip_bit(&path, position, random.below(8) as u8).ok()?;
     let is_seen = random.percent(50);
