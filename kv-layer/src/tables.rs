@@ -150,6 +150,11 @@ impl Tables {
             // Where nobody leads it, what is known here has to do.
             let _ = readable.await;
         }
+        self.know_committed(&metadata).await;
+    }
+
+    /// Waits until this node has applied all that this replica of the metadata knows to be committed.
+    pub(crate) async fn know_committed(&self, metadata: &Partition) {
         let end = metadata.reader().high_watermark().offset;
         // Its sender lives as long as the node.
         let _ = self.node.applied().wait_for(|applied| *applied >= end).await;

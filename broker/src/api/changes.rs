@@ -176,7 +176,7 @@ pub(super) async fn committed(node: &Node, end: BatchEnd) -> Result<(), ApiError
             message: Some("Another node is becoming the controller: the change may still take place.".to_owned()),
         }),
         Ok(Committed::Never) | Err(_) => Err(storage_error(
-            "The metadata log is out of service until the broker is restarted.".to_owned(),
+            "The metadata log is out of service: `weir cluster health` says why, and what helps.".to_owned(),
         )),
     }
 }

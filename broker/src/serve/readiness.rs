@@ -24,7 +24,8 @@ impl Readiness for NodeReadiness {
     fn report(&self) -> ReadinessReport {
         let mut report = ReadinessReport::default();
         let topics = self.node.topics().load_full();
-        for partition in topics.partitions().chain([self.node.metadata_partition()]) {
+        let metadata = self.node.metadata_partition();
+        for partition in topics.partitions().chain([&metadata]) {
             if let Some(Trouble { kind, reason }) = partition.trouble() {
                 let (topic, partition) = (partition.topic.to_string(), partition.id.partition);
                 report.troubled.push(TroubledPartition {

@@ -16,7 +16,7 @@ use crate::metadata::record::{ConfigRecord, Record, RemoveTopicRecord, TopicReco
 use crate::{Clock, Node, NodeThreads, OpenNode, PartitionSettings, SystemClock, TopicSettings};
 
 /// The id of a test node.
-const NODE_ID: i32 = 1;
+pub(crate) const NODE_ID: i32 = 1;
 
 /// A running node. Stops when dropped.
 pub(crate) struct TestNode {

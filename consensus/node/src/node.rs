@@ -24,7 +24,7 @@ use crate::metadata::reconcile::Reconciler;
 use crate::partition::{Held, Locator, Partition, PartitionSettings, TopicMap};
 use crate::peers::{Changes, Installs, Office, Peers, Renewed, Sessions, Strand, TellAll};
 use crate::start::data_dir::Meta;
-use crate::trouble::{Trouble, TroubleKind};
+use crate::trouble::Trouble;
 use crate::upkeep::{Cleaner, DeleteRecordsError, Idle, Removals, Retention, Room, Schedule, Scrubber};
 use crate::{Clock, say};
 
@@ -113,9 +113,9 @@ impl Node {
         }
     }
 
-    /// The metadata's own partition.
-    pub fn metadata_partition(&self) -> &Arc<Partition> {
-        &self.held.metadata
+    /// The metadata's own partition, as of now: one that fails is opened anew.
+    pub fn metadata_partition(&self) -> Arc<Partition> {
+        self.held.metadata()
     }
 
     /// What makes durable what the partitions write.
@@ -162,7 +162,7 @@ impl Node {
     pub fn propose<R>(&self, decide: impl FnOnce(&Image) -> Decision<R>) -> Result<Proposal<R>, MetadataError> {
         let proposal = self.metadata.propose(decide, self.ground.clock.wall_ms())?;
         if proposal.end.is_some() {
-            self.flusher.push(&self.held.metadata, Urgency::Now);
+            self.flusher.push(&self.held.metadata(), Urgency::Now);
         }
         Ok(proposal)
     }
@@ -278,15 +278,9 @@ impl Node {
         self.partitions_with(|partition| Some(partition.trouble()?.reason))
     }
 
-    /// What the metadata's own partition has. While the node runs that is not opened again, as others are.
+    /// What the metadata's own partition has.
     pub fn metadata_trouble(&self) -> Option<Trouble> {
-        let metadata = &self.held.metadata;
-        let trouble = metadata.trouble()?;
-        let kind = match trouble.kind {
-            TroubleKind::Unavailable if metadata.out_of_service().is_some() => TroubleKind::Failed,
-            kind => kind,
-        };
-        Some(Trouble { kind, ..trouble })
+        self.held.metadata().trouble()
     }
 
     /// The partitions that the metadata has and that could never be opened yet: topic, index, and the trouble.
@@ -329,6 +323,7 @@ impl Node {
             self.room.measure();
             self.retention.trim();
             self.removals.run();
+            self.rebuild_metadata();
             self.reconciler.apply_behind();
             self.reconciler.open_missing();
             self.reconciler.rebuild_failed();

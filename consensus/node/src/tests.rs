@@ -2,6 +2,7 @@
 
 mod clock;
 mod deleted;
+mod metadata;
 mod syncs;
 
 use consensus::Append;

@@ -156,7 +156,7 @@ impl Spread {
             if let Some(readable) = metadata.readable() {
                 readable.await.map_err(|_| self.leaderless(metadata.id))?;
             }
-            self.tables()?.know_newest().await;
+            self.tables()?.know_committed(&metadata).await;
             if transaction
                 .missing
                 .iter()

@@ -87,7 +87,7 @@ impl World {
         let Some(node) = member.node.clone().filter(|_| member.paused_until <= self.now) else {
             return;
         };
-        let partition = node.metadata_partition().clone();
+        let partition = node.metadata_partition();
         let Some(epoch) = partition.established_epoch() else {
             return;
         };

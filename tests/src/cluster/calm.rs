@@ -135,7 +135,9 @@ impl World {
             let needs_restart = |node: &Arc<Node>| {
                 let topics = node.topics().load_full();
                 let has_failed = |trouble: Trouble| trouble.kind == TroubleKind::Failed;
-                node.metadata_trouble().is_some() || topics.partitions().any(|it| it.trouble().is_some_and(has_failed))
+                node.metadata_trouble()
+                    .is_some_and(|it| it.kind != TroubleKind::Unavailable)
+                    || topics.partitions().any(|it| it.trouble().is_some_and(has_failed))
             };
             if self.member(id).node.as_ref().is_some_and(needs_restart) {
                 self.stop(id, "started anew, as its partitions ask", |member, _| {
@@ -158,7 +160,7 @@ impl World {
             !known.is_changing() && replicas.is_some_and(are_equal)
         };
         let nodes = self.members.iter().filter_map(|member| member.node.as_ref());
-        let metadata = nodes.map(|node| node.metadata_partition().clone()).collect();
+        let metadata = nodes.map(|node| node.metadata_partition()).collect();
         are_equal(metadata) && partitions_of(&image).all(is_done) && self.hold_what_they_should()
     }
 
@@ -194,7 +196,8 @@ impl World {
         for member in self.members.iter().filter(|member| !member.is_damaged) {
             let Some(node) = &member.node else { continue };
             let topics = node.topics().load_full();
-            let partitions = topics.partitions().chain([node.metadata_partition()]);
+            let metadata = node.metadata_partition();
+            let partitions = topics.partitions().chain([&metadata]);
             let partitions = partitions.filter(|it| it.out_of_service().is_none());
             sound.extend(partitions.map(|partition| (member.id, partition.clone())));
         }
@@ -213,7 +216,8 @@ impl World {
                 continue;
             };
             let topics = node.topics().load_full();
-            for partition in topics.partitions().chain([node.metadata_partition()]) {
+            let metadata = node.metadata_partition();
+            for partition in topics.partitions().chain([&metadata]) {
                 state.push(format!(
                     "{}: {partition} {:?} knows {:?} {}/{} {}",
                     member.id,

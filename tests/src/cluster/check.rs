@@ -168,7 +168,8 @@ impl History {
     /// Looks at what is new in a node's committed logs, and at what it leads.
     pub(super) fn look(&mut self, node: &Node, is_damaged: bool) -> Result<(), Broken> {
         let topics = node.topics().load_full();
-        for partition in topics.partitions().chain([node.metadata_partition()]) {
+        let metadata = node.metadata_partition();
+        for partition in topics.partitions().chain([&metadata]) {
             self.look_at(node, partition, is_damaged)?;
         }
         Ok(())

@@ -48,7 +48,8 @@ impl Promises {
     /// Looks at the replicas of a node, which has this data directory.
     pub(super) fn check(&mut self, node: &Node, directory: Uuid) -> Result<(), Broken> {
         let (id, topics) = (node.meta().node_id, node.topics().load_full());
-        for partition in topics.partitions().chain([node.metadata_partition()]) {
+        let metadata = node.metadata_partition();
+        for partition in topics.partitions().chain([&metadata]) {
             let member = (partition.id, partition.member());
             if *self.disks.entry(member).or_insert(directory) != directory {
                 let what = format!("{partition} of node {id} is member {} on a second disk", member.1);

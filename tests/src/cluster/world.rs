@@ -359,7 +359,8 @@ impl World {
             return Ok(());
         };
         let topics = node.topics().load_full();
-        for partition in topics.partitions().chain([node.metadata_partition()]) {
+        let metadata = node.metadata_partition();
+        for partition in topics.partitions().chain([&metadata]) {
             let Some(trouble) = partition.trouble() else { continue };
             let is_damaged = trouble.kind == TroubleKind::Damaged;
             let may_be = if is_damaged { is_weak } else { member.has_refused() };

@@ -129,7 +129,8 @@ impl World {
         let Some(node) = self.node() else { return Vec::new() };
         let topics = node.topics().load_full();
         let mut found = Vec::new();
-        let all = topics.partitions().chain([node.metadata_partition()]);
+        let metadata = node.metadata_partition();
+        let all = topics.partitions().chain([&metadata]);
         for partition in all.filter(|partition| partition.out_of_service().is_none()) {
             let Some(mark) = node.journal().group(partition.id).and_then(|state| state.synced_mark) else {
                 continue;

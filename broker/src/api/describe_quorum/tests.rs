@@ -27,7 +27,8 @@ async fn the_metadatas_group_as_it_is() {
         let partition = &response.topics[0].partitions[0];
         assert_eq!((response.error_code, partition.error_code), (0, 0));
         assert_eq!((partition.leader_id.0, partition.current_voters.len()), (NODE_ID, 1));
-        let reader = node.context.node.metadata_partition().reader();
+        let metadata = node.context.node.metadata_partition();
+        let reader = metadata.reader();
         assert_eq!(partition.high_watermark, reader.high_watermark().offset);
         assert_eq!(partition.current_voters[0].log_end_offset, reader.end_offset());
         assert!(partition.leader_epoch > 0 && partition.observers.is_empty());

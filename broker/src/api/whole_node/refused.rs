@@ -207,7 +207,7 @@ async fn a_metadata_log_that_takes_no_writes_is_told() {
     let metadata = Path::new("/data/__cluster_metadata-0");
     disk.fail_next(Fault::WriteError, metadata, 1);
     disk.fail_next(Fault::SyncDataError, metadata, 1);
-    let partition = node.context.node.metadata_partition();
+    let partition = &node.context.node.metadata_partition();
     node.context.node.append(partition, &batch(b"refused")).unwrap_err();
     let trouble = told_of_metadata(&node).await.expect("it takes no writes");
     assert_eq!(trouble.kind, TroubleKind::Failed, "{trouble:?}");

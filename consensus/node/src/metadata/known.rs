@@ -14,11 +14,11 @@ use super::Decision;
 use super::image::Image;
 use super::log::{Appended, MetadataError, Proposal, replay};
 use super::record::Record;
-use crate::partition::Partition;
+use crate::partition::{Held, Partition};
 
 /// The metadata of the cluster.
 pub(crate) struct Metadata {
-    log: Arc<Partition>,
+    held: Arc<Held>,
     /// The committed image.
     image: ArcSwap<Image>,
     /// The image with all that was appended: what decisions see.
@@ -31,10 +31,10 @@ pub(crate) struct Metadata {
 
 impl Metadata {
     /// Nothing is read yet.
-    pub(crate) fn new(log: Arc<Partition>, cluster_id: &str) -> Self {
+    pub(crate) fn new(held: Arc<Held>, cluster_id: &str) -> Self {
         let image = Image::empty(cluster_id);
         Metadata {
-            log,
+            held,
             image: ArcSwap::from_pointee(image.clone()),
             appended: Mutex::new(Appended { image, epoch: None }),
             deleted: Mutex::default(),
@@ -44,7 +44,7 @@ impl Metadata {
 
     /// Reads all that is committed, at the start. The image counts once it is published.
     pub(crate) fn load(&self) -> Result<Image, MetadataError> {
-        let image = replay(self.log.reader(), &self.image.load(), |record| {
+        let image = replay(self.held.metadata().reader(), &self.image.load(), |record| {
             if let Record::RemoveTopic(removed) = record {
                 self.deleted.lock().insert(removed.topic_id);
             }
@@ -55,12 +55,12 @@ impl Metadata {
 
     /// The committed image after the one that is published, which may be the same.
     pub(crate) fn read_on(&self) -> Result<Image, MetadataError> {
-        replay(self.log.reader(), &self.image.load(), |_| ())
+        replay(self.held.metadata().reader(), &self.image.load(), |_| ())
     }
 
     /// Whether more is committed than was applied.
     pub(crate) fn is_behind(&self) -> bool {
-        *self.applied.borrow() < self.log.reader().high_watermark().offset
+        *self.applied.borrow() < self.held.metadata().reader().high_watermark().offset
     }
 
     /// From now on this is the image: its topics are open.
@@ -82,24 +82,31 @@ impl Metadata {
         self.applied.subscribe()
     }
 
-    /// Decides, and appends what was decided.
+    /// Decides, whatever follows, and appends what was decided.
     pub(crate) fn propose<R>(
         &self,
         decide: impl FnOnce(&Image) -> Decision<R>,
         now_ms: i64,
     ) -> Result<Proposal<R>, MetadataError> {
         let mut appended = self.appended.lock();
-        let epoch = self.log.established_epoch();
+        let log = self.held.metadata();
+        let prepared = self.prepare(&mut appended, &log);
+        let decision = decide(&appended.image);
+        prepared?;
+        appended.propose(&log, decision, now_ms)
+    }
+
+    /// Makes the image that of this node's present lead. An error: nothing that is decided on it may be appended.
+    fn prepare(&self, appended: &mut Appended, log: &Partition) -> Result<(), MetadataError> {
+        let epoch = log.established_epoch();
         if epoch.is_some() && appended.epoch != epoch && !is_planted(Bug::DecidedOnLostRecords) {
             // What the last lead had appended may be lost; and all that is in the log now is committed.
-            appended.image = self.read_on()?;
+            appended.image = replay(log.reader(), &self.image.load(), |_| ())?;
             appended.epoch = epoch;
         }
-        if epoch.is_none() && self.log.out_of_service().is_none() {
-            decide(&appended.image);
+        if epoch.is_none() && log.out_of_service().is_none() {
             return Err(AppendError::NotLeader.into());
         }
-        let decision = decide(&appended.image);
-        appended.propose(&self.log, decision, now_ms)
+        Ok(())
     }
 }

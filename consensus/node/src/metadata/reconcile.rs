@@ -87,7 +87,8 @@ impl Follower for ApplyMetadata {
     }
 
     fn failed(&self) {
-        say::error!("the metadata log is out of service: topics can neither be created nor changed until a restart");
+        self.1.leads(false);
+        say::error!("the metadata log is out of service: this node follows no change of topics meanwhile");
     }
 }
 
@@ -128,10 +129,10 @@ impl Reconciler {
     /// metadata yet. A node that is alone has it committed at its start.
     fn note_deeds(&self, before: &Image, after: &Image) -> Result<(), MetadataError> {
         let is_new = before.offset() != after.offset();
-        if !self.held.metadata.has_company() || !is_new || is_planted(Bug::DeedsNotNoted) {
+        let metadata = self.held.metadata();
+        if !metadata.has_company() || !is_new || is_planted(Bug::DeedsNotNoted) {
             return Ok(());
         }
-        let metadata = &self.held.metadata;
         let noted = metadata.with_replica(|replica| {
             let records: Vec<_> = replica.take_mark().into_iter().map(|it| (metadata.id, it)).collect();
             // One that is out of service has no mark to give, whatever it has committed.
@@ -192,7 +193,7 @@ impl Reconciler {
             }),
         };
         // What was opened in this life is as after a kill.
-        self.tries.lock().may_rebuild(group, 0);
+        self.tries.lock().note_rebuilt(group);
         self.open_topics(&self.metadata.image_full(), false, None);
         placed.map(|()| true)
     }
@@ -276,22 +277,33 @@ impl Reconciler {
     pub(crate) fn rebuild_failed(&self) {
         let _nothing_changes = self.applying.lock();
         let topics = self.held.topics.load_full();
-        let has_failed = |it: &&Arc<Partition>| !it.is_stand_in() && it.to_be_reopened().is_some();
-        let failed: Vec<_> = topics.partitions().filter(has_failed).collect();
-        if failed.is_empty() {
-            return;
-        }
-        let now = self.ground.clock.monotonic_ms();
-        for partition in failed {
-            // While the flusher has it, it is not left alone.
-            if partition.queued.load(Ordering::Acquire) || !self.tries.lock().may_rebuild(partition.id, now) {
-                continue;
+        let mut has_closed = false;
+        for partition in topics.partitions().filter(|it| !it.is_stand_in()) {
+            if self.close_to_rebuild(partition) {
+                self.held.topics.update(|topics| topics.remove_partition(partition.id));
+                has_closed = true;
             }
-            say::warn!(%partition, "opening it anew from disk");
-            partition.close();
-            self.held.topics.update(|topics| topics.remove_partition(partition.id));
         }
-        self.open_topics(&self.metadata.image_full(), false, None);
+        if has_closed {
+            self.open_topics(&self.metadata.image_full(), false, None);
+        }
+    }
+
+    /// Closes a partition if it has failed, and it is time to open it anew; whether it did.
+    pub(crate) fn close_to_rebuild(&self, partition: &Partition) -> bool {
+        let Some(failure) = partition.to_be_reopened() else {
+            return false;
+        };
+        let now = self.ground.clock.monotonic_ms();
+        // While the flusher has it, it is not left alone.
+        if partition.queued.load(Ordering::Acquire) || !self.tries.lock().may_rebuild(partition.id, &failure, now) {
+            return false;
+        }
+        if !partition.is_stand_in() {
+            say::warn!(%partition, "opening it anew from disk");
+        }
+        partition.close();
+        true
     }
 
     /// How the life before ended, for a partition: what was opened in this one is as after a kill.

@@ -2,19 +2,40 @@
 
 use std::sync::Arc;
 
+use arc_swap::ArcSwap;
+
 use super::{Partition, TopicMap};
 
 /// The partitions that the node holds, the metadata's own among them.
 pub(crate) struct Held {
     pub(crate) topics: TopicMap,
-    pub(crate) metadata: Arc<Partition>,
+    metadata: ArcSwap<Partition>,
 }
 
 impl Held {
+    /// No other partition yet.
+    pub(crate) fn new(metadata: Partition) -> Self {
+        Held {
+            topics: TopicMap::default(),
+            metadata: ArcSwap::from_pointee(metadata),
+        }
+    }
+
+    /// The metadata's own, as of now.
+    pub(crate) fn metadata(&self) -> Arc<Partition> {
+        self.metadata.load_full()
+    }
+
+    /// The metadata's own was opened anew.
+    pub(crate) fn set_metadata(&self, metadata: Arc<Partition>) {
+        let before = self.metadata.swap(metadata);
+        assert!(before.is_closed(), "two replicas would write the metadata's log");
+    }
+
     /// Does something with each of them as of now, the metadata's own at the end.
     pub(crate) fn each(&self, act: impl FnMut(&Arc<Partition>)) {
         let topics = self.topics.load_full();
-        topics.partitions().chain(std::iter::once(&self.metadata)).for_each(act);
+        topics.partitions().chain([&self.metadata()]).for_each(act);
     }
 
     /// Each of them as of now, the metadata's own at the end.

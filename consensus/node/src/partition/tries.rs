@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use consensus::ReplicaError;
 use storage::journal::GroupId;
 
 use crate::trouble::Trouble;
@@ -31,14 +32,23 @@ struct Unopened {
 
 impl Tries {
     /// Whether a replica that failed may be opened anew at `now_ms`: each time it has to wait twice as long.
-    pub(crate) fn may_rebuild(&mut self, id: GroupId, now_ms: u64) -> bool {
+    pub(crate) fn may_rebuild(&mut self, id: GroupId, failure: &ReplicaError, now_ms: u64) -> bool {
+        let most = match failure {
+            ReplicaError::Unavailable(_) => MAX_DOUBLINGS_FOR_DISK,
+            _ => MAX_DOUBLINGS,
+        };
         let (count, next_ms) = self.rebuilt.entry(id).or_default();
         let may = *next_ms <= now_ms;
         if may {
-            *next_ms = now_ms + (WAIT_MS << *count);
-            *count = (*count + 1).min(MAX_DOUBLINGS);
+            *next_ms = now_ms + (WAIT_MS << most.min(*count));
+            *count = (*count + 1).min(most);
         }
         may
+    }
+
+    /// A replica is opened anew, though it has not failed.
+    pub(crate) fn note_rebuilt(&mut self, id: GroupId) {
+        self.rebuilt.entry(id).or_default();
     }
 
     /// Whether a replica was opened anew.
@@ -88,15 +98,22 @@ impl Tries {
 mod tests {
     use super::*;
 
+    const ID: GroupId = GroupId {
+        topic_id: uuid::Uuid::nil(),
+        partition: 0,
+    };
+
     #[test]
     fn what_breaks_again_waits_before_it_is_opened_anew() {
-        let mut tries = Tries::default();
-        let id = GroupId {
-            topic_id: uuid::Uuid::nil(),
-            partition: 0,
-        };
+        let (mut tries, failure) = (Tries::default(), ReplicaError::Panicked("broken".to_owned()));
         for (now_ms, may) in [(0, true), (999, false), (1_000, true), (2_999, false), (3_000, true)] {
-            assert_eq!(tries.may_rebuild(id, now_ms), may, "{now_ms}");
+            assert_eq!(tries.may_rebuild(ID, &failure, now_ms), may, "{now_ms}");
         }
+    }
+
+    #[test]
+    fn what_the_disk_has_refused_for_hours_waits_only_seconds() {
+        let (mut tries, failure) = (Tries::default(), ReplicaError::Unavailable("full".to_owned()));
+        assert!((0..1_000).all(|turn| tries.may_rebuild(ID, &failure, turn * 8_000)));
     }
 }

@@ -30,8 +30,8 @@ pub(crate) struct Changes {
 /// now, and whose new replicas are gone. What is cancelled later is over only once this leader or its successor has said so.
 #[derive(Debug)]
 enum Briefing {
-    /// It waits for the controller's word.
-    Asked(oneshot::Receiver<()>),
+    /// It waits for the controller's word, which this replica of the metadata gets: one that is opened anew knows less.
+    Asked(Arc<Partition>, oneshot::Receiver<()>),
     /// It has to have applied the metadata up to this offset.
     Until(i64),
 }
@@ -39,12 +39,15 @@ enum Briefing {
 impl Briefing {
     /// Goes on, or begins.
     fn advance(briefing: Option<Self>, metadata: &Arc<Partition>) -> Self {
-        let committed = || Briefing::Until(metadata.reader().high_watermark().offset);
-        let ask = || metadata.readable().map_or_else(committed, Briefing::Asked);
+        let committed = |told: &Partition| Briefing::Until(told.reader().high_watermark().offset);
+        let ask = || match metadata.readable() {
+            Some(answer) => Briefing::Asked(metadata.clone(), answer),
+            None => committed(metadata),
+        };
         match briefing {
-            Some(Briefing::Asked(mut answer)) => match answer.try_recv() {
-                Ok(()) => committed(),
-                Err(TryRecvError::Empty) => Briefing::Asked(answer),
+            Some(Briefing::Asked(asked, mut answer)) => match answer.try_recv() {
+                Ok(()) => committed(&asked),
+                Err(TryRecvError::Empty) => Briefing::Asked(asked, answer),
                 Err(TryRecvError::Closed) => ask(),
             },
             Some(until) => until,
@@ -81,7 +84,7 @@ impl Node {
             let wanted = image.partition(partition.id).filter(|wanted| wanted.is_changing());
             if let Some((wanted, epoch)) = wanted.zip(partition.established_epoch()) {
                 let lead = (partition.id, epoch);
-                let briefing = Briefing::advance(before.remove(&lead), &self.held.metadata);
+                let briefing = Briefing::advance(before.remove(&lead), &self.held.metadata());
                 if briefing.is_over(&image) {
                     self.change_members(partition, wanted);
                 }

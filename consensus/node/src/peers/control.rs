@@ -51,7 +51,7 @@ pub(crate) fn metadata_members(image: &Image) -> Option<(Vec<u64>, Vec<u64>)> {
 impl Node {
     /// Whether this node decides on the metadata.
     pub fn is_controller(&self) -> bool {
-        self.held.metadata.established_epoch().is_some()
+        self.held.metadata().established_epoch().is_some()
     }
 
     /// What is to be done each second in a cluster of several.
@@ -124,7 +124,7 @@ impl Node {
 
     /// Whether the metadata has the voters that it is to have: until then it may hang on fewer nodes than it seems.
     pub fn has_metadata_voters(&self) -> bool {
-        let members = self.held.metadata.with_replica(|replica| Ok(replica.membership()));
+        let members = self.held.metadata().with_replica(|replica| Ok(replica.membership()));
         let wanted = metadata_members(&self.image());
         wanted
             .zip(members)
@@ -145,15 +145,16 @@ impl Node {
         let Some((voters, followers)) = metadata_members(&image).filter(|(voters, _)| !voters.is_empty()) else {
             return;
         };
-        let is_there = self.held.metadata.who_is_there(self.ground.clock.monotonic_ms());
-        self.held.metadata.with_replica(|replica| {
+        let metadata = self.held.metadata();
+        let is_there = metadata.who_is_there(self.ground.clock.monotonic_ms());
+        metadata.with_replica(|replica| {
             let has_caught_up = |member| is_there(member) && replica.has_caught_up(member);
             let next: Option<MembershipChange> = replica.membership().next_change(&voters, &followers, has_caught_up);
             if let Some(change) = next {
                 if let Err(error) = replica.propose_membership(&change) {
                     say::debug!(?change, %error, "a change of the metadata's members waits");
                 }
-                self.flusher.push(&self.held.metadata, Urgency::Now);
+                self.flusher.push(&metadata, Urgency::Now);
             }
             Ok(())
         });

@@ -68,7 +68,7 @@ impl Node {
     fn other(&self, id: i32, group: GroupId, known: &Partition) -> Other {
         // Without a controller the image may be old.
         let is_fenced = || {
-            self.living_leader(self.held.metadata.id).is_some() && self.image().broker(id).is_none_or(|it| it.fenced)
+            self.living_leader(self.held.metadata().id).is_some() && self.image().broker(id).is_none_or(|it| it.fenced)
         };
         let is_stranded = || known.member(id).is_none_or(|it| self.strand.of(group, it).is_some());
         match self.lives(id) {

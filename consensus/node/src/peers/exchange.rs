@@ -108,7 +108,7 @@ impl Node {
 
     pub(super) fn partition_of(&self, group: GroupId) -> Option<Arc<Partition>> {
         match group.topic_id == METADATA_TOPIC_ID {
-            true => Some(self.held.metadata.clone()),
+            true => Some(self.held.metadata()),
             false => self.held.topics.partition_by_id(group.topic_id, group.partition),
         }
     }
@@ -136,7 +136,8 @@ impl Node {
             // A replica that was removed, or opened anew, has not said that its lead is over; and what another has said may have been lost.
             let (mut lost, image) = (self.peers.leaders().of_node(self.meta.node_id), self.image());
             let is_over = |it: Arc<Partition>| it.known_leader().is_none() && !it.has_told_lead();
-            lost.retain(|it| image.partition(it.group).is_some() && self.partition_of(it.group).is_none_or(is_over));
+            let exists = |group: GroupId| group.topic_id == METADATA_TOPIC_ID || image.partition(group).is_some();
+            lost.retain(|it| exists(it.group) && self.partition_of(it.group).is_none_or(is_over));
             led.append(&mut lost);
         }
         for led in led.chunks(LED_AT_ONCE) {

@@ -56,8 +56,8 @@ impl Node {
         }
     }
 
-    /// Whether a replica is to hear nothing and do nothing for now. One whose vote the journal refuses fails, and that of the
-    /// metadata would stay so until a restart.
+    /// Whether a replica is to hear nothing and do nothing for now. One whose vote the journal refuses fails and is opened
+    /// anew; that of the metadata is spared this, for nothing is applied meanwhile.
     pub(super) fn rests(&self, partition: &Partition) -> bool {
         partition.id.topic_id == METADATA_TOPIC_ID && self.room.is_down_to(AS_GOOD_AS_NONE)
     }
@@ -65,10 +65,6 @@ impl Node {
     /// Takes room for what a message brings; `false` where there is none, and it is to be dropped.
     pub(super) fn make_room(&self, partition: &Partition, message: &PeerMessage) -> bool {
         let bytes: usize = message.batches.iter().map(|batch| batch.len()).sum();
-        if partition.id.topic_id == METADATA_TOPIC_ID && self.room.is_full() {
-            // Whoever fills the disk may have taken the reserve as well since, while the lead is being handed over.
-            self.room.measure();
-        }
         if bytes == 0 || partition.topic.starts_with("__") {
             return !self.rests(partition);
         }
@@ -77,35 +73,5 @@ impl Node {
             self.room.take(bytes);
         }
         has_room
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use storage::disk::{Disk, SimulatedDisk};
-
-    use super::*;
-    use crate::fixture::TestNode;
-
-    #[test]
-    fn the_metadata_hears_nothing_from_the_moment_in_which_the_reserve_is_gone() {
-        let broker = TestNode::open(SimulatedDisk::new(1), 1 << 20);
-        let leave_free = |bytes: u64| {
-            let all = u64::MAX / 2;
-            broker.disk.set_capacity(Some(all));
-            let used = all - broker.disk.free_bytes("/data".as_ref()).unwrap();
-            broker.disk.set_capacity(Some(used + bytes));
-        };
-        let message = PeerMessage {
-            message: Default::default(),
-            batches: Vec::new(),
-        };
-        let is_heard = || broker.node.make_room(broker.node.metadata_partition(), &message);
-        leave_free(1 << 19);
-        broker.node.room.measure();
-        assert!(is_heard());
-        leave_free(0);
-        assert!(!is_heard());
-        broker.disk.set_capacity(None);
     }
 }

@@ -18,7 +18,7 @@ impl Node {
     /// What is to go to others before this node stops.
     pub fn begin_hand_over(&self) -> HandOver {
         let topics = self.held.topics.load_full();
-        let metadata = self.held.metadata.clone();
+        let metadata = self.held.metadata();
         // The metadata last: others are told of their leaders by it.
         let all = topics.partitions().cloned().chain([metadata]);
         HandOver(all.filter(|it| leads_others(it)).collect())

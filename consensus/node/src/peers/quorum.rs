@@ -22,7 +22,7 @@ pub struct QuorumMember {
 impl Node {
     /// The members of the metadata's group by node; none where this node does not lead it.
     pub fn metadata_quorum(&self) -> Vec<QuorumMember> {
-        let metadata = &self.held.metadata;
+        let metadata = self.held.metadata();
         let (wall_ms, now_ms) = (self.ground.clock.wall_ms(), self.ground.clock.monotonic_ms());
         let seen = metadata.seen_followers();
         let known = metadata.with_replica(|replica| Ok((replica.membership(), replica.ends())));

@@ -1,4 +1,4 @@
-//! The metadata's own replica: how it is opened, and how it begins anew when most of its voters are lost for good.
+//! The metadata's own replica: how it is opened, also after it has failed, and how it begins anew when most of its voters are lost for good.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -13,14 +13,15 @@ use uuid::Uuid;
 
 use super::data_dir::Meta;
 use super::{StartError, stop_kind};
-use crate::SystemClock;
 use crate::config::metadata_partition;
-use crate::flush::{FlushCounters, FlushQueue};
+use crate::flush::{FlushCounters, FlushQueue, Urgency};
 use crate::ground::Ground;
 use crate::metadata::log::{TOPIC, TOPIC_ID};
+use crate::metadata::reconcile::ApplyMetadata;
 use crate::partition::PartitionSettings;
 use crate::partition::open::OpenPartition;
 use crate::peers::Peers;
+use crate::{Node, SystemClock, say};
 
 /// What the metadata's replica is opened with, and shares with those that follow.
 #[derive(Default)]
@@ -64,6 +65,50 @@ impl OpenMetadata {
             is_filesystem_synced: false,
             deleted: &self.deleted,
         }
+    }
+}
+
+impl Node {
+    /// From now on what the metadata's replica commits is applied.
+    pub(super) fn follow_metadata(&self) {
+        let follower = ApplyMetadata::new(&self.errands, &self.reconciler, &self.office);
+        self.held.metadata().set_follower(Some(Arc::new(follower)));
+    }
+
+    /// Opens the metadata's replica anew from disk if it has failed, as is done for partitions. The image stays: it is of
+    /// committed records, and goes on once the replica knows again that there are more.
+    pub(crate) fn rebuild_metadata(&self) {
+        let _nothing_changes = self.reconciler.applying.lock();
+        let failed = self.held.metadata();
+        if !self.reconciler.close_to_rebuild(&failed) {
+            return;
+        }
+        let (queue, counters) = self.flusher.queue_and_counters();
+        let shared = OpenMetadata {
+            queue: queue.clone(),
+            counters: counters.clone(),
+            peers: self.peers.clone(),
+            deleted: Mutex::default(),
+        };
+        let failures = self.flusher.filesystem_failures();
+        let settings = PartitionSettings::clone(&failed.settings());
+        let (metadata, _) = shared
+            .opening(&self.ground, &self.meta, settings, StopKind::Killed)
+            .run();
+        let metadata = Arc::new(metadata);
+        if self.meta.place.is_some() {
+            metadata.keep_company(&self.errands, &self.flusher);
+        }
+        self.held.set_metadata(metadata.clone());
+        self.flusher.doubt_names_after(failures);
+        if let Some(reason) = metadata.out_of_service() {
+            if let Some(repeated) = self.may_say("opening the metadata", &reason) {
+                say::error!(reason, repeated, "the metadata log is out of service");
+            }
+            return;
+        }
+        self.follow_metadata();
+        self.flusher.push(&metadata, Urgency::Now);
     }
 }
 

@@ -22,8 +22,8 @@ use crate::follow::Errands;
 use crate::ground::Ground;
 use crate::metadata::known::Metadata;
 use crate::metadata::log::{MetadataError, TOPIC};
-use crate::metadata::reconcile::{ApplyMetadata, Reconciler};
-use crate::partition::{Held, PartitionSettings, TopicMap};
+use crate::metadata::reconcile::Reconciler;
+use crate::partition::{Held, PartitionSettings};
 use crate::peers::{Changes, Installs, Renewed, Sessions, Strand, TellAll};
 use crate::trouble::{Trouble, TroubleKind};
 use crate::upkeep::{Cleaner, Idle, Removals, Retention, Room, Schedule, Scrubber, Segments};
@@ -177,7 +177,7 @@ impl OpenNode {
         let node = Arc::new(self.assemble(ground, meta, stop_kind(&recovered, &boot_id))?);
         node.room.measure();
         // Among several it follows, or is elected, once it hears the others; until then its own disk says what it has.
-        if node.held.metadata.is_alone() {
+        if node.held.metadata().is_alone() {
             node.lead_metadata()?;
         }
         node.load_topics(&recovered, &boot_id)?;
@@ -197,16 +197,13 @@ impl OpenNode {
         if let Some(trouble) = metadata.trouble() {
             return Err(trouble.into());
         }
-        let held = Arc::new(Held {
-            topics: TopicMap::default(),
-            metadata: Arc::new(metadata),
-        });
+        let held = Arc::new(Held::new(metadata));
         let flusher = Flusher::new(ground.clone(), held.clone(), queue, counters, self.max_cached_bytes);
         let flusher = Arc::new(flusher);
         if meta.place.is_some() {
-            held.metadata.keep_company(&errands, &flusher);
+            held.metadata().keep_company(&errands, &flusher);
         }
-        let metadata = Arc::new(Metadata::new(held.metadata.clone(), &meta.cluster_id));
+        let metadata = Arc::new(Metadata::new(held.clone(), &meta.cluster_id));
         let removals = Arc::new(Removals::new(ground.clone()));
         let retention_ms = self.retention_interval_ms.max(0) as u64;
         let segments = Arc::new(Segments::new(ground.clone(), retention_ms));
@@ -281,9 +278,9 @@ impl OpenNode {
 
 impl Node {
     fn lead_metadata(&self) -> Result<(), StartError> {
-        let metadata = &self.held.metadata;
+        let metadata = self.held.metadata();
         for _ in 0..MAX_PASSES_TO_LEAD {
-            self.flusher.push(metadata, Urgency::Now);
+            self.flusher.push(&metadata, Urgency::Now);
             self.flusher.pass();
             if metadata.is_writable() {
                 return Ok(());
@@ -309,8 +306,7 @@ impl Node {
             "the partitions are open"
         );
         self.metadata.publish(Arc::new(image));
-        let follower = ApplyMetadata::new(&self.errands, topics, &self.office);
-        self.held.metadata.set_follower(Some(Arc::new(follower)));
+        self.follow_metadata();
         while self.flusher.pass() {}
         let last_boot_id = recovered.last_boot_id.as_deref().unwrap_or_default();
         topics.begin_boot(is_verified, boot_id, last_boot_id)?;

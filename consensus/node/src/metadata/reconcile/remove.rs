@@ -151,7 +151,7 @@ impl Reconciler {
             if !partition.queued.load(Ordering::Acquire) {
                 if !partition.is_stand_in() {
                     // What was opened in this life is as after a kill.
-                    self.tries.lock().may_rebuild(partition.id, 0);
+                    self.tries.lock().note_rebuilt(partition.id);
                 }
                 self.held.topics.update(|topics| topics.remove_partition(partition.id));
             }
