@@ -1,8 +1,11 @@
 //! One partition of this node: its replica behind a short lock, its log for readers, and who waits for it.
 
+mod announce;
+mod append;
 mod commit;
 pub(crate) mod directory;
 mod fetch;
+mod flushing;
 mod for_tables;
 mod held;
 mod in_sync;
@@ -11,6 +14,7 @@ mod located;
 pub(crate) mod open;
 mod peers;
 mod reads;
+mod service;
 pub(crate) mod succession;
 mod topics;
 mod tries;
@@ -21,24 +25,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
-use consensus::{
-    Append, AppendError, BatchEnd, Durability, Fate, Leadership, Replica, ReplicaError, ReplicaFlush, Role,
-};
+use consensus::{Append, AppendError, BatchEnd, Durability, Fate, Leadership, Replica, ReplicaError, Role};
 use parking_lot::Mutex;
 use storage::journal::GroupId;
-use storage::log::{Damage, LogConfig, LogError, LogPosition, LogReader, Replacement};
+use storage::log::{LogConfig, LogReader};
 use storage::planted::{Bug, is_planted};
 use storage::producer_state::ProducerStates;
 use storage::record_batch::{ProduceRules, ProducedBatch};
-use tokio::sync::{Notify, oneshot};
 
 use crate::flush::FlushCounters;
 use crate::flush::FlushQueue;
 use crate::follow::{Follower, Seat};
 use crate::peers::Peers;
 use crate::say;
-use crate::trouble::{Trouble, TroubleKind};
-use crate::upkeep::TICK_MS;
 use waiters::Waiters;
 
 pub use commit::Commit;
@@ -255,84 +254,6 @@ impl Partition {
         }
     }
 
-    /// Appends a validated batch as the leader, unless its gate refuses it. What happens to it after that,
-    /// [`Partition::committed`] tells.
-    pub fn append(&self, batch: &ProducedBatch, now_ms: i64) -> Result<Append, AppendError> {
-        loop {
-            if let Some(gate) = self.gate.get() {
-                return gate.append(self, batch, now_ms);
-            }
-            let replica = self.lock_replica();
-            // It may have been set while the lock was waited for.
-            if !self.gate.is_taken() {
-                return self.append_to(replica, (batch, None), now_ms);
-            }
-        }
-    }
-
-    /// The same behind the gate, which has looked at the log as it was in the epoch `led`: after another leader that counts for nothing.
-    pub fn append_ungated(&self, batch: &ProducedBatch, led: Option<i32>, now_ms: i64) -> Result<Append, AppendError> {
-        self.append_to(self.lock_replica(), (batch, led), now_ms)
-    }
-
-    /// The same where nobody is behind the gate `gone` any more. If another has taken its place, that one is asked.
-    pub fn append_past(&self, gone: &dyn Gate, batch: &ProducedBatch, now_ms: i64) -> Result<Append, AppendError> {
-        let replica = self.lock_replica();
-        match self.gate.get() {
-            Some(gate) if !std::ptr::addr_eq(Arc::as_ptr(&gate), gone) => {
-                drop(replica);
-                gate.append(self, batch, now_ms)
-            }
-            _ => self.append_to(replica, (batch, None), now_ms),
-        }
-    }
-
-    /// The batch in the log that this one repeats, if it does. Nothing is appended.
-    pub fn repeat_of(&self, batch: &ProducedBatch, now_ms: i64) -> Result<Option<Append>, AppendError> {
-        match batch.header.has_producer() {
-            true => self.lock_replica().repeat_of(&batch.header, now_ms),
-            false => Ok(None),
-        }
-    }
-
-    /// `led`: only if this node still leads in that epoch.
-    fn append_to(
-        &self,
-        mut replica: HeldReplica<'_>,
-        (batch, led): (&ProducedBatch, Option<i32>),
-        now_ms: i64,
-    ) -> Result<Append, AppendError> {
-        let result = {
-            if self.closed.load(Ordering::Relaxed) || led.is_some_and(|epoch| self.leader_epoch() != Some(epoch)) {
-                return Err(AppendError::NotLeader);
-            }
-            let was_sound = replica.failure().is_none();
-            let result = replica.append(&batch.header, &batch.bytes, now_ms);
-            if was_sound && matches!(replica.failure(), Some(ReplicaError::Poisoned(_))) {
-                // What a failed write had left was cut off, and that could not be synced: no flush knows of it.
-                self.counters.failures.fetch_add(1, Ordering::Relaxed);
-            }
-            drop(replica);
-            result
-        };
-        if matches!(result, Ok(Append::Written(_))) {
-            self.unflushed
-                .fetch_add(u64::from(batch.header.record_count.max(0) as u32), Ordering::Relaxed);
-        }
-        match &result {
-            Err(AppendError::Replica(_)) => self.announce_failure(),
-            // With caching the watermark has moved already.
-            Ok(_) => self.announce(),
-            Err(_) => {}
-        }
-        result
-    }
-
-    /// Somebody is going to wait until the high watermark reaches `offset`: a flush that follows one under way is not put off.
-    pub(crate) fn expect(&self, offset: i64) {
-        self.expected.fetch_max(offset, Ordering::SeqCst);
-    }
-
     /// What has become of a batch.
     pub fn fate(&self, end: BatchEnd) -> Fate {
         match end.fate(&self.reader) {
@@ -360,98 +281,6 @@ impl Partition {
         (is_open && self.out_of_service().is_none()).then_some(end)
     }
 
-    /// Resolves once it is known what becomes of a batch.
-    pub fn committed(&self, end: BatchEnd) -> oneshot::Receiver<Committed> {
-        let told = self.wait(|waiters| waiters.wait_for(end));
-        // The watermark may have moved between the append and now, or the partition failed.
-        if self.is_failed() {
-            self.tell(Waiters::fail);
-        } else if self.fate(end) != Fate::Open {
-            self.tell(|waiters| waiters.advance(end.offset, |end| self.fate(end)));
-        }
-        told
-    }
-
-    /// Resolves once the partition takes batches; an error if it never will.
-    pub fn writable(&self) -> oneshot::Receiver<()> {
-        let told = self.wait(Waiters::wait_writable);
-        if self.is_failed() {
-            self.tell(Waiters::fail);
-        } else {
-            self.announce_writable();
-        }
-        told
-    }
-
-    /// Wakes `fetch` at the next move of the high watermark. Look at it again after this call: it may just have moved.
-    pub fn watch(&self, fetch: Arc<Notify>) {
-        self.wait(|waiters| waiters.watch(fetch));
-    }
-
-    /// Lets somebody wait for the watermark. A flush that would have been put off is not, then.
-    fn wait<T>(&self, begin: impl FnOnce(&mut Waiters) -> T) -> T {
-        let told = {
-            let mut waiters = self.waiters.lock();
-            self.has_waiters.store(true, Ordering::SeqCst);
-            begin(&mut waiters)
-        };
-        self.hurry();
-        told
-    }
-
-    /// Somebody waits: what is queued of it is sent and flushed at once.
-    pub(crate) fn hurry(&self) {
-        self.dispatch();
-        if self.queued.load(Ordering::SeqCst) {
-            self.flush_queue.hurry();
-        }
-    }
-
-    /// Somebody waits: all that is queued is sent and flushed at once.
-    pub(crate) fn hurry_all(&self) {
-        self.dispatch();
-        self.flush_queue.hurry();
-    }
-
-    /// Tells those who wait for the watermark.
-    fn tell(&self, tell: impl FnOnce(&mut Waiters)) {
-        let mut waiters = self.waiters.lock();
-        tell(&mut waiters);
-        self.has_waiters.store(waiters.await_watermark(), Ordering::Release);
-    }
-
-    /// Whether anybody waits for the watermark.
-    pub(crate) fn is_awaited(&self) -> bool {
-        self.has_waiters.load(Ordering::SeqCst)
-            || self.is_followed()
-            || self.expected.load(Ordering::SeqCst) > self.reader.high_watermark().offset
-    }
-
-    /// Whether its records mean something to the node.
-    fn is_followed(&self) -> bool {
-        self.follower.is_taken()
-    }
-
-    /// Who follows it from now on, if anybody: that one is told how it stands.
-    pub fn set_follower(&self, follower: Option<Arc<dyn Follower>>) {
-        self.told_failed.store(false, Ordering::Release);
-        *self.told_epoch.lock() = None;
-        self.follower.set(follower);
-        if let Some(follower) = self.follower.get() {
-            follower.committed(self.reader.high_watermark().offset);
-            self.announce_leadership();
-            if self.is_failed() {
-                self.tell_failure();
-            }
-        }
-    }
-
-    /// Who looks at each append from now on, if anybody: those that went before are in the log when this returns.
-    pub fn set_gate(&self, gate: Option<Arc<dyn Gate>>) {
-        let _no_append = self.lock_replica();
-        self.gate.set(gate);
-    }
-
     /// Keeps the cleaner from all at and above an offset, which was the log's end just now or lies where it was kept before.
     pub fn keep_uncleaned(&self, from: Option<i64>) {
         self.uncleaned_from.store(from.unwrap_or(i64::MAX), Ordering::Release);
@@ -460,12 +289,6 @@ impl Partition {
     /// From where on the cleaner leaves the log as it is.
     pub fn uncleaned_from(&self) -> i64 {
         self.uncleaned_from.load(Ordering::Acquire)
-    }
-
-    /// Whether all below an offset is synced, which with `write.caching` comes after it is committed.
-    pub fn is_synced_to(&self, offset: i64) -> bool {
-        let end = self.lock_replica().synced_end();
-        end.is_some_and(|end| end.offset >= offset)
     }
 
     /// The replica's part in its group.
@@ -493,138 +316,6 @@ impl Partition {
         self.lock_replica().is_writable()
     }
 
-    /// Why it is out of service, in a sentence; `None` while it serves.
-    pub fn out_of_service(&self) -> Option<String> {
-        let replica = self.lock_replica();
-        let damage = replica.damage().map(ToString::to_string);
-        damage.or_else(|| replica.failure().map(ToString::to_string))
-    }
-
-    /// The same, with its kind; or what the disk refuses it for now, though it is in service.
-    pub fn trouble(&self) -> Option<Trouble> {
-        let replica = self.lock_replica();
-        // It is about to be verified. Who was just refused there asks why.
-        let suspected = self.reader.suspected();
-        let suspected = suspected.as_deref().map(|suspected| &suspected.damage);
-        let (kind, reason) = match (replica.damage().or(suspected), replica.failure()) {
-            (Some(damage), _) => (TroubleKind::Damaged, with_whole_path(damage).to_string()),
-            (None, Some(failure)) => return Some(failure.into()),
-            (None, None) => (TroubleKind::Unavailable, self.reader.refused()?),
-        };
-        Some(Trouble { kind, reason })
-    }
-
-    /// Whether its replica failed and can be opened again from disk, and why it failed.
-    pub(crate) fn to_be_reopened(&self) -> Option<ReplicaError> {
-        let replica = self.lock_replica();
-        let failure = replica.failure().cloned();
-        failure.filter(|error| matches!(error, ReplicaError::Panicked(_) | ReplicaError::Unavailable(_)))
-    }
-
-    /// Whether it only stands for one that could not be opened.
-    pub(crate) fn is_stand_in(&self) -> bool {
-        self.is_stand_in
-    }
-
-    fn is_failed(&self) -> bool {
-        self.closed.load(Ordering::Relaxed) || self.lock_replica().role() == Role::Down
-    }
-
-    /// Whether the flusher has to come by at once: something waits for a sync.
-    pub(crate) fn wants_flush(&self) -> bool {
-        // A closed partition's flushes take nothing: it would come round for ever.
-        !self.is_closed() && self.is_flush_due(&self.lock_replica())
-    }
-
-    /// The same for who holds the replica. A follower that caches counts the time in ticks.
-    fn is_flush_due(&self, replica: &Replica) -> bool {
-        let settings = self.settings.load();
-        match self.unflushed.load(Ordering::Relaxed) >= settings.flush_messages {
-            true => replica.needs_flush(),
-            false => replica.is_flush_due((settings.flush_ms / TICK_MS).max(1)),
-        }
-    }
-
-    /// At the end of a flush: whether there is to be another one.
-    pub(crate) fn wants_another_flush(&self) -> bool {
-        let again = self.flush_again.swap(false, Ordering::SeqCst);
-        self.wants_flush() || (again && !self.is_closed() && self.needs_flush())
-    }
-
-    pub(crate) fn needs_flush(&self) -> bool {
-        self.lock_replica().needs_flush()
-    }
-
-    pub(crate) fn take_flush(&self, checkpoint: bool) -> Option<ReplicaFlush> {
-        self.unflushed.store(0, Ordering::Relaxed);
-        self.flush_again.store(false, Ordering::SeqCst);
-        let mut replica = self.lock_replica();
-        // It may write new files.
-        if self.is_closed() {
-            return None;
-        }
-        let flush = replica.take_flush(checkpoint);
-        // What appends left for Raft is carried out here, and may have failed.
-        if flush.is_none() && replica.role() == Role::Down {
-            drop(replica);
-            self.announce_failure();
-        }
-        flush
-    }
-
-    /// A sync failed that new names in the partition's directory may have needed.
-    pub(crate) fn doubt_names(&self) {
-        if self.with_replica(|replica| Ok(replica.doubt_names())) == Some(true) {
-            self.announce_failure();
-        }
-    }
-
-    /// A flush may have left the log such that it takes no writes: then it is out of service.
-    pub(crate) fn check_sound(&self) {
-        self.with_replica(Replica::check_sound);
-    }
-
-    /// A file in the partition's directory was replaced: the next flush makes its name durable.
-    pub fn note_new_name(&self) {
-        self.with_replica(|replica| replica.with_log(|log| log.note_new_name()));
-    }
-
-    /// Damage was found below the watermark: what lies before it stays readable, up to `end`.
-    pub(crate) fn quarantine(&self, damage: Damage, end: LogPosition) {
-        self.lock_replica().quarantine(damage, end);
-        self.announce_failure();
-    }
-
-    /// It is out of service until a restart.
-    pub(crate) fn poison(&self, reason: String) {
-        self.lock_replica().poison(reason);
-        self.announce_failure();
-    }
-
-    pub(crate) fn flushed(&self, flush: &ReplicaFlush, result: Result<(), &LogError>) {
-        let result = {
-            let mut replica = self.lock_replica();
-            let result = replica.flushed(flush, result);
-            if self.leader_epoch().is_some() {
-                self.made_at.store(SETTLED, Ordering::Release);
-            }
-            result
-        };
-        match result {
-            Ok(()) => {
-                self.announce();
-                self.announce_leadership();
-                self.announce_writable();
-            }
-            // The files of a deleted topic may be gone before its last flush.
-            Err(_) if self.is_closed() => {}
-            Err(error) => {
-                say::error!(partition = %self, %error, "out of service until a restart");
-                self.announce_failure();
-            }
-        }
-    }
-
     /// `None` where the replica fails, or the topic is gone: its directory may be another's.
     pub(crate) fn with_replica<T>(&self, act: impl FnOnce(&mut Replica) -> Result<T, ReplicaError>) -> Option<T> {
         let mut replica = self.lock_replica();
@@ -650,93 +341,6 @@ impl Partition {
     pub fn with_producers<T>(&self, look: impl FnOnce(&ProducerStates) -> T) -> Option<T> {
         self.with_replica(|replica| replica.with_log(|log| look(log.producers())))
     }
-
-    /// The topic is gone: nothing more is appended, no file is made or renamed, and nobody waits any longer.
-    pub(crate) fn close(&self) {
-        self.close_if(|_| true);
-    }
-
-    /// The same, if the replica may go; whether it does. It promises nothing to others from then on.
-    pub(crate) fn close_if(&self, may_go: impl FnOnce(&Replica) -> bool) -> bool {
-        let replica = self.lock_replica();
-        if !may_go(&replica) {
-            return false;
-        }
-        self.closed.store(true, Ordering::Relaxed);
-        drop(replica);
-        self.reader.files().let_go();
-        self.announce_failure();
-        true
-    }
-
-    /// Whether the topic is gone.
-    pub(crate) fn is_closed(&self) -> bool {
-        self.closed.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn prune_waiters(&self) {
-        self.tell(Waiters::prune);
-    }
-
-    /// Tells waiters and follower how far the watermark has come.
-    fn announce(&self) {
-        let offset = self.reader.high_watermark().offset;
-        if self.announced.fetch_max(offset, Ordering::AcqRel) >= offset {
-            return;
-        }
-        self.tell(|waiters| waiters.advance(offset, |end| self.fate(end)));
-        if let Some(follower) = self.follower.get() {
-            follower.committed(offset);
-        }
-    }
-
-    /// Tells the follower in which epoch this node leads, once its first entry is committed.
-    fn announce_leadership(&self) {
-        if !self.is_followed() {
-            return;
-        }
-        // Held while the follower is told, so that it hears the newest last.
-        let mut told = self.told_epoch.lock();
-        let epoch = self.leadership.established_epoch();
-        if std::mem::replace(&mut *told, epoch) != epoch
-            && let Some(follower) = self.follower.get()
-        {
-            follower.leads(epoch);
-        }
-    }
-
-    /// Tells the follower that the cleaner has put a segment in the place of others.
-    pub(crate) fn announce_cleaned(&self, replacement: &Replacement) {
-        if let Some(follower) = self.follower.get() {
-            follower.cleaned(replacement.segment(), replacement.old());
-        }
-    }
-
-    fn announce_writable(&self) {
-        let takes_batches = || match self.leader_epoch() {
-            Some(_) => self.is_writable(),
-            // Another node does.
-            None => self.known_leader().is_some(),
-        };
-        if self.waiters.lock().awaits_writable() && takes_batches() {
-            self.waiters.lock().writable();
-        }
-    }
-
-    fn announce_failure(&self) {
-        self.made_at.store(SETTLED, Ordering::Release);
-        self.tell(Waiters::fail);
-        self.company.reads.fail();
-        self.tell_failure();
-    }
-
-    fn tell_failure(&self) {
-        if let Some(follower) = self.follower.get()
-            && !self.told_failed.swap(true, Ordering::AcqRel)
-        {
-            follower.failed();
-        }
-    }
 }
 
 impl std::fmt::Display for Partition {
@@ -749,10 +353,4 @@ impl std::fmt::Debug for Partition {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Partition({self})")
     }
-}
-
-/// The data directory may have been named as seen from the broker's working directory.
-fn with_whole_path(damage: &Damage) -> Damage {
-    let file = std::path::absolute(&damage.file).map_or(damage.file.clone(), |file| file.display().to_string());
-    Damage { file, ..damage.clone() }
 }

@@ -1,0 +1,101 @@
+//! What the flusher asks of a partition, and tells it.
+
+use std::sync::atomic::Ordering;
+
+use consensus::{Replica, ReplicaFlush, Role};
+use storage::log::LogError;
+
+use super::{Partition, SETTLED};
+use crate::say;
+use crate::upkeep::TICK_MS;
+
+impl Partition {
+    /// Whether the flusher has to come by at once: something waits for a sync.
+    pub(crate) fn wants_flush(&self) -> bool {
+        // A closed partition's flushes take nothing: it would come round for ever.
+        !self.is_closed() && self.is_flush_due(&self.lock_replica())
+    }
+
+    /// The same for who holds the replica. A follower that caches counts the time in ticks.
+    pub(super) fn is_flush_due(&self, replica: &Replica) -> bool {
+        let settings = self.settings.load();
+        match self.unflushed.load(Ordering::Relaxed) >= settings.flush_messages {
+            true => replica.needs_flush(),
+            false => replica.is_flush_due((settings.flush_ms / TICK_MS).max(1)),
+        }
+    }
+
+    /// At the end of a flush: whether there is to be another one.
+    pub(crate) fn wants_another_flush(&self) -> bool {
+        let again = self.flush_again.swap(false, Ordering::SeqCst);
+        self.wants_flush() || (again && !self.is_closed() && self.needs_flush())
+    }
+
+    pub(crate) fn needs_flush(&self) -> bool {
+        self.lock_replica().needs_flush()
+    }
+
+    pub(crate) fn take_flush(&self, checkpoint: bool) -> Option<ReplicaFlush> {
+        self.unflushed.store(0, Ordering::Relaxed);
+        self.flush_again.store(false, Ordering::SeqCst);
+        let mut replica = self.lock_replica();
+        // It may write new files.
+        if self.is_closed() {
+            return None;
+        }
+        let flush = replica.take_flush(checkpoint);
+        // What appends left for Raft is carried out here, and may have failed.
+        if flush.is_none() && replica.role() == Role::Down {
+            drop(replica);
+            self.announce_failure();
+        }
+        flush
+    }
+
+    pub(crate) fn flushed(&self, flush: &ReplicaFlush, result: Result<(), &LogError>) {
+        let result = {
+            let mut replica = self.lock_replica();
+            let result = replica.flushed(flush, result);
+            if self.leader_epoch().is_some() {
+                self.made_at.store(SETTLED, Ordering::Release);
+            }
+            result
+        };
+        match result {
+            Ok(()) => {
+                self.announce();
+                self.announce_leadership();
+                self.announce_writable();
+            }
+            // The files of a deleted topic may be gone before its last flush.
+            Err(_) if self.is_closed() => {}
+            Err(error) => {
+                say::error!(partition = %self, %error, "out of service");
+                self.announce_failure();
+            }
+        }
+    }
+
+    /// A sync failed that new names in the partition's directory may have needed.
+    pub(crate) fn doubt_names(&self) {
+        if self.with_replica(|replica| Ok(replica.doubt_names())) == Some(true) {
+            self.announce_failure();
+        }
+    }
+
+    /// A flush may have left the log such that it takes no writes: then it is out of service.
+    pub(crate) fn check_sound(&self) {
+        self.with_replica(Replica::check_sound);
+    }
+
+    /// A file in the partition's directory was replaced: the next flush makes its name durable.
+    pub fn note_new_name(&self) {
+        self.with_replica(|replica| replica.with_log(|log| log.note_new_name()));
+    }
+
+    /// Whether all below an offset is synced, which with `write.caching` comes after it is committed.
+    pub fn is_synced_to(&self, offset: i64) -> bool {
+        let end = self.lock_replica().synced_end();
+        end.is_some_and(|end| end.offset >= offset)
+    }
+}
