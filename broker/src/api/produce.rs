@@ -289,7 +289,7 @@ impl Work {
     fn refuse_rest(&mut self, error: ResponseError, message: Option<&str>) {
         for topic in std::mem::take(&mut self.topics).iter().skip(self.next.0) {
             for produced in topic.partitions.iter().skip(self.responses_of(topic).len()) {
-                self.connection.turned_away.note(topic, produced, error.code());
+                self.connection.sequence.note_refused(topic, produced, error);
                 let response = refused(produced.index, error, message.map(String::from));
                 self.responses_of(topic).push(response);
             }
@@ -321,7 +321,7 @@ impl Work {
                     Err(weight) => return Some(weight),
                 },
                 Err(error) => {
-                    self.connection.turned_away.note(topic, produced, error.code());
+                    self.connection.sequence.note_refused(topic, produced, error);
                     refused(produced.index, error, None)
                 }
             };
@@ -340,34 +340,29 @@ impl Work {
         produced: &ProducePartition,
         place: Place,
     ) -> Result<PartitionProduceResponse, usize> {
-        let lead = || partition.has_company().then(|| partition.leader_epoch())?;
-        let error_behind = |connection: &ConnectionInfo, leaves_gap: &dyn Fn(i64) -> bool| {
-            if let Some(error) = connection.turned_away.error_behind(topic, produced, leaves_gap) {
-                return Some(error);
-            }
-            let is_lost = connection
-                .taken
-                .is_behind_lost(partition.id, lead()?, produced, leaves_gap);
-            let error = is_lost.then_some(ResponseError::NotLeaderOrFollower)?;
-            // Those behind it must not get in before it, however often it is told so.
-            connection.turned_away.note(topic, produced, error.code());
-            Some(error)
+        let lead = || {
+            Some((
+                partition.id,
+                partition.has_company().then(|| partition.leader_epoch())??,
+            ))
         };
         // Of a producer that it does not know a partition takes any sequence.
         let is_new = |id| partition.with_producers(|known| known.get(id).is_none()) == Some(true);
         let lead_before = lead();
-        if let Some(error) = error_behind(&self.connection, &is_new) {
+        if let Some(error) = self
+            .connection
+            .sequence
+            .error_behind(topic, produced, lead_before, is_new)
+        {
             return Ok(refused(produced.index, error, None));
         }
         let response = self.partition(partition, produced, place)?;
+        let sequence = &self.connection.sequence;
         let is_gap = response.error_code == ResponseError::OutOfOrderSequenceNumber.code();
-        if is_gap && let Some(error) = error_behind(&self.connection, &|_| true) {
+        if is_gap && let Some(error) = sequence.error_behind(topic, produced, lead(), |_| true) {
             return Ok(refused(produced.index, error, None));
         }
-        self.connection.turned_away.note(topic, produced, response.error_code);
-        if let Some(lead) = lead_before.or_else(lead).filter(|_| response.error_code == 0) {
-            self.connection.taken.note(partition.id, lead, produced);
-        }
+        sequence.note_answered(topic, produced, lead_before.or_else(lead), response.error_code);
         Ok(response)
     }
 

@@ -250,8 +250,7 @@ fn connection(listener: &str) -> Arc<ConnectionInfo> {
         local: address,
         listener: listener.into(),
         software: Default::default(),
-        turned_away: Default::default(),
-        taken: Default::default(),
+        sequence: Default::default(),
         astray: Default::default(),
     })
 }

@@ -19,16 +19,17 @@ pub mod limits;
 mod output;
 pub mod response_memory;
 mod sending;
+mod sequence;
 pub mod service;
-mod taken;
-mod turned_away;
 
 pub use astray::Astray;
 pub use driver::{Connection, Control, Order, Shared};
 pub use limits::Limits;
+pub use sequence::Sequence;
 pub use service::{ClientSoftware, ConnectionInfo, Outcome, Request, Service};
-pub use taken::Taken;
-pub use turned_away::TurnedAway;
+
+/// Partitions of which something is noted for one connection, at most.
+const MOST_NOTED: usize = 10_000;
 
 #[cfg(test)]
 pub(crate) mod test_file;

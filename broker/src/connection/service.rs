@@ -9,7 +9,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use kafka_protocol::protocol::{Encodable, Request as CodecRequest};
 
-use super::{Astray, Taken, TurnedAway};
+use super::{Astray, Sequence};
 use crate::wire::{self, DecodeError, EncodeError, RequestHeader, Response};
 
 /// What answers requests.
@@ -138,10 +138,8 @@ pub struct ConnectionInfo {
     pub listener: Arc<str>,
     /// What the client calls itself, once it has said so.
     pub software: OnceLock<ClientSoftware>,
-    /// What its produced batches were last told to come again for.
-    pub turned_away: TurnedAway,
-    /// What replicated partitions have taken of it last.
-    pub taken: Taken,
+    /// What has become of its last batches.
+    pub sequence: Sequence,
     /// The partitions for which it was sent to another broker.
     pub astray: Astray,
 }

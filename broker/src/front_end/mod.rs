@@ -245,8 +245,7 @@ impl<S: Service> Server<S> {
             local,
             listener: listener.clone(),
             software: Default::default(),
-            turned_away: Default::default(),
-            taken: Default::default(),
+            sequence: Default::default(),
             astray: Default::default(),
         });
         let shared = self.shared.clone();

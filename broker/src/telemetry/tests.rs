@@ -74,8 +74,7 @@ fn connection() -> Arc<ConnectionInfo> {
         local: client().source,
         listener: "PLAINTEXT".into(),
         software: Default::default(),
-        turned_away: Default::default(),
-        taken: Default::default(),
+        sequence: Default::default(),
         astray: Default::default(),
     })
 }

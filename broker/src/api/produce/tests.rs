@@ -157,7 +157,8 @@ async fn a_batch_behind_one_that_was_turned_away_is_told_the_same() {
     let not_leader = ResponseError::NotLeaderOrFollower.code();
     let gap = ResponseError::OutOfOrderSequenceNumber.code();
     let first = &crate::wire::produce::decode(&sent(0).body, 9).unwrap().topics[0];
-    ours.turned_away.note(first, &first.partitions[0], not_leader);
+    ours.sequence
+        .note_refused(first, &first.partitions[0], ResponseError::NotLeaderOrFollower);
     for (connection, sequence, code) in [
         // It would be taken as the producer's first.
         (&ours, 1, not_leader),

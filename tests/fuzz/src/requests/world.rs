@@ -461,8 +461,7 @@ fn connection(id: u64) -> Arc<ConnectionInfo> {
         local: address,
         listener: "PLAINTEXT".into(),
         software: Default::default(),
-        turned_away: Default::default(),
-        taken: Default::default(),
+        sequence: Default::default(),
         astray: Default::default(),
     })
 }

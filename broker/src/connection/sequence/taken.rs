@@ -8,12 +8,13 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use storage::journal::GroupId;
 
-use super::turned_away::{BEHIND, MOST, Numbered};
+use super::{BEHIND, Numbered};
+use crate::connection::MOST_NOTED;
 use crate::wire::produce::ProducePartition;
 
 /// By partition.
 #[derive(Debug, Default)]
-pub struct Taken(Mutex<HashMap<GroupId, Note>>);
+pub(super) struct Taken(Mutex<HashMap<GroupId, Note>>);
 
 #[derive(Debug)]
 struct Note {
@@ -26,10 +27,10 @@ struct Note {
 
 impl Taken {
     /// This node has taken a batch while it led in this epoch, or in a later one.
-    pub(crate) fn note(&self, partition: GroupId, lead: i32, produced: &ProducePartition) {
+    pub(super) fn note(&self, partition: GroupId, lead: i32, produced: &ProducePartition) {
         let Some(batch) = Numbered::of(produced) else { return };
         let mut notes = self.notes();
-        if notes.len() >= MOST && !notes.contains_key(&partition) {
+        if notes.len() >= MOST_NOTED && !notes.contains_key(&partition) {
             notes.clear();
         }
         let left = BEHIND;
@@ -37,7 +38,7 @@ impl Taken {
     }
 
     /// Whether a batch follows one of an earlier lead. `leaves_gap` says, by its producer's id, whether that one is lost.
-    pub(crate) fn is_behind_lost(
+    pub(super) fn is_behind_lost(
         &self,
         partition: GroupId,
         lead: i32,
@@ -85,7 +86,7 @@ mod tests {
     #[test]
     fn a_connection_has_notes_of_so_many_partitions_at_most() {
         let taken = Taken::default();
-        (0..=MOST as i32).for_each(|index| taken.note(partition(index), 1, &sent(index, 0).1));
+        (0..=MOST_NOTED as i32).for_each(|index| taken.note(partition(index), 1, &sent(index, 0).1));
         assert_eq!(taken.notes().len(), 1);
     }
 }

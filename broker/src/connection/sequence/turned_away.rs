@@ -1,10 +1,4 @@
 //! What a connection's batches were last told to come again for.
-//!
-//! A producer sends up to five batches of a partition without waiting. Where one is turned away for a moment (the leader is
-//! not ready yet, say) and the moment ends, the next leaves a gap. Told of the gap, librdkafka takes a new epoch and sends
-//! all that is unanswered under new numbers, also what an earlier leader has written: it would be in the log twice. And of a
-//! producer that the partition does not know yet the next would be taken, and stand before the first. So the batches behind one
-//! that was turned away are told what that one was told.
 
 use std::collections::HashMap;
 use std::hash::BuildHasher;
@@ -12,20 +6,17 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use kafka_protocol::error::ResponseError;
-use storage::record_batch::BatchHeader;
 
+use super::{BEHIND, Numbered};
+use crate::connection::MOST_NOTED;
 use crate::wire::produce::{ProducePartition, ProduceTopic};
 
-/// So many batches can be on their way behind one. A gap that outlasts them is a true one.
-pub(super) const BEHIND: u8 = 4;
 /// After so long without another refusal none is on its way any more.
 const KEPT: Duration = Duration::from_secs(30);
-/// Partitions that are remembered of one connection.
-pub(super) const MOST: usize = 10_000;
 
 /// The partitions of which a batch on a connection was turned away.
 #[derive(Debug, Default)]
-pub struct TurnedAway(Mutex<Option<Notes>>);
+pub(super) struct TurnedAway(Mutex<Option<Notes>>);
 
 #[derive(Debug)]
 struct Notes {
@@ -43,29 +34,6 @@ struct Note {
     left: u8,
 }
 
-/// A batch of an idempotent producer.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Numbered {
-    pub(super) producer: (i64, i16),
-    sequence: i32,
-}
-
-impl Numbered {
-    pub(super) fn of(produced: &ProducePartition) -> Option<Self> {
-        let header = BatchHeader::parse(produced.records.as_ref()?).ok()?;
-        header.has_producer().then_some(Numbered {
-            producer: (header.producer_id, header.producer_epoch),
-            sequence: header.base_sequence,
-        })
-    }
-
-    /// Sequences go round.
-    pub(super) fn is_behind(self, other: Self) -> bool {
-        let ahead = self.sequence.wrapping_sub(other.sequence) & i32::MAX;
-        self.producer == other.producer && (1..1 << 30).contains(&ahead)
-    }
-}
-
 impl Notes {
     fn key(&self, topic: &ProduceTopic, produced: &ProducePartition) -> u64 {
         self.of.hasher().hash_one((&*topic.name, topic.id, produced.index))
@@ -74,7 +42,7 @@ impl Notes {
 
 impl TurnedAway {
     /// The error for a batch that follows one which was turned away. `leaves_gap` says, by its producer's id, whether that matters.
-    pub(crate) fn error_behind(
+    pub(super) fn error_behind(
         &self,
         topic: &ProduceTopic,
         produced: &ProducePartition,
@@ -91,7 +59,7 @@ impl TurnedAway {
     }
 
     /// Notes the error code that a batch has got for itself.
-    pub(crate) fn note(&self, topic: &ProduceTopic, produced: &ProducePartition, code: i16) {
+    pub(super) fn note(&self, topic: &ProduceTopic, produced: &ProducePartition, code: i16) {
         // A corrupt batch says nothing of the moment, and librdkafka does not send it again.
         let passes = |error: &ResponseError| error.is_retriable() && *error != ResponseError::CorruptMessage;
         let error = ResponseError::try_from_code(code).filter(passes);
@@ -107,7 +75,7 @@ impl TurnedAway {
         let key = notes.key(topic, produced);
         let noted = notes.of.get(&key).map(|note| note.batch);
         match error {
-            Some(error) if noted.is_some() || notes.of.len() < MOST => {
+            Some(error) if noted.is_some() || notes.of.len() < MOST_NOTED => {
                 let batch = noted.filter(|noted| batch.is_behind(*noted)).unwrap_or(batch);
                 let left = BEHIND;
                 notes.of.insert(key, Note { error, batch, left });
@@ -136,7 +104,7 @@ pub(super) mod tests {
     const NOT_LEADER: i16 = 6;
     const FULL: i16 = 56;
 
-    pub(in crate::connection) fn sent(index: i32, sequence: i32) -> (ProduceTopic, ProducePartition) {
+    pub(in super::super) fn sent(index: i32, sequence: i32) -> (ProduceTopic, ProducePartition) {
         let mut batch = BatchBuilder::new(Codec::None).producer(7, 0, sequence);
         batch.push(0, None, Some(b"v"), &[]);
         let topic = ProduceTopic {
@@ -189,7 +157,10 @@ pub(super) mod tests {
     #[test]
     fn a_connection_has_notes_of_so_many_partitions_at_most() {
         let turned = TurnedAway::default();
-        (0..=MOST as i32).for_each(|index| note(&turned, index, 0, NOT_LEADER));
-        assert_eq!([told(&turned, 0, 1), told(&turned, MOST as i32, 1)], [NOT_LEADER, 0]);
+        (0..=MOST_NOTED as i32).for_each(|index| note(&turned, index, 0, NOT_LEADER));
+        assert_eq!(
+            [told(&turned, 0, 1), told(&turned, MOST_NOTED as i32, 1)],
+            [NOT_LEADER, 0]
+        );
     }
 }
