@@ -1,0 +1,191 @@
+//! Who leads, as each broker tells it: also one that hears few of the others, or none.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crash_tests::client::Connection;
+use crash_tests::cluster::Cluster;
+use kafka_protocol::messages::MetadataRequest;
+
+use super::{TOPIC, await_in_sync, await_leader, code_of, create, elect, fetch, fetch_by, plain, produce};
+
+#[test]
+fn who_asks_the_wrong_broker_is_told_the_leader() {
+    let cluster = Cluster::start(3, plain);
+    // Of the first partition's replicas each broker has one; of a topic without other replicas two have none.
+    for replicas in [3, 1] {
+        create(&cluster, TOPIC, 1, replicas, &[]);
+        let partition = await_in_sync(&cluster, 1, replicas as usize);
+        let (leader, id) = (partition.leader_id.0, cluster.describe(1, TOPIC).topic_id);
+        for other in (1..=3).filter(|id| *id != leader) {
+            cluster.await_topic(other, TOPIC, "all know the leader", |topic| {
+                let first = topic.partitions.first();
+                topic.topic_id == id && first.is_some_and(|known| known.leader_id.0 == leader)
+            });
+            let answer = produce(&mut cluster.connect(other), 0, 1_000);
+            let hint = &answer.responses[0].partition_responses[0].current_leader;
+            assert_eq!(code_of(&answer), 6, "{answer:?}");
+            assert_eq!((hint.leader_id.0, hint.leader_epoch), (leader, partition.leader_epoch));
+            let endpoint = &answer.node_endpoints[0];
+            let port = i32::from(cluster.address(leader).port());
+            assert_eq!((endpoint.node_id.0, endpoint.port), (leader, port));
+
+            let (data, answer) = fetch(&cluster, other, 0, "");
+            if replicas == 1 {
+                assert_eq!(data.error_code, 6, "{answer:?}");
+                assert_eq!(data.current_leader.leader_id.0, leader);
+                assert_eq!(
+                    (answer.node_endpoints[0].node_id.0, answer.node_endpoints[0].port),
+                    (leader, port)
+                );
+            }
+            let missing = produce(&mut cluster.connect(other), 9, 1_000);
+            assert_eq!(code_of(&missing), 3, "there is no such partition: {missing:?}");
+        }
+        cluster.connect(1).delete_topic(TOPIC).expect("it is there");
+        cluster.await_topic(1, TOPIC, "it is gone", |topic| topic.error_code == 3);
+    }
+    cluster.stop();
+}
+
+/// librdkafka leaves a wrong broker only when it is told of another leader than the last time.
+#[test]
+fn who_keeps_asking_the_wrong_broker_is_told_once_that_nobody_leads() {
+    let cluster = Cluster::start(3, plain);
+    create(&cluster, TOPIC, 1, 1, &[]);
+    let leader = await_in_sync(&cluster, 1, 1).leader_id.0;
+    let id = cluster.describe(1, TOPIC).topic_id;
+    let producing = |connection: &mut Connection| code_of(&produce(connection, 0, 1_000));
+    let fetching = |connection: &mut Connection| fetch_by(connection, id, 0, "").0.error_code;
+    for ask in [&producing as &dyn Fn(&mut Connection) -> i16, &fetching] {
+        let mut connection = cluster.connect(leader % 3 + 1);
+        for named in [leader, -1, leader] {
+            cluster.await_that("the answer changes", || {
+                assert_ne!(ask(&mut connection), 0);
+                let all = MetadataRequest::default().with_topics(None);
+                let topics = connection.call(&all).expect("an answer").topics;
+                let mut partitions = topics.iter().flat_map(|it| &it.partitions);
+                let is_named = partitions.any(|it| it.leader_id.0 == named);
+                is_named.then_some(()).ok_or(format!("{topics:?}"))
+            });
+        }
+    }
+    cluster.stop();
+}
+
+#[test]
+fn the_lead_goes_to_the_preferred_replica_when_somebody_asks() {
+    const PREFERRED: i8 = 0;
+    const UNCLEAN: i8 = 1;
+    let mut cluster = Cluster::start(3, plain);
+    create(&cluster, TOPIC, 1, 3, &[]);
+    cluster.await_whole();
+    let first = await_in_sync(&cluster, 1, 3).replica_nodes[0].0;
+    let others: Vec<i32> = (1..=3).filter(|id| *id != first).collect();
+    cluster.kill(first);
+    cluster.await_topic(others[0], TOPIC, "another leads", |topic| {
+        others.contains(&topic.partitions[0].leader_id.0)
+    });
+    await_in_sync(&cluster, others[0], 2);
+    assert_eq!(elect(&cluster, others[0], PREFERRED), 80, "it is away");
+    assert_eq!(elect(&cluster, others[0], UNCLEAN), 84, "there is a leader");
+    cluster.restart(first);
+    for at in 1..=3 {
+        await_in_sync(&cluster, at, 3);
+    }
+    // Neither the leader nor the preferred one need be asked.
+    let led_by = cluster.describe(1, TOPIC).partitions[0].leader_id.0;
+    let asked = others.into_iter().find(|id| *id != led_by).expect("three brokers");
+    assert_ne!(led_by, first);
+    assert_eq!(elect(&cluster, asked, PREFERRED), 0);
+    assert_eq!(cluster.describe(asked, TOPIC).partitions[0].leader_id.0, first);
+    assert_eq!(elect(&cluster, asked, PREFERRED), 84);
+    cluster.stop();
+}
+
+#[test]
+fn a_broker_that_hears_no_other_sends_clients_to_them() {
+    let cluster = Cluster::start(3, |_| Vec::new());
+    crash_tests::cluster::create_topic(cluster.any(), "apart", (3, 3), &[]);
+    // Metadata has the leaders before they have told all nodes; the status goes by what they have told.
+    let mut status = std::process::Command::new(crash_tests::binary::weir().unwrap());
+    status
+        .args(["cluster", "status"])
+        .env("WEIR_BOOTSTRAP", cluster.address(1).to_string());
+    let begun = std::time::Instant::now();
+    while String::from_utf8_lossy(&status.output().unwrap().stdout).contains("apart-") {
+        assert!(
+            begun.elapsed() < crash_tests::cluster::PATIENCE,
+            "the leaders tell nothing"
+        );
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    cluster.pause(2);
+    cluster.pause(3);
+    // By then no replica follows anybody.
+    std::thread::sleep(Duration::from_secs(3));
+    cluster.await_topic(1, "apart", "others may lead", |topic| {
+        topic.partitions.iter().all(|it| it.leader_id.0 > 1)
+    });
+    cluster.resume(2);
+    cluster.resume(3);
+    cluster.stop();
+}
+
+/// Clients that always ask the same broker would stay with a node that has long been succeeded.
+#[test]
+fn who_hears_nobody_names_in_turns_all_that_may_lead() {
+    let cluster = Cluster::start(3, plain);
+    create(&cluster, TOPIC, 1, 3, &[]);
+    let coordinator = |at: i32| {
+        let found = cluster.connect(at).find_coordinator("readers");
+        let (_, port) = found.map_err(|error| error.to_string())?;
+        let is_there = |id: &i32| i32::from(cluster.address(*id).port()) == port;
+        Ok((1..=3).find(is_there).expect("it is one of them"))
+    };
+    cluster.await_that("there is a coordinator", || coordinator(1));
+    cluster.await_whole();
+    let busy = [
+        await_leader(&cluster),
+        cluster.await_that("it stays", || coordinator(1)),
+    ];
+    let (alone, others): (Vec<i32>, Vec<i32>) = {
+        let idle = (1..=3).find(|id| !busy.contains(id));
+        (1..=3).partition(|id| Some(*id) == idle)
+    };
+    others.iter().for_each(|id| cluster.pause(*id));
+    let mut named = BTreeSet::new();
+    cluster.await_that("each is named as leader and as coordinator", || {
+        named.insert(("leader", cluster.describe(alone[0], TOPIC).partitions[0].leader_id.0));
+        named.insert(("coordinator", coordinator(alone[0])?));
+        let is_named = |id: &i32| named.contains(&("leader", *id)) && named.contains(&("coordinator", *id));
+        others.iter().all(is_named).then_some(()).ok_or(format!("{named:?}"))
+    });
+    others.iter().for_each(|id| cluster.resume(*id));
+}
+
+#[test]
+fn a_leader_that_is_not_heard_is_known_through_a_third_node() {
+    let mut cluster = Cluster::start(3, plain);
+    create(&cluster, TOPIC, 3, 1, &[]);
+    let metadata = cluster.connect(1).call(&MetadataRequest::default());
+    let witness = metadata.expect("an answer").controller_id.0;
+    let (leader, deaf) = (witness % 3 + 1, (witness + 1) % 3 + 1);
+    // It comes back in a new epoch, and looks for one node where that is not.
+    cluster.kill(leader);
+    let right = cluster.peer_address(deaf);
+    let wrong = format!("{}:{}", right.ip(), right.port() + 1);
+    for (_, value) in &mut cluster.options(leader).settings {
+        *value = value.replace(&right.to_string(), &wrong);
+    }
+    cluster.restart(leader);
+    let epoch_at = |at: i32| {
+        let partitions = cluster.describe(at, TOPIC).partitions;
+        let led = partitions.iter().find(|it| it.leader_id.0 == leader);
+        led.map(|it| it.leader_epoch).ok_or(format!("{partitions:?}"))
+    };
+    cluster.await_that("both say the same", || {
+        let epochs = (epoch_at(leader)?, epoch_at(deaf)?);
+        (epochs.0 == epochs.1).then_some(()).ok_or(format!("{epochs:?}"))
+    });
+}
