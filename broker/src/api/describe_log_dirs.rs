@@ -74,6 +74,7 @@ fn describe(node: &Node, asked: Option<&BTreeMap<&str, BTreeSet<i32>>>) -> Descr
     add_missing(&mut topics, node, asked);
     topics.sort_by(|one, other| one.name.cmp(&other.name));
     let mut tagged_dir = tagged(node.metadata_trouble().as_ref());
+    tagged_dir.extend(node.meta().place.map(|_| (client::admin::NODE_TAG, Bytes::new())));
     match count_strays(&**node.disk(), node.data_dir()) {
         Ok(strays) => tagged_dir.extend(tagged_strays(strays)),
         Err(error) => {

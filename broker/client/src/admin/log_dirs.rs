@@ -16,6 +16,9 @@ use node::metadata::topic_name::offsets_partition;
 use node::strays_of;
 use node::trouble::Trouble;
 
+/// The tagged field, which is empty, by which a directory says that it is of a node in a cluster of Weir.
+pub const NODE_TAG: i32 = 10_004;
+
 /// What all brokers say of their disks.
 #[derive(Debug, Clone, Default)]
 pub struct Disks {
@@ -27,6 +30,8 @@ pub struct Disks {
     pub troubles: BTreeMap<TopicPartition, Trouble>,
     /// Brokers that did not answer, and why.
     pub silent: Vec<(i32, ClientError)>,
+    /// They are those of a cluster of Weir, whose nodes tell over HTTP how it stands.
+    pub are_of_nodes: bool,
 }
 
 /// A directory of a broker.
@@ -144,6 +149,7 @@ impl Disks {
         if error.is_some() {
             self.sizes = None;
         }
+        self.are_of_nodes |= dir.unknown_tagged_fields.contains_key(&NODE_TAG);
         self.dirs.push(LogDir {
             broker,
             path: dir.log_dir.to_string(),

@@ -12,6 +12,6 @@ pub use brokers::SURVIVOR_TAG;
 pub use cluster_info::{ApiRange, ClusterInfo, Feature};
 pub use configs::{ConfigChange, ConfigEntry, ConfigSource, Resource, ResourceKind};
 pub use groups::{Committed, GroupDescription, GroupMember, ListedGroup};
-pub use log_dirs::{Disks, LogDir};
+pub use log_dirs::{Disks, LogDir, NODE_TAG};
 pub use offsets::{OffsetSpec, TopicPartition};
 pub use topics::{CreatedTopic, NewTopic, Partition, Topic};

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use super::judge::{Facts, Finding, Severity, judge, told_together};
-use super::ready;
+use super::{ready, status};
 use crate::cli::cluster_args::{ClusterArgs, block_on};
 use crate::cli::error::ToolError;
 use crate::cli::output::{Cell, OutputArgs, Page, Report};
@@ -99,7 +99,7 @@ pub(super) fn run(args: &HealthArgs) -> Result<(), ToolError> {
     block_on(async {
         let Some(seconds) = args.watch else {
             let cluster = args.cluster.connect().await?;
-            let health = look(&cluster).await?;
+            let health = look(&cluster, &args.cluster).await?;
             args.output.show(&health)?;
             return health.verdict();
         };
@@ -107,7 +107,7 @@ pub(super) fn run(args: &HealthArgs) -> Result<(), ToolError> {
         let watching = async {
             loop {
                 let health = match args.cluster.connect().await {
-                    Ok(cluster) => look(&cluster).await,
+                    Ok(cluster) => look(&cluster, &args.cluster).await,
                     Err(problem) => Err(problem),
                 };
                 let health = match health {
@@ -142,8 +142,8 @@ pub(super) fn run(args: &HealthArgs) -> Result<(), ToolError> {
     })
 }
 
-async fn look(cluster: &Cluster) -> Result<Health, ToolError> {
-    let facts = facts(cluster).await?;
+async fn look(cluster: &Cluster, place: &ClusterArgs) -> Result<Health, ToolError> {
+    let facts = facts(cluster, place).await?;
     let findings = judge(&facts);
     Ok(Health {
         healthy: findings.iter().all(|finding| finding.severity == Severity::Warning),
@@ -154,7 +154,7 @@ async fn look(cluster: &Cluster) -> Result<Health, ToolError> {
     })
 }
 
-async fn facts(cluster: &Cluster) -> Result<Facts, ToolError> {
+async fn facts(cluster: &Cluster, place: &ClusterArgs) -> Result<Facts, ToolError> {
     let topics = cluster.topics().await?;
     let info = cluster.describe().await?;
     let disks = cluster.disks().await?;
@@ -181,7 +181,13 @@ async fn facts(cluster: &Cluster) -> Result<Facts, ToolError> {
     let min_isr = settings
         .into_iter()
         .filter_map(|(topic, value)| Some((topic, value.parse().ok()?)));
+    let status = match disks.are_of_nodes {
+        // Where HTTP is switched off, the rest is still judged.
+        true => status::ask(place).await.ok(),
+        false => None,
+    };
     Ok(Facts {
+        status,
         topics,
         nodes: info.nodes,
         controller: info.controller,

@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
+use super::status::{self, Status};
 use crate::cli::error::advice;
 use crate::cli::output::human_bytes;
 use client::admin::{Disks, Partition, Topic, TopicPartition};
 use client::cluster::Node;
 use client::{ClientError, ErrorCode};
+use node::METADATA_TOPIC;
 
 /// Free bytes below which a disk is full, whatever its size: Weir refuses records below half of it.
 const FULL_BYTES: u64 = 128 << 20;
@@ -32,6 +34,8 @@ pub(super) struct Facts {
     pub(super) unanswered: BTreeMap<TopicPartition, ClientError>,
     /// `min.insync.replicas` of topics, where it is known.
     pub(super) min_isr: BTreeMap<String, usize>,
+    /// How the nodes stand, in a cluster of Weir.
+    pub(super) status: Option<Status>,
 }
 
 /// Whether somebody has to act.
@@ -116,6 +120,9 @@ pub(super) fn told_together(findings: &[Finding]) -> Vec<(String, &Finding)> {
 /// What is not as it should be, the worst first.
 pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
     let mut findings = of_brokers(facts);
+    let is_told = |id| findings.iter().any(|it| it.broker == Some(id));
+    let of_nodes = facts.status.as_ref().map(|status| of_nodes(status, is_told));
+    findings.extend(of_nodes.into_iter().flatten());
     findings.extend(of_disks(&facts.disks));
     findings.extend(of_partitions(facts));
     findings.sort();
@@ -192,7 +199,8 @@ fn of_brokers(facts: &Facts) -> Vec<Finding> {
     {
         let count = partitions().filter(|it| it.replicas.contains(missing)).count();
         let detail = format!("it is not there, and has replicas of {count} partitions");
-        let step = format!("start it again; if its disk is lost, `weir cluster replace {missing}`");
+        let mut nodes = facts.status.iter().flat_map(|status| &status.nodes);
+        let step = bring_back(*missing, nodes.any(|it| it.id == *missing && it.to_be_replaced));
         findings.push(of_broker(
             Severity::Problem,
             "broker_missing",
@@ -202,6 +210,36 @@ fn of_brokers(facts: &Facts) -> Vec<Finding> {
         ));
     }
     findings
+}
+
+fn bring_back(node: i32, is_given_up: bool) -> String {
+    match is_given_up {
+        true => "its disk was given up: start it with an empty data directory".to_owned(),
+        false => format!("start it again; if its disk is lost, `weir cluster replace {node}`"),
+    }
+}
+
+/// What only the nodes know of each other, of those of which nothing else is told.
+fn of_nodes(status: &Status, is_told: impl Fn(i32) -> bool) -> Vec<Finding> {
+    let all_live = status.nodes.iter().all(|node| node.lives);
+    let of_node = |node: &status::Node| {
+        let found =
+            |severity, kind, detail: &str, step| of_broker(severity, kind, Some(node.id), detail.to_owned(), step);
+        if !node.lives {
+            let step = bring_back(node.id, node.to_be_replaced);
+            let step = format!("{step}. If it runs, look at the network between the nodes");
+            return Some(found(Severity::Problem, "broker_missing", "it is not heard", step));
+        }
+        // Of other partitions it is told that they are not in sync.
+        let is_needed = node.needed_by.contains(&format!("{METADATA_TOPIC}-0"));
+        (is_needed && all_live && status.controller.is_some()).then(|| {
+            let detail = "without it there would be no controller, for another node lags behind the metadata";
+            let step = "do not stop it before `weir cluster status` says that it can be spared".to_owned();
+            found(Severity::Warning, "needed", detail, step)
+        })
+    };
+    let untold = status.nodes.iter().filter(|node| !is_told(node.id));
+    untold.filter_map(of_node).collect()
 }
 
 fn of_disks(disks: &Disks) -> Vec<Finding> {
@@ -293,9 +331,13 @@ fn of_partition(facts: &Facts, topic: &str, partition: &Partition) -> Option<Fin
         let kind = trouble.kind.to_string();
         let detail = format!("{kind}: {}", trouble.reason);
         let step = match trouble.kind == node::TroubleKind::Damaged && replicas > 1 {
-true => "look at that disk. The replica is made anew once the others have a leader; if they get none, `weir cluster recover`".to_owned(),
-false => trouble.step(),
-};
+            true => {
+                "look at that disk. The replica is made anew once the others have a leader; if they get none, `weir \
+                     cluster recover`"
+                    .to_owned()
+            }
+            false => trouble.step(),
+        };
         let told = finding(Severity::Problem, &kind, detail, &step);
         return told.map(|told| Finding {
             cause: trouble.cause().to_owned(),
@@ -305,7 +347,11 @@ false => trouble.step(),
     if partition.leader.is_none() {
         let detail = "it has no leader, and nobody can read or write it".to_owned();
         let step = "start the brokers that have its replicas: `weir topic describe` names them";
-        return finding(Severity::Problem, "no_leader", detail, step);
+        let step = match facts.status {
+            Some(_) => format!("{step}. If they are lost for good, `weir cluster recover`"),
+            None => step.to_owned(),
+        };
+        return finding(Severity::Problem, "no_leader", detail, &step);
     }
     if let Some(problem) = facts.unanswered.get(&name).filter(|it| !is_told_elsewhere(it)) {
         let (detail, step) = match problem {
@@ -467,6 +513,39 @@ mod tests {
             (Severity::Warning, "disk_low".to_owned(), "broker 2".to_owned()),
         ];
         assert_eq!(kinds(&facts), found);
+    }
+
+    #[test]
+    fn what_the_nodes_say_of_each_other_counts() {
+        let mut facts = sound(vec![partition(0, 1, &[1], &[1])]);
+        let node = |id, lives| status::Node {
+            id,
+            lives,
+            to_be_replaced: !lives,
+            leads: 0,
+            replicas: 0,
+            needed_by: Vec::from_iter((id == 1).then(|| "__cluster_metadata-0".to_owned())),
+            not_spread: Vec::new(),
+        };
+        let status = |third_lives| Status {
+            controller: Some(1),
+            nodes: vec![node(1, true), node(2, true), node(3, third_lives)],
+            lacking: Vec::new(),
+        };
+        facts.status = Some(status(true));
+        assert_eq!(
+            kinds(&facts),
+            [(Severity::Warning, "needed".to_owned(), "broker 1".to_owned())]
+        );
+        // It has no replica, and clients are still told of it.
+        facts.status = Some(status(false));
+        assert_eq!(kinds(&facts), [problem("broker_missing", "broker 3")]);
+        facts.nodes.pop();
+        facts.topics[0].partitions = vec![partition(0, -1, &[3], &[3])];
+        let found = [problem("broker_missing", "broker 3"), problem("no_leader", "t-0")];
+        assert_eq!(kinds(&facts), found);
+        let findings = judge(&facts);
+        assert!(findings[0].step.contains("empty data directory") && findings[1].step.contains("recover"));
     }
 
     #[test]
