@@ -92,7 +92,7 @@ impl ClusterConfig {
                 value: text.clone(),
                 problem,
             })?,
-            None => match of_controllers(settings).or(own.map(|own| own.address.clone())) {
+            None => match peer_address(settings, own) {
                 Some(address) => address,
                 None => {
                     let problem = format!(
@@ -121,11 +121,21 @@ impl ClusterConfig {
     }
 }
 
-/// The address of Kafka's listener for controllers: what `listeners` has under a name of `controller.listener.names`.
-fn of_controllers(settings: &Settings) -> Option<HostPort> {
+/// Where this node listens for the others if that is not set.
+fn peer_address(settings: &Settings, own: Option<&Founder>) -> Option<HostPort> {
+    let in_force = of_controllers(settings, settings.list("listeners").iter().map(String::as_str));
+    // `--listen` says where clients come, and leaves the nodes what a file gives them.
+    let hidden = settings.hidden().iter().rev().filter(|it| it.name == "listeners");
+    let mut hidden = hidden.filter_map(|it| of_controllers(settings, it.value.split(',').map(str::trim)));
+    in_force
+        .or_else(|| Some(own?.address.clone()))
+        .or_else(|| hidden.next())
+}
+
+/// The address of Kafka's listener for controllers: the one with a name of `controller.listener.names`.
+fn of_controllers<'a>(settings: &Settings, listeners: impl Iterator<Item = &'a str>) -> Option<HostPort> {
     let names = settings.list("controller.listener.names");
-    let listeners = settings.list("listeners");
-    let mut addresses = listeners.iter().filter_map(|listener| listener.split_once("://"));
+    let mut addresses = listeners.filter_map(|listener| listener.split_once("://"));
     let (_, address) = addresses.find(|(name, _)| names.iter().any(|known| known.eq_ignore_ascii_case(name)))?;
     address.parse().ok()
 }

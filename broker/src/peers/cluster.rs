@@ -58,7 +58,7 @@ pub enum ClusterError {
     /// It has been in another one.
     #[error(
         "{dir} belongs to cluster {ours}, and the node at {address} to cluster {theirs}: nodes that have been apart cannot join. \
-         Start this one with an empty --data-dir, or without --cluster"
+         Start this one with an empty --data-dir, or as it was started before"
     )]
     OfAnother {
         /// The data directory.

@@ -455,7 +455,11 @@ fn open_node(config: &Arc<BrokerConfig>, syncs: bool, cluster: Option<&Cluster>)
         retention_interval_ms: config.node.log.retention_check_interval_ms as i64,
         max_cached_bytes: config.node.log.write_caching_flush_bytes,
     };
-    Ok(open.run()?)
+    let node = open.run()?;
+    if cluster.is_none() {
+        node.check_alone()?;
+    }
+    Ok(node)
 }
 
 fn start_workers() -> Result<Workers, ServeError> {

@@ -1,4 +1,4 @@
-//! Three brokers as their operator meets them: started by the settings of Kafka 4, asked by probes, and scraped.
+//! Three brokers as their operator meets them: started by Kafka's settings, in any order or wrongly, asked by probes, and scraped.
 
 use std::io::Write;
 use std::net::TcpStream;
@@ -27,7 +27,12 @@ fn nodes_that_know_only_addresses_are_one_cluster_and_ready_while_they_have_a_ma
         let settings = &mut cluster.options(id).settings;
         settings.retain(|(name, _)| name != "controller.quorum.voters");
         settings.push(("controller.quorum.bootstrap.servers".to_owned(), addresses.join(",")));
-        settings.push(("weir.peer.listen".to_owned(), own.clone()));
+        let of_kafka = [
+            ("process.roles", "broker,controller".to_owned()),
+            ("listeners", format!("PLAINTEXT://127.0.0.1:0,CONTROLLER://{own}")),
+            ("controller.listener.names", "CONTROLLER".to_owned()),
+        ];
+        settings.extend(of_kafka.map(|(name, value)| (name.to_owned(), value)));
     }
     cluster.start_together(&[1, 2, 3]);
     create_topic(cluster.any(), "t", (3, 3), &[]);
@@ -47,9 +52,75 @@ fn nodes_that_know_only_addresses_are_one_cluster_and_ready_while_they_have_a_ma
         counts.any(|count| count != "0")
     });
     await_readiness(&cluster, last, "200");
+    cluster.await_that("health names the node that is gone", || {
+        let said = cluster.tool(last, &["cluster", "health"]).err().unwrap_or_default();
+        let is_named = said.contains(&format!("problem  broker {leader}: "));
+        is_named.then_some(()).ok_or(said)
+    });
     cluster.kill(next);
     await_readiness(&cluster, last, "503");
     cluster.restart(next);
     await_readiness(&cluster, last, "200");
+    cluster.stop();
+}
+
+/// Starts a node that has to refuse; the end of its log.
+fn refusal(cluster: &mut Cluster, id: i32) -> String {
+    let mut starting = cluster.launch(id);
+    let status = cluster.await_that("it ends", || starting.ended().ok_or_else(|| "it runs".to_owned()));
+    assert_eq!(status.code(), Some(1));
+    cluster.options(id).log_tail()
+}
+
+#[test]
+fn nodes_come_in_any_order_and_only_into_their_own_cluster() {
+    const LIST: &str = "controller.quorum.voters";
+    let mut cluster = Cluster::new(4, |_| Vec::new());
+    let list = [1, 2, 3]
+        .map(|id| format!("{id}@{}", cluster.peer_address(id)))
+        .join(",");
+    let without_list = |cluster: &mut Cluster, id| cluster.options(id).settings.retain(|(name, _)| name != LIST);
+    let with_list = |cluster: &mut Cluster, id| {
+        let own = cluster.peer_address(id).to_string();
+        let settings = [(LIST, list.clone()), ("weir.peer.listen", own)];
+        let known = &mut cluster.options(id).settings;
+        known.retain(|(name, _)| settings.iter().all(|(new, _)| name != new));
+        known.extend(settings.map(|(name, value)| (name.to_owned(), value)));
+    };
+    let mut starting = Vec::new();
+    for id in [3, 2, 1] {
+        with_list(&mut cluster, id);
+        starting.push((id, cluster.launch(id)));
+        let options = cluster.options(id).clone();
+        cluster.await_that("it waits for the next one", || {
+            let log = options.log_tail();
+            (id == 1 || log.contains("waiting for the other nodes"))
+                .then_some(())
+                .ok_or(log)
+        });
+    }
+    starting.into_iter().for_each(|(id, it)| cluster.await_ready(id, it));
+
+    // A fourth one, which is not on the list, has been a broker by itself.
+    without_list(&mut cluster, 4);
+    cluster.restart(4);
+    cluster.end(4);
+    with_list(&mut cluster, 4);
+    let said = refusal(&mut cluster, 4);
+    assert!(said.contains("nodes that have been apart cannot join"), "{said}");
+    std::fs::remove_dir_all(&cluster.options(4).data_dir).unwrap();
+    cluster.restart(4);
+    create_topic(cluster.address(4), "t", (1, 4), &[]);
+    cluster.await_whole();
+
+    for id in [1, 4] {
+        cluster.end(id);
+        without_list(&mut cluster, id);
+        let said = refusal(&mut cluster, id);
+        assert!(said.contains("belongs to a node of a cluster"), "{said}");
+        with_list(&mut cluster, id);
+        cluster.restart(id);
+    }
+    cluster.await_whole();
     cluster.stop();
 }

@@ -55,7 +55,7 @@ impl Cluster {
         let mut said = String::new();
         loop {
             let (answers, is_listed) = self.ask_all();
-            match decide(&self.told(), is_listed, &answers) {
+            let reason = match decide(&self.told(), is_listed, &answers) {
                 Decision::Found => {
                     let cluster_id = topic_id::encode(Uuid::new_v4());
                     self.write_place(disk, data_dir, &cluster_id, None)?;
@@ -82,15 +82,14 @@ impl Cluster {
                             return Ok(Joined(()));
                         }
                         Some(Answer::Refused(reason)) => return Err(ClusterError::Refused(reason)),
-                        _ => {}
+                        _ => format!("cluster {cluster_id} has no controller that could admit this node"),
                     }
                 }
-                Decision::Wait(reason) => {
-                    if said != reason {
-                        tracing::info!(reason, "waiting for the other nodes");
-                        said = reason;
-                    }
-                }
+                Decision::Wait(reason) => reason,
+            };
+            if said != reason {
+                tracing::info!(reason, "waiting for the other nodes");
+                said = reason;
             }
             self.pause(ROUND);
         }

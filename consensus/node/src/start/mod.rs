@@ -97,6 +97,13 @@ pub enum StartError {
         /// What is damaged.
         reason: String,
     },
+    /// One node of several is to run by itself.
+    #[error(
+        "{0} belongs to a node of a cluster, and cannot be used by itself: start it by `weir serve` with --cluster (or \
+         controller.quorum.voters) as before. If the other nodes are lost for good, see \"A majority is lost\" in \
+         docs/cluster-faults.md"
+    )]
+    NotAlone(PathBuf),
     /// Partitions without a journal.
     #[error(
         "{0} has partitions and no journal, which says what of them is whole: restore the data directory, its journal \
@@ -277,6 +284,15 @@ impl OpenNode {
 }
 
 impl Node {
+    /// For who connects it to no other node: an error where it knows of some. It would lead nothing, or go on without them.
+    pub fn check_alone(&self) -> Result<(), StartError> {
+        let knows_others = self.image().brokers().any(|broker| broker.id != self.meta.node_id);
+        match self.meta.place.is_some() && (knows_others || !self.held.metadata().is_alone()) {
+            true => Err(StartError::NotAlone(self.ground.data_dir.clone())),
+            false => Ok(()),
+        }
+    }
+
     fn lead_metadata(&self) -> Result<(), StartError> {
         let metadata = self.held.metadata();
         for _ in 0..MAX_PASSES_TO_LEAD {

@@ -75,6 +75,7 @@ impl Database {
             max_cached_bytes: config.log.write_caching_flush_bytes,
         };
         let node = open.run().map_err(|error: StartError| unavailable(error))?;
+        node.check_alone().map_err(unavailable)?;
         let mut ending = Ending {
             tables: None,
             upkeep: None,
