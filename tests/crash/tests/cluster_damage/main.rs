@@ -1,18 +1,17 @@
 //! Bits are flipped and ends cut off in the files of one broker of three. It mends them by itself, or refuses them and is
 //! replaced. No other broker takes a wrong byte from it, and in the end it leads with all there was.
 //!
-//! Batches go from the file to a consumer unread, so one with a flipped bit can until the damage is found. Such answers are counted;
-//! any other wrong answer is a failure.
-//!
 //! Each kind of damage is done once, in a role that the seed chooses; `WEIR_DAMAGE_ROUNDS` (1) says how often, with the roles in
 //! turn. `WEIR_CRASH_SEED` repeats what can be repeated.
 
 mod files;
 mod records;
 
+use std::process::Command;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use crash_tests::binary;
 use crash_tests::broker_process::Starting;
 use crash_tests::client::NewTopic;
 use crash_tests::cluster::{Cluster, hurried};
@@ -61,6 +60,28 @@ fn damage_to_the_snapshot_of_producers() {
 #[test]
 fn damage_to_the_journal() {
     campaign(&[File::Journal], &[Harm::Flip, Harm::Cut]);
+}
+
+#[test]
+fn a_repair_gives_up_nothing_that_others_have() {
+    let (mut cluster, mut random) = (Cluster::start(3, hurried), StdRng::seed_from_u64(0));
+    let mut case = Case::new(&mut cluster, "t".to_owned(), &mut random);
+    case.write_and_stop(Role::Follower);
+    let (data_dir, name) = (case.cluster.options(case.victim).data_dir.clone(), case.records.name());
+    Harm::Cut.apply(&File::Log.choose(&data_dir, &name, &mut random), &mut random);
+    let before = files::batches(&data_dir, &name);
+    let mut repair = Command::new(binary::weir().unwrap());
+    repair
+        .args(["log", "repair", "--accept-loss"])
+        .arg(data_dir.join(&name));
+    let output = repair.output().unwrap();
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        !output.status.success() && said.contains("other nodes have a replica of it"),
+        "{output:?}"
+    );
+    assert!(files::batches(&data_dir, &name) == before);
+    cluster.stop();
 }
 
 fn campaign(files: &[File], harms: &[Harm]) {
