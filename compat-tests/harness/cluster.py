@@ -1,14 +1,16 @@
 """Kafka's tools for several brokers, against three of them: what lacks replicas, who leads, how far each has come, who reads
-where."""
+where, what moves, and who leaves."""
 
+import json
 import re
+import shutil
 import time
 from contextlib import ExitStack
 from pathlib import Path
 
 from . import install, java
 from .brokers import CLUSTER_ID, COMMON, Broker, Kafka, Weir
-from .process import reserved_ports, run, start, stop
+from .process import Failure, reserved_ports, run, start, stop
 from .suite import Run, Suite
 
 NODES = (1, 2, 3)
@@ -74,20 +76,20 @@ class Cluster:
         """The addresses of those that run."""
         return ",".join(broker.bootstrap for broker in self.brokers.values() if broker.process)
 
-    def tool(self, main: str, *arguments: str) -> str:
-        """What a tool of Kafka's prints."""
+    def tool(self, main: str, *arguments: str, command: tuple[str, ...] = ()) -> str:
+        """What a tool of Kafka's prints. `command` is what has to stand before the brokers' addresses."""
         log = self.directory / f"{time.monotonic_ns()}.log"
-        run(java.kafka(f"org.apache.kafka.tools.{main}", "--bootstrap-server", self.bootstrap(), *arguments), log, main,
-            SECONDS)
+        run(java.kafka(f"org.apache.kafka.tools.{main}", *command, "--bootstrap-server", self.bootstrap(), *arguments),
+            log, main, SECONDS)
         return log.read_text()
 
     def topics(self, *arguments: str) -> str:
         """What kafka-topics prints."""
         return self.tool("TopicCommand", *arguments)
 
-    def leader(self) -> tuple[int, list[int], list[int]]:
-        """The leader of the topic's partition, its replicas, and those in sync."""
-        line = self.topics("--describe", "--topic", TOPIC)
+    def leader(self, topic: str = TOPIC) -> tuple[int, list[int], list[int]]:
+        """The leader of a topic's partition, its replicas, and those in sync."""
+        line = self.topics("--describe", "--topic", topic)
         found = re.search(r"Leader: (\S+)\s+Replicas: (\S+)\s+Isr: (\S+)", line)
         assert found, line
         leader, replicas, in_sync = found.groups()
@@ -197,8 +199,59 @@ def _racks(cluster: Cluster) -> str:
     return f"{2 * half} records in each rack"
 
 
+def _reassign(cluster: Cluster) -> str:
+    """A move that is throttled is listed, and cancelled; one that is not takes the partition to another broker."""
+    # Weir throttles no log below 16 MiB.
+    topic, count, plan = "moved", 20_000, cluster.directory / "plan.json"
+    cluster.topics("--create", "--topic", topic, "--replica-assignment", "1")
+    cluster.tool("ProducerPerformance", "--topic", topic, "--num-records", str(count), "--record-size", "1000",
+                 "--throughput", "-1")
+    plan.write_text(json.dumps({"version": 1, "partitions": [{"topic": topic, "partition": 0, "replicas": [3]}]}))
+
+    def reassign(*arguments: str) -> str:
+        return cluster.tool("reassign.ReassignPartitionsCommand", *arguments)
+
+    def by_plan(*arguments: str) -> str:
+        return reassign(*arguments, "--reassignment-json-file", str(plan))
+
+    _check(by_plan("--execute", "--throttle", "10000"), f"Successfully started partition reassignment for {topic}-0")
+    _check(reassign("--list"), f"{topic}-0: replicas: 3,1. adding: 3. removing: 1.")
+    _check(by_plan("--cancel"), f"Successfully cancelled partition reassignment for: {topic}-0")
+    _await("it is where it was", lambda: cluster.leader(topic) == (1, [1], [1]))
+
+    _check(by_plan("--execute"), f"Successfully started partition reassignment for {topic}-0")
+    _await("it has moved", lambda: cluster.leader(topic) == (3, [3], [3]))
+    _check(by_plan("--verify"), f"Reassignment of partition {topic}-0 is completed")
+    _check(cluster.tool("GetOffsetShell", "--topic", topic), f"{topic}:0:{count}")
+    return f"{count} records went from 1 to 3"
+
+
+def _unregister(cluster: Cluster) -> str:
+    """A broker that is gone is unregistered, and the next one with its id gets its replicas."""
+    topic, gone = "kept", cluster.brokers[2]
+    cluster.topics("--create", "--topic", topic, "--partitions", "1", "--replication-factor", "3")
+    _await("all are in sync", lambda: len(cluster.leader(topic)[2]) == 3)
+    gone.kill()
+
+    def is_unregistered() -> bool:
+        try:
+            return "Broker 2 is no longer registered" in cluster.tool("ClusterTool", "--id", "2", command=("unregister",))
+        except Failure:
+            # Weir refuses for one that was heard a moment ago.
+            return False
+
+    _await("it is unregistered", is_unregistered)
+    if isinstance(gone, Weir):
+        # Kafka's would lose its vote on the metadata with its disk.
+        shutil.rmtree(gone.data)
+    gone.start()
+    _await("all are in sync again", lambda: len(cluster.leader(topic)[2]) == 3)
+    return "2 has left, and is back"
+
+
 def _run(run: Run, _: Broker) -> None:
-    checks = {"cluster.leaders": _leaders, "cluster.quorum": _quorum, "cluster.racks": _racks}
+    checks = {"cluster.leaders": _leaders, "cluster.quorum": _quorum, "cluster.racks": _racks,
+              "cluster.reassign": _reassign, "cluster.unregister": _unregister}
     if not any(map(run.wants, checks)):
         return
     with Cluster(run.kind, run.directory / "cluster") as cluster:
