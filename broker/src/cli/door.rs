@@ -56,6 +56,12 @@ impl Door {
         })
     }
 
+    /// The same door of this broker alone.
+    pub(in crate::cli) fn at(self, broker: HostPort) -> Self {
+        let brokers = vec![broker];
+        Door { brokers, ..self }
+    }
+
     /// Asks the first broker that can be reached.
     pub(in crate::cli) async fn ask(&self, asked: Asked) -> Result<Answer, ToolError> {
         let answer = async {

@@ -10,6 +10,7 @@ use serde::Serialize;
 use super::judge::{Facts, Finding, Severity, judge, told_together};
 use super::{ready, status};
 use crate::cli::cluster_args::{ClusterArgs, block_on};
+use crate::cli::door::Door;
 use crate::cli::error::ToolError;
 use crate::cli::output::{Cell, OutputArgs, Page, Report};
 use crate::cli::signals::stopped;
@@ -181,10 +182,16 @@ async fn facts(cluster: &Cluster, place: &ClusterArgs) -> Result<Facts, ToolErro
     let min_isr = settings
         .into_iter()
         .filter_map(|(topic, value)| Some((topic, value.parse().ok()?)));
-    let status = match disks.are_of_nodes {
+    // One that has just answered, and the controller if that has: it hears a majority.
+    let answering = info
+        .nodes
+        .iter()
+        .filter(|node| disks.dirs.iter().any(|dir| dir.broker == node.id));
+    let asked = answering.min_by_key(|node| Some(node.id) != info.controller);
+    let status = match asked.filter(|_| disks.are_of_nodes) {
         // Where HTTP is switched off, the rest is still judged.
-        true => status::ask(place).await.ok(),
-        false => None,
+        Some(node) => status::ask_at(&Door::new(place)?.at(node.address.clone())).await.ok(),
+        None => None,
     };
     Ok(Facts {
         status,

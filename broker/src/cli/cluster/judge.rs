@@ -121,7 +121,10 @@ pub(super) fn told_together(findings: &[Finding]) -> Vec<(String, &Finding)> {
 pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
     let mut findings = of_brokers(facts);
     let is_told = |id| findings.iter().any(|it| it.broker == Some(id));
-    let of_nodes = facts.status.as_ref().map(|status| of_nodes(status, is_told));
+    let of_nodes = facts
+        .status
+        .as_ref()
+        .map(|status| of_nodes(status, &facts.disks, is_told));
     findings.extend(of_nodes.into_iter().flatten());
     findings.extend(of_disks(&facts.disks));
     findings.extend(of_partitions(facts));
@@ -220,15 +223,20 @@ fn bring_back(node: i32, is_given_up: bool) -> String {
 }
 
 /// What only the nodes know of each other, of those of which nothing else is told.
-fn of_nodes(status: &Status, is_told: impl Fn(i32) -> bool) -> Vec<Finding> {
+fn of_nodes(status: &Status, disks: &Disks, is_told: impl Fn(i32) -> bool) -> Vec<Finding> {
     let all_live = status.nodes.iter().all(|node| node.lives);
     let of_node = |node: &status::Node| {
         let found =
             |severity, kind, detail: &str, step| of_broker(severity, kind, Some(node.id), detail.to_owned(), step);
         if !node.lives {
-            let step = bring_back(node.id, node.to_be_replaced);
-            let step = format!("{step}. If it runs, look at the network between the nodes");
-            return Some(found(Severity::Problem, "broker_missing", "it is not heard", step));
+            let (detail, step) = match disks.dirs.iter().any(|dir| dir.broker == node.id) {
+                true => (
+                    "it runs, and the node that was asked does not hear it",
+                    "look at the network between the nodes".to_owned(),
+                ),
+                false => ("it is not heard", bring_back(node.id, node.to_be_replaced)),
+            };
+            return Some(found(Severity::Problem, "broker_missing", detail, step));
         }
         // Of other partitions it is told that they are not in sync.
         let is_needed = node.needed_by.contains(&format!("{METADATA_TOPIC}-0"));
@@ -540,6 +548,16 @@ mod tests {
         // It has no replica, and clients are still told of it.
         facts.status = Some(status(false));
         assert_eq!(kinds(&facts), [problem("broker_missing", "broker 3")]);
+        assert!(judge(&facts)[0].step.contains("empty data directory"));
+        facts.disks.dirs = vec![LogDir {
+            broker: 3,
+            path: "/d".to_owned(),
+            error: None,
+            space: None,
+            strays: 0,
+            metadata_trouble: None,
+        }];
+        assert_eq!(judge(&facts)[0].step, "look at the network between the nodes");
         facts.nodes.pop();
         facts.topics[0].partitions = vec![partition(0, -1, &[3], &[3])];
         let found = [problem("broker_missing", "broker 3"), problem("no_leader", "t-0")];

@@ -135,7 +135,11 @@ impl Report for Status {
 
 /// Asks a node how the cluster stands.
 pub(in crate::cli) async fn ask(cluster: &ClusterArgs) -> Result<Status, ToolError> {
-    let door = Door::new(cluster)?;
+    ask_at(&Door::new(cluster)?).await
+}
+
+/// The same at this door.
+pub(super) async fn ask_at(door: &Door) -> Result<Status, ToolError> {
     let answer = door.ask(Asked {
         path: "/cluster".to_owned(),
         ..Asked::default()
