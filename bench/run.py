@@ -98,7 +98,7 @@ def _options() -> argparse.Namespace:
     parser.add_argument("--published", action="store_true",
                         help="the rows that RESULTS.md is published with, in about 40 minutes")
     parser.add_argument("--cluster", action="store_true",
-                        help="three brokers of each kind, in about 15 minutes; writes CLUSTER.md, and not RESULTS.md")
+                        help="three brokers of each kind, in about 20 minutes; writes CLUSTER.md, and not RESULTS.md")
     parser.add_argument("--alone", type=Path, metavar="BINARY",
                         help="one broker beside this earlier build, in about two minutes; adds that to CLUSTER.md")
     parser.add_argument("--binaries", type=Path, nargs=2, metavar=("WEIR", "WEIR_BENCH"),

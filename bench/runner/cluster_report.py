@@ -36,8 +36,8 @@ METHODS = {
 }
 
 METHOD = """The clusters run at the same time and take turns under the same load, in an order that is reversed each round. All figures
-of a row are of one run. Kafka has the flags of its start script, each node is broker and controller, and it is warmed for a minute
-or more. Figures are medians over the rounds, with the lowest and the highest beside the rate. Unless said otherwise, CPU (user and
+of a row are of one run. Kafka has the flags of its start script, each node is broker and controller, and it is warmed for four
+minutes or more. Figures are medians over the rounds, with the lowest and the highest beside the rate. Unless said otherwise, CPU (user and
 system) and memory (RssAnon) are sums over the brokers; MB are 10⁶ bytes of values, counted once. [README.md](README.md#a-cluster)
 says how to repeat it."""
 

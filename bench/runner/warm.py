@@ -7,9 +7,10 @@ from .load import Topic, call, on
 
 JVM_SECONDS = 25
 JVM_QUICK_SECONDS = 12
-# Three of them compile the same code on the same cores.
-JVMS_SECONDS = 70
 MAX_SECONDS = 90
+# Three of them compile the same code on the same cores, and their rates can look steady long before that is done.
+JVMS_SECONDS = 240
+JVMS_MAX_SECONDS = 300
 STEADY = 1.10
 READINGS = 3
 # Small produces, large ones, one record each, and both sizes of fetches: what the rows will ask for.
@@ -25,7 +26,8 @@ MAX_BYTES = 10**9
 def warm(server, is_quick: bool) -> str:
     """Loads a server until its rate is steady; says how that went."""
     is_jvm = server.name == "kafka"
-    read, seconds = (_cluster_reading, JVMS_SECONDS) if isinstance(server, Cluster) else (_reading, JVM_SECONDS)
+    read, seconds, most = ((_cluster_reading, JVMS_SECONDS, JVMS_MAX_SECONDS) if isinstance(server, Cluster)
+                           else (_reading, JVM_SECONDS, MAX_SECONDS))
     least = (JVM_QUICK_SECONDS if is_quick else seconds) if is_jvm else 0
     begin = time.monotonic()
     readings: list[tuple[float, float]] = []
@@ -35,7 +37,7 @@ def warm(server, is_quick: bool) -> str:
         # Nothing compiles the others while they run.
         if not is_jvm or (spent >= least and (is_quick or _is_steady(readings))):
             return f"{server.name} warmed for {spent:.0f} s"
-        if spent > MAX_SECONDS:
+        if spent > most:
             shown = ", ".join(f"{produced:.0f}" for produced, _ in readings[-READINGS:])
             return f"{server.name} was not steady after {spent:.0f} s: {shown} requests a second"
 
