@@ -12,12 +12,12 @@ use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::protocol::StrBytes;
 
 use super::appends::Change;
+use super::classic::member::Member;
 use super::classic::{ClassicGroup, State};
 use super::deletion::append_tombstones;
 use super::group_entry::Kind;
-use super::member::{Member, str_bytes};
 use super::offset_delete::{live_offsets, tombstone};
-use super::runtime::{Now, Response, Token};
+use super::runtime::{Now, Response, Token, str_bytes};
 use super::shard::Shard;
 
 /// The version from which on a missing group is an error, not a dead group.

@@ -78,7 +78,7 @@ pub(crate) struct StaticMemberStored {
     pub(crate) previous_leader: Option<Arc<str>>,
     pub(crate) can_skip_assignment: bool,
     /// The member as it was, without waiting requests.
-    pub(crate) previous: super::member::Member,
+    pub(crate) previous: super::classic::member::Member,
 }
 
 /// A request that is answered when an append is done.

@@ -6,13 +6,12 @@ use bytes::Bytes;
 use kafka_protocol::ResponseError;
 
 use super::appends::{Change, Waiter};
-use super::classic::{ClassicGroup, State};
+use super::classic::{ClassicGroup, State, heartbeat, join, rebalance, sync};
+use super::expiry;
 use super::group_entry::Kind;
-use super::heartbeat;
 use super::records::{self, GroupMetadata, Key, RecordError};
 use super::runtime::Now;
 use super::shard::Shard;
-use super::{expiry, join, rebalance, sync};
 
 impl Shard {
     /// Replays one committed record of the log. Records that the state contains already (below

@@ -11,10 +11,9 @@
 //! - Every token gets exactly one response.
 //! - What a new shard learns by replaying the committed records is what this one would write into a checkpoint.
 //!
-//! How a group's life runs through the files: `join` lets members in, `rebalance` gathers them into a generation, `sync`
-//! hands out the leader's assignment, `heartbeat` keeps and expires sessions, `leave` lets them go. `offset_commit`,
-//! `offset_fetch`, `offset_delete` and `expiry` deal with offsets, `admin` with describing, listing and deleting
-//! groups. `resolve` takes the results of appends, `load` and `checkpoint` bring a shard up.
+//! Each protocol has a folder: `classic`. `offset_commit`, `offset_fetch`, `offset_delete` and `expiry` deal with offsets,
+//! `admin` with describing, listing and deleting groups. `resolve` takes the results of appends, `load` and `checkpoint`
+//! bring a shard up.
 
 mod admin;
 mod appends;
@@ -26,11 +25,7 @@ mod deletion;
 mod errors;
 mod expiry;
 mod group_entry;
-mod heartbeat;
-mod join;
-mod leave;
 mod load;
-mod member;
 mod member_memory;
 mod metrics;
 mod offset_commit;
@@ -38,13 +33,10 @@ mod offset_delete;
 mod offset_fetch;
 mod offset_memory;
 mod offsets;
-mod rebalance;
 pub(crate) mod records;
 mod resolve;
 mod runtime;
 mod shard;
-mod static_member;
-mod sync;
 mod timers;
 
 #[cfg(test)]

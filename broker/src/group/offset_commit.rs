@@ -16,10 +16,9 @@ use storage::planted::{Bug, is_planted};
 use uuid::Uuid;
 
 use super::appends::{Change, Completion, Waiter};
-use super::classic::{ClassicGroup, State};
+use super::classic::{ClassicGroup, State, heartbeat};
 use super::config::{MAX_NAME_BYTES, MAX_PENDING_APPENDS};
 use super::group_entry::{Kind, names_bytes};
-use super::heartbeat;
 use super::offsets::{CommittedOffset, topic_bytes};
 use super::runtime::{Now, Response, Runtime, Token};
 use super::shard::{Shard, are_storable};

@@ -14,9 +14,8 @@ use kafka_protocol::messages::offset_fetch_response::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::appends::Waiter;
-use super::member::str_bytes;
 use super::offsets::{CommittedOffset, Partitions};
-use super::runtime::{Now, Response, Token};
+use super::runtime::{Now, Response, Token, str_bytes};
 use super::shard::Shard;
 
 /// About the bytes of a partition, or of a topic without its name, in an answer that is sent.

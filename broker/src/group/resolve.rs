@@ -10,14 +10,14 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::LeaveGroupResponse;
 
 use super::appends::{AppendId, Change, Completion, Waiter};
-use super::classic::{ClassicGroup, PendingJoin};
+use super::classic::{ClassicGroup, PendingJoin, static_member, sync};
+use super::deletion;
 use super::errors::{append_error, fetch_error};
 use super::group_entry::Kind;
 use super::offset_commit::error_answer;
 use super::offset_fetch;
 use super::runtime::Response;
 use super::shard::Shard;
-use super::{deletion, static_member, sync};
 
 impl Shard {
     /// Takes the results that have come, in the order of the appends.

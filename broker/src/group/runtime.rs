@@ -10,6 +10,7 @@ use kafka_protocol::messages::{
     HeartbeatResponse, JoinGroupResponse, LeaveGroupResponse, OffsetCommitResponse, OffsetDeleteResponse,
     SyncGroupResponse,
 };
+use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use super::appends::{AppendId, Appends, Change, Completion, Waiter};
@@ -147,4 +148,14 @@ impl fmt::Debug for Runtime {
             .field("timers", &self.timers)
             .finish_non_exhaustive()
     }
+}
+
+/// A copy of a string for a response.
+pub(crate) fn str_bytes(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
+}
+
+/// A timeout that a client set, which is not negative where it is used.
+pub(crate) fn millis(timeout_ms: i32) -> u64 {
+    u64::try_from(timeout_ms).unwrap_or(0)
 }

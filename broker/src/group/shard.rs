@@ -6,11 +6,12 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 
 use super::appends::AppendId;
+use super::classic::{heartbeat, rebalance};
 use super::config::{GroupConfig, MAX_NAME_BYTES};
+use super::expiry;
 use super::group_entry::{Group, Kind};
 use super::runtime::{Effect, Now, Runtime, UuidSource};
 use super::timers::Timer;
-use super::{expiry, heartbeat, rebalance};
 
 /// All groups of one partition. See the [module](super).
 ///

@@ -14,14 +14,12 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 
-use super::appends::Completion;
-use super::classic::{ClassicGroup, State};
-use super::group_entry::Kind;
-use super::join::millis;
-use super::member::str_bytes;
 use super::rebalance;
-use super::runtime::{Now, Response, Runtime, Token};
-use super::shard::Shard;
+use super::{ClassicGroup, State};
+use crate::group::appends::Completion;
+use crate::group::group_entry::Kind;
+use crate::group::runtime::{Now, Response, Runtime, Token, millis, str_bytes};
+use crate::group::shard::Shard;
 
 impl Shard {
     /// Handles a SyncGroup. Answered when the generation's assignment is stored, or at once.

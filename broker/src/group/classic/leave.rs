@@ -11,12 +11,12 @@ use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::leave_group_response::MemberResponse;
 use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 
-use super::appends::Waiter;
-use super::classic::{ClassicGroup, State};
-use super::group_entry::Kind;
 use super::rebalance;
-use super::runtime::{Now, Response, Runtime, Token};
-use super::shard::Shard;
+use super::{ClassicGroup, State};
+use crate::group::appends::Waiter;
+use crate::group::group_entry::Kind;
+use crate::group::runtime::{Now, Response, Runtime, Token};
+use crate::group::shard::Shard;
 
 /// From this version on members are listed.
 const MEMBERS_FROM: i16 = 3;

@@ -9,13 +9,12 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 
-use super::appends::{Completion, StaticMemberStored};
-use super::classic::{ClassicGroup, State};
-use super::join::{self, Join, generation_answer, millis};
-use super::member::str_bytes;
+use super::join::{self, Join, generation_answer};
 use super::rebalance;
-use super::runtime::{Response, Runtime};
 use super::sync;
+use super::{ClassicGroup, State};
+use crate::group::appends::{Completion, StaticMemberStored};
+use crate::group::runtime::{Response, Runtime, millis, str_bytes};
 
 /// The version from which on a leader can be told to skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT_VERSION: i16 = 9;

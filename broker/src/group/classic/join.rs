@@ -15,15 +15,15 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 
-use super::classic::{ClassicGroup, PendingJoin, State};
-use super::config::{MAX_NAME_BYTES, MAX_PENDING_JOINS, NEW_MEMBER_JOIN_TIMEOUT_MS};
-use super::group_entry::{Kind, names_bytes};
-use super::member::{Member, Protocol, protocols_of, str_bytes};
+use super::member::{Member, Protocol, protocols_of};
 use super::rebalance;
-use super::runtime::{Client, Now, Response, Runtime, Token};
-use super::shard::{Shard, are_storable};
 use super::static_member;
-use super::timers::Timer;
+use super::{ClassicGroup, PendingJoin, State};
+use crate::group::config::{MAX_NAME_BYTES, MAX_PENDING_JOINS, NEW_MEMBER_JOIN_TIMEOUT_MS};
+use crate::group::group_entry::{Kind, names_bytes};
+use crate::group::runtime::{Client, Now, Response, Runtime, Token, millis, str_bytes};
+use crate::group::shard::{Shard, are_storable};
+use crate::group::timers::Timer;
 
 /// The version from which on a member has to come with an id (KIP-394).
 const MEMBER_ID_REQUIRED_VERSION: i16 = 4;
@@ -322,9 +322,4 @@ pub(crate) fn refuse(runtime: &mut Runtime, token: Token, member_id: &str, error
         .with_member_id(str_bytes(member_id))
         .with_error_code(error.code());
     runtime.respond(token, Response::JoinGroup(response));
-}
-
-/// A timeout that a client set, which is not negative where it is used.
-pub(crate) fn millis(timeout_ms: i32) -> u64 {
-    u64::try_from(timeout_ms).unwrap_or(0)
 }

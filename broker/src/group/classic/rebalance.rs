@@ -8,14 +8,14 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 
-use super::appends::{AppendId, Change, Completion};
-use super::classic::{ClassicGroup, State};
-use super::config::MIN_REBALANCE_RETRY_MS;
-use super::join::{generation_answer, millis, refuse};
+use super::join::{generation_answer, refuse};
 use super::member::Member;
-use super::runtime::{Response, Runtime};
 use super::sync;
-use super::timers::Timer;
+use super::{ClassicGroup, State};
+use crate::group::appends::{AppendId, Change, Completion};
+use crate::group::config::MIN_REBALANCE_RETRY_MS;
+use crate::group::runtime::{Response, Runtime, millis};
+use crate::group::timers::Timer;
 
 /// Starts a rebalance, or, where one is running, ends its join phase if nobody is missing. Returns the append that
 /// stores the group where it became empty.

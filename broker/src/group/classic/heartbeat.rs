@@ -4,12 +4,11 @@
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 
-use super::classic::{ClassicGroup, State};
-use super::group_entry::Kind;
-use super::join::millis;
 use super::rebalance;
-use super::runtime::{Now, Response, Runtime, Token};
-use super::shard::Shard;
+use super::{ClassicGroup, State};
+use crate::group::group_entry::Kind;
+use crate::group::runtime::{Now, Response, Runtime, Token, millis};
+use crate::group::shard::Shard;
 
 impl Shard {
     /// Handles a Heartbeat; answered at once.

@@ -15,13 +15,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 
-use super::appends::AppendId;
-use super::consumer_protocol::{CONSUMER, add_subscribed_topics};
 use super::member::{Member, Protocol};
-use super::member_memory::{Charge, MemberMemory};
-use super::records::{GroupMetadata, MemberMetadata};
-use super::runtime::Token;
-use super::timers::TimerKey;
+use crate::group::appends::AppendId;
+use crate::group::consumer_protocol::{CONSUMER, add_subscribed_topics};
+use crate::group::member_memory::{Charge, MemberMemory};
+use crate::group::records::{GroupMetadata, MemberMetadata};
+use crate::group::runtime::Token;
+use crate::group::timers::TimerKey;
 
 /// The states of a classic group that exists. Dead is what a group that does not is described as.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

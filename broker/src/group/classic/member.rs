@@ -8,10 +8,10 @@ use bytes::Bytes;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::protocol::StrBytes;
 
-use super::member_memory::{Charge, MemberMemory};
-use super::records::MemberMetadata;
-use super::runtime::Token;
-use super::timers::TimerKey;
+use crate::group::member_memory::{Charge, MemberMemory};
+use crate::group::records::MemberMetadata;
+use crate::group::runtime::{Token, str_bytes};
+use crate::group::timers::TimerKey;
 
 /// One way in which a member could take part, and what it wants to tell the leader then.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -115,9 +115,4 @@ pub(crate) fn protocols_of(request: &[JoinGroupRequestProtocol]) -> Vec<Protocol
             metadata: Bytes::copy_from_slice(&protocol.metadata),
         })
         .collect()
-}
-
-/// A copy of a string for a response.
-pub(crate) fn str_bytes(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
 }
