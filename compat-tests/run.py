@@ -51,7 +51,9 @@ def _run(options: argparse.Namespace, chosen: list, directory: Path) -> int:
     settings = Options(options.check, options.records, options.volume or Options.volume, options.patience, options.jobs)
     for kind in [] if options.cluster else _kinds(options):
         begin = time.monotonic()
-        suites.run_all(chosen, Run(kind, directory / kind, settings, results))
+        is_reference = kind == "kafka" and options.broker == "compared"
+        own = [suite for suite in chosen if suite.is_compared or not is_reference]
+        suites.run_all(own, Run(kind, directory / kind, settings, results))
         print(f"{kind}: {time.monotonic() - begin:.0f} s", flush=True)
     replicated = _run_replicated(options, chosen, directory, settings)
     failures = results.failures() + replicated.failures()
@@ -67,7 +69,7 @@ def _run(options: argparse.Namespace, chosen: list, directory: Path) -> int:
         suites.remove(directory)
     if failures or not (results.all or replicated.all):
         return 1
-    return readme.check(results, options.readme) if options.broker == "both" and _is_whole(options) else 0
+    return readme.check(results, options.readme) if len(_kinds(options)) == 2 and _is_whole(options) else 0
 
 
 def _run_replicated(options: argparse.Namespace, chosen: list, directory: Path, settings: Options) -> Results:
@@ -90,7 +92,7 @@ def _is_whole(options: argparse.Namespace) -> bool:
 
 def _prove(options: argparse.Namespace, chosen: list, directory: Path) -> int:
     """Runs each suite behind a proxy that spoils records, which it must notice."""
-    kinds = ["weir"] if options.broker == "both" else [options.broker]
+    kinds = _kinds(options)[-1:]
     settings = Options(options.check, volume=options.volume or behind_proxy.VOLUME, jobs=1, again=False,
                        patience=behind_proxy.PATIENCE_SECONDS)
     failed = 0
@@ -107,7 +109,7 @@ def _prove(options: argparse.Namespace, chosen: list, directory: Path) -> int:
 
 
 def _kinds(options: argparse.Namespace) -> list[str]:
-    return ["kafka", "weir"] if options.broker == "both" else [options.broker]
+    return ["kafka", "weir"] if options.broker in ("both", "compared") else [options.broker]
 
 
 def _kept_answers(run: Path | None) -> list[Path]:
@@ -120,7 +122,8 @@ def _kept_answers(run: Path | None) -> list[Path]:
 
 def _options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--broker", choices=["kafka", "weir", "both"], default="both")
+    parser.add_argument("--broker", choices=["kafka", "weir", "both", "compared"], default="both",
+                        help="compared: Weir, and Kafka only for the suites that need its answers (default %(default)s)")
     parser.add_argument("--suite", action="append", choices=list(suites.SUITES), metavar="SUITE",
                         help="one of " + ", ".join(suites.SUITES) + "; may be repeated; default all")
     parser.add_argument("--check", action="append", default=[], metavar="TEXT",

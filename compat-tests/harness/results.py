@@ -75,6 +75,6 @@ class Results:
         return "\n".join(lines)
 
     def summary(self) -> str:
-        """How many cells (client × check) pass on every broker of this run."""
+        """How many cells (client × check) pass on every broker that they ran on."""
         cells = self.cells()
-        return f"{sum(cells.values())} of {len(cells)} cells pass on {' and '.join(self.brokers()) or 'no broker'}"
+        return f"{sum(cells.values())} of {len(cells)} cells pass where they ran: {', '.join(self.brokers()) or 'nowhere'}"

@@ -113,6 +113,8 @@ class Suite:
     profile: str | None = "matrix"
     # Whether it has restart checks.
     restarts: bool = True
+    # Whether its run on Apache Kafka is part of what is checked of Weir. Of other suites it only proves the checks.
+    is_compared: bool = False
     # What is done with the broker before its suites run, by the thread that started it: it may restart it.
     before: Callable[[Run, brokers.Broker], None] | None = None
     # What is done once the broker has stopped, with the files it left.

@@ -119,18 +119,20 @@ SUITES = {suite.name: suite for suite in [
           restarts=False),
     Suite("files", "DumpLogSegments, and Apache Kafka on our files", install.kafka_version, install.classes,
           body=_write_files, after=_check_files, restarts=False),
-    Suite("mirror", "MirrorMaker 2, from and to Apache Kafka", install.kafka_version, install.classes, body=_mirror, restarts=False),
+    # Its run on Apache Kafka mirrors to Weir.
+    Suite("mirror", "MirrorMaker 2, from and to Apache Kafka", install.kafka_version, install.classes, body=_mirror,
+          restarts=False, is_compared=True),
     Suite("compaction", "The log cleaner", install.kafka_version, _prepare_python_and_java, body=_compaction,
-          after=_check_compaction, profile="compaction", restarts=False),
+          after=_check_compaction, profile="compaction", restarts=False, is_compared=True),
     *redis_clients.SUITES,
     *tables.SUITES,
     *cluster.SUITES,
     Suite("tools", "Kafka's command-line tools", install.kafka_version, install.classes, body=_tools,
-          profile="tools", restarts=False),
+          profile="tools", restarts=False, is_compared=True),
     Suite("limits", "Request sequences, little room", install.kafka_version, _prepare_python_and_java,
-          body=_differential("limits"), profile="limits", restarts=False),
+          body=_differential("limits"), profile="limits", restarts=False, is_compared=True),
     Suite("differential", "Request sequences of our own", install.kafka_version, _prepare_python_and_java,
-          body=_differential("differential"), profile="differential", restarts=False, before=_age),
+          body=_differential("differential"), profile="differential", restarts=False, is_compared=True, before=_age),
 ]}
 
 
