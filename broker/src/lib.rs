@@ -16,6 +16,7 @@ pub mod front_end;
 pub mod group;
 mod hang_up;
 pub mod loggers;
+pub mod machine;
 pub mod metrics;
 mod pace;
 pub mod peers;

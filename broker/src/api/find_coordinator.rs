@@ -112,7 +112,7 @@ struct Server {
 
 /// The other node that serves this key's group, if it is known.
 fn leader_elsewhere(context: &Context, key: &str) -> Option<Server> {
-    let index = context.coordinators.partition_of(key)?;
+    let index = context.coordinators.groups.partition_of(key)?;
     let image = context.node.image();
     let group = GroupId {
         topic_id: image.topic(CONSUMER_OFFSETS_TOPIC)?.id,
@@ -172,7 +172,7 @@ fn locate(context: &Context, listener: &str, key: &str) -> Result<Coordinator, R
     };
     let config = context.config.load();
     let image = context.node.image();
-    let index = context.coordinators.partition_of(key);
+    let index = context.coordinators.groups.partition_of(key);
     let partition = index.and_then(|index| image.topic(CONSUMER_OFFSETS_TOPIC)?.partition(index));
     let partition = partition.ok_or_else(|| unavailable("there is no __consumer_offsets yet."))?;
     let (leader, is_believed) = match context.coordinators.find(key) {

@@ -17,7 +17,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         Err(error) => return error.into(),
     };
     let mut response = ListGroupsResponse::default();
-    for coordinator in context.coordinators.all() {
+    for coordinator in context.coordinators.groups.all() {
         match coordinator.read(|shard| shard.list_groups(&body.states_filter, &body.types_filter)) {
             Ok(groups) => response.groups.extend(groups),
             Err(ResponseError::NotCoordinator) => {}

@@ -17,7 +17,7 @@ use storage::disk::read_file;
 use storage::log::LogReader;
 
 use super::partition::Coordinator;
-use crate::group::{Now, Shard};
+use crate::machine::{Machine, Now};
 
 /// Name of the file.
 pub(super) use storage::log::GROUP_CHECKPOINT as FILE;
@@ -83,7 +83,7 @@ impl Written {
 }
 
 /// Takes over the checkpoint of the partition, if there is one and the log still has what it was made of.
-pub(super) fn restore(shard: &mut Shard, reader: &Arc<LogReader>, now: Now) -> Written {
+pub(super) fn restore(shard: &mut impl Machine, reader: &Arc<LogReader>, now: Now) -> Written {
     let files = reader.files();
     let path = files.dir.join(FILE);
     let content = match read_file(&*files.disk, &path) {
@@ -137,7 +137,7 @@ fn split(content: &[u8]) -> Option<(i64, i32, &[u8])> {
     ))
 }
 
-impl Coordinator {
+impl<M: Machine> Coordinator<M> {
     /// Writes a checkpoint if enough was committed since the last one; with `anyway`, if anything was.
     pub(super) fn checkpoint(&self, anyway: bool) {
         let mut written = self.written.lock();

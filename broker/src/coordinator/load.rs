@@ -11,8 +11,7 @@ use storage::log::{LogError, LogReader};
 use storage::record_batch::{BatchError, BatchHeader, Records, verify_crc};
 
 use super::checkpoint::{self, Written};
-use crate::group::{Now, Shard};
-use node::metadata::topic_name::CONSUMER_OFFSETS_TOPIC;
+use crate::machine::{Machine, Now};
 
 /// Bytes of the log read at once (Kafka: `offsets.load.buffer.size` of 5 MiB).
 const READ_BYTES: u64 = 4 << 20;
@@ -67,8 +66,8 @@ impl LoadError {
 }
 
 /// A shard that is being loaded.
-pub(super) struct Loading {
-    pub(super) shard: Shard,
+pub(super) struct Loading<M> {
+    pub(super) shard: M,
     /// The offset from which on to read.
     pub(super) next: i64,
     pub(super) written: Written,
@@ -77,8 +76,8 @@ pub(super) struct Loading {
     has_begun: bool,
 }
 
-impl Loading {
-    pub(super) fn new(shard: Shard) -> Self {
+impl<M: Machine> Loading<M> {
+    pub(super) fn new(shard: M) -> Self {
         Self {
             shard,
             next: 0,
@@ -149,7 +148,7 @@ impl Loading {
     fn skip(&mut self, offset: i64, what: &str, error: &dyn std::fmt::Display) {
         self.skipped += 1;
         if self.skipped <= MAX_TOLD {
-            tracing::error!(offset, %error, "{what} at this offset of {CONSUMER_OFFSETS_TOPIC} makes no sense and is left out");
+            tracing::error!(offset, %error, "{what} at this offset of {} makes no sense and is left out", M::TOPIC);
         }
     }
 }

@@ -61,7 +61,7 @@ impl Snapshot {
 impl Coordinators {
     pub(super) fn take_snapshot(&self) {
         let mut snapshot = Snapshot::default();
-        for coordinator in self.partitions.load_full().values() {
+        for coordinator in self.groups.all() {
             coordinator.with_shard(|shard| snapshot.add(shard));
         }
         self.snapshot.store(Arc::new(snapshot));
@@ -122,7 +122,7 @@ impl Collector for Coordinators {
         ] {
             out.sample(&[("state", state)], count);
         }
-        let not_serving = self.not_serving();
+        let not_serving = self.groups.not_serving();
         let closed = not_serving
             .iter()
             .filter(|(_, service)| *service != Service::Loading)
@@ -133,10 +133,7 @@ impl Collector for Coordinators {
             "Coordinators of groups, one for each partition of __consumer_offsets, by state.",
         );
         for (state, count) in [
-            (
-                "serving",
-                self.partitions.load().len().saturating_sub(not_serving.len()),
-            ),
+            ("serving", self.groups.all().len().saturating_sub(not_serving.len())),
             ("loading", not_serving.len() - closed),
             ("closed", closed),
         ] {
@@ -198,7 +195,7 @@ impl Collector for Coordinators {
             "weir_group_skipped_records_total",
             Kind::Counter,
             "Records of groups that made no sense when they were loaded, and were left out.",
-            self.shared.skipped_records.load(Ordering::Relaxed),
+            self.groups.kind.skipped_records.load(Ordering::Relaxed),
         );
         self.collect_offsets(&snapshot, out);
     }

@@ -15,35 +15,39 @@
 //! Nothing here waits or runs by itself, but for [`Coordinators::run_timers`], which tokio's broker runs in a task; the
 //! simulation calls [`Coordinators::tick`] itself.
 
+mod append;
 mod checkpoint;
+mod groups;
 mod load;
 mod metrics;
 mod partition;
 mod settings;
+mod shards;
+mod watch;
 
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use kafka_protocol::ResponseError;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use uuid::Uuid;
 
-pub use partition::{Answer, Coordinator, Service};
+pub use partition::{Answer, Coordinator, Orderer, Service};
 pub use settings::CoordinatorSettings;
+pub use shards::{Orders, Shards};
 
-use crate::group::Now;
-use crate::metrics::LimitCounters;
+use crate::group;
+use crate::machine::Now;
+use crate::metrics::{Limit, LimitCounters};
 use metrics::Snapshot;
 use node::metadata::image::Image;
 use node::metadata::topic_name::CONSUMER_OFFSETS_TOPIC;
-use node::metadata::topic_name::offsets_partition;
 use node::{Clock, Node, Partition, TopicObserver};
 
 /// How often it is looked at whose checkpoint is due, in milliseconds.
@@ -57,10 +61,9 @@ const MAX_TIMER_SLEEP_MS: u64 = 60_000;
 pub struct Coordinators {
     node: Weak<Node>,
     settings: CoordinatorSettings,
-    new_uuid: Arc<dyn Fn() -> Uuid + Send + Sync>,
     shared: Arc<Shared>,
-    /// By index of the partition of `__consumer_offsets`.
-    partitions: ArcSwap<BTreeMap<i32, Arc<Coordinator>>>,
+    /// Those of `__consumer_offsets`.
+    pub groups: Shards<group::Shard>,
     /// Topics whose offsets are to be removed (once more) by the next housekeeping.
     gone: Mutex<BTreeSet<Arc<str>>>,
     next_checkpoint_ms: AtomicU64,
@@ -71,13 +74,7 @@ pub struct Coordinators {
 /// What the coordinators of a node have in common.
 struct Shared {
     clock: Arc<dyn Clock>,
-    /// `weir.max.groups`.
-    max_groups: usize,
     limits: Arc<LimitCounters>,
-    /// Groups in all coordinators.
-    groups: AtomicUsize,
-    /// Records that made no sense when they were loaded.
-    skipped_records: AtomicU64,
     /// When the timers are looked at next, on the monotonic clock.
     alarm_ms: AtomicU64,
     alarm: Notify,
@@ -103,20 +100,22 @@ impl Coordinators {
     /// The coordinators of a node, none yet: make them its observer ([`Node::set_observer`]) before requests are served,
     /// and every partition of `__consumer_offsets` is loaded. `new_uuid` makes member ids unique.
     pub fn new(node: &Arc<Node>, settings: CoordinatorSettings, new_uuid: Arc<dyn Fn() -> Uuid + Send + Sync>) -> Self {
+        let shared = Arc::new(Shared {
+            clock: node.clock().clone(),
+            limits: settings.limits.clone(),
+            alarm_ms: AtomicU64::new(u64::MAX),
+            alarm: Notify::new(),
+        });
+        let config = settings.groups.clone();
+        let new_groups = move || {
+            let new_uuid = new_uuid.clone();
+            group::Shard::new(config.clone(), Box::new(move || new_uuid()))
+        };
         Self {
             node: Arc::downgrade(node),
-            shared: Arc::new(Shared {
-                clock: node.clock().clone(),
-                max_groups: settings.max_groups,
-                limits: settings.limits.clone(),
-                groups: AtomicUsize::new(0),
-                skipped_records: AtomicU64::new(0),
-                alarm_ms: AtomicU64::new(u64::MAX),
-                alarm: Notify::new(),
-            }),
+            groups: Shards::new(node, &shared, (Limit::MaxGroups, settings.max_groups), new_groups),
+            shared,
             settings,
-            new_uuid,
-            partitions: ArcSwap::default(),
             gone: Mutex::default(),
             next_checkpoint_ms: AtomicU64::new(0),
             next_snapshot_ms: AtomicU64::new(0),
@@ -124,52 +123,14 @@ impl Coordinators {
         }
     }
 
-    /// The coordinator of a group.
-    ///
-    /// # Errors
-    /// NOT_COORDINATOR: the group's partition is not held here, or there is no `__consumer_offsets` yet.
-    pub fn find(&self, group_id: &str) -> Result<Arc<Coordinator>, ResponseError> {
-        let index = self.partition_of(group_id).ok_or(ResponseError::NotCoordinator)?;
-        let partitions = self.partitions.load();
-        partitions.get(&index).cloned().ok_or(ResponseError::NotCoordinator)
-    }
-
-    /// The partition of `__consumer_offsets` that a group belongs to; `None` before the topic was made.
-    pub fn partition_of(&self, group_id: &str) -> Option<i32> {
-        let node = self.node.upgrade()?;
-        let image = node.image();
-        let count = image.topic(CONSUMER_OFFSETS_TOPIC)?.partitions.len();
-        Some(offsets_partition(group_id, i32::try_from(count).ok()?))
-    }
-
-    /// Every coordinator, by partition.
-    pub fn all(&self) -> Vec<Arc<Coordinator>> {
-        self.partitions.load().values().cloned().collect()
-    }
-
-    /// How the coordinators stand that are not serving, by partition.
-    pub fn not_serving(&self) -> Vec<(i32, Service)> {
-        let partitions = self.partitions.load();
-        let all = partitions
-            .iter()
-            .map(|(index, coordinator)| (*index, coordinator.service()));
-        all.filter(|(_, service)| *service != Service::Serving).collect()
-    }
-
     /// Fires the timers that are due.
     pub fn tick(&self) {
-        for coordinator in self.partitions.load_full().values() {
-            coordinator.tick();
-        }
+        self.groups.each(Coordinator::tick);
     }
 
     /// When [`Coordinators::tick`] is to be called next, on the node's monotonic clock.
     pub fn next_deadline(&self) -> Option<u64> {
-        let partitions = self.partitions.load();
-        partitions
-            .values()
-            .filter_map(|coordinator| coordinator.next_deadline())
-            .min()
+        self.groups.next_deadline()
     }
 
     /// Calls [`Coordinators::tick`] whenever a timer is due, for as long as it is polled. One task at a time.
@@ -193,17 +154,13 @@ impl Coordinators {
     pub fn housekeep(&self) {
         let now_ms = self.shared.clock.monotonic_ms();
         self.remove_gone_topics();
-        for coordinator in self.partitions.load_full().values() {
+        self.groups.each(|coordinator| {
             // Where the disk refused a read.
             coordinator.load();
-            if let Some(node) = self.node.upgrade() {
-                self.note_gone_topics(&node, coordinator);
-            }
-        }
+            self.note_gone_topics(coordinator);
+        });
         if is_due(&self.next_checkpoint_ms, now_ms, CHECKPOINT_INTERVAL_MS) {
-            for coordinator in self.partitions.load_full().values() {
-                coordinator.checkpoint(false);
-            }
+            self.groups.each(|coordinator| coordinator.checkpoint(false));
         }
         if is_due(&self.next_snapshot_ms, now_ms, SNAPSHOT_INTERVAL_MS) {
             self.take_snapshot();
@@ -213,90 +170,32 @@ impl Coordinators {
     /// Ends the service: requests are answered NOT_COORDINATOR from now on; those that wait, too, once what they have
     /// appended is committed. Writes checkpoints, so that the next start reads little.
     pub fn stop(&self) {
-        for coordinator in self.partitions.load_full().values() {
-            coordinator.stop();
-            coordinator.checkpoint(true);
-        }
-    }
-
-    /// A topic's offsets are removed when it is; a commit that passed its checks just before comes too late for that,
-    /// and an append may have failed. So it is done once more.
-    fn remove_gone_topics(&self) {
-        let gone = std::mem::take(&mut *self.gone.lock());
-        let Some(node) = self.node.upgrade().filter(|_| !gone.is_empty()) else {
-            return;
-        };
-        let image = node.image();
-        for topic in gone.iter().filter(|topic| image.topic(topic).is_none()) {
-            self.topic_deleted(topic);
-        }
-    }
-
-    fn topic_deleted(&self, topic: &str) {
-        for coordinator in self.partitions.load_full().values() {
-            coordinator.topic_deleted(topic);
-        }
+        self.groups.stop();
     }
 
     /// Loads a log as a start does, apart from the coordinators.
     #[cfg(test)]
-    fn load_apart(&self, reader: &Arc<storage::log::LogReader>) -> Result<crate::group::Shard, load::LoadError> {
-        let shard = crate::group::Shard::new(self.settings.groups.clone(), Box::new(Uuid::nil));
+    fn load_apart(&self, reader: &Arc<storage::log::LogReader>) -> Result<group::Shard, load::LoadError> {
+        let shard = group::Shard::new(self.settings.groups.clone(), Box::new(Uuid::nil));
         let mut loading = load::Loading::new(shard);
         loading.read_committed(reader, self.shared.now())?;
         Ok(loading.shard)
-    }
-
-    fn open(&self, node: &Arc<Node>, partition: &Arc<Partition>) {
-        let (new_uuid, groups) = (self.new_uuid.clone(), self.settings.groups.clone());
-        let new_shard = move || {
-            let new_uuid = new_uuid.clone();
-            crate::group::Shard::new(groups.clone(), Box::new(move || new_uuid()))
-        };
-        let coordinator = Coordinator::new(node, partition.clone(), self.shared.clone(), Box::new(new_shard));
-        self.partitions.rcu(|partitions| {
-            let mut partitions = BTreeMap::clone(partitions);
-            partitions.insert(partition.id.partition, coordinator.clone());
-            partitions
-        });
-        // Here, so that its groups are there before the first client is.
-        coordinator.load();
-        coordinator.follow(node);
-        self.note_gone_topics(node, &coordinator);
-    }
-
-    /// Looks, once it has loaded, for offsets of topics that were deleted meanwhile.
-    fn note_gone_topics(&self, node: &Node, coordinator: &Coordinator) {
-        if coordinator.take_was_loaded() {
-            let image = node.image();
-            let topics = coordinator.topics().into_iter();
-            self.gone
-                .lock()
-                .extend(topics.filter(|topic| image.topic(topic).is_none()));
-        }
     }
 }
 
 impl TopicObserver for Coordinators {
     fn opened(&self, partition: &Arc<Partition>) {
-        if let Some(node) = self
-            .node
-            .upgrade()
-            .filter(|_| &*partition.topic == CONSUMER_OFFSETS_TOPIC)
-        {
-            self.open(&node, partition);
+        if let Some(coordinator) = self.groups.opened(partition) {
+            self.note_gone_topics(&coordinator);
         }
     }
 
     fn removed(&self, topic: &str, _: Uuid) {
-        if topic == CONSUMER_OFFSETS_TOPIC {
-            for coordinator in self.partitions.swap(Arc::default()).values() {
-                coordinator.close("its topic was deleted");
-            }
-            return;
+        self.groups.removed(topic);
+        if topic != CONSUMER_OFFSETS_TOPIC {
+            self.topic_deleted(topic);
+            self.gone.lock().insert(topic.into());
         }
-        self.topic_deleted(topic);
-        self.gone.lock().insert(topic.into());
     }
 
     /// The settings of groups are fixed while the broker runs, as in Kafka.
@@ -306,7 +205,7 @@ impl TopicObserver for Coordinators {
 impl std::fmt::Debug for Coordinators {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Coordinators")
-            .field("partitions", &self.partitions.load().len())
+            .field("groups", &self.groups.all().len())
             .finish_non_exhaustive()
     }
 }

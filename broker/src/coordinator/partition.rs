@@ -1,65 +1,64 @@
-//! The coordinator of one partition of `__consumer_offsets`.
+//! The coordinator of one partition of an internal topic.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
-use bytes::Bytes;
 use consensus::{BatchEnd, Fate};
 use kafka_protocol::ResponseError;
 use parking_lot::{Mutex, MutexGuard};
-use storage::compression::Codec;
-use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 use tokio::sync::oneshot;
 
-use super::Shared;
+use super::append::Appender;
 use super::checkpoint::Written;
 use super::load::Loading;
-use crate::error_codes::of_append;
-use crate::group::{AppendId, Effect, Now, Response, Shard, Token};
-use crate::metrics::Limit;
-use node::{Errand, Follower, Node, Partition};
+use super::shards::Kind;
+use super::watch::Watch;
+use crate::group;
+use crate::machine::{AppendId, Effect, Machine, Now, Token};
+use node::{Node, Partition};
 
 /// Where the answer of a request comes. It closes without one when the coordinator goes out of service.
-pub type Answer = oneshot::Receiver<Response>;
+pub type Answer<R = group::Response> = oneshot::Receiver<R>;
 
-/// The groups of one partition.
-pub struct Coordinator {
+/// The groups, or the transactions, of one partition.
+pub struct Coordinator<M: Machine = group::Shard> {
     pub(super) partition: Arc<Partition>,
+    this: Weak<Self>,
     node: Weak<Node>,
-    shared: Arc<Shared>,
-    state: Mutex<State>,
+    pub(super) kind: Arc<Kind<M>>,
+    state: Mutex<State<M>>,
     /// What the last checkpoint holds; held while one is written.
     pub(super) written: Mutex<Written>,
-    /// Makes a shard without groups.
-    new_shard: Box<dyn Fn() -> Shard + Send + Sync>,
     /// Loading has ended, and nobody has looked yet for offsets of topics that are gone.
     was_loaded: AtomicBool,
 }
 
-struct State {
-    phase: Phase,
+struct State<M: Machine> {
+    phase: Phase<M>,
     /// The epoch in which this node leads the partition, where others have replicas.
     epoch: Option<i32>,
+    /// How many shards were unloaded: what comes back for one of them is not for the next.
+    unloaded: u64,
     /// No new requests are taken, and nobody is kept waiting for longer than for a commit.
     stopping: bool,
     /// Who waits for which answer.
-    waiting: BTreeMap<Token, oneshot::Sender<Response>>,
+    waiting: BTreeMap<Token, oneshot::Sender<M::Response>>,
     last_token: u64,
     /// What is appended and not known to be committed, in the order of the log.
     uncommitted: VecDeque<Uncommitted>,
     /// A thread carries out effects.
     acting: bool,
-    /// How many groups of this shard are in [`Shared::groups`].
-    counted_groups: usize,
+    /// What this shard adds to [`Kind::weight`].
+    weight: usize,
 }
 
-enum Phase {
-    /// Another node leads the partition, and serves its groups.
+enum Phase<M> {
+    /// Another node leads the partition, and serves what is in it.
     Elsewhere,
     /// What the log has committed is not loaded; `None` while a thread does it.
-    Loading(Option<Box<Loading>>),
-    Serving(Box<Shard>),
+    Loading(Option<Box<Loading<M>>>),
+    Serving(Box<M>),
     /// Out of service until a restart, or for ever: why.
     Closed(Arc<str>),
 }
@@ -67,7 +66,7 @@ enum Phase {
 /// How a coordinator stands.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Service {
-    /// Another node serves the groups.
+    /// Another node serves.
     Elsewhere,
     /// It reads what its log has committed.
     Loading,
@@ -77,88 +76,60 @@ pub enum Service {
     Closed(Arc<str>),
 }
 
+/// The shard that has given an order, for as long as it serves.
+pub struct Orderer<M: Machine> {
+    coordinator: Weak<Coordinator<M>>,
+    unloaded: u64,
+    /// The epoch in which it leads its partition; `None` where it is alone and only about to.
+    pub epoch: Option<i32>,
+}
+
+impl<M: Machine> Orderer<M> {
+    /// Tells the shard what came of its order, unless it is gone.
+    pub fn tell(&self, news: impl FnOnce(&mut M, Now)) {
+        let Some(coordinator) = self.coordinator.upgrade() else {
+            return;
+        };
+        let mut state = coordinator.state.lock();
+        if state.unloaded == self.unloaded
+            && let Phase::Serving(shard) = &mut state.phase
+        {
+            news(shard, coordinator.kind.shared.now());
+            coordinator.act(state);
+        }
+    }
+}
+
 struct Uncommitted {
     id: AppendId,
     base_offset: i64,
     end: BatchEnd,
 }
 
-/// Passes on the news of the partition, without keeping the coordinator alive.
-struct Watch {
-    errand: Arc<Errand>,
-    has_failed: Arc<AtomicBool>,
-}
-
-impl Watch {
-    fn new(node: &Node, coordinator: Weak<Coordinator>) -> Self {
-        let has_failed = Arc::new(AtomicBool::new(false));
-        let told = has_failed.clone();
-        let follow = move || {
-            let Some(coordinator) = coordinator.upgrade() else {
-                return;
-            };
-            if told.load(Ordering::Acquire) {
-                // Another node leads, or its replica has moved there, or is opened anew.
-                if coordinator.partition.has_company() {
-                    return coordinator.unload(&mut coordinator.state.lock(), Phase::Elsewhere);
-                }
-                let reason = coordinator.partition.out_of_service();
-                coordinator.close(reason.as_deref().unwrap_or("its partition is gone"));
-            } else {
-                coordinator.advanced();
-            }
-        };
-        Watch {
-            errand: node.errands().errand(follow),
-            has_failed,
-        }
-    }
-}
-
-impl Follower for Watch {
-    fn committed(&self, _: i64) {
-        self.errand.ask();
-    }
-
-    /// Of a partition that is here alone, loading begins when it is opened, and ends when all that it had is committed.
-    fn leads(&self, _: Option<i32>) {
-        self.errand.ask();
-    }
-
-    fn failed(&self) {
-        self.has_failed.store(true, Ordering::Release);
-        self.errand.ask();
-    }
-}
-
-impl Coordinator {
+impl<M: Machine> Coordinator<M> {
     /// A coordinator that has not loaded anything yet.
-    pub(super) fn new(
-        node: &Arc<Node>,
-        partition: Arc<Partition>,
-        shared: Arc<Shared>,
-        new_shard: Box<dyn Fn() -> Shard + Send + Sync>,
-    ) -> Arc<Self> {
+    pub(super) fn new(node: &Arc<Node>, partition: Arc<Partition>, kind: Arc<Kind<M>>) -> Arc<Self> {
         let phase = match partition.has_company() {
             true => Phase::Elsewhere,
-            false => Phase::Loading(Some(Box::new(Loading::new(new_shard())))),
+            false => Phase::Loading(Some(Box::new(Loading::new((kind.new_shard)())))),
         };
-        Arc::new(Self {
+        Arc::new_cyclic(|this| Self {
             partition,
+            this: this.clone(),
             node: Arc::downgrade(node),
-            shared,
+            kind,
             state: Mutex::new(State {
                 phase,
                 epoch: None,
+                unloaded: 0,
                 stopping: false,
                 waiting: BTreeMap::new(),
                 last_token: 0,
                 uncommitted: VecDeque::new(),
                 acting: false,
-                counted_groups: 0,
+                weight: 0,
             }),
             written: Mutex::default(),
-            new_shard,
             was_loaded: AtomicBool::new(false),
         })
     }
@@ -189,16 +160,16 @@ impl Coordinator {
             _ => return,
         };
         if let Some(reason) = self.partition.out_of_service() {
-            tracing::error!(partition = %self.partition, reason, "the groups of this partition are out of service");
+            tracing::error!(partition = %self.partition, reason, "the {} of this partition are out of service", M::KEEPS);
             return self.close(&reason);
         }
         loop {
-            let now = self.shared.now();
+            let now = self.kind.shared.now();
             match loading.read_committed(self.partition.reader(), now) {
                 Ok(()) => {}
                 Err(error) if error.is_passing() => {
-                    if let Some(repeated) = self.may_say("loading groups", &error) {
-                        tracing::warn!(partition = %self.partition, %error, repeated, "the groups of this partition are loaded later");
+                    if let Some(repeated) = self.may_say("loading a coordinator", &error) {
+                        tracing::warn!(partition = %self.partition, %error, repeated, "the {} of this partition are loaded later", M::KEEPS);
                     }
                     if let Phase::Loading(waiting) = &mut self.state.lock().phase {
                         *waiting = Some(loading);
@@ -206,18 +177,18 @@ impl Coordinator {
                     return;
                 }
                 Err(error) => {
-                    tracing::error!(partition = %self.partition, %error, "the groups of this partition cannot be loaded");
+                    tracing::error!(partition = %self.partition, %error, "the {} of this partition cannot be loaded", M::KEEPS);
                     if self.partition.has_company() {
                         // If it is damaged another replica is to lead.
                         self.partition.reader().doubt(loading.next, &error.to_string());
                     }
-                    return self.close(&format!("its groups cannot be loaded: {error}"));
+                    return self.close(&format!("its {} cannot be loaded: {error}", M::KEEPS));
                 }
             }
             let skipped = std::mem::take(&mut loading.skipped);
             if skipped > 0 {
-                tracing::error!(partition = %self.partition, records = skipped, "records of groups make no sense and were left out");
-                self.shared.skipped_records.fetch_add(skipped, Ordering::Relaxed);
+                tracing::error!(partition = %self.partition, records = skipped, "records of {} make no sense and were left out", M::KEEPS);
+                self.kind.skipped_records.fetch_add(skipped, Ordering::Relaxed);
             }
             // Before the state is locked: whoever writes a checkpoint takes the two in this order.
             *self.written.lock() = loading.written;
@@ -245,40 +216,29 @@ impl Coordinator {
     ///
     /// # Errors
     /// COORDINATOR_LOAD_IN_PROGRESS, NOT_COORDINATOR.
-    pub fn call(&self, handle: impl FnOnce(&mut Shard, Token, Now)) -> Result<Answer, ResponseError> {
+    pub fn call(&self, handle: impl FnOnce(&mut M, Token, Now)) -> Result<Answer<M::Response>, ResponseError> {
         self.call_admitted(|_| true, handle)
     }
 
-    /// As [`Coordinator::call`], for a request that may make the group.
+    /// As [`Coordinator::call`], for a request that may make the shard heavier.
     ///
     /// # Errors
-    /// POLICY_VIOLATION as well: there are `weir.max.groups` of them.
-    pub fn call_for(
+    /// POLICY_VIOLATION as well: it is not admitted, for the node is at its limit.
+    pub(super) fn call_admitted(
         &self,
-        group_id: &str,
-        handle: impl FnOnce(&mut Shard, Token, Now),
-    ) -> Result<Answer, ResponseError> {
-        let shared = &self.shared;
-        let has_room =
-            |shard: &Shard| shared.groups.load(Ordering::Relaxed) < shared.max_groups || shard.has_group(group_id);
-        self.call_admitted(has_room, handle)
-    }
-
-    fn call_admitted(
-        &self,
-        is_admitted: impl FnOnce(&Shard) -> bool,
-        handle: impl FnOnce(&mut Shard, Token, Now),
-    ) -> Result<Answer, ResponseError> {
+        is_admitted: impl FnOnce(&M) -> bool,
+        handle: impl FnOnce(&mut M, Token, Now),
+    ) -> Result<Answer<M::Response>, ResponseError> {
         let mut state = self.state.lock();
         if !is_admitted(state.serving()?) {
-            self.shared.limits.reached(Limit::MaxGroups);
+            self.kind.shared.limits.reached(self.kind.limit);
             return Err(ResponseError::PolicyViolation);
         }
         let (tell, told) = oneshot::channel();
         state.last_token += 1;
         let token = Token(state.last_token);
         state.waiting.insert(token, tell);
-        handle(state.serving()?, token, self.shared.now());
+        handle(state.serving()?, token, self.kind.shared.now());
         self.act(state);
         Ok(told)
     }
@@ -287,7 +247,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// COORDINATOR_LOAD_IN_PROGRESS, NOT_COORDINATOR.
-    pub fn read<R>(&self, look: impl FnOnce(&Shard) -> R) -> Result<R, ResponseError> {
+    pub fn read<R>(&self, look: impl FnOnce(&M) -> R) -> Result<R, ResponseError> {
         Ok(look(self.state.lock().serving()?))
     }
 
@@ -326,10 +286,6 @@ impl Coordinator {
         self.partition.id.partition
     }
 
-    pub(super) fn topics(&self) -> BTreeSet<Arc<str>> {
-        self.read(Shard::topics).unwrap_or_default()
-    }
-
     pub(super) fn next_deadline(&self) -> Option<u64> {
         match &self.state.lock().phase {
             Phase::Serving(shard) => shard.next_deadline(),
@@ -338,7 +294,7 @@ impl Coordinator {
     }
 
     pub(super) fn tick(&self) {
-        let now = self.shared.now();
+        let now = self.kind.shared.now();
         let mut state = self.state.lock();
         if let Phase::Serving(shard) = &mut state.phase
             && shard
@@ -350,10 +306,11 @@ impl Coordinator {
         }
     }
 
-    pub(super) fn topic_deleted(&self, topic: &str) {
+    /// Tells the shard some news, if it serves.
+    pub(super) fn tell(&self, news: impl FnOnce(&mut M, Now)) {
         let mut state = self.state.lock();
         if let Phase::Serving(shard) = &mut state.phase {
-            shard.topic_deleted(topic, self.shared.now());
+            news(shard, self.kind.shared.now());
             self.act(state);
         }
     }
@@ -364,7 +321,18 @@ impl Coordinator {
         self.act(state);
     }
 
-    fn advanced(&self) {
+    /// The partition has failed.
+    pub(super) fn failed(&self) {
+        // Another node leads, or its replica has moved there, or is opened anew.
+        if self.partition.has_company() {
+            return self.unload(&mut self.state.lock(), Phase::Elsewhere);
+        }
+        let reason = self.partition.out_of_service();
+        self.close(reason.as_deref().unwrap_or("its partition is gone"));
+    }
+
+    /// The partition has committed more, or has another leader.
+    pub(super) fn advanced(&self) {
         self.follow_lead();
         let state = self.state.lock();
         match &state.phase {
@@ -381,21 +349,22 @@ impl Coordinator {
         self.unload(&mut self.state.lock(), Phase::Closed(reason.into()));
     }
 
-    fn unload(&self, state: &mut State, phase: Phase) {
+    fn unload(&self, state: &mut State<M>, phase: Phase<M>) {
         if let Phase::Serving(mut shard) = std::mem::replace(&mut state.phase, phase) {
-            shard.unload(self.shared.now());
+            shard.unload(self.kind.shared.now());
             while let Some(effect) = shard.poll_effect() {
                 if let Effect::Respond { token, response } = effect {
                     state.respond(token, response);
                 }
             }
         }
+        state.unloaded += 1;
         state.waiting.clear();
         state.uncommitted.clear();
-        self.count_groups(state);
+        self.weigh(state);
     }
 
-    /// Where other nodes have replicas: who leads serves the groups. A new lead begins with what the log has, and all members'
+    /// Where other nodes have replicas: who leads serves. A new lead begins with what the log has, and all members'
     /// sessions anew; nothing of the last one counts any more.
     fn follow_lead(&self) {
         if !self.partition.has_company() {
@@ -403,19 +372,21 @@ impl Coordinator {
         }
         let epoch = self.partition.established_epoch();
         let mut state = self.state.lock();
-        if state.epoch == epoch || matches!(state.phase, Phase::Closed(_)) {
+        // One that began alone serves without an epoch.
+        let is_as_before = state.epoch == epoch && (epoch.is_some() || matches!(state.phase, Phase::Elsewhere));
+        if is_as_before || matches!(state.phase, Phase::Closed(_)) {
             return;
         }
         state.epoch = epoch;
         let phase = match epoch {
-            Some(_) => Phase::Loading(Some(Box::new(Loading::new((self.new_shard)())))),
+            Some(_) => Phase::Loading(Some(Box::new(Loading::new((self.kind.new_shard)())))),
             None => Phase::Elsewhere,
         };
         self.unload(&mut state, phase);
     }
 
     /// Carries out what the shard wants, unless another thread is at it: that one sees what is new as well.
-    fn act(&self, mut state: MutexGuard<'_, State>) {
+    fn act(&self, mut state: MutexGuard<'_, State<M>>) {
         if state.acting {
             return;
         }
@@ -429,25 +400,62 @@ impl Coordinator {
                 None => break,
                 Some(Effect::Respond { token, response }) => state.respond(token, response),
                 Some(Effect::Append { id, records }) => {
-                    let result = MutexGuard::unlocked(&mut state, || self.append(&records));
-                    self.appended(&mut state, id, result);
+                    let is_urgent = shard.is_urgent(id);
+                    self.append(&mut state, id, |appender| appender.records(&records, is_urgent));
                 }
             }
         }
+        self.give_orders(&mut state);
         state.acting = false;
         if state.stopping && state.uncommitted.is_empty() {
             state.waiting.clear();
         }
-        self.count_groups(&mut state);
+        self.weigh(&mut state);
         if let Phase::Serving(shard) = &state.phase
             && let Some(deadline_ms) = shard.next_deadline()
         {
-            self.shared.wake_at(deadline_ms);
+            self.kind.shared.wake_at(deadline_ms);
+        }
+    }
+
+    fn give_orders(&self, state: &mut State<M>) {
+        let Phase::Serving(shard) = &mut state.phase else {
+            return;
+        };
+        while let Some(order) = shard.poll_order() {
+            let orderer = Orderer {
+                coordinator: self.this.clone(),
+                unloaded: state.unloaded,
+                epoch: state.epoch.or_else(|| self.partition.leader_epoch()),
+            };
+            // Nobody takes orders once the broker stops.
+            let _ = self.kind.orders.send((orderer, order));
+        }
+    }
+
+    /// Appends without the lock, and only in the lead in which the shard was loaded: of a later one it may have missed records.
+    fn append(
+        &self,
+        state: &mut MutexGuard<'_, State<M>>,
+        id: AppendId,
+        append: impl FnOnce(&Appender<'_>) -> Result<(i64, BatchEnd), ResponseError>,
+    ) {
+        let (led, unloaded) = (state.epoch, state.unloaded);
+        let result = MutexGuard::unlocked(state, || {
+            let node = self.node.upgrade().ok_or(ResponseError::NotLeaderOrFollower)?;
+            append(&Appender {
+                node: &node,
+                partition: &self.partition,
+                led,
+            })
+        });
+        if state.unloaded == unloaded {
+            self.appended(state, id, result);
         }
     }
 
     /// Tells the shard which of its appends are committed.
-    fn take_results(&self, state: &mut State) {
+    fn take_results(&self, state: &mut State<M>) {
         let State { phase, uncommitted, .. } = state;
         let Phase::Serving(shard) = phase else { return };
         while let Some(append) = uncommitted.front() {
@@ -456,12 +464,12 @@ impl Coordinator {
                 Fate::Committed => Ok(append.base_offset),
                 Fate::Overruled => Err(ResponseError::NotLeaderOrFollower),
             };
-            shard.appended(append.id, result, self.shared.now());
+            shard.appended(append.id, result, self.kind.shared.now());
             uncommitted.pop_front();
         }
     }
 
-    fn appended(&self, state: &mut State, id: AppendId, result: Result<(i64, BatchEnd), ResponseError>) {
+    fn appended(&self, state: &mut State<M>, id: AppendId, result: Result<(i64, BatchEnd), ResponseError>) {
         let Phase::Serving(shard) = &mut state.phase else {
             return;
         };
@@ -472,76 +480,26 @@ impl Coordinator {
                 let last = last.map_or(0, |last| last.end.offset);
                 assert!(
                     last <= base_offset,
-                    "a group's records at offset {base_offset} would act after those up to {last}"
+                    "a coordinator's records at offset {base_offset} would act after those up to {last}"
                 );
                 state.uncommitted.push_back(Uncommitted { id, base_offset, end });
             }
-            Err(error) => shard.appended(id, Err(error), self.shared.now()),
+            Err(error) => shard.appended(id, Err(error), self.kind.shared.now()),
         }
     }
 
-    /// Appends the records as one batch: the offset of the first, and the batch's end.
-    fn append(&self, records: &[(Bytes, Option<Bytes>)]) -> Result<(i64, BatchEnd), ResponseError> {
-        let node = self.node.upgrade().ok_or(ResponseError::NotLeaderOrFollower)?;
-        if self.partition.lacks_replicas() {
-            return Err(ResponseError::NotEnoughReplicas);
-        }
-        let mut batch = BatchBuilder::new(Codec::None);
-        let now_ms = node.clock().wall_ms();
-        for (key, value) in records {
-            batch.push(now_ms, Some(key), value.as_deref(), &[]);
-        }
-        let refused = |error: &dyn std::fmt::Display| {
-            if let Some(repeated) = node.may_say("a group's records", error) {
-                tracing::warn!(partition = %self.partition, %error, repeated, "a group's records are not appended");
-            }
-        };
-        let too_large = |code: ResponseError, setting: &str, most: usize| {
-            refused(&format_args!("they take more than the {most} bytes of {setting}"));
-            Err(code)
-        };
-        let Ok(bytes) = batch.try_build() else {
-            return too_large(ResponseError::RecordListTooLarge, "a batch", i32::MAX as usize);
-        };
-        let rules = self.partition.settings().rules.clone();
-        if bytes.len() > rules.max_message_bytes {
-            return too_large(
-                ResponseError::MessageTooLarge,
-                "max.message.bytes",
-                rules.max_message_bytes,
-            );
-        }
-        if bytes.len() > rules.segment_bytes {
-            return too_large(ResponseError::RecordListTooLarge, "segment.bytes", rules.segment_bytes);
-        }
-        let header = BatchHeader::parse(&bytes).expect("the builder builds whole batches");
-        match node.append(&self.partition, &ProducedBatch { header, bytes }) {
-            Ok(appended) => {
-                let end = appended.end();
-                Ok((end.offset - i64::from(header.record_count), end))
-            }
-            Err(error) => {
-                refused(&error);
-                Err(of_append(&error))
-            }
-        }
-    }
-
-    fn count_groups(&self, state: &mut State) {
-        let count = match &state.phase {
-            Phase::Serving(shard) => shard.group_count(),
-            _ => 0,
-        };
-        let groups = &self.shared.groups;
-        match std::mem::replace(&mut state.counted_groups, count) {
-            before if before < count => groups.fetch_add(count - before, Ordering::Relaxed),
-            before => groups.fetch_sub(before - count, Ordering::Relaxed),
+    fn weigh(&self, state: &mut State<M>) {
+        let weight = state.shard().map_or(0, M::weight);
+        let all = &self.kind.weight;
+        match std::mem::replace(&mut state.weight, weight) {
+            before if before < weight => all.fetch_add(weight - before, Ordering::Relaxed),
+            before => all.fetch_sub(before - weight, Ordering::Relaxed),
         };
     }
 }
 
-impl State {
-    fn serving(&mut self) -> Result<&mut Shard, ResponseError> {
+impl<M: Machine> State<M> {
+    fn serving(&mut self) -> Result<&mut M, ResponseError> {
         match &mut self.phase {
             _ if self.stopping => Err(ResponseError::NotCoordinator),
             Phase::Loading(_) => Err(ResponseError::CoordinatorLoadInProgress),
@@ -550,7 +508,7 @@ impl State {
         }
     }
 
-    fn respond(&mut self, token: Token, response: Response) {
+    fn respond(&mut self, token: Token, response: M::Response) {
         if let Some(tell) = self.waiting.remove(&token) {
             // A client that is gone no longer listens.
             let _ = tell.send(response);
@@ -558,7 +516,7 @@ impl State {
     }
 
     /// The committed state, however the service stands; `None` before it is loaded and after it is lost.
-    pub(super) fn shard(&self) -> Option<&Shard> {
+    pub(super) fn shard(&self) -> Option<&M> {
         match &self.phase {
             Phase::Serving(shard) => Some(shard),
             _ => None,
@@ -566,22 +524,22 @@ impl State {
     }
 }
 
-impl std::fmt::Debug for Coordinator {
+impl<M: Machine> std::fmt::Debug for Coordinator<M> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Coordinator({})", self.partition)
     }
 }
 
-impl Coordinator {
+impl<M: Machine> Coordinator<M> {
     /// Looks at the committed state even while the service ends.
-    pub(super) fn with_shard<R>(&self, look: impl FnOnce(&Shard) -> R) -> Option<R> {
+    pub(super) fn with_shard<R>(&self, look: impl FnOnce(&M) -> R) -> Option<R> {
         self.state.lock().shard().map(look)
     }
 
-    /// See [`Shard::take_new_times`].
+    /// See [`Machine::take_new_times`].
     pub(super) fn take_new_times(&self) -> bool {
         match &mut self.state.lock().phase {
-            Phase::Serving(shard) => shard.take_new_times(self.shared.now()),
+            Phase::Serving(shard) => shard.take_new_times(self.kind.shared.now()),
             _ => false,
         }
     }

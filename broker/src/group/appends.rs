@@ -16,9 +16,7 @@ use super::records;
 use super::runtime::{Response, Token};
 use super::timers::TimerKey;
 
-/// Names one append of a shard; later ones are larger.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct AppendId(pub u64);
+pub use crate::machine::AppendId;
 
 /// What a record does to the committed state.
 #[derive(Debug, Clone, PartialEq)]

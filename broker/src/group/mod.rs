@@ -26,6 +26,7 @@ mod errors;
 mod expiry;
 mod group_entry;
 mod load;
+mod machine;
 mod member_memory;
 mod metrics;
 mod offset_commit;

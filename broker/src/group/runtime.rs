@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 use std::fmt;
 
-use bytes::Bytes;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use kafka_protocol::messages::{
@@ -19,18 +18,7 @@ use super::metrics::Counters;
 use super::timers::{Timer, TimerKey, Timers};
 use node::ClockWatch;
 
-/// The time of a call.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Now {
-    /// For timers: milliseconds on a clock that only goes forward.
-    pub monotonic_ms: u64,
-    /// For timestamps and retention: milliseconds since the epoch.
-    pub wall_ms: i64,
-}
-
-/// Names a request that waits for its response. The shard only hands it back.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Token(pub u64);
+pub use crate::machine::{Now, Token};
 
 /// Who sends a request, and in which version of its API.
 #[derive(Debug, Clone, Copy)]
@@ -47,24 +35,7 @@ pub struct Client<'a> {
 pub type UuidSource = Box<dyn FnMut() -> Uuid + Send>;
 
 /// What the shard wants done.
-#[derive(Debug, Clone, PartialEq)]
-pub enum Effect {
-    /// Answer the request that waits under this token.
-    Respond {
-        /// The request.
-        token: Token,
-        /// Its answer, in the newest version of its API.
-        response: Response,
-    },
-    /// Write these records (key, value; no value is a tombstone) to the partition of `__consumer_offsets` as one batch,
-    /// in the order of the effects, and report the result to [`super::Shard::appended`].
-    Append {
-        /// Names the append in its result.
-        id: AppendId,
-        /// The records of the batch.
-        records: Vec<(Bytes, Option<Bytes>)>,
-    },
-}
+pub type Effect = crate::machine::Effect<Response>;
 
 /// An answer.
 #[derive(Debug, Clone, PartialEq)]

@@ -184,10 +184,15 @@ impl Collector for NodeCollector {
         );
         // A partition whose log is in order is out of service all the same when its groups cannot be loaded.
         let damaged = self.node.troubled();
-        let without_groups = self.coordinators.not_serving().into_iter().filter(|(index, service)| {
-            let partition = format!("{CONSUMER_OFFSETS_TOPIC}-{index}");
-            matches!(service, Service::Closed(_)) && !damaged.iter().any(|(name, _)| *name == partition)
-        });
+        let without_groups = self
+            .coordinators
+            .groups
+            .not_serving()
+            .into_iter()
+            .filter(|(index, service)| {
+                let partition = format!("{CONSUMER_OFFSETS_TOPIC}-{index}");
+                matches!(service, Service::Closed(_)) && !damaged.iter().any(|(name, _)| *name == partition)
+            });
         let out_of_service = damaged.len() + without_groups.count();
         out.family(
             "weir_partitions_out_of_service",

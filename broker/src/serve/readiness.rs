@@ -38,7 +38,7 @@ impl Readiness for NodeReadiness {
                 report.waiting_for = Some(format!("{partition} has no leader yet"));
             }
         }
-        add_groups(&mut report, self.coordinators.not_serving());
+        add_groups(&mut report, self.coordinators.groups.not_serving());
         report
     }
 }

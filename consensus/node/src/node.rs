@@ -209,6 +209,18 @@ impl Node {
         self.append_and_flush(partition, batch, Urgency::WhenAwaited, Partition::append)
     }
 
+    /// As [`Node::append`], for a coordinator, whose topic has no gate. `led`: see [`Partition::append_ungated`].
+    pub fn append_in_lead(
+        &self,
+        partition: &Arc<Partition>,
+        batch: &ProducedBatch,
+        led: Option<i32>,
+    ) -> Result<Append, AppendError> {
+        let append =
+            |partition: &Partition, batch: &ProducedBatch, now_ms| partition.append_ungated(batch, led, now_ms);
+        self.append_and_flush(partition, batch, Urgency::Later, append)
+    }
+
     /// An error where only the reserve is left on the disk, which is not for records of users.
     pub fn check_room(&self, partition: &Partition) -> Result<(), LogError> {
         if !self.is_full() || partition.topic.starts_with("__") {

@@ -79,10 +79,7 @@ fn update_feature(image: &Image, update: &FeatureUpdateKey, version: i16) -> Res
             feature.min, feature.max
         ));
     }
-    let current = image
-        .features()
-        .find(|(known, _)| *known == name)
-        .map_or(0, |(_, level)| level);
+    let current = image.feature_level(name);
     if level < current && kind == UPGRADE {
         return Err(format!("level {level} is below {current}: ask for a downgrade"));
     }

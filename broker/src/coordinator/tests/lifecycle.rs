@@ -286,7 +286,8 @@ fn a_partition_that_fails_answers_everyone() {
         &commit_request("other", TOPIC, &[(0, 1)]),
     );
     let directory = rig.directory();
-    let is_same = rig.context.coordinators.partition_of("other") == rig.context.coordinators.partition_of(GROUP);
+    let is_same =
+        rig.context.coordinators.groups.partition_of("other") == rig.context.coordinators.groups.partition_of(GROUP);
     assert!(is_same, "choose another name");
     rig.disk.fail_next(Fault::SyncDataError, &directory, 1);
     rig.flush();

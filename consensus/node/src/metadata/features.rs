@@ -15,6 +15,11 @@ pub struct Feature {
     pub max: i16,
 }
 
+/// From level 1 on groups may use the consumer protocol (KIP-848).
+pub const GROUP_VERSION: &str = "group.version";
+/// At level 2 clients leave it to the brokers to add partitions to a transaction, and each transaction has an epoch of its own (KIP-890).
+pub const TRANSACTION_VERSION: &str = "transaction.version";
+
 /// Every feature of this release, ordered by name. Level 30 is Kafka's 4.3-IV0.
 pub const SUPPORTED: [Feature; 1] = [Feature {
     name: "metadata.version",

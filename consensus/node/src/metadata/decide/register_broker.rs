@@ -29,7 +29,7 @@ pub fn register_broker(image: &Image, registration: &Registration) -> Decision<i
         |known: &&Broker| known.endpoints == registration.endpoints && known.rack == registration.rack && !known.fenced;
     if let Some(known) = known.filter(is_as_before) {
         return Decision {
-            records: unset_features(image).collect(),
+            records: first_features(image).collect(),
             response: known.epoch,
         };
     }
@@ -43,7 +43,7 @@ pub fn register_broker(image: &Image, registration: &Registration) -> Decision<i
         directory: known.and_then(|known| known.directory),
     };
     let mut records = vec![broker.record()];
-    records.extend(unset_features(image));
+    records.extend(first_features(image));
     Decision {
         records,
         response: broker.epoch,
@@ -145,10 +145,10 @@ pub fn note_founder(image: &Image, node_id: i32, directory: Uuid) -> Decision<()
     }
 }
 
-/// The records that give a level to the features that have none yet.
-fn unset_features(image: &Image) -> impl Iterator<Item = Record> + '_ {
-    let is_set = |name: &str| image.features().any(|(known, _)| known == name);
-    let unset = SUPPORTED.iter().filter(move |feature| !is_set(feature.name));
+/// The records that give a new cluster's features their levels. Those of an older one stay until somebody raises them.
+fn first_features(image: &Image) -> impl Iterator<Item = Record> {
+    let is_new = image.features().next().is_none();
+    let unset = SUPPORTED.iter().filter(move |_| is_new);
     unset.map(|feature| {
         Record::FeatureLevel(FeatureLevelRecord {
             name: feature.name.to_owned(),

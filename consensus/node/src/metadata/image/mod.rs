@@ -171,6 +171,11 @@ impl Image {
         self.brokers.values()
     }
 
+    /// The level at which a feature is finalized: 0 where it is not.
+    pub fn feature_level(&self, name: &str) -> i16 {
+        self.features.get(name).copied().unwrap_or(0)
+    }
+
     /// The finalized features with their levels, ordered by name.
     pub fn features(&self) -> impl Iterator<Item = (&str, i16)> {
         self.features.iter().map(|(name, level)| (name.as_str(), *level))

@@ -1,0 +1,85 @@
+//! A shard's records become a batch of its partition.
+
+use std::fmt::Display;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use consensus::BatchEnd;
+use kafka_protocol::ResponseError;
+use storage::compression::Codec;
+use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
+
+use crate::error_codes::of_append;
+use node::{Commit, Node, Partition};
+
+/// The offset of a batch's first record, and its end.
+type Appended = Result<(i64, BatchEnd), ResponseError>;
+
+/// Where a coordinator appends.
+pub(super) struct Appender<'a> {
+    pub(super) node: &'a Node,
+    pub(super) partition: &'a Arc<Partition>,
+    /// See [`Partition::append_ungated`].
+    pub(super) led: Option<i32>,
+}
+
+impl Appender<'_> {
+    /// Appends the records as one batch.
+    pub(super) fn records(&self, records: &[(Bytes, Option<Bytes>)], is_urgent: bool) -> Appended {
+        let batch = self.build(BatchBuilder::new(Codec::None), records)?;
+        self.append(&batch, is_urgent)
+    }
+
+    fn build(
+        &self,
+        mut batch: BatchBuilder,
+        records: &[(Bytes, Option<Bytes>)],
+    ) -> Result<ProducedBatch, ResponseError> {
+        let now_ms = self.node.clock().wall_ms();
+        for (key, value) in records {
+            batch.push(now_ms, Some(key), value.as_deref(), &[]);
+        }
+        let too_large = |code: ResponseError, setting: &str, most: usize| {
+            self.say_refused(&format_args!("they take more than the {most} bytes of {setting}"));
+            Err(code)
+        };
+        let Ok(bytes) = batch.try_build() else {
+            return too_large(ResponseError::RecordListTooLarge, "a batch", i32::MAX as usize);
+        };
+        let rules = &self.partition.settings().rules;
+        if bytes.len() > rules.max_message_bytes {
+            return too_large(
+                ResponseError::MessageTooLarge,
+                "max.message.bytes",
+                rules.max_message_bytes,
+            );
+        }
+        if bytes.len() > rules.segment_bytes {
+            return too_large(ResponseError::RecordListTooLarge, "segment.bytes", rules.segment_bytes);
+        }
+        let header = BatchHeader::parse(&bytes).expect("the builder builds whole batches");
+        Ok(ProducedBatch { header, bytes })
+    }
+
+    fn append(&self, batch: &ProducedBatch, is_urgent: bool) -> Appended {
+        if self.partition.lacks_replicas() {
+            return Err(ResponseError::NotEnoughReplicas);
+        }
+        let appended = self.node.append_in_lead(self.partition, batch, self.led);
+        let end = appended
+            .inspect_err(|error| self.say_refused(error))
+            .map_err(|error| of_append(&error))?
+            .end();
+        if is_urgent {
+            // It hurries the flush as it goes.
+            drop(Commit::new(self.partition.clone(), end));
+        }
+        Ok((end.offset - i64::from(batch.header.record_count), end))
+    }
+
+    fn say_refused(&self, error: &dyn Display) {
+        if let Some(repeated) = self.node.may_say("a coordinator's records", error) {
+            tracing::warn!(partition = %self.partition, %error, repeated, "a coordinator's records are not appended");
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! What only the groups' coordinators need of their shell.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use kafka_protocol::ResponseError;
+
+use super::{Answer, Coordinator, Coordinators};
+use crate::group::{Now, Shard, Token};
+
+impl Coordinator {
+    /// As [`Coordinator::call`], for a request that may make the group.
+    ///
+    /// # Errors
+    /// POLICY_VIOLATION as well: there are `weir.max.groups` of them.
+    pub fn call_for(
+        &self,
+        group_id: &str,
+        handle: impl FnOnce(&mut Shard, Token, Now),
+    ) -> Result<Answer, ResponseError> {
+        let kind = &self.kind;
+        let has_room =
+            |shard: &Shard| kind.weight.load(Ordering::Relaxed) < kind.max_weight || shard.has_group(group_id);
+        self.call_admitted(has_room, handle)
+    }
+}
+
+impl Coordinators {
+    /// The coordinator of a group.
+    ///
+    /// # Errors
+    /// NOT_COORDINATOR: the group's partition is not held here, or there is no `__consumer_offsets` yet.
+    pub fn find(&self, group_id: &str) -> Result<Arc<Coordinator>, ResponseError> {
+        self.groups.find(group_id)
+    }
+
+    /// A topic's offsets are removed when it is; a commit that passed its checks just before comes too late for that,
+    /// and an append may have failed. So it is done once more.
+    pub(super) fn remove_gone_topics(&self) {
+        let gone = std::mem::take(&mut *self.gone.lock());
+        let Some(node) = self.node.upgrade().filter(|_| !gone.is_empty()) else {
+            return;
+        };
+        let image = node.image();
+        for topic in gone.iter().filter(|topic| image.topic(topic).is_none()) {
+            self.topic_deleted(topic);
+        }
+    }
+
+    pub(super) fn topic_deleted(&self, topic: &str) {
+        self.groups
+            .each(|coordinator| coordinator.tell(|shard, now| shard.topic_deleted(topic, now)));
+    }
+
+    /// Looks, once it has loaded, for offsets of topics that were deleted meanwhile.
+    pub(super) fn note_gone_topics(&self, coordinator: &Coordinator) {
+        if let Some(node) = self.node.upgrade().filter(|_| coordinator.take_was_loaded()) {
+            let image = node.image();
+            let topics = coordinator.read(Shard::topics).unwrap_or_default().into_iter();
+            self.gone
+                .lock()
+                .extend(topics.filter(|topic| image.topic(topic).is_none()));
+        }
+    }
+}

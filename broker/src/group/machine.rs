@@ -1,0 +1,73 @@
+//! A shard of groups, as the coordinators' shell sees it.
+
+use std::convert::Infallible;
+
+use kafka_protocol::ResponseError;
+
+use super::{AppendId, CheckpointError, Effect, Now, RecordError, Response, Shard};
+use crate::machine::Machine;
+use node::metadata::topic_name::CONSUMER_OFFSETS_TOPIC;
+
+impl Machine for Shard {
+    const TOPIC: &'static str = CONSUMER_OFFSETS_TOPIC;
+    const KEEPS: &'static str = "groups";
+
+    type Response = Response;
+    type Order = Infallible;
+
+    fn poll_effect(&mut self) -> Option<Effect> {
+        Shard::poll_effect(self)
+    }
+
+    fn poll_order(&mut self) -> Option<Self::Order> {
+        None
+    }
+
+    fn next_deadline(&self) -> Option<u64> {
+        Shard::next_deadline(self)
+    }
+
+    fn tick(&mut self, now: Now) {
+        Shard::tick(self, now);
+    }
+
+    fn appended(&mut self, id: AppendId, result: Result<i64, ResponseError>, now: Now) {
+        Shard::appended(self, id, result, now);
+    }
+
+    fn is_urgent(&self, _: AppendId) -> bool {
+        false
+    }
+
+    fn weight(&self) -> usize {
+        self.group_count()
+    }
+
+    fn applied_offset(&self) -> i64 {
+        Shard::applied_offset(self)
+    }
+
+    fn load_record(&mut self, key: &[u8], value: Option<&[u8]>, offset: i64) -> Result<(), RecordError> {
+        Shard::load_record(self, key, value, offset)
+    }
+
+    fn load_finished(&mut self, now: Now) {
+        Shard::load_finished(self, now);
+    }
+
+    fn unload(&mut self, now: Now) {
+        Shard::unload(self, now);
+    }
+
+    fn checkpoint(&self) -> Vec<u8> {
+        Shard::checkpoint(self)
+    }
+
+    fn restore(&mut self, checkpoint: &[u8]) -> Result<i64, CheckpointError> {
+        Shard::restore(self, checkpoint)
+    }
+
+    fn take_new_times(&mut self, now: Now) -> bool {
+        Shard::take_new_times(self, now)
+    }
+}

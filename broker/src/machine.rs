@@ -1,0 +1,111 @@
+//! What the coordinators' state machines have in common, and what their shell, [`crate::coordinator`], asks of each.
+//!
+//! A machine is pure: requests, the results of its appends, and the time go in; [`Effect`]s and orders come out, to be polled until there
+//! are none. It never waits, never looks at a clock, and the same calls always give the same effects.
+
+use bytes::Bytes;
+use kafka_protocol::ResponseError;
+
+use crate::group::{CheckpointError, RecordError};
+
+/// The time of a call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Now {
+    /// For timers: milliseconds on a clock that only goes forward.
+    pub monotonic_ms: u64,
+    /// For timestamps and retention: milliseconds since the epoch.
+    pub wall_ms: i64,
+}
+
+/// Names a request that waits for its response. The machine only hands it back.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Token(pub u64);
+
+/// Names one append of a machine; later ones are larger.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct AppendId(pub u64);
+
+/// What a machine wants done.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Effect<R> {
+    /// Answer the request that waits under this token.
+    Respond {
+        /// The request.
+        token: Token,
+        /// Its answer, in the newest version of its API.
+        response: R,
+    },
+    /// Write these records (key, value; no value is a tombstone) to the machine's partition as one batch,
+    /// in the order of the effects, and report the result to [`Machine::appended`].
+    Append {
+        /// Names the append in its result.
+        id: AppendId,
+        /// The records of the batch.
+        records: Vec<(Bytes, Option<Bytes>)>,
+    },
+}
+
+/// The state of one partition of an internal topic.
+///
+/// It starts out loading: [`Machine::restore`] (optional), then [`Machine::load_record`] for every committed record from
+/// [`Machine::applied_offset`] on, then [`Machine::load_finished`]; only then does it take requests.
+pub trait Machine: Send + 'static {
+    /// Where its records are.
+    const TOPIC: &'static str;
+    /// What it keeps, in the words of the log: "groups".
+    const KEEPS: &'static str;
+
+    /// What requests are answered.
+    type Response: Send + 'static;
+    /// Work that takes long, or needs other nodes. Who carries it out tells the machine what came of it.
+    type Order: Send + 'static;
+
+    /// The next thing that it wants done.
+    fn poll_effect(&mut self) -> Option<Effect<Self::Response>>;
+
+    /// The next thing that it wants done by somebody else.
+    fn poll_order(&mut self) -> Option<Self::Order>;
+
+    /// When [`Machine::tick`] is to be called next, on the monotonic clock.
+    fn next_deadline(&self) -> Option<u64>;
+
+    /// Fires the timers that are due.
+    fn tick(&mut self, now: Now);
+
+    /// Tells what became of an append: the offset of its first record once all of it is committed, or the error with
+    /// which it failed, in which case nothing of it is or will be in the log.
+    fn appended(&mut self, id: AppendId, result: Result<i64, ResponseError>, now: Now);
+
+    /// Whether the flush of an append is to begin at once. Others wait some milliseconds for company.
+    fn is_urgent(&self, id: AppendId) -> bool;
+
+    /// How much it holds, in the unit of the limit that the node has for its kind.
+    fn weight(&self) -> usize;
+
+    /// The offset from which on the log's records are not in the state yet.
+    fn applied_offset(&self) -> i64;
+
+    /// Replays one committed record of the log.
+    ///
+    /// # Errors
+    /// The record is of a known kind but damaged; the state is as before.
+    fn load_record(&mut self, key: &[u8], value: Option<&[u8]>, offset: i64) -> Result<(), RecordError>;
+
+    /// Every committed record has been replayed.
+    fn load_finished(&mut self, now: Now);
+
+    /// The partition has gone to another broker: everyone who waits is told so, and the machine is as new.
+    fn unload(&mut self, now: Now);
+
+    /// The committed state, as of [`Machine::applied_offset`].
+    fn checkpoint(&self) -> Vec<u8>;
+
+    /// Takes over a checkpoint, before any record is loaded; returns the offset from which on to load.
+    ///
+    /// # Errors
+    /// The checkpoint is damaged or not one. The machine is as new then.
+    fn restore(&mut self, checkpoint: &[u8]) -> Result<i64, CheckpointError>;
+
+    /// Whether its times have changed since the last call, so that only a new checkpoint keeps them.
+    fn take_new_times(&mut self, now: Now) -> bool;
+}
