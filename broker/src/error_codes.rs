@@ -69,6 +69,8 @@ pub(crate) fn of_log(error: &LogError) -> ResponseError {
         LogError::Sequence(error) => match error {
             SequenceError::OutOfOrderSequence { .. } => ResponseError::OutOfOrderSequenceNumber,
             SequenceError::InvalidProducerEpoch { .. } => ResponseError::InvalidProducerEpoch,
+            SequenceError::TransactionState { .. } => ResponseError::InvalidTxnState,
+            SequenceError::CoordinatorFenced { .. } => ResponseError::TransactionCoordinatorFenced,
             // Retriable: an idle producer may expire, and no data of this one is in the log.
             SequenceError::TooManyProducers { .. } | SequenceError::TooManyProducersOnNode { .. } => {
                 ResponseError::PolicyViolation

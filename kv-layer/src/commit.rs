@@ -227,10 +227,7 @@ impl Table {
         may_be: impl Fn() -> bool,
     ) -> Result<Decided> {
         let header = BatchHeader::parse(rows).map_err(unavailable)?;
-        let batch = ProducedBatch {
-            header,
-            bytes: rows.clone(),
-        };
+        let batch = ProducedBatch::new(header, rows.clone());
         loop {
             let append = |led| match may_be() {
                 true => self.node.append_past_gate(&self.partition, &batch, epoch.or(led)),

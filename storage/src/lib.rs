@@ -20,3 +20,4 @@ pub mod planted;
 pub mod producer_state;
 pub mod record_batch;
 pub mod time_index;
+pub mod txn_index;

@@ -34,6 +34,18 @@ pub enum Bug {
     CleanedBeforeJournal,
     /// The last batch of a producer goes with its records.
     LastBatchOfProducerDropped,
+    /// A coordinator's word lets a transaction begin though a marker has come since.
+    GuardOutlivesMarker,
+    /// A transaction is stable once its marker is written.
+    StableBeforeMarkerCommitted,
+    /// A transaction whose marker was cut off does not hold readers back again.
+    CutMarkerStillEnds,
+    /// A `.txnindex` counts as it is found.
+    TxnIndexTrusted,
+    /// The cleaner lets an aborted record take the place of its key's earlier ones.
+    AbortedRecordMapped,
+    /// The cleaner drops a marker whose transaction still has records.
+    MarkerDroppedEarly,
     /// A partition that the disk refuses to open counts as damaged.
     RefusalTakenForDamage,
     /// Who waits for a batch is told once the watermark has passed its offset, whoever's batch stands there.

@@ -4,6 +4,9 @@
 //! fewer than `min_bytes` waits, until a high watermark moves or `max_wait_ms` is over. A whole batch is answered even
 //! where it begins before the asked offset or exceeds the limits, if it is the first. `records` is empty, never null.
 //!
+//! With read_committed the records end at the last stable offset, and the answer names the aborted transactions that they may be part
+//! of. Kafka, which looks up their end in a sparse index, may name later ones, too.
+//!
 //! Bytes are counted as in Kafka, which fills the asked size with the first bytes of one more batch: they are not sent, but
 //! count as read. So limits act alike, and a consumer whose `min_bytes` are as many as it takes does not wait in vain.
 //!
@@ -33,7 +36,7 @@ use crate::connection::{ConnectionInfo, Outcome, Request};
 use crate::error_codes as errors;
 use crate::fetch_session::{Asked, FetchKey, Fetching, Told};
 use crate::wire::fetch_response::{
-    EpochEndOffset, FetchPartition, FetchResponse, FetchTopic, LeaderIdAndEpoch, NodeEndpoint,
+    AbortedTransaction, EpochEndOffset, FetchPartition, FetchResponse, FetchTopic, LeaderIdAndEpoch, NodeEndpoint,
 };
 use crate::wire::{Part, RequestHeader};
 use near::Near;
@@ -260,7 +263,11 @@ impl Fetch {
         self.fetching.asked.iter().any(|asked| {
             locate(&locator, &asked.key, self.header.api_version)
                 .here()
-                .is_some_and(|partition| partition.fetch_may_wait(asked.fetch_offset))
+                .is_some_and(|partition| {
+                    let from = asked.fetch_offset;
+                    partition.fetch_may_wait(from)
+                        || self.isolation == Isolation::Committed && partition.reader().aborted_may_wait(from)
+                })
         })
     }
 
@@ -356,9 +363,8 @@ impl Fetch {
         answer.last_stable_offset = visible.stable.offset;
         let start = partition.start_offset();
         answer.log_start_offset = start;
-        // Without transactions nothing was aborted, and what is committed is stable.
         answer.aborted_transactions = (self.isolation == Isolation::Committed).then(Vec::new);
-        let is_there = (start..=limit.offset).contains(&asked.fetch_offset);
+        let is_there = (start..=visible.committed.offset).contains(&asked.fetch_offset);
         if follows && !is_there {
             // The leader knows whether there is such an offset.
             return refused(index, ResponseError::OffsetNotAvailable);
@@ -393,8 +399,8 @@ impl Fetch {
             return refused(index, ResponseError::OffsetOutOfRange);
         }
         let max = left.min(asked.max_bytes.max(0) as u64);
-        match partition.fetch(asked.fetch_offset, limit, max) {
-            Ok(None) if asked.fetch_offset > limit.offset && partition.out_of_service().is_some() => {
+        match partition.fetch_isolated(asked.fetch_offset, (limit, self.isolation), max) {
+            Ok(None) if asked.fetch_offset > visible.committed.offset && partition.out_of_service().is_some() => {
                 // What was written there is never committed.
                 refused(index, ResponseError::KafkaStorageError)
             }
@@ -403,11 +409,19 @@ impl Fetch {
                     slice,
                     available,
                     is_older,
+                    aborted,
+                    ..
                 } = fetched;
                 room.there = available.min(asked.max_bytes.max(0) as u64);
                 room.is_older = is_older;
                 if slice.len <= max || is_first {
                     room.used = slice.len.max(available.min(max));
+                    if let Some(told) = &mut answer.aborted_transactions {
+                        told.extend(aborted.iter().map(|aborted| AbortedTransaction {
+                            producer_id: aborted.producer_id,
+                            first_offset: aborted.first_offset,
+                        }));
+                    }
                     answer.records = vec![Part::File {
                         file: reader.watched(slice.file),
                         position: slice.position,

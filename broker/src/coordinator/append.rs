@@ -58,7 +58,7 @@ impl Appender<'_> {
             return too_large(ResponseError::RecordListTooLarge, "segment.bytes", rules.segment_bytes);
         }
         let header = BatchHeader::parse(&bytes).expect("the builder builds whole batches");
-        Ok(ProducedBatch { header, bytes })
+        Ok(ProducedBatch::new(header, bytes))
     }
 
     fn append(&self, batch: &ProducedBatch, is_urgent: bool) -> Appended {

@@ -169,8 +169,5 @@ pub(crate) fn batch(value: &[u8]) -> ProducedBatch {
     let mut batch = BatchBuilder::new(Codec::None);
     batch.push(0, None, Some(value), &[]);
     let bytes = batch.build();
-    ProducedBatch {
-        header: BatchHeader::parse(&bytes).unwrap(),
-        bytes,
-    }
+    ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes)
 }

@@ -9,7 +9,7 @@ use consensus::{Append, AppendError};
 use storage::disk::{Disk, NoRoom};
 use storage::journal::Journal;
 use storage::log::LogError;
-use storage::record_batch::ProducedBatch;
+use storage::record_batch::{Marker, ProducedBatch};
 use tokio::sync::watch;
 use uuid::Uuid;
 
@@ -219,6 +219,17 @@ impl Node {
         let append =
             |partition: &Partition, batch: &ProducedBatch, now_ms| partition.append_ungated(batch, led, now_ms);
         self.append_and_flush(partition, batch, Urgency::Later, append)
+    }
+
+    /// As [`Node::append_awaited`] for the marker of a transaction ([`Partition::append_marker`]), which may use the disk's reserve.
+    pub fn append_marker(
+        &self,
+        partition: &Arc<Partition>,
+        marker: Marker,
+        bumps_epoch: bool,
+    ) -> Result<Append, AppendError> {
+        let batch = crate::partition::marker_batch(marker, bumps_epoch, self.ground.clock.wall_ms());
+        self.append_and_flush(partition, &batch, Urgency::WhenAwaited, Partition::append)
     }
 
     /// An error where only the reserve is left on the disk, which is not for records of users.

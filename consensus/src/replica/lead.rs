@@ -1,10 +1,10 @@
 //! The leader's append: write first, then propose.
 
 use raft::StateRole;
-use storage::log::{Appended, LogError};
+use storage::log::{Appended, Log, LogError};
 use storage::planted::{Bug, is_planted};
 use storage::producer_state::{SequenceCheck, SequenceError};
-use storage::record_batch::BatchHeader;
+use storage::record_batch::{Admission, Admitted, BatchHeader};
 
 use super::{Core, Durability, Replica, State};
 use crate::batch_end::BatchEnd;
@@ -48,9 +48,19 @@ impl Append {
 impl Replica {
     /// Appends one validated batch as the leader. After an error nothing of it is in the log.
     pub fn append(&mut self, header: &BatchHeader, bytes: &[u8], now_ms: i64) -> Result<Append, AppendError> {
+        self.append_admitted((header, bytes), Admitted::IfOpen, now_ms)
+    }
+
+    /// The same for one that may begin or end a transaction.
+    pub fn append_admitted(
+        &mut self,
+        (header, bytes): (&BatchHeader, &[u8]),
+        admitted: Admitted,
+        now_ms: i64,
+    ) -> Result<Append, AppendError> {
         if let State::Up(core) = &mut self.state {
             core.check_writable()?;
-            if let Some(repeat) = core.check_sequence(header, now_ms)? {
+            if let Some(repeat) = core.check_sequence((header, bytes), admitted, now_ms)? {
                 return Ok(repeat);
             }
         }
@@ -68,11 +78,31 @@ impl Replica {
     }
 
     /// The batch in the log that this one repeats, if it does. Nothing is appended.
-    pub fn repeat_of(&mut self, header: &BatchHeader, now_ms: i64) -> Result<Option<Append>, AppendError> {
+    pub fn repeat_of(
+        &mut self,
+        batch: (&BatchHeader, &[u8]),
+        admitted: Admitted,
+        now_ms: i64,
+    ) -> Result<Option<Append>, AppendError> {
         match &mut self.state {
-            State::Up(core) => core.check_sequence(header, now_ms),
+            State::Up(core) => core.check_sequence(batch, admitted, now_ms),
             _ => Ok(None),
         }
+    }
+
+    /// As the leader: whether a producer's coordinator has to be asked before its transactional batch is appended.
+    pub fn admission(&mut self, producer_id: i64, producer_epoch: i16) -> Result<Admission, AppendError> {
+        self.run(|core| {
+            let raft = &core.node.raft;
+            if raft.state != StateRole::Leader {
+                return Ok(Err(AppendError::NotLeader));
+            }
+            let log = &core.node.store().log;
+            let admission = log
+                .producers()
+                .admission(producer_id, producer_epoch, raft.term as i32, log.end().offset);
+            Ok(admission.map_err(|error| LogError::from(error).into()))
+        })?
     }
 }
 
@@ -94,13 +124,19 @@ impl Core {
         Ok(())
     }
 
-    fn check_sequence(&mut self, header: &BatchHeader, now_ms: i64) -> Result<Option<Append>, AppendError> {
+    fn check_sequence(
+        &mut self,
+        (header, bytes): (&BatchHeader, &[u8]),
+        admitted: Admitted,
+        now_ms: i64,
+    ) -> Result<Option<Append>, AppendError> {
         if !header.has_producer() {
             return Ok(None);
         }
-        let is_alone = self.is_alone();
+        let (is_alone, epoch) = (self.is_alone(), self.node.raft.term as i32);
+        let admit = |log: &Log| Ok(log.producers().admit((header, bytes), admitted, epoch)?);
         let log = &mut self.node.mut_store().log;
-        let mut check = log.check_producer(header);
+        let mut check: Result<_, LogError> = admit(log);
         // While one batch waits at a leader that hangs, the next leader takes any number of later ones. A replica by itself meets
         // no such thing, and answers as Kafka does.
         if check.is_err()
@@ -118,7 +154,7 @@ impl Core {
         )) = check
         {
             log.make_room_for_producer(now_ms);
-            check = log.check_producer(header);
+            check = admit(log);
         }
         Ok(match check? {
             SequenceCheck::New => None,

@@ -289,7 +289,7 @@ impl Table {
             .try_build()
             .map_err(|error| Put::Aside(Error::invalid(error.to_string())))?;
         let header = BatchHeader::parse(&bytes).expect("the builder builds whole batches");
-        let batch = ProducedBatch { header, bytes };
+        let batch = ProducedBatch::new(header, bytes);
         let appended = self.node.append_past_gate(&self.partition, &batch, led);
         if let Ok(Append::Written(written)) = &appended {
             assert!(

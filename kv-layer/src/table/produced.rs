@@ -15,6 +15,10 @@ use crate::window::Pending;
 impl Table {
     /// Somebody else's batch, a producer's: its records enter the window before they are written.
     pub(crate) fn append(&self, batch: &ProducedBatch, now_ms: i64) -> Result<Append, AppendError> {
+        if batch.header.attributes.is_control() {
+            let _gate = self.gate.lock();
+            return self.partition.append_ungated(batch, None, now_ms);
+        }
         if self.partition.settings().row_check == RowCheck::None {
             // It stays so in this life: others may have passed that check before it was changed.
             self.lets_all_in.store(true, Ordering::Release);

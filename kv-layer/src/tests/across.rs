@@ -397,7 +397,7 @@ async fn produce(life: Rc<Life>, diary: Rc<Diary>, place: Place) {
     batch.push(7, Some(&[place.1]), Some(&bytes(value)), &[]);
     let bytes = batch.build();
     let header = BatchHeader::parse(&bytes).unwrap();
-    let batch = ProducedBatch { header, bytes };
+    let batch = ProducedBatch::new(header, bytes);
     let table = life.table(place).await;
     loop {
         match life.ground.node.append(&table.partition, &batch) {

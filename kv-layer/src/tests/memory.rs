@@ -40,7 +40,7 @@ fn produce(life: &Life, key: u8) -> Result<(), AppendError> {
     batch.push(7, Some(&[key]), Some(b"{}"), &[]);
     let bytes = batch.build();
     let header = BatchHeader::parse(&bytes).unwrap();
-    let batch = ProducedBatch { header, bytes };
+    let batch = ProducedBatch::new(header, bytes);
     life.node.append(&life.table.partition, &batch)?;
     wait(&life.node, life.table.settle_all()).unwrap();
     life.table.len().unwrap();

@@ -7,9 +7,11 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::filter::{Filter, Filtered, LOOKED_UP_AT_ONCE, NoTransactions};
+use super::filter::{Filter, Filtered, LOOKED_UP_AT_ONCE, LastBatch};
+use super::transactions::{AbortedHere, Begun};
 use super::{Choice, KeyHash, OffsetMap, SegmentSize, group};
 use crate::log::{BatchReader, CleanedWriter, Damage, LogError, LogPosition, LogReader, Met, Replacement, Segment};
+use crate::planted::{Bug, is_planted};
 use crate::record_batch::{BatchError, BatchHeader, HEADER_LEN, KeyedRecords};
 
 /// What a round goes by.
@@ -107,6 +109,11 @@ pub struct Clean {
     choice: Choice,
     /// The sealed segments below the round's end.
     segments: Vec<Arc<Segment>>,
+    /// All segments as they were then: a transaction below the round's end may have its marker behind it.
+    all: Arc<Vec<Arc<Segment>>>,
+    /// What was aborted in the segment that is being read.
+    aborted: AbortedHere,
+    begun: Begun,
     map: OffsetMap,
     mapped_until: i64,
     phase: Phase,
@@ -135,7 +142,7 @@ struct Writing {
     place: usize,
     batches: BatchReader,
     writer: CleanedWriter,
-    producers: BTreeMap<i64, i64>,
+    producers: BTreeMap<i64, LastBatch>,
     out: Vec<u8>,
 }
 
@@ -154,6 +161,9 @@ impl Clean {
             options,
             choice,
             segments,
+            all,
+            aborted: AbortedHere::default(),
+            begun: Begun::default(),
             map,
             mapped_until: choice.first_dirty - 1,
             phase: Phase::Map {
@@ -186,12 +196,12 @@ impl Clean {
         self.choice.first_uncleanable
     }
 
-    /// Goes on, for about `budget` bytes read and written. `producers` answers the last offset of each producer's last
+    /// Goes on, for about `budget` bytes read and written. `producers` answers each producer's last
     /// batch, as of now; `None` where the partition is gone. After an error the round is to be abandoned.
     pub fn step(
         &mut self,
         budget: u64,
-        producers: impl FnOnce() -> Option<BTreeMap<i64, i64>>,
+        producers: impl FnOnce() -> Option<BTreeMap<i64, LastBatch>>,
     ) -> Result<Progress, CleanError> {
         match &mut self.phase {
             Phase::Map { .. } => self.map(budget),
@@ -236,6 +246,11 @@ impl Clean {
         next.map_or(self.choice.first_uncleanable, |next| next.base_offset())
     }
 
+    fn aborted_in(&self, place: usize) -> Result<AbortedHere, LogError> {
+        let (from, until) = (self.segments[place].base_offset(), self.end_of(place));
+        Ok(AbortedHere::new(self.reader.aborted_among(&self.all, from, until)?))
+    }
+
     fn map(&mut self, budget: u64) -> Result<Progress, CleanError> {
         let Phase::Map { mut place, mut batches } = std::mem::replace(&mut self.phase, Phase::Done) else {
             return Ok(Progress::More);
@@ -253,6 +268,7 @@ impl Clean {
                     let segment = self.segments[place].clone();
                     let io_bytes = self.options.io_bytes;
                     let from = self.choice.first_dirty.max(segment.base_offset());
+                    self.aborted = self.aborted_in(place)?;
                     batches.insert(BatchReader::from(&self.reader, segment, from, end, io_bytes)?)
                 }
             };
@@ -261,6 +277,10 @@ impl Clean {
                     left = left.saturating_sub(bytes.len() as u64);
                     self.stats.bytes_read += bytes.len() as u64;
                     let first = self.choice.first_dirty;
+                    if self.aborted.of(&header).is_some() && !is_planted(Bug::AbortedRecordMapped) {
+                        self.mapped_until = self.mapped_until.max(header.last_offset());
+                        continue;
+                    }
                     is_full = !note_keys(
                         &mut self.map,
                         &mut self.mapped_until,
@@ -317,8 +337,9 @@ impl Clean {
         group(&sizes, end, segment_bytes, segment_index_bytes, index_interval_bytes)
     }
 
-    fn begin(&self, group: Range<usize>, producers: BTreeMap<i64, i64>) -> Result<Writing, CleanError> {
+    fn begin(&mut self, group: Range<usize>, producers: BTreeMap<i64, LastBatch>) -> Result<Writing, CleanError> {
         let base = self.segments[group.start].base_offset();
+        self.aborted = self.aborted_in(group.start)?;
         let CleanOptions {
             index_interval_bytes,
             sync_bytes,
@@ -386,7 +407,6 @@ impl Clean {
             self.options.now_ms,
             self.options.delete_retention_ms,
             self.options.max_decompressed,
-            NoTransactions,
         );
         let mut left = budget;
         while left > 0 {
@@ -399,19 +419,17 @@ impl Clean {
                         writer.write(out)?;
                         return Ok(true);
                     }
-                    *batches = BatchReader::whole(
-                        self.segments[*place].clone(),
-                        match self.segments.get(*place + 1) {
-                            Some(next) => next.base_offset(),
-                            None => self.choice.first_uncleanable,
-                        },
-                        self.options.io_bytes,
-                    );
+                    *batches = self.read(*place);
+                    self.aborted = self.aborted_in(*place)?;
                     continue;
                 }
             };
             let begin = out.len();
-            let filtered = filter.batch(&header, bytes, out);
+            let verdict = self.begun.see(&header, &self.aborted);
+            if let Some(entry) = verdict.entry {
+                writer.note_aborted(entry);
+            }
+            let filtered = filter.batch(&header, bytes, verdict.may_discard, out);
             let filtered = filtered.map_err(|source| CleanError::Batch {
                 offset: header.base_offset,
                 source,

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use super::{KeyHash, OffsetMap};
 use crate::compression::{Codec, compress, decompress};
 use crate::planted::{Bug, is_planted};
+use crate::producer_state::{ProducerEntry, ProducerStates};
 use crate::record_batch::{
     BatchError, BatchHeader, HEADER_LEN, KeyedRecord, KeyedRecords, TimestampType, put_varlong, varlong_len,
 };
@@ -15,20 +16,30 @@ use crate::record_batch::{
 /// Keys whose slots of the map are brought near together.
 pub(super) const LOOKED_UP_AT_ONCE: usize = 64;
 
-/// What transactions say of batches, in the order of the log.
-pub trait Transactions {
-    /// Whether the records of a batch are for nobody any more: those of an aborted transaction, or a marker whose
-    /// transaction has none left.
-    fn may_discard(&mut self, header: &BatchHeader) -> bool;
+/// The batch that tells how far a producer has come: it stays, if need be without records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LastBatch {
+    /// The one that ends at this offset has its last sequence.
+    Records(i64),
+    /// It has no sequence in its epoch, which is this: its markers tell that.
+    Marker(i16),
 }
 
-/// There are no transactions: every batch counts.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct NoTransactions;
+impl LastBatch {
+    /// That of each producer.
+    pub fn of_all(producers: &ProducerStates) -> BTreeMap<i64, LastBatch> {
+        let last = |entry: &ProducerEntry| match entry.batches().last() {
+            Some(batch) => LastBatch::Records(batch.last_offset),
+            None => LastBatch::Marker(entry.epoch()),
+        };
+        producers.iter().map(|(id, entry)| (id, last(entry))).collect()
+    }
 
-impl Transactions for NoTransactions {
-    fn may_discard(&mut self, _: &BatchHeader) -> bool {
-        false
+    fn is(self, header: &BatchHeader) -> bool {
+        match self {
+            LastBatch::Records(last_offset) => header.last_offset() == last_offset,
+            LastBatch::Marker(epoch) => header.attributes.is_control() && header.producer_epoch == epoch,
+        }
     }
 }
 
@@ -45,7 +56,7 @@ pub enum Filtered {
 
 /// Decides on batch after batch of one round.
 #[derive(Debug)]
-pub struct Filter<'a, T> {
+pub struct Filter<'a> {
     /// The latest offset of each key, of those that the round has mapped.
     pub map: &'a OffsetMap,
     /// The last offset that is mapped: what is above stays.
@@ -53,16 +64,14 @@ pub struct Filter<'a, T> {
     /// The offset behind the last that the round may touch. The batch that ends there stays, if need be without records: so
     /// a reader finds something at every offset below.
     pub round_end: i64,
-    /// The last offset of the last batch of each producer: that batch stays, if need be without records.
-    pub producers: &'a BTreeMap<i64, i64>,
+    /// The last batch of each producer.
+    pub producers: &'a BTreeMap<i64, LastBatch>,
     /// The clock, in milliseconds since the epoch.
     pub now_ms: i64,
     /// `delete.retention.ms`.
     pub delete_retention_ms: i64,
     /// What a batch may decompress to.
     pub max_decompressed: usize,
-    /// What transactions say.
-    pub transactions: T,
     scratch: Scratch,
 }
 
@@ -82,18 +91,16 @@ struct Seen {
     is_whole: bool,
 }
 
-impl<'a, T: Transactions> Filter<'a, T> {
+impl<'a> Filter<'a> {
     /// A filter of one round.
-    #[allow(clippy::too_many_arguments)]
     pub fn new(
         map: &'a OffsetMap,
         mapped_until: i64,
         round_end: i64,
-        producers: &'a BTreeMap<i64, i64>,
+        producers: &'a BTreeMap<i64, LastBatch>,
         now_ms: i64,
         delete_retention_ms: i64,
         max_decompressed: usize,
-        transactions: T,
     ) -> Self {
         Filter {
             map,
@@ -103,26 +110,33 @@ impl<'a, T: Transactions> Filter<'a, T> {
             now_ms,
             delete_retention_ms,
             max_decompressed,
-            transactions,
             scratch: Scratch::default(),
         }
     }
 
     /// Decides on one batch, whose CRC is right, and adds to `out` what stays of it. An error is of a batch that cannot be
-    /// read; nothing was added.
-    pub fn batch(&mut self, header: &BatchHeader, batch: &[u8], out: &mut Vec<u8>) -> Result<Filtered, BatchError> {
+    /// read; nothing was added. `may_discard`: its records are for nobody any more, by what transactions say.
+    pub fn batch(
+        &mut self,
+        header: &BatchHeader,
+        batch: &[u8],
+        may_discard: bool,
+        out: &mut Vec<u8>,
+    ) -> Result<Filtered, BatchError> {
         if header.base_offset > self.mapped_until {
             out.extend_from_slice(batch);
             return Ok(Filtered::Whole);
         }
-        let may_discard = self.transactions.may_discard(header);
         let is_control = header.attributes.is_control();
         // A marker goes only after a while, as a tombstone does.
         let discards = may_discard && (!is_control || self.is_past_horizon(header));
         let stays_empty = header.next_offset() == self.round_end
             || (header.has_producer()
                 && !is_planted(Bug::LastBatchOfProducerDropped)
-                && self.producers.get(&header.producer_id) == Some(&header.last_offset()));
+                && self
+                    .producers
+                    .get(&header.producer_id)
+                    .is_some_and(|last| last.is(header)));
         let codec = header.attributes.codec()?;
         let mut scratch = std::mem::take(&mut self.scratch);
         scratch.runs.clear();

@@ -7,7 +7,8 @@
 //!
 //! Invariants:
 //! - nothing at or above the round's end is touched, which is at or below the high watermark, below the active segment, and
-//!   below the first open transaction, once there are any;
+//!   at or below the last stable offset;
+//! - records of aborted transactions are not mapped, and go; a marker goes as a tombstone does, once its transaction has no batch left;
 //! - of a key's records, those below the latest one that the round has mapped go, and that one stays. So a round that was
 //!   broken off anywhere, or that mapped a part only, loses no key's latest record;
 //! - groups of segments are replaced from the log's beginning on: where a tombstone goes, what it deletes is gone before it;
@@ -20,9 +21,10 @@ mod group;
 mod offset_map;
 #[cfg(test)]
 mod tests;
+mod transactions;
 
 pub use choose::{Choice, CompactionConfig, SegmentFacts, choose};
 pub use clean::{Clean, CleanError, CleanOptions, CleanStats, Progress};
-pub use filter::{Filter, Filtered, NoTransactions, Transactions};
+pub use filter::{Filter, Filtered, LastBatch};
 pub use group::{SegmentSize, group};
 pub use offset_map::{BYTES_PER_KEY, KeyHash, OffsetMap};

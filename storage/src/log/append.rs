@@ -8,7 +8,7 @@ use super::reader::LogPosition;
 use super::segment::{LiveIndex, Segment};
 use super::{Active, Log, Uncut};
 use crate::disk::{is_full, is_out_of_descriptors, write_all_at};
-use crate::record_batch::{BatchHeader, PREFIX_LEN, prefix};
+use crate::record_batch::{BatchHeader, Marker, PREFIX_LEN, prefix};
 
 /// Bytes or batches after which the indexes and the producers' state are written out, so that a start has little to
 /// read: at most this much of each partition.
@@ -82,7 +82,12 @@ impl Log {
             segment_base: segment.base_offset(),
             position: start.position + bytes.len() as u64,
         };
-        self.note(&segment, &header, start.position, now_ms);
+        self.note(
+            &segment,
+            (&header, Marker::read(&header, bytes)),
+            start.position,
+            now_ms,
+        );
         self.mark_dirty(&segment, bytes.len() as u64);
         segment.set_size(end.position);
         *self.reader.end.write() = end;
@@ -95,14 +100,20 @@ impl Log {
         })
     }
 
-    /// Indexes a batch that stands in the file, and remembers its producer.
-    pub(super) fn note(&mut self, segment: &Segment, header: &BatchHeader, position: u64, now_ms: i64) {
+    /// Indexes a batch that stands in the file, and remembers its producer and the marker that is in it, if any.
+    pub(super) fn note(
+        &mut self,
+        segment: &Segment,
+        (header, marker): (&BatchHeader, Option<Marker>),
+        position: u64,
+        now_ms: i64,
+    ) {
         segment.with_live(|index| index.note(header, position, self.config.index_interval_bytes));
         if self.active.first_timestamp.is_none() {
             self.active.first_timestamp = Some(header.max_timestamp);
         }
         if header.has_producer() {
-            self.producers.record(header, now_ms);
+            self.note_producer(segment, (header, marker), position, now_ms);
         }
         let newer = self
             .reader

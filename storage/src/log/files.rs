@@ -17,6 +17,8 @@ pub const LOG: &str = "log";
 pub const INDEX: &str = "index";
 /// Suffix of a segment's time index.
 pub const TIME_INDEX: &str = "timeindex";
+/// Suffix of a segment's aborted transactions.
+pub const TXN_INDEX: &str = "txnindex";
 /// Suffix of a list of the keys in a segment, which tables keep.
 pub const KEYS: &str = "keys";
 /// Suffix of an index of a table as it was saved. The number in the name stands for the index, and is no offset.

@@ -260,7 +260,7 @@ impl Log {
             }
         }
         let end = self.reader.end().offset;
-        after.push((self.files.path(end, SNAPSHOT), self.producers.encode_snapshot()));
+        after.push((self.files.path(end, SNAPSHOT), self.take_snapshot()));
         if self.epochs_changed {
             self.epochs_changed = false;
             let content = self.reader.epochs.read().encode();

@@ -11,14 +11,15 @@ use std::sync::Arc;
 
 use super::batch_reader::Place;
 use super::error::LogError;
-use super::files::{LEADER_EPOCH_CHECKPOINT, LOG, LogFiles, SNAPSHOT, parse_name};
+use super::files::{LEADER_EPOCH_CHECKPOINT, LOG, LogFiles, SNAPSHOT, TXN_INDEX, parse_name};
 use super::segment::create_or_empty;
 use crate::disk::{Disk, DiskFile, read_exact_at, write_all_at};
 use crate::journal::{CleanedSegment, EpochStart};
 use crate::leader_epochs::LeaderEpochs;
 use crate::planted::{Bug, is_planted};
-use crate::producer_state::ProducerStates;
-use crate::record_batch::{BatchHeader, HEADER_LEN, verify_crc};
+use crate::producer_state::{Appendix, ProducerStates};
+use crate::record_batch::{BatchHeader, HEADER_LEN, Marker, verify_crc};
+use crate::txn_index::{self, Aborted, Finder, Witness};
 
 /// What the name of such a directory ends in.
 pub const INSTALL: &str = "install";
@@ -83,6 +84,9 @@ pub struct IncomingLog {
     producers_from: i64,
     /// When it came: by that producers are remembered, as by who got their batches one by one.
     came_ms: i64,
+    /// Aborted transactions are found in the batches that come.
+    finder: Finder,
+    appendix: Appendix,
 }
 
 /// The segment that is being written.
@@ -98,6 +102,7 @@ struct Current {
     synced: u64,
     /// The beginning of the next batch.
     rest: Vec<u8>,
+    aborted: Vec<Aborted>,
 }
 
 /// Where a partition's log is written that comes from another replica.
@@ -134,6 +139,8 @@ impl IncomingLog {
             producers,
             producers_from,
             came_ms: now_ms,
+            finder: Finder::default(),
+            appendix: Appendix::default(),
         })
     }
 
@@ -174,6 +181,7 @@ impl IncomingLog {
             written: kept,
             synced: kept,
             rest: Vec::new(),
+            aborted: Vec::new(),
         });
         for piece in pieces(&*file, kept) {
             self.write(&piece.map_err(|error| LogError::io("read", &path, error))?)?;
@@ -191,8 +199,10 @@ impl IncomingLog {
         }
         let mut whole = 0;
         while let Some(header) = current.check(&bytes_here[whole..], &self.epochs)? {
+            let marker = Marker::read(&header, &bytes_here[whole..]);
+            current.aborted.extend(self.finder.see(&header, marker));
             if header.base_offset >= self.producers_from {
-                self.producers.record(&header, self.came_ms);
+                self.producers.record_with(&header, marker, self.came_ms);
             }
             whole += header.size();
         }
@@ -214,6 +224,11 @@ impl IncomingLog {
             return Err(wrong("other batches than were announced"));
         }
         current.sync()?;
+        if let Some(witness) = Witness::of(outline.base_offset, &current.aborted) {
+            let path = self.files.path(outline.base_offset, TXN_INDEX);
+            self.write_whole(&path, &txn_index::encode(&current.aborted))?;
+            self.appendix.aborted.push(witness);
+        }
         self.segments.push(CleanedSegment {
             base_offset: outline.base_offset,
             end_offset: outline.end_offset,
@@ -238,18 +253,26 @@ impl IncomingLog {
         }
         let others = [
             (self.files.path(end, LOG), Vec::new()),
-            (self.files.path(end, SNAPSHOT), self.producers.encode_snapshot()),
+            (
+                self.files.path(end, SNAPSHOT),
+                self.producers.encode_snapshot_with(&self.appendix),
+            ),
             (self.files.dir.join(LEADER_EPOCH_CHECKPOINT), self.epochs.encode()),
         ];
         for (path, content) in others {
-            let written = create_or_empty(&*self.files.disk, &path).and_then(|file| {
-                write_all_at(&*file, &[&content], 0)?;
-                sync(&*file)
-            });
-            written.map_err(|error| LogError::io("write", &path, error))?;
+            self.write_whole(&path, &content)?;
         }
         self.files.sync_names()?;
         Ok(self.segments)
+    }
+
+    /// Writes a small file, and syncs it.
+    fn write_whole(&self, path: &Path, content: &[u8]) -> Result<(), LogError> {
+        let written = create_or_empty(&*self.files.disk, path).and_then(|file| {
+            write_all_at(&*file, &[content], 0)?;
+            sync(&*file)
+        });
+        written.map_err(|error| LogError::io("write", path, error))
     }
 }
 

@@ -13,6 +13,8 @@
 //! - an old segment is removed only when its successor's name, and the journal's anchor for it, are durable;
 //! - the log start offset moves by request only when the journal's record of it is durable.
 
+mod aborted;
+mod aborts;
 mod append;
 mod batch_reader;
 mod bookmarks;
@@ -31,11 +33,13 @@ mod recovery;
 mod refused;
 pub mod repair;
 mod replace;
+mod replay;
 mod retention;
 mod scrub;
 mod segment;
 mod shared;
 mod truncate;
+mod unstable;
 pub mod verify;
 mod walk;
 
@@ -55,13 +59,13 @@ pub use error::{Damage, LogError};
 pub(crate) use files::is_weirs;
 pub use files::{
     CLEANED, DAMAGE, DELETED, ENTRIES, INDEX, KEYS, LEADER_EPOCH_CHECKPOINT, LOG, LogFiles, PARTITION_METADATA,
-    SNAPSHOT, TIME_INDEX,
+    SNAPSHOT, TIME_INDEX, TXN_INDEX,
 };
 pub use files::{GROUP_CHECKPOINT, is_own_name, parse_name};
 pub use flush::{CheckpointFiles, LogFlush};
 pub use incoming::{Beginning, INSTALL, IncomingError, IncomingLog, Outline, install_dir};
 pub use new_file::NewFile;
-pub use reader::{Fetched, LogPosition, LogReader, Slice, Suspected, TimestampedOffset};
+pub use reader::{Fetched, LogPosition, LogReader, Slice, Suspected, TimestampedOffset, Watermarks};
 pub use recovery::{Recovered, Recovery, StopKind, TailBatch, still_damaged};
 pub(crate) use replace::CleanedWriter;
 pub use replace::Replacement;
@@ -76,6 +80,7 @@ use crate::record_batch::BatchHeader;
 use refused::Refused;
 use segment::LiveIndex;
 use shared::Shared;
+use unstable::Unstable;
 
 /// Between two regular looks for old producers there is less.
 const PRODUCER_EXPIRY_APART_MS: i64 = 60_000;
@@ -87,6 +92,7 @@ pub struct Log {
     config: Arc<LogConfig>,
     reader: Arc<LogReader>,
     producers: ProducerStates,
+    unstable: Unstable,
     active: Active,
     dirty: Dirty,
     /// A failed write may have left something behind the log's end that could not be cut off yet.
@@ -214,7 +220,8 @@ impl Log {
             segments: ArcSwap::from_pointee(segments),
             start: start.into(),
             end: RwLock::new(end),
-            high_watermark: RwLock::new(LogPosition::default()),
+            watermarks: RwLock::default(),
+            has_aborts: false.into(),
             committed: 0.into(),
             epochs: RwLock::new(epochs),
             damage: ArcSwapOption::empty(),
@@ -225,6 +232,7 @@ impl Log {
         Log {
             files,
             producers: config.no_producers(),
+            unstable: Unstable::default(),
             config,
             reader,
             active: Active::new(segment, now_ms, false),
@@ -264,7 +272,7 @@ impl Log {
 
     /// Moves the end of what consumers may see. It never goes back, and never beyond what is written.
     pub fn set_high_watermark(&mut self, position: LogPosition) {
-        let mut mark = self.reader.high_watermark.write();
+        let mark = self.reader.high_watermark();
         assert!(
             position.offset >= mark.offset,
             "the high watermark went back from {} to {}",
@@ -275,8 +283,7 @@ impl Log {
             position.offset <= self.reader.end().offset,
             "the high watermark passed the log's end"
         );
-        *mark = position;
-        self.reader.committed.store(position.offset, Ordering::Release);
+        self.publish(position);
     }
 
     /// Whether a batch of an idempotent producer is new, a repeat, or out of order.
@@ -355,8 +362,9 @@ impl Log {
         self.reader.segments.store(Arc::new(segments));
     }
 
-    fn set_start(&self, start: i64) {
+    fn set_start(&mut self, start: i64) {
         self.reader.start.store(start, Ordering::Release);
+        self.publish(self.reader.high_watermark());
         self.reader.epochs.write().truncate_from_start(start);
     }
 }

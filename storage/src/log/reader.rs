@@ -3,7 +3,7 @@
 //! Invariant: a read never returns bytes at or above the position it is given as its limit (the high watermark for
 //! consumers), at or above a known damage, or of a batch that is not whole.
 
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -19,6 +19,7 @@ use crate::disk::{DiskFile, read_exact_at};
 use crate::journal::EpochStart;
 use crate::leader_epochs::LeaderEpochs;
 use crate::record_batch::{BatchHeader, HEADER_LEN, Records};
+use crate::txn_index::Aborted;
 
 /// A place between two batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -29,6 +30,18 @@ pub struct LogPosition {
     pub segment_base: i64,
     /// The byte in the segment.
     pub position: u64,
+}
+
+/// The byte of a place that is known by its offset alone: who reads up to there looks it up.
+const UNPLACED: u64 = u64::MAX;
+
+/// How far consumers see, as of one moment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Watermarks {
+    /// The high watermark: what lies below is committed.
+    pub committed: LogPosition,
+    /// The last stable offset: each transaction below has a marker that is committed. As a limit for reads only.
+    pub stable: LogPosition,
 }
 
 /// Bytes of whole batches, to be sent as they are.
@@ -61,6 +74,10 @@ pub struct Fetched {
     pub available: u64,
     /// Whether the limit lies in a later segment.
     pub is_older: bool,
+    /// The aborted transactions that the batches may be part of, where they were asked for ([`LogReader::fetch_stable`]).
+    pub aborted: Vec<Aborted>,
+    /// The offset behind the batches, where that was seen on the way.
+    pub(super) next_offset: Option<i64>,
 }
 
 impl Slice {
@@ -99,8 +116,9 @@ pub struct LogReader {
     pub(super) segments: ArcSwap<Vec<Arc<Segment>>>,
     pub(super) start: AtomicI64,
     pub(super) end: RwLock<LogPosition>,
-    pub(super) high_watermark: RwLock<LogPosition>,
-    /// The offset in it, for who asks at each read. Changes with it.
+    pub(super) watermarks: RwLock<Watermarks>,
+    pub(super) has_aborts: AtomicBool,
+    /// The high watermark's offset, for who asks at each read. Changes with it.
     pub(super) committed: AtomicI64,
     pub(super) epochs: RwLock<LeaderEpochs>,
     pub(super) damage: ArcSwapOption<Damage>,
@@ -128,7 +146,28 @@ impl LogReader {
 
     /// The end of what is committed: consumers see what is below.
     pub fn high_watermark(&self) -> LogPosition {
-        *self.high_watermark.read()
+        self.watermarks.read().committed
+    }
+
+    /// The high watermark and the last stable offset.
+    pub fn watermarks(&self) -> Watermarks {
+        *self.watermarks.read()
+    }
+
+    pub(super) fn set_watermarks(&self, new: Watermarks) {
+        let mut watermarks = self.watermarks.write();
+        *watermarks = new;
+        self.committed.store(new.committed.offset, Ordering::Release);
+    }
+
+    /// A limit for reads at an offset between two batches.
+    pub fn unplaced(&self, offset: i64) -> LogPosition {
+        let segments = self.segments.load();
+        LogPosition {
+            offset,
+            segment_base: segments[super::aborted::place_of(&segments, offset)].base_offset(),
+            position: UNPLACED,
+        }
     }
 
     /// The offset of [`Self::high_watermark`].
@@ -246,9 +285,14 @@ impl LogReader {
     pub fn fetch_verified(&self, from: i64, limit: LogPosition, max_bytes: u64) -> Result<Option<Fetched>, LogError> {
         let segments = self.segments();
         let fetched = self.fetch_among(&segments, from, limit, max_bytes)?;
-        let Some(Slice { file, position, len }) = fetched.as_ref().map(|fetched| &fetched.slice) else {
-            return Ok(None);
-        };
+        if let Some(fetched) = &fetched {
+            self.verify_slice(&segments, &fetched.slice, from)?;
+        }
+        Ok(fetched)
+    }
+
+    pub(super) fn verify_slice(&self, segments: &[Arc<Segment>], slice: &Slice, from: i64) -> Result<(), LogError> {
+        let Slice { file, position, len } = slice;
         let place = segments.iter().rposition(|it| Arc::ptr_eq(it.file(), file));
         let place = place.expect("it was found in one of them");
         let end_offset = segments.get(place + 1).map_or(i64::MAX, |next| next.base_offset());
@@ -263,11 +307,11 @@ impl LogReader {
                 }
             }
         }
-        Ok(fetched)
+        Ok(())
     }
 
     /// The segments are taken first: those of before a removal can still be read, and the start moves before they go.
-    fn fetch_among(
+    pub(super) fn fetch_among(
         &self,
         segments: &[Arc<Segment>],
         from: i64,
@@ -343,6 +387,8 @@ impl LogReader {
                 slice,
                 available: end - position,
                 is_older: segment.base_offset() < limit.segment_base,
+                aborted: Vec::new(),
+                next_offset: next,
             }));
         }
         Ok(None)
@@ -608,8 +654,12 @@ impl LogReader {
     /// Where a segment ends for who reads below `limit`. A limit that was taken before the cleaner replaced the segment that
     /// it lies in, or right behind, still says by its offset what lies below it.
     fn segment_end(&self, segment: &Segment, limit: LogPosition) -> Result<u64, LogError> {
-        if let Some(cleaned) = segment.cleaned() {
-            if limit.offset >= cleaned.end_offset {
+        let is_unplaced = limit.position == UNPLACED && segment.base_offset() == limit.segment_base;
+        if is_unplaced || segment.cleaned().is_some() {
+            if segment
+                .cleaned()
+                .is_some_and(|cleaned| limit.offset >= cleaned.end_offset)
+            {
                 return Ok(segment.size());
             }
             let mut walk = self.noting(segment, segment.walk_to(&self.files, limit.offset, segment.size()))?;
@@ -654,7 +704,7 @@ impl LogReader {
     }
 
     /// An error to the caller alone, for now: see [`Self::suspected`].
-    fn met_damage(&self, segment: &Segment, position: u64, offset: i64, reason: String) -> LogError {
+    pub(super) fn met_damage(&self, segment: &Segment, position: u64, offset: i64, reason: String) -> LogError {
         let error = self.found_damage(segment, position, offset, reason);
         if let LogError::Damaged(damage) = &error
             && self.suspected.load().is_none()

@@ -19,7 +19,7 @@ use bytes::Bytes;
 use super::batch_reader::Place;
 use super::error::{Damage, LogError};
 use super::files::{
-    CLEANED, DAMAGE, INDEX, LEADER_EPOCH_CHECKPOINT, LOG, LogFiles, REPAIR, SNAPSHOT, TIME_INDEX, parse_name,
+    CLEANED, DAMAGE, INDEX, LEADER_EPOCH_CHECKPOINT, LOG, LogFiles, REPAIR, SNAPSHOT, TIME_INDEX, TXN_INDEX, parse_name,
 };
 use super::reader::LogPosition;
 use super::recovery::{has_dropped, has_synced, log_start, start, synced_mark, term_at};
@@ -162,7 +162,7 @@ impl RepairPlan {
             // The indexes of the segment that is cut go as well: they are made anew.
             let goes = match parse_name(&entry.name) {
                 Some((end, SNAPSHOT)) => end > offset,
-                Some((base, INDEX | TIME_INDEX)) => {
+                Some((base, INDEX | TIME_INDEX | TXN_INDEX)) => {
                     base >= segment_base || self.cut.is_some_and(|cut| cut.base_offset == base)
                 }
                 _ => false,

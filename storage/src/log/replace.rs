@@ -16,9 +16,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::Log;
+use super::aborts::Aborts;
 use super::batch_reader::Place;
 use super::error::LogError;
-use super::files::{CLEANED, INDEX, LOG, LogFiles, SNAPSHOT, TIME_INDEX};
+use super::files::{CLEANED, INDEX, LOG, LogFiles, SNAPSHOT, TIME_INDEX, TXN_INDEX};
 use super::reader::LogPosition;
 use super::segment::{LiveIndex, Segment, create_or_empty};
 use crate::compaction::CleanError;
@@ -26,10 +27,17 @@ use crate::disk::{DiskFile, write_all_at};
 use crate::journal::CleanedSegment;
 use crate::planted::{Bug, is_planted};
 use crate::record_batch::BatchHeader;
+use crate::txn_index::{self, Aborted};
 use crate::{offset_index, time_index};
 
-/// The files of a segment in the order in which they take their place: once its batches have, it is done.
-pub(super) const IN_ORDER: [&str; 3] = [INDEX, TIME_INDEX, LOG];
+/// The files of a segment in the order in which they take their place: once its batches have, it is done. Most have no
+/// aborted transactions.
+pub(super) const IN_ORDER: [&str; 4] = [TXN_INDEX, INDEX, TIME_INDEX, LOG];
+
+/// Those of them that a segment has.
+fn in_order(segment: &Segment) -> &'static [&'static str] {
+    &IN_ORDER[usize::from(!segment.aborts.has_file())..]
+}
 
 /// A segment that is being written by the cleaner.
 #[derive(Debug)]
@@ -48,6 +56,7 @@ pub(crate) struct CleanedWriter {
     index: LiveIndex,
     index_interval: u64,
     place: Place,
+    aborted: Vec<Aborted>,
 }
 
 impl CleanedWriter {
@@ -73,6 +82,7 @@ impl CleanedWriter {
             index: LiveIndex::new(base_offset),
             index_interval,
             place: Place::default(),
+            aborted: Vec::new(),
         }))
     }
 
@@ -81,6 +91,11 @@ impl CleanedWriter {
         self.index.note(header, self.noted, self.index_interval);
         self.noted += bytes.len() as u64;
         self.place.pass(header, bytes);
+    }
+
+    /// Notes an aborted transaction whose marker is the next batch.
+    pub(crate) fn note_aborted(&mut self, aborted: Aborted) {
+        self.aborted.push(aborted);
     }
 
     /// Writes batches that were noted, and empties `out`.
@@ -98,7 +113,8 @@ impl CleanedWriter {
     /// Bytes of the indexes, which are written last.
     pub(crate) fn index_bytes(&self) -> u64 {
         let (offsets, times) = (self.index.offsets.len(), self.index.times.len());
-        (offsets * offset_index::ENTRY_SIZE + (times + 1) * time_index::ENTRY_SIZE) as u64
+        let aborted = self.aborted.len() * txn_index::ENTRY_SIZE;
+        (offsets * offset_index::ENTRY_SIZE + (times + 1) * time_index::ENTRY_SIZE + aborted) as u64
     }
 
     fn sync(&mut self) -> Result<(), LogError> {
@@ -125,14 +141,11 @@ impl CleanedWriter {
             size: self.written,
             stamps: self.place.stamps(),
         };
+        let mut segment = Segment::sealed(self.base_offset, self.file.clone(), self.written, Some(cleaned));
+        segment.aborts = Aborts::of_cleaned(std::mem::take(&mut self.aborted));
         let replacement = Replacement {
             files: self.files.clone(),
-            segment: Arc::new(Segment::sealed(
-                self.base_offset,
-                self.file.clone(),
-                self.written,
-                Some(cleaned),
-            )),
+            segment: Arc::new(segment),
             cleaned,
             old,
         };
@@ -149,7 +162,9 @@ impl CleanedWriter {
         let Some(_present) = self.files.hold() else {
             return Ok(());
         };
-        for (suffix, content) in [(INDEX, &offsets), (TIME_INDEX, &times)] {
+        let aborted = txn_index::encode(&self.aborted);
+        let aborted = (!aborted.is_empty()).then_some((TXN_INDEX, &aborted));
+        for (suffix, content) in [(INDEX, &offsets), (TIME_INDEX, &times)].into_iter().chain(aborted) {
             let path = self.files.path(self.base_offset, &format!("{suffix}.{CLEANED}"));
             let written = create_or_empty(&*self.files.disk, &path).and_then(|file| {
                 write_all_at(&*file, &[content], 0)?;
@@ -258,11 +273,11 @@ impl Log {
         let mut aside = Vec::new();
         for old in &replacement.old {
             old.retire();
-            for suffix in IN_ORDER {
+            for suffix in in_order(old) {
                 aside.extend(files.put_aside(old.base_offset(), suffix)?);
             }
         }
-        for suffix in IN_ORDER {
+        for suffix in in_order(&replacement.segment) {
             let path = files.path(base_offset, &format!("{suffix}.{CLEANED}"));
             let to = files.path(base_offset, suffix);
             files
@@ -274,20 +289,22 @@ impl Log {
         let first = segments.partition_point(|segment| segment.base_offset() < base_offset);
         let new = std::iter::once(replacement.segment.clone());
         segments.splice(first..first + replacement.old.len(), new);
-        let mut mark = self.reader.high_watermark.write();
+        let mut mark = self.reader.high_watermark();
         if (base_offset..end_offset).contains(&mark.segment_base) {
             assert!(
                 mark.offset == end_offset,
                 "a segment above the high watermark was cleaned"
             );
-            *mark = LogPosition {
+            mark = LogPosition {
                 offset: end_offset,
                 segment_base: end_offset,
                 position: 0,
             };
         }
-        drop(mark);
+        self.publish(mark);
         self.swap_segments(segments);
+        // The snapshots say what the old segments had aborted: a start would have to read the new one.
+        self.dirty.checkpoint_due |= self.reader.has_aborts();
         // Those from before do not know of batches that are gone now.
         let begin = self.first_uncleaned();
         while self.snapshots.first().is_some_and(|&oldest| oldest < begin) {

@@ -7,7 +7,7 @@
 use std::path::PathBuf;
 
 use super::error::LogError;
-use super::files::{INDEX, LOG, SNAPSHOT, TIME_INDEX};
+use super::files::SNAPSHOT;
 use super::{Log, Segment};
 use crate::planted::{Bug, is_planted};
 
@@ -75,7 +75,11 @@ impl Log {
     /// Whether the producers would still be known after a crash if everything below `base` were gone: a whole, durable
     /// snapshot lies between `base` and `synced`. If not, the next flush writes one.
     pub fn remembers_producers(&mut self, base: i64, synced: i64) -> bool {
-        let synced = synced.min(self.shared.durable_snapshot());
+        let mut synced = synced.min(self.shared.durable_snapshot());
+        if !self.unstable.is_empty() {
+            // A cut takes the snapshots above it along, and may open a transaction again whose batches are gone.
+            synced = synced.min(self.reader.high_watermark().offset);
+        }
         let is_whole =
             |&&offset: &&i64| (base..=synced).contains(&offset) && matches!(self.look_at_snapshot(offset), Ok(Ok(_)));
         let remembers = self.producers.is_empty() || self.snapshots.iter().rev().any(|offset| is_whole(&offset));
@@ -110,7 +114,7 @@ impl Log {
         let mut aside = Vec::new();
         for segment in old {
             segment.retire();
-            for suffix in [LOG, INDEX, TIME_INDEX] {
+            for suffix in segment.suffixes() {
                 match files.put_aside(segment.base_offset(), suffix) {
                     Ok(path) => aside.extend(path),
                     Err(error) => {

@@ -11,9 +11,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use arc_swap::ArcSwapOption;
 use parking_lot::{Mutex, RwLock};
 
+use super::aborts::Aborts;
 use super::bookmarks::Bookmarks;
 use super::error::LogError;
-use super::files::{INDEX, LOG, LogFiles, TIME_INDEX};
+use super::files::{INDEX, LOG, LogFiles, TIME_INDEX, TXN_INDEX};
 use super::index_file::IndexFile;
 use super::walk::{HeaderWalk, Step};
 use crate::disk::{Disk, DiskFile, is_lost, read_exact_at};
@@ -49,6 +50,7 @@ pub struct Segment {
     /// What the journal says of it, if the cleaner wrote it.
     cleaned: Option<CleanedSegment>,
     pub(super) bookmarks: Bookmarks,
+    pub(super) aborts: Aborts,
 }
 
 /// The largest timestamp in a segment and the last offset of the batch that has it; `None` without one.
@@ -134,6 +136,8 @@ impl LiveIndex {
 
 impl Segment {
     pub(super) fn active(base_offset: i64, file: Arc<dyn DiskFile>, size: u64, index: LiveIndex) -> Self {
+        let aborts = Aborts::default();
+        aborts.pin(true);
         Segment {
             base_offset,
             file,
@@ -148,6 +152,7 @@ impl Segment {
             is_distrusted: AtomicBool::new(false),
             cleaned: None,
             bookmarks: Bookmarks::default(),
+            aborts,
         }
     }
 
@@ -171,6 +176,7 @@ impl Segment {
             is_distrusted: AtomicBool::new(false),
             cleaned,
             bookmarks: Bookmarks::default(),
+            aborts: Aborts::default(),
         }
     }
 
@@ -220,6 +226,7 @@ impl Segment {
     /// Ends the segment's time as the active one: from now on its indexes are read from their files, which the caller
     /// has written.
     pub(super) fn seal(&self) {
+        self.aborts.pin(false);
         let live = self.live.write().take();
         let is_trusted = !self.is_distrusted.load(Ordering::Acquire);
         *self.sealed_newest.lock() = live.filter(|_| is_trusted).map(|live| with_time(live.newest));
@@ -232,6 +239,7 @@ impl Segment {
     pub(super) fn unseal(&self, index: LiveIndex) {
         // The index files are the writer's from now on.
         self.retire();
+        self.aborts.pin(true);
         *self.sealed_newest.lock() = None;
         *self.live.write() = Some(index);
         self.is_distrusted.store(false, Ordering::Release);
@@ -272,6 +280,7 @@ impl Segment {
 
     /// Forgets the indexes unless they were used since the last call.
     pub(super) fn release_idle_indexes(&self) {
+        self.aborts.release_idle();
         if !self.used.swap(false, Ordering::Relaxed) {
             self.sealed.store(None);
         }
@@ -499,6 +508,19 @@ impl Segment {
                 tracing::warn!(path = %path.display(), %error, "cannot write a rebuilt index");
             }
         }
+    }
+
+    /// Replaces a file beside it, while those are its own; whether it did.
+    pub(super) fn put_own_file(&self, files: &LogFiles, path: &Path, content: &[u8]) -> bool {
+        let owns_files = self.owns_files.lock();
+        *owns_files && files.put_in_place(path, content).is_ok()
+    }
+
+    /// The suffixes of its files, that of the batches first.
+    pub(super) fn suffixes(&self) -> impl Iterator<Item = &'static str> + use<> {
+        [LOG, INDEX, TIME_INDEX]
+            .into_iter()
+            .chain(self.aborts.has_file().then_some(TXN_INDEX))
     }
 
     /// The index that the headers below byte `size` give, and the byte and the offset where they end. What the walk cannot

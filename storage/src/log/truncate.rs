@@ -1,15 +1,13 @@
 //! Cuts a suffix of the log that was never committed: a failed proposal's batch, or what another leader overruled.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use super::error::LogError;
-use super::files::{INDEX, LOG, SNAPSHOT, TIME_INDEX, parse_name};
+use super::files::{LOG, SNAPSHOT, parse_name};
 use super::reader::LogPosition;
 use super::segment::LiveIndex;
 use super::walk::{HeaderWalk, Step};
 use super::{Log, Segment};
-use crate::producer_state::ProducerStates;
 
 impl Log {
     /// Cuts everything at and after `to`, which must be a place between two batches at or above the high watermark, and
@@ -49,6 +47,7 @@ impl Log {
         }
         let segment = segments[keep - 1].clone();
         let was_active = keep == segments.len();
+        self.continue_aborts(to.offset)?;
         // Readers first: nobody may walk into what is about to go.
         *self.reader.end.write() = to;
         let resume = self.reopen_index(&segment, was_active, to)?;
@@ -57,12 +56,9 @@ impl Log {
             segment.with_live(|index| index.note(header, position, self.config.index_interval_bytes));
         })?;
         self.swap_segments(segments[..keep].to_vec());
-        let mut mark = self.reader.high_watermark.write();
-        if mark.segment_base > to.segment_base {
-            *mark = to;
-            self.reader.committed.store(to.offset, Ordering::Release);
+        if self.reader.high_watermark().segment_base > to.segment_base {
+            self.publish(to);
         }
-        drop(mark);
         // The newest segment first and the rest of the last one last: a kill in between leaves no gap.
         self.drop_segments(&segments[keep..])?;
         self.drop_snapshots_above(to.offset)?;
@@ -77,6 +73,9 @@ impl Log {
         // An epoch that begins here has an entry of its own in the journal; a later one drives it out.
         self.reader.epochs.write().truncate_from_end(to.offset + 1);
         self.epochs_changed = true;
+        if self.reader.has_aborts() {
+            self.save_aborts();
+        }
         self.rebuild_producers(to.offset)
     }
 
@@ -112,7 +111,7 @@ impl Log {
     pub(super) fn drop_segments(&self, segments: &[Arc<Segment>]) -> Result<(), LogError> {
         for segment in segments.iter().rev() {
             segment.retire();
-            for suffix in [LOG, INDEX, TIME_INDEX] {
+            for suffix in segment.suffixes() {
                 self.files.remove(&self.files.path(segment.base_offset(), suffix))?;
             }
         }
@@ -157,88 +156,6 @@ impl Log {
             Ok(_) => Ok(None),
             Err(error) => Err(LogError::io("read", path, error)),
         }
-    }
-
-    /// Makes the producers' state as of `end` from the newest snapshot at or below it and the batches since. When a
-    /// producer was last heard of is known better than its batches say.
-    fn rebuild_producers(&mut self, end: i64) -> Result<(), LogError> {
-        let (mut producers, from) = self.newest_snapshot(end)?;
-        for segment in self.reader.segments.load_full().iter() {
-            let past = segment.size() == 0 || self.last_offset_before(segment) < from;
-            if past {
-                continue;
-            }
-            let position = segment.walk_to(&self.files, from, segment.size())?.position();
-            self.walk(segment, position, segment.size(), |header, _| {
-                if header.base_offset >= from && header.has_producer() {
-                    let known = self.producers.get(header.producer_id);
-                    let heard = known.map_or(header.max_timestamp, |entry| entry.last_timestamp());
-                    producers.record(header, heard);
-                }
-            })?;
-        }
-        producers.adopt_below(&self.producers, end);
-        self.producers = producers;
-        Ok(())
-    }
-
-    /// The last offset that `segment` can hold.
-    fn last_offset_before(&self, segment: &Segment) -> i64 {
-        let segments = self.reader.segments.load();
-        let next = segments.partition_point(|other| other.base_offset() <= segment.base_offset());
-        segments.get(next).map_or(i64::MAX, |next| next.base_offset() - 1)
-    }
-
-    /// What was remembered of producers at or below `end`, as a snapshot has it, and where that was.
-    pub fn producers_below(&self, end: i64) -> Result<(Vec<u8>, i64), LogError> {
-        let (producers, from) = self.newest_snapshot(end)?;
-        Ok((producers.encode_snapshot(), from))
-    }
-
-    /// The newest whole snapshot at or below `end` and its offset; an empty state and the log's start without one. One
-    /// from before the log's start does not know of batches that have expired since, nor one from before Raft's start of
-    /// those that the cleaner has dropped: without a later one, what the cleaner has kept says what it can.
-    pub(super) fn newest_snapshot(&self, end: i64) -> Result<(ProducerStates, i64), LogError> {
-        let start = self.first_uncleaned();
-        let usable = start..=end;
-        for &offset in self.snapshots.iter().rev().filter(|&offset| usable.contains(offset)) {
-            match self.look_at_snapshot(offset)? {
-                Ok(states) => return Ok((states.in_room(&self.config.producer_room), offset)),
-                Err(error) => {
-                    let path = self.files.path(offset, SNAPSHOT);
-                    tracing::warn!(path = %path.display(), error, "ignoring an unreadable snapshot");
-                }
-            }
-        }
-        Ok((self.producers_of_cleaned()?, start))
-    }
-
-    /// The producers of the batches that the cleaner has kept: the last one of each is among them.
-    fn producers_of_cleaned(&self) -> Result<ProducerStates, LogError> {
-        let mut producers = self.config.no_producers();
-        for segment in self.reader.segments.load().iter().filter(|it| it.cleaned().is_some()) {
-            let walked = self.walk(segment, 0, segment.size(), |header, _| {
-                producers.record(header, header.max_timestamp);
-            });
-            match walked {
-                Err(error) if !error.says_nothing() => {
-                    tracing::warn!(%error, "not all producers of a cleaned segment can be told");
-                }
-                walked => walked?,
-            }
-        }
-        Ok(producers)
-    }
-
-    /// What a snapshot holds, which is not to be remembered: it takes no room. The inner error says what is wrong with it, the
-    /// outer one nothing of it.
-    pub(super) fn look_at_snapshot(&self, offset: i64) -> Result<Result<ProducerStates, String>, LogError> {
-        let path = self.files.path(offset, SNAPSHOT);
-        let bytes = match self.files.read_derived(&path)? {
-            Some(bytes) => bytes,
-            None => return Ok(Err("it is gone, or the disk has lost it".to_string())),
-        };
-        Ok(ProducerStates::decode_snapshot(&bytes, self.config.max_producers).map_err(|error| error.to_string()))
     }
 
     pub(super) fn walk(

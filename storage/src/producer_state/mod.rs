@@ -14,12 +14,13 @@ mod room;
 mod snapshot;
 #[cfg(test)]
 mod tests;
+mod transactions;
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
 pub use room::ProducerRoom;
-pub use snapshot::SnapshotError;
+pub use snapshot::{Appendix, SnapshotError};
 
 use crate::record_batch::{BatchHeader, TimestampType};
 use room::Share;
@@ -77,6 +78,24 @@ pub enum SequenceError {
         /// The last epoch in the log.
         last: i16,
     },
+    /// It does not fit how its producer's transaction stands here (INVALID_TXN_STATE, 48).
+    #[error("producer {producer_id}: {reason}")]
+    TransactionState {
+        /// The producer.
+        producer_id: i64,
+        /// How it does not fit.
+        reason: &'static str,
+    },
+    /// A marker of a coordinator that another has followed (TRANSACTION_COORDINATOR_FENCED, 52).
+    #[error("producer {producer_id}: coordinator epoch {found} is older than {last}")]
+    CoordinatorFenced {
+        /// The producer.
+        producer_id: i64,
+        /// The marker's coordinator epoch.
+        found: i32,
+        /// That of the last marker in the log.
+        last: i32,
+    },
     /// The producer is new and there is no room for it: call [`ProducerStates::expire`] and ask again, once.
     #[error("producer {producer_id} is new and {limit} producers are known, none of them expired")]
     TooManyProducers {
@@ -125,6 +144,11 @@ fn distance(from: i32, to: i32) -> i32 {
     to.wrapping_sub(from) & i32::MAX
 }
 
+/// Whether a coordinator has made these records for a producer's transaction: they have no sequence.
+fn is_coordinators(header: &BatchHeader) -> bool {
+    header.base_sequence == NO_SEQUENCE && header.attributes.is_transactional()
+}
+
 /// One producer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProducerEntry {
@@ -132,6 +156,8 @@ pub struct ProducerEntry {
     coordinator_epoch: i32,
     last_timestamp: i64,
     transaction_first_offset: Option<i64>,
+    /// No marker of it that was appended since the log was opened lies at or above this offset.
+    markers_below: i64,
     kept: usize,
     /// So many sequences right before the first kept batch are known to be in the log.
     forgotten: i32,
@@ -145,6 +171,7 @@ impl ProducerEntry {
             coordinator_epoch: -1,
             last_timestamp: -1,
             transaction_first_offset: None,
+            markers_below: 0,
             kept: 0,
             forgotten: 0,
             batches: Default::default(),
@@ -204,6 +231,8 @@ pub struct ProducerStates {
     share: Share,
     /// No producer's last timestamp is below this: spares `expire` the walk where nothing can have expired.
     oldest_timestamp: i64,
+    /// What an entry's field of this name says, of all producers that have no entry.
+    markers_below: i64,
 }
 
 impl ProducerStates {
@@ -214,6 +243,7 @@ impl ProducerStates {
             max_producers,
             share: Share::of(ProducerRoom::default()),
             oldest_timestamp: i64::MAX,
+            markers_below: 0,
         }
     }
 
@@ -254,6 +284,9 @@ impl ProducerStates {
                     last: NO_EPOCH,
                 });
             }
+            if header.attributes.is_control() {
+                return Ok(SequenceCheck::New); // its transaction has to end, room or not
+            }
             if self.producers.len() >= self.max_producers {
                 return Err(SequenceError::TooManyProducers {
                     producer_id,
@@ -275,8 +308,8 @@ impl ProducerStates {
                 last: known.epoch,
             });
         }
-        if header.attributes.is_control() {
-            return Ok(SequenceCheck::New); // a marker carries no sequence
+        if header.attributes.is_control() || is_coordinators(header) {
+            return Ok(SequenceCheck::New); // these carry no sequence
         }
         let last = known.last_sequence();
         let expected = if header.producer_epoch == known.epoch {
@@ -335,7 +368,10 @@ impl ProducerStates {
         let entry = self
             .producers
             .entry(header.producer_id)
-            .or_insert_with(|| ProducerEntry::new(header.producer_epoch));
+            .or_insert_with(|| ProducerEntry {
+                markers_below: self.markers_below,
+                ..ProducerEntry::new(header.producer_epoch)
+            });
         if entry.epoch != header.producer_epoch {
             entry.epoch = header.producer_epoch;
             entry.kept = 0;
@@ -345,6 +381,13 @@ impl ProducerStates {
         self.oldest_timestamp = self.oldest_timestamp.min(append_timestamp);
         if header.attributes.is_control() {
             entry.transaction_first_offset = None;
+            entry.markers_below = header.next_offset();
+            return;
+        }
+        if header.attributes.is_transactional() {
+            entry.transaction_first_offset.get_or_insert(header.base_offset);
+        }
+        if is_coordinators(header) {
             return;
         }
         // Only in debug builds: a start runs over what the disk has, too, and that must not end it.
@@ -364,9 +407,6 @@ impl ProducerStates {
                 TimestampType::CreateTime => append_timestamp,
             },
         });
-        if header.attributes.is_transactional() {
-            entry.transaction_first_offset.get_or_insert(header.base_offset);
-        }
     }
 
     /// Notes which transaction coordinator wrote a marker; call it after [`Self::record`] of the marker's batch.
@@ -398,8 +438,9 @@ impl ProducerStates {
             entry.last_timestamp = entry.last_timestamp.min(now_ms);
             let expired = entry.transaction_first_offset.is_none()
                 && now_ms.saturating_sub(entry.last_timestamp) >= expiration_ms;
-            if !expired {
-                oldest = oldest.min(entry.last_timestamp);
+            match expired {
+                true => self.markers_below = self.markers_below.max(entry.markers_below),
+                false => oldest = oldest.min(entry.last_timestamp),
             }
             !expired
         });
@@ -411,17 +452,22 @@ impl ProducerStates {
     /// Takes over from `other`, the state before the log was cut at `end`, what it knew of producers that are unknown
     /// here: those whose batches below `end` have all expired.
     pub fn adopt_below(&mut self, other: &ProducerStates, end: i64) {
+        self.markers_below = other.markers_below.min(end);
         for (id, known) in other.iter() {
-            if self.producers.contains_key(&id) {
+            let markers_below = known.markers_below.min(end);
+            if let Some(entry) = self.producers.get_mut(&id) {
+                entry.markers_below = markers_below;
                 continue;
             }
+            self.markers_below = self.markers_below.max(markers_below);
             let kept = known.batches().iter().filter(|batch| batch.last_offset < end);
             let mut entry = ProducerEntry::new(known.epoch);
             kept.for_each(|batch| entry.push(*batch));
-            if entry.kept > 0 {
+            entry.transaction_first_offset = known.transaction_first_offset.filter(|offset| *offset < end);
+            if entry.kept > 0 || entry.transaction_first_offset.is_some() {
                 entry.coordinator_epoch = known.coordinator_epoch;
                 entry.last_timestamp = known.last_timestamp;
-                entry.transaction_first_offset = known.transaction_first_offset.filter(|offset| *offset < end);
+                entry.markers_below = markers_below;
                 self.oldest_timestamp = self.oldest_timestamp.min(entry.last_timestamp);
                 self.producers.insert(id, entry);
             }

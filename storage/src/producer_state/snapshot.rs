@@ -18,6 +18,16 @@
 //! A producer has one entry for each of its batches that are remembered, oldest first, one behind the other. Kafka writes
 //! the last one alone, and so refuses after a restart to repeat the answer to any batch before it, which a producer that
 //! had several on their way cannot tell from loss. When Kafka reads such a file, the last entry of a producer counts.
+//!
+//! Behind the entries, and under their checksum, stands an [`Appendix`] if there is anything to say in it. Kafka reads no further
+//! than the entries.
+//!
+//! ```text
+//!  "WTX1" · count u32 · count × (marker's offset i64 · first offset i64)
+//!         · to the end: (segment's base offset i64 · lowest first offset i64 · entries u32 · their CRC32C u32)
+//! ```
+
+use crate::txn_index::{Tally, Witness};
 
 use super::{BATCHES_KEPT, BatchMetadata, NO_SEQUENCE, ProducerEntry, ProducerStates};
 
@@ -25,6 +35,67 @@ const VERSION: i16 = 1;
 const CRC_START: usize = 6;
 const HEAD: usize = 10;
 const ENTRY_SIZE: usize = 46;
+const APPENDIX: &[u8; 4] = b"WTX1";
+const ENDED_SIZE: usize = 16;
+const WITNESS_SIZE: usize = 24;
+
+/// What a snapshot says of the transactions that have ended below it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Appendix {
+    /// Marker's offset and first offset of those whose marker was not known to be committed, in order.
+    pub ended: Vec<(i64, i64)>,
+    /// Each segment with the marker of an aborted one, in order.
+    pub aborted: Vec<Witness>,
+}
+
+impl Appendix {
+    /// Whether it says nothing.
+    pub fn is_empty(&self) -> bool {
+        self.ended.is_empty() && self.aborted.is_empty()
+    }
+
+    fn encode(&self, bytes: &mut Vec<u8>) {
+        if self.is_empty() {
+            return;
+        }
+        bytes.extend_from_slice(APPENDIX);
+        bytes.extend_from_slice(&(self.ended.len() as u32).to_be_bytes());
+        for (marker, first) in &self.ended {
+            bytes.extend_from_slice(&marker.to_be_bytes());
+            bytes.extend_from_slice(&first.to_be_bytes());
+        }
+        for witness in &self.aborted {
+            let tally = witness.tally.unwrap_or_default();
+            bytes.extend_from_slice(&witness.segment_base.to_be_bytes());
+            bytes.extend_from_slice(&witness.lowest_first.to_be_bytes());
+            bytes.extend_from_slice(&tally.count.to_be_bytes());
+            bytes.extend_from_slice(&tally.crc.to_be_bytes());
+        }
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        if bytes.is_empty() {
+            return Some(Appendix::default());
+        }
+        let (count, rest) = bytes.strip_prefix(APPENDIX)?.split_first_chunk()?;
+        let (ended, aborted) = rest.split_at_checked(u32::from_be_bytes(*count) as usize * ENDED_SIZE)?;
+        let pair = |fields: &mut Fields<'_>| (i64::from_be_bytes(fields.take()), i64::from_be_bytes(fields.take()));
+        let witness = |bytes| {
+            let mut fields = Fields(bytes);
+            let (segment_base, lowest_first) = pair(&mut fields);
+            let (count, crc) = (u32::from_be_bytes(fields.take()), u32::from_be_bytes(fields.take()));
+            Witness {
+                segment_base,
+                lowest_first,
+                tally: (count > 0).then_some(Tally { count, crc }),
+            }
+        };
+        aborted.len().is_multiple_of(WITNESS_SIZE).then(|| Appendix {
+            ended: ended.chunks_exact(ENDED_SIZE).map(|it| pair(&mut Fields(it))).collect(),
+            aborted: aborted.chunks_exact(WITNESS_SIZE).map(witness).collect(),
+        })
+    }
+}
 
 /// Why a snapshot is refused. The log then takes the one before it, or replays from its start.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
@@ -64,6 +135,11 @@ pub enum SnapshotError {
 impl ProducerStates {
     /// The content of a snapshot file.
     pub fn encode_snapshot(&self) -> Vec<u8> {
+        self.encode_snapshot_with(&Appendix::default())
+    }
+
+    /// The same with an appendix.
+    pub fn encode_snapshot_with(&self, appendix: &Appendix) -> Vec<u8> {
         let count: usize = self.iter().map(|(_, entry)| entry.batches().len().max(1)).sum();
         let mut bytes = Vec::with_capacity(HEAD + ENTRY_SIZE * count);
         let count = i32::try_from(count).expect("fewer than 2^31 batches fit in memory");
@@ -83,6 +159,7 @@ impl ProducerStates {
                 encode_entry(&mut bytes, producer_id, entry, batch, timestamp);
             }
         }
+        appendix.encode(&mut bytes);
         let crc = crc32c::crc32c(&bytes[CRC_START..]);
         bytes[2..CRC_START].copy_from_slice(&crc.to_be_bytes());
         bytes
@@ -90,6 +167,11 @@ impl ProducerStates {
 
     /// Reads a snapshot file. `max_producers` bounds new producers only: those in the file are all kept.
     pub fn decode_snapshot(bytes: &[u8], max_producers: usize) -> Result<Self, SnapshotError> {
+        Self::decode_snapshot_with(bytes, max_producers).map(|(states, _)| states)
+    }
+
+    /// The same with its appendix.
+    pub fn decode_snapshot_with(bytes: &[u8], max_producers: usize) -> Result<(Self, Appendix), SnapshotError> {
         let Some((head, entries)) = bytes.split_at_checked(HEAD) else {
             return Err(SnapshotError::Length {
                 len: bytes.len(),
@@ -103,16 +185,16 @@ impl ProducerStates {
         }
         let found = u32::from_be_bytes(head.take());
         let count = i32::from_be_bytes(head.take());
-        if usize::try_from(count)
-            .ok()
-            .and_then(|count| count.checked_mul(ENTRY_SIZE))
-            != Some(entries.len())
-        {
+        let parts = usize::try_from(count).ok().and_then(|count| {
+            let (entries, rest) = entries.split_at_checked(count.checked_mul(ENTRY_SIZE)?)?;
+            Some((entries, Appendix::decode(rest)?))
+        });
+        let Some((entries, appendix)) = parts else {
             return Err(SnapshotError::Length {
                 len: bytes.len(),
                 count,
             });
-        }
+        };
         let expected = crc32c::crc32c(&bytes[CRC_START..]);
         if found != expected {
             return Err(SnapshotError::Crc { found, expected });
@@ -136,7 +218,7 @@ impl ProducerStates {
         }
         let oldest = states.producers.values().map(|entry| entry.last_timestamp).min();
         states.oldest_timestamp = oldest.unwrap_or(i64::MAX);
-        Ok(states)
+        Ok((states, appendix))
     }
 }
 

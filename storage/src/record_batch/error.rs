@@ -120,9 +120,6 @@ pub enum BatchError {
     /// Only brokers write control records.
     #[error("clients may not write control records")]
     Control,
-    /// Transactions are not served.
-    #[error("transactional records are not supported")]
-    Transactional,
     /// An idempotent producer numbers its batches.
     #[error("the batch of producer {producer_id} has the sequence number {base_sequence}")]
     InvalidSequence {
@@ -198,7 +195,6 @@ impl BatchError {
             | Self::BaseOffset { .. }
             | Self::InvalidCount { .. }
             | Self::Control
-            | Self::Transactional
             | Self::InvalidSequence { .. }
             | Self::MalformedRecord { .. }
             | Self::TrailingBytes { .. }

@@ -102,6 +102,11 @@ impl BatchHeader {
         self.producer_id >= 0
     }
 
+    /// Whether it belongs to a producer's transaction: as records of it, or as its marker.
+    pub fn is_of_transaction(&self) -> bool {
+        self.has_producer() && (self.attributes.is_transactional() || self.attributes.is_control())
+    }
+
     /// Sequence number of the last record: after `i32::MAX` comes 0. −1 without one.
     pub fn last_sequence(&self) -> i32 {
         if self.base_sequence < 0 {

@@ -24,12 +24,14 @@
 //! Invariant: whatever the bytes, nothing here panics, and nothing is allocated because a count or a length in them says
 //! so. A batch that [`validate_produced`] lets through reads back, with offsets that follow each other.
 
+mod admitted;
 mod attributes;
 mod builder;
 mod error;
 mod header;
 mod keyed;
 mod lone;
+mod marker;
 mod record;
 mod records;
 mod scan;
@@ -38,6 +40,7 @@ mod source;
 mod tests;
 mod validate;
 
+pub use admitted::{Admission, Admitted, Guard};
 pub use attributes::{Attributes, TimestampType};
 pub use builder::BatchBuilder;
 pub(crate) use builder::without_records;
@@ -45,6 +48,7 @@ pub use error::{BatchError, ErrorClass, RecordRejection};
 pub use header::{BatchHeader, MAGIC, prefix, verify_crc};
 pub use keyed::{KeyedRecord, KeyedRecords};
 pub use lone::LoneRecord;
+pub use marker::Marker;
 pub(crate) use record::{put_varlong, varlong_len};
 pub use records::{Record, RecordHeader, Records};
 pub use scan::MAX_REJECTIONS;

@@ -8,7 +8,6 @@
 //! - offset deltas that do not count up by one are corrected in uncompressed batches; Kafka writes them as they are, to a
 //!   log that no longer agrees with itself (both refuse compressed ones);
 //! - the records of compressed batches must be as long as they say, which Kafka leaves to the consumer to find;
-//! - transactional batches are refused;
 //! - what Kafka answers with an unknown server error (codec ids 5 to 7, records that do not decompress) gets a true name;
 //! - at most [`MAX_REJECTIONS`](super::MAX_REJECTIONS) records at fault are listed.
 
@@ -19,7 +18,9 @@ use super::record::read_record;
 use super::records::{at, timestamp};
 use super::scan::Scan;
 use super::source::{SliceSource, StreamSource};
-use super::{Attributes, BatchBuilder, BatchError, BatchHeader, HEADER_LEN, LOG_OVERHEAD, TimestampType, verify_crc};
+use super::{
+    Admitted, Attributes, BatchBuilder, BatchError, BatchHeader, HEADER_LEN, LOG_OVERHEAD, TimestampType, verify_crc,
+};
 use crate::compression::{Codec, Decompressor, compress, decompress};
 
 /// The least length that any message format has: below it there is not even an attributes field.
@@ -86,6 +87,19 @@ pub struct ProducedBatch {
     pub header: BatchHeader,
     /// The whole batch: a slice of what was given, if nothing in it had to change.
     pub bytes: Bytes,
+    /// What lets it in, if it is transactional.
+    pub admitted: Admitted,
+}
+
+impl ProducedBatch {
+    /// A batch with its header. If it is transactional it needs an open transaction.
+    pub fn new(header: BatchHeader, bytes: Bytes) -> Self {
+        ProducedBatch {
+            header,
+            bytes,
+            admitted: Admitted::IfOpen,
+        }
+    }
 }
 
 /// Checks what a producer sent for one partition, and makes of it what is to be appended. `now_ms` is the wall clock.
@@ -226,9 +240,6 @@ fn check_header(batch: &[u8], rules: &ProduceRules) -> Result<BatchHeader, Batch
     if header.attributes.is_control() {
         return Err(BatchError::Control);
     }
-    if header.attributes.is_transactional() {
-        return Err(BatchError::Transactional);
-    }
     if header.has_producer() && base_sequence < 0 {
         return Err(BatchError::InvalidSequence {
             producer_id,
@@ -265,7 +276,7 @@ impl Stamp {
     fn in_place(self, bytes: Bytes, mut header: BatchHeader) -> ProducedBatch {
         let same_type = header.attributes.timestamp_type() == self.attributes.timestamp_type();
         if same_type && header.max_timestamp == self.max_timestamp {
-            return ProducedBatch { header, bytes };
+            return ProducedBatch::new(header, bytes);
         }
         let mut batch = bytes.to_vec();
         batch[ATTRIBUTES_AT..ATTRIBUTES_AT + 2].copy_from_slice(&self.attributes.0.to_be_bytes());
@@ -273,10 +284,7 @@ impl Stamp {
         header.attributes = self.attributes;
         header.max_timestamp = self.max_timestamp;
         header.crc = stamp_crc(&mut batch);
-        ProducedBatch {
-            header,
-            bytes: batch.into(),
-        }
+        ProducedBatch::new(header, batch.into())
     }
 
     /// Before records that are compressed anew.
@@ -293,7 +301,7 @@ impl Stamp {
             Codec::None => header.with_records(records)?,
             codec => header.with_records(&compress(codec, level, records)?)?,
         };
-        Ok(ProducedBatch { header, bytes })
+        Ok(ProducedBatch::new(header, bytes))
     }
 }
 

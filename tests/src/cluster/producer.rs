@@ -54,7 +54,7 @@ impl Producer {
         }
         let bytes = builder.build();
         let header = BatchHeader::parse(&bytes).expect("a batch");
-        ProducedBatch { header, bytes }
+        ProducedBatch::new(header, bytes)
     }
 }
 

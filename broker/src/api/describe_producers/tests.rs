@@ -26,7 +26,7 @@ async fn every_producer_that_a_partition_remembers() {
         let header = BatchHeader::parse(&bytes).unwrap();
         node.context
             .node
-            .append(&partition, &ProducedBatch { header, bytes })
+            .append(&partition, &ProducedBatch::new(header, bytes))
             .unwrap();
     }
     let topics = vec![

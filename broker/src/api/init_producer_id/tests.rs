@@ -73,7 +73,7 @@ async fn an_id_that_a_partition_knows_is_not_given_again() {
     let header = BatchHeader::parse(&bytes).unwrap();
     node.context
         .node
-        .append(&partition, &ProducedBatch { header, bytes })
+        .append(&partition, &ProducedBatch::new(header, bytes))
         .unwrap();
     assert_eq!(node.call(5, &init(None)).await.producer_id.0, 8);
 }

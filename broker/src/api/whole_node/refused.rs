@@ -251,7 +251,9 @@ async fn what_has_expired_goes_though_writes_are_refused() {
     let bytes = fresh.build();
     let header = BatchHeader::parse(&bytes).unwrap();
     node.disk.fail_next(Fault::WriteError, Path::new("/data/t-0"), 1);
-    broker.append(&partition, &ProducedBatch { header, bytes }).unwrap_err();
+    broker
+        .append(&partition, &ProducedBatch::new(header, bytes))
+        .unwrap_err();
     broker.retry_refused();
     assert_eq!(partition.reader().refused(), None);
     assert!(

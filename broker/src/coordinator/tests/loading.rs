@@ -210,7 +210,7 @@ fn append_foreign(rig: &Rig, key: &[u8], value: Option<&[u8]>) {
     let header = BatchHeader::parse(&bytes).unwrap();
     let partition = rig.coordinator().partition.clone();
     let node = &rig.context.node;
-    node.append(&partition, &ProducedBatch { header, bytes }).unwrap();
+    node.append(&partition, &ProducedBatch::new(header, bytes)).unwrap();
     rig.flush();
 }
 

@@ -25,7 +25,7 @@ async fn append(node: &TestNode) {
     let bytes = batch.build();
     let header = BatchHeader::parse(&bytes).unwrap();
     let partition = node.context.node.topics().partition("__consumer_offsets", 0).unwrap();
-    let batch = ProducedBatch { header, bytes };
+    let batch = ProducedBatch::new(header, bytes);
     node.context.node.append(&partition, &batch).unwrap();
     partition.committed(partition.end()).await.unwrap();
 }

@@ -101,7 +101,7 @@ impl Appended {
         }
         let bytes = batch.build();
         let header = BatchHeader::parse(&bytes).expect("the builder builds whole batches");
-        let end = log.append(&ProducedBatch { header, bytes }, now_ms)?.end();
+        let end = log.append(&ProducedBatch::new(header, bytes), now_ms)?.end();
         self.image = builder.finish(end.offset - 1, end.epoch);
         Ok(Proposal {
             response,

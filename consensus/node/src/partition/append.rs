@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use consensus::{Append, AppendError, ReplicaError};
-use storage::record_batch::ProducedBatch;
+use storage::record_batch::{Admission, Admitted, Marker, ProducedBatch};
 
 use super::{Gate, HeldReplica, Partition};
 
@@ -24,7 +24,22 @@ impl Partition {
         }
     }
 
-    /// The same behind the gate, which has looked at the log as it was in the epoch `led`: after another leader that counts for nothing.
+    /// Ends a producer's transaction here, if it has one. `bumps_epoch`: the marker is of transaction version 2, and has a later epoch
+    /// than the transaction. As [`Partition::append`] it has nothing flushed: [`Node::append_marker`](crate::Node::append_marker) does.
+    pub fn append_marker(&self, marker: Marker, bumps_epoch: bool, now_ms: i64) -> Result<Append, AppendError> {
+        self.append(&marker_batch(marker, bumps_epoch, now_ms), now_ms)
+    }
+
+    /// Whether a producer's coordinator has to be asked before its transactional batch is appended. An error where this node does
+    /// not lead, or knows a later epoch of the producer.
+    pub fn admission(&self, producer_id: i64, producer_epoch: i16) -> Result<Admission, AppendError> {
+        match self.is_closed() {
+            true => Err(AppendError::NotLeader),
+            false => self.lock_replica().admission(producer_id, producer_epoch),
+        }
+    }
+
+    /// As [`Partition::append`] behind the gate, which has looked at the log as it was in the epoch `led`: after another leader that counts for nothing.
     pub fn append_ungated(&self, batch: &ProducedBatch, led: Option<i32>, now_ms: i64) -> Result<Append, AppendError> {
         self.append_to(self.lock_replica(), (batch, led), now_ms)
     }
@@ -44,7 +59,9 @@ impl Partition {
     /// The batch in the log that this one repeats, if it does. Nothing is appended.
     pub fn repeat_of(&self, batch: &ProducedBatch, now_ms: i64) -> Result<Option<Append>, AppendError> {
         match batch.header.has_producer() {
-            true => self.lock_replica().repeat_of(&batch.header, now_ms),
+            true => self
+                .lock_replica()
+                .repeat_of((&batch.header, &batch.bytes), batch.admitted, now_ms),
             false => Ok(None),
         }
     }
@@ -61,7 +78,7 @@ impl Partition {
                 return Err(AppendError::NotLeader);
             }
             let was_sound = replica.failure().is_none();
-            let result = replica.append(&batch.header, &batch.bytes, now_ms);
+            let result = replica.append_admitted((&batch.header, &batch.bytes), batch.admitted, now_ms);
             if was_sound && matches!(replica.failure(), Some(ReplicaError::Poisoned(_))) {
                 // What a failed write had left was cut off, and that could not be synced: no flush knows of it.
                 self.counters.failures.fetch_add(1, Ordering::Relaxed);
@@ -87,4 +104,13 @@ impl Partition {
         let _no_append = self.lock_replica();
         self.gate.set(gate);
     }
+}
+
+/// The batch of a marker, with how its epoch is to be checked.
+pub(crate) fn marker_batch(marker: Marker, bumps_epoch: bool, now_ms: i64) -> ProducedBatch {
+    let mut batch = marker.batch(now_ms);
+    if bumps_epoch {
+        batch.admitted = Admitted::InLaterEpoch;
+    }
+    batch
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use storage::log::{Fetched, LogError, LogPosition};
 
-use super::Partition;
+use super::{Isolation, Partition};
 
 /// Which batches were written a moment ago: they were checked as they came, and are read from the page cache.
 #[derive(Debug)]
@@ -31,6 +31,19 @@ impl Partition {
         match self.is_verified(from) {
             true => self.reader.fetch_verified(from, limit, max_bytes),
             false => self.reader.fetch(from, limit, max_bytes),
+        }
+    }
+
+    /// The same for a reader that sees up to `limit` by this isolation: one of committed records is told what was aborted.
+    pub fn fetch_isolated(
+        &self,
+        from: i64,
+        (limit, isolation): (LogPosition, Isolation),
+        max_bytes: u64,
+    ) -> Result<Option<Fetched>, LogError> {
+        match isolation {
+            Isolation::Uncommitted => self.fetch(from, limit, max_bytes),
+            Isolation::Committed => self.reader.fetch_stable(from, limit, max_bytes, self.is_verified(from)),
         }
     }
 

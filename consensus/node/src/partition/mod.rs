@@ -47,6 +47,7 @@ pub use topics::{LocalTopic, TopicMap, Topics};
 pub use visible::{Isolation, Visible};
 pub use waiters::Committed;
 
+pub(crate) use append::marker_batch;
 pub(crate) use held::Held;
 pub(crate) use peers::HeldReplica;
 pub(crate) use tries::Tries;

@@ -1,6 +1,6 @@
 //! How far a reader sees.
 
-use storage::log::{LogPosition, LogReader};
+use storage::log::{LogPosition, LogReader, Watermarks};
 
 /// What a reader wants to see (`isolation.level`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,13 +21,10 @@ pub struct Visible {
 }
 
 impl Visible {
-    /// How far readers see now. There are no transactions yet: what is committed is stable.
+    /// How far readers see now.
     pub fn of(reader: &LogReader) -> Self {
-        let committed = reader.high_watermark();
-        Visible {
-            committed,
-            stable: committed,
-        }
+        let Watermarks { committed, stable } = reader.watermarks();
+        Visible { committed, stable }
     }
 
     /// Where a reader with this isolation has to stop.

@@ -21,10 +21,7 @@ fn batch(producer: i64, sequence: i32, timestamp: i64) -> ProducedBatch {
     let mut batch = BatchBuilder::new(Codec::None).producer(producer, 0, sequence);
     batch.push(timestamp, None, Some(b"value"), &[]);
     let bytes = batch.build();
-    ProducedBatch {
-        header: BatchHeader::parse(&bytes).unwrap(),
-        bytes,
-    }
+    ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes)
 }
 
 async fn produce(node: &Node, topic: &str, batch: &ProducedBatch) {

@@ -15,7 +15,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use consensus::Readiness;
 use parking_lot::Mutex;
-use storage::compaction::{Choice, Clean, CleanError, CleanOptions, CleanStats, Progress, SegmentFacts, choose};
+use storage::compaction::{
+    Choice, Clean, CleanError, CleanOptions, CleanStats, LastBatch, Progress, SegmentFacts, choose,
+};
 use storage::journal::{GroupId, Record};
 use storage::log::{HeaderWalk, LogError, Replacement, Step};
 use storage::planted::{Bug, is_planted};
@@ -239,7 +241,7 @@ impl Cleaner {
             self.abandon(round);
             return (None, 0);
         }
-        let progress = round.clean.step(budget, || last_offsets(&partition));
+        let progress = round.clean.step(budget, || last_batches(&partition));
         let bytes = self.count(&mut round);
         let goes_on = match progress {
             Ok(Progress::More) => true,
@@ -533,15 +535,7 @@ impl Cleaner {
     }
 }
 
-/// The last offset of each producer's last batch; `None` where the partition is gone.
-fn last_offsets(partition: &Partition) -> Option<BTreeMap<i64, i64>> {
-    partition.with_replica(|replica| {
-        replica.with_log(|log| {
-            let producers = log.producers().iter();
-            let last = |(id, entry): (i64, &storage::producer_state::ProducerEntry)| {
-                Some((id, entry.batches().last()?.last_offset))
-            };
-            producers.filter_map(last).collect()
-        })
-    })
+/// Each producer's last batch; `None` where the partition is gone.
+fn last_batches(partition: &Partition) -> Option<BTreeMap<i64, LastBatch>> {
+    partition.with_replica(|replica| replica.with_log(|log| LastBatch::of_all(log.producers())))
 }

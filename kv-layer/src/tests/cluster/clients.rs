@@ -121,7 +121,7 @@ impl Client {
         let bytes = batch.build();
         let header = BatchHeader::parse(&bytes).unwrap();
         let operation = diary.begin("produce", vec![(place, value)]);
-        if let Ok(appended) = node.append(&partition, &ProducedBatch { header, bytes })
+        if let Ok(appended) = node.append(&partition, &ProducedBatch::new(header, bytes))
             && partition.committed(appended.end()).await == Ok(Committed::Yes)
         {
             diary.ends(operation);

@@ -15,7 +15,7 @@ use crate::{OnlyIf, Outcome, Write};
 pub(super) fn produced(batch: &BatchBuilder) -> ProducedBatch {
     let bytes = batch.build();
     let header = BatchHeader::parse(&bytes).unwrap();
-    ProducedBatch { header, bytes }
+    ProducedBatch::new(header, bytes)
 }
 
 impl World {

@@ -5,8 +5,10 @@
 use std::sync::Arc;
 
 use super::super::Log;
+use super::super::aborted::place_of;
 use super::super::error::LogError;
 use super::super::files::{INDEX, LOG, TIME_INDEX};
+use super::super::replay::read_marker;
 use super::super::segment::{LiveIndex, Segment};
 use super::super::walk::{HeaderWalk, Step};
 use super::tail::{Fault, read_batch};
@@ -34,9 +36,18 @@ impl Recovery<'_> {
                 reason: format!("{size} bytes are there, {} were synced", mark.position),
             }));
         }
-        let (producers, from) = log.newest_snapshot(mark.next_offset)?;
-        log.producers = producers;
-        let from = from.max(log.reader.start_offset());
+        let remembered = log.newest_snapshot(mark.next_offset)?;
+        let from = remembered.from.max(log.reader.start_offset());
+        match log.resume(remembered) {
+            Err(LogError::Damaged(damage)) => {
+                return Ok(Some(Stopped {
+                    segment: place_of(&segments, damage.offset),
+                    position: damage.position,
+                    reason: damage.reason,
+                }));
+            }
+            resumed => resumed?,
+        }
         let mut first = segments.partition_point(|segment| segment.base_offset() <= from).max(1) - 1;
         if first > 0 && segments[first].base_offset() == from && self.stop != StopKind::Clean {
             // The snapshot may be older than the roll, which added to the indexes of the segment before.
@@ -116,7 +127,10 @@ impl Recovery<'_> {
                         return Ok(Some((position, reason)));
                     }
                 }
-                log.note(segment, &header, position, self.now_ms);
+                match read_marker(segment, &header, position).map_err(|error| LogError::io("read", &path, error))? {
+                    Ok(marker) => log.note(segment, (&header, marker), position, self.now_ms),
+                    Err(reason) => return Ok(Some((position, reason))),
+                }
             } else {
                 segment.with_live(|index| index.note(&header, position, self.config.index_interval_bytes));
             }

@@ -1,7 +1,6 @@
 //! A log that is damaged: it opens, and can be read below the damage.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use super::super::error::{Damage, LogError};
 use super::super::files::{DAMAGE, LOG, LogFiles, display_name, parse_name};
@@ -147,7 +146,7 @@ impl Recovery<'_> {
             segments: named
                 .filter_map(|(base, suffix)| (suffix == LOG).then_some(base))
                 .collect(),
-            snapshots: Vec::new(),
+            ..Listing::default()
         };
         listing.segments.sort_unstable();
         let is_gap = place.position == 0 && place.segment_base != place.offset;
@@ -211,11 +210,13 @@ impl Recovery<'_> {
             )));
         }
         let mut log = self.assemble(segments, at)?;
+        log.snapshots.clone_from(&listing.snapshots);
         log.quarantine(damage.clone(), at);
         Ok(self.only_readable(log, damage))
     }
 
     fn only_readable(&self, mut log: Log, damage: Damage) -> Recovered {
+        log.resume_below_damage(damage.offset, self.now_ms);
         self.restore_start(&mut log, damage.offset);
         Recovered {
             log,
@@ -243,8 +244,7 @@ impl Log {
     pub fn quarantine(&mut self, damage: Damage, end: LogPosition) {
         self.poison(damage.to_string());
         *self.reader.end.write() = end;
-        *self.reader.high_watermark.write() = end;
-        self.reader.committed.store(end.offset, Ordering::Release);
+        self.publish(end);
         self.reader.set_damage(damage);
     }
 }

@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use super::error::{Damage, LogError};
 use super::files::{
-    CLEANED, DELETED, INDEX, KEYS, LEADER_EPOCH_CHECKPOINT, LOG, LogFiles, SNAPSHOT, TEMPORARY, TIME_INDEX,
+    CLEANED, DELETED, INDEX, KEYS, LEADER_EPOCH_CHECKPOINT, LOG, LogFiles, SNAPSHOT, TEMPORARY, TIME_INDEX, TXN_INDEX,
     display_name, parse_name,
 };
 use super::reader::LogPosition;
@@ -193,6 +193,10 @@ impl Recovery<'_> {
                 Some((base, LOG)) => listing.segments.push(base),
                 Some((offset, SNAPSHOT)) => listing.snapshots.push(offset),
                 Some((base, INDEX | TIME_INDEX | KEYS)) => indexes.push((base, path)),
+                Some((base, TXN_INDEX)) => {
+                    listing.txn_indexes.push(base);
+                    indexes.push((base, path));
+                }
                 Some((base, suffix)) if suffix.ends_with(CLEANED) => cleaned.push((base, suffix.to_string())),
                 _ => {}
             }
@@ -200,6 +204,7 @@ impl Recovery<'_> {
         self.finish_replacement(&mut listing, &cleaned)?;
         listing.segments.sort_unstable();
         listing.snapshots.sort_unstable();
+        listing.txn_indexes.sort_unstable();
         self.finish_retention(&mut listing)?;
         for (base, path) in indexes {
             if listing.segments.binary_search(&base).is_err() {
@@ -220,6 +225,10 @@ impl Recovery<'_> {
         }
         let Some(cleaned) = replacing else { return Ok(()) };
         let base = cleaned.base_offset;
+        // It may be the old segment's, which the snapshot would take for right. If it is the new one's, it is made again.
+        if listing.txn_indexes.contains(&base) {
+            self.files.remove(&self.files.path(base, TXN_INDEX))?;
+        }
         for suffix in IN_ORDER {
             let aside = format!("{suffix}.{CLEANED}");
             if !found.iter().any(|(of, found)| *of == base && *found == aside) {
@@ -228,6 +237,9 @@ impl Recovery<'_> {
             let path = self.files.path(base, &aside);
             let renamed = self.files.disk.rename(&path, &self.files.path(base, suffix));
             renamed.map_err(|error| LogError::io("rename", path, error))?;
+            if suffix == TXN_INDEX {
+                listing.txn_indexes.push(base);
+            }
             if suffix == LOG && !listing.segments.contains(&base) {
                 listing.segments.push(base);
             }
@@ -277,6 +289,9 @@ impl Recovery<'_> {
     fn forget_unsynced(&self, listing: &mut Listing) -> Result<(), LogError> {
         for base in listing.segments.drain(..).rev() {
             tracing::info!(dir = %self.files.dir.display(), base, "removing a segment that was never synced");
+            if listing.txn_indexes.contains(&base) {
+                self.files.remove(&self.files.path(base, TXN_INDEX))?;
+            }
             for suffix in [LOG, INDEX, TIME_INDEX] {
                 self.files.remove(&self.files.path(base, suffix))?;
             }
@@ -371,10 +386,14 @@ impl Recovery<'_> {
             let file = self.files.disk.open(&path);
             let file = file.map_err(|error| LogError::io("open", &path, error))?;
             let len = file.len().map_err(|error| LogError::io("measure", &path, error))?;
-            segments.push(Arc::new(match Some(base) == last {
+            let segment = match Some(base) == last {
                 true => Segment::active(*base, file, len, LiveIndex::new(*base)),
                 false => Segment::sealed(*base, file, len, self.group.cleaned.get(base).copied()),
-            }));
+            };
+            if listing.txn_indexes.binary_search(base).is_ok() {
+                segment.aborts.note_file();
+            }
+            segments.push(Arc::new(segment));
         }
         Ok(segments)
     }
@@ -445,6 +464,9 @@ impl Recovery<'_> {
         if let Err(error) = log.mend_index() {
             tracing::warn!(%error, "an index that was made anew cannot be written yet");
         }
+        if log.reader.has_aborts() {
+            log.save_aborts();
+        }
         self.restore_start(&mut log, end);
         self.settle_epochs(&log, &terms);
         log.epochs_changed = true;
@@ -500,4 +522,6 @@ impl Recovery<'_> {
 struct Listing {
     segments: Vec<i64>,
     snapshots: Vec<i64>,
+    /// The segments that have a `.txnindex`.
+    txn_indexes: Vec<i64>,
 }

@@ -7,6 +7,7 @@ use super::super::Log;
 use super::super::error::LogError;
 use super::super::files::LOG;
 use super::super::reader::LogPosition;
+use super::super::replay::read_marker;
 use super::super::segment::Segment;
 use super::terms::Terms;
 use super::{Recovered, Recovery, StopKind, Stopped, TailBatch};
@@ -129,6 +130,11 @@ impl Recovery<'_> {
                 Ok(header) => header,
                 Err(fault) => return self.judge(segment, is_last, *end, terms.term, fault),
             };
+            let marker =
+                match read_marker(segment, &header, position).map_err(|error| LogError::io("read", &path, error))? {
+                    Ok(marker) => marker,
+                    Err(reason) => return Ok(Verdict::Damaged { position, reason }),
+                };
             end.offset = header.next_offset();
             end.position += header.size() as u64;
             let index = terms.consume_batch();
@@ -137,7 +143,7 @@ impl Recovery<'_> {
                 header,
                 end: *end,
             });
-            log.note(segment, &header, position, self.now_ms);
+            log.note(segment, (&header, marker), position, self.now_ms);
         }
         Ok(Verdict::Whole)
     }

@@ -106,7 +106,6 @@ fn a_header_must_agree_with_itself() {
         )
     );
     assert_eq!(class(22, &[0x20]), (invalid, BatchError::Control));
-    assert_eq!(class(22, &[0x10]), (invalid, BatchError::Transactional));
     assert_eq!(
         class(53, &(-1i32).to_be_bytes()),
         (

@@ -165,7 +165,7 @@ fn look(choices: &mut Choices<'_>, node: &Arc<Node>, partition: &Arc<Partition>)
     let mut batch = BatchBuilder::new(Codec::None);
     let bytes = batch.push(node.clock().wall_ms(), Some(b"k"), None, &[]).build();
     let header = BatchHeader::parse(&bytes).expect("the builder builds whole batches");
-    if let Err(error) = node.append(partition, &ProducedBatch { header, bytes }) {
+    if let Err(error) = node.append(partition, &ProducedBatch::new(header, bytes)) {
         assert!(!error.to_string().is_empty());
     }
     while node.go_on() {}

@@ -39,7 +39,7 @@ fn files(is_stopped: bool) -> Vec<File> {
                 .push(node.clock().wall_ms(), Some(b"key"), Some(&[7; 60]), &[])
                 .build();
             let header = BatchHeader::parse(&bytes).expect("the builder builds whole batches");
-            let appended = node.append(partition, &ProducedBatch { header, bytes });
+            let appended = node.append(partition, &ProducedBatch::new(header, bytes));
             assert!(appended.is_ok(), "a sound batch is appended");
         }
         while node.go_on() {}

@@ -28,7 +28,7 @@ fn batch(key: u32) -> ProducedBatch {
     batch.push(1_700_000_000_000, Some(&key.to_be_bytes()), Some(&[7; VALUE]), &[]);
     let bytes = batch.build();
     let header = BatchHeader::parse(&bytes).expect("just built");
-    ProducedBatch { header, bytes }
+    ProducedBatch::new(header, bytes)
 }
 
 /// Batches with these keys, in a segment of their own, and one behind them.
@@ -160,7 +160,7 @@ fn replace_unsaid(broker: &Node) -> Arc<Partition> {
     let replacement = loop {
         match round
             .clean
-            .step(1 << 20, || last_offsets(&partition))
+            .step(1 << 20, || last_batches(&partition))
             .expect("a healthy disk")
         {
             Progress::More => {}

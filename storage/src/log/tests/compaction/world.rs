@@ -234,13 +234,7 @@ impl World {
             for _ in 0..beside.unwrap_or(0) {
                 self.append().expect("a healthy disk");
             }
-            let producers: BTreeMap<i64, i64> = self
-                .scenario
-                .log
-                .producers()
-                .iter()
-                .filter_map(|(id, entry)| Some((id, entry.batches().last()?.last_offset)))
-                .collect();
+            let producers = crate::compaction::LastBatch::of_all(self.scenario.log.producers());
             let step = clean.step(500, || Some(producers));
             self.measure_unsynced();
             match step {
