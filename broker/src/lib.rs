@@ -24,4 +24,5 @@ pub mod serve;
 pub mod settings;
 pub mod telemetry;
 pub mod text_encoding;
+pub mod transaction;
 pub mod wire;

@@ -87,6 +87,12 @@ impl<'a> Reader<'a> {
         Ok(self.bytes.get_u8() != 0)
     }
 
+    /// An 8-bit integer.
+    pub fn i8(&mut self) -> Result<i8, DecodeError> {
+        self.need(1)?;
+        Ok(self.bytes.get_i8())
+    }
+
     /// A big-endian 16-bit integer.
     pub fn i16(&mut self) -> Result<i16, DecodeError> {
         self.need(2)?;

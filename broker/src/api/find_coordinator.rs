@@ -1,12 +1,10 @@
 //! FindCoordinator, versions 0 to 6: one key, from version 4 on several.
 //!
-//! A group's coordinator is the leader of its partition of `__consumer_offsets`. Deviation: the first request makes that
-//! topic and is answered when it takes batches, while Kafka answers COORDINATOR_NOT_AVAILABLE first and has the client
-//! ask again; only where that takes too long, or fails, is it answered so here, too.
+//! A group's coordinator is the leader of its partition of `__consumer_offsets`, and that of a transactional id the same of
+//! `__transaction_state`. Deviation: the first request makes that topic and is answered when it takes batches, while Kafka answers
+//! COORDINATOR_NOT_AVAILABLE first and has the client ask again; only where that takes too long, or fails, is it answered so here, too.
 //!
-//! Transactions are not served: a transactional id is answered CLUSTER_AUTHORIZATION_FAILED with a message, the one error
-//! that is final both to librdkafka, which retries on nearly all others for ever, and to the Java client, which shows the
-//! message. Share groups and unknown types of keys: INVALID_REQUEST, as Kafka answers where there is no share coordinator.
+//! Share groups and unknown types of keys: INVALID_REQUEST, as Kafka answers where there is no share coordinator.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,15 +22,15 @@ use super::changes::propose;
 use super::group_answer::encode;
 use crate::connection::{Outcome, Request};
 use crate::controller::decide::auto_create_topics;
-use crate::coordinator::{self, Service};
-use node::metadata::topic_name::CONSUMER_OFFSETS_TOPIC;
+use crate::coordinator::{self, Service, Shards};
+use crate::machine::Machine;
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
 /// The version from which on there are several keys.
 const BATCHED_VERSION: i16 = 4;
-/// How long an answer waits for `__consumer_offsets`. Clients ask again after an error.
+/// How long an answer waits for the topic. Clients ask again after an error.
 const CREATE_TIMEOUT: Duration = Duration::from_secs(10);
 const NO_ERROR: StrBytes = StrBytes::from_static_str("NONE");
 /// "No broker", and "no port".
@@ -59,25 +57,8 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         return close;
     }
     match body.key_type {
-        GROUP if is_ready(context, &keys) => respond(context, &request, keys),
-        GROUP => {
-            let context = Arc::clone(context);
-            Outcome::later(async move {
-                if tokio::time::timeout(CREATE_TIMEOUT, make_ready(&context, &request, &keys))
-                    .await
-                    .is_err()
-                {
-                    tracing::warn!("{CONSUMER_OFFSETS_TOPIC} is not ready in time");
-                }
-                respond(&context, &request, keys)
-            })
-        }
-        TRANSACTION => refuse(
-            &request,
-            keys,
-            ResponseError::ClusterAuthorizationFailed,
-            "Transactions are not supported by this broker: use an idempotent producer, without transactional.id.",
-        ),
+        GROUP => find(context, request, keys, |context| &context.coordinators.groups),
+        TRANSACTION => find(context, request, keys, |context| &context.coordinators.transactions),
         _ => refuse(
             &request,
             keys,
@@ -87,35 +68,52 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     }
 }
 
+/// The coordinators of one type of key.
+type Of<M> = fn(&Context) -> &Shards<M>;
+
+fn find<M: Machine>(context: &Arc<Context>, request: Request, keys: Vec<StrBytes>, of: Of<M>) -> Outcome {
+    if is_ready(context, of, &keys) {
+        return respond(context, of, &request, keys);
+    }
+    let context = Arc::clone(context);
+    Outcome::later(async move {
+        let made = tokio::time::timeout(CREATE_TIMEOUT, make_ready(&context, of, &request, &keys)).await;
+        if made.is_err() {
+            tracing::warn!("{} is not ready in time", M::TOPIC);
+        }
+        respond(&context, of, &request, keys)
+    })
+}
+
 /// Whether clients are sent here. So they are while the broker stops: their connections close at once, and they come back.
 /// An error would have them ask again on a connection that is gone by then, which ends a consumer of kafkajs for good.
-fn serves(coordinator: &coordinator::Coordinator) -> bool {
+fn serves<M: Machine>(coordinator: &coordinator::Coordinator<M>) -> bool {
     coordinator.service() == Service::Serving
 }
 
 /// Whether all keys can be answered without waiting.
-fn is_ready(context: &Context, keys: &[StrBytes]) -> bool {
-    keys.iter().all(|key| match context.coordinators.find(key) {
+fn is_ready<M: Machine>(context: &Context, of: Of<M>, keys: &[StrBytes]) -> bool {
+    keys.iter().all(|key| match of(context).find(key) {
         Ok(coordinator) if coordinator.service() != Service::Elsewhere => {
             serves(&coordinator) && coordinator.is_writable()
         }
-        _ => leader_elsewhere(context, key).is_some(),
+        _ => leader_elsewhere(context, of, key).is_some(),
     })
 }
 
-/// Who serves a group.
+/// Who serves a key.
 struct Server {
     node_id: i32,
     /// It is taken to run even where it is fenced: others may reach whom the controller does not.
     is_believed: bool,
 }
 
-/// The other node that serves this key's group, if it is known.
-fn leader_elsewhere(context: &Context, key: &str) -> Option<Server> {
-    let index = context.coordinators.groups.partition_of(key)?;
+/// The other node that serves this key, if it is known.
+fn leader_elsewhere<M: Machine>(context: &Context, of: Of<M>, key: &str) -> Option<Server> {
+    let index = of(context).partition_of(key)?;
     let image = context.node.image();
     let group = GroupId {
-        topic_id: image.topic(CONSUMER_OFFSETS_TOPIC)?.id,
+        topic_id: image.topic(M::TOPIC)?.id,
         partition: index,
     };
     let here = context.node.topics().partition_by_id(group.topic_id, index);
@@ -129,35 +127,35 @@ fn leader_elsewhere(context: &Context, key: &str) -> Option<Server> {
     (node_id != context.config.load().node_id).then_some(Server { node_id, is_believed })
 }
 
-/// Makes `__consumer_offsets` if it is not there, and waits until the partitions of these keys take batches.
-async fn make_ready(context: &Context, request: &Request, keys: &[StrBytes]) {
+/// Makes the topic if it is not there, and waits until the partitions of these keys take batches.
+async fn make_ready<M: Machine>(context: &Context, of: Of<M>, request: &Request, keys: &[StrBytes]) {
     context
-        .pass_on_if(context.node.image().topic(CONSUMER_OFFSETS_TOPIC).is_none(), request)
+        .pass_on_if(context.node.image().topic(M::TOPIC).is_none(), request)
         .await;
-    if context.node.image().topic(CONSUMER_OFFSETS_TOPIC).is_none() {
-        let names = [CONSUMER_OFFSETS_TOPIC];
+    if context.node.image().topic(M::TOPIC).is_none() {
+        let names = [M::TOPIC];
         let change = propose(context, request, |decide| {
             auto_create_topics(decide, names, &mut Uuid::new_v4)
         });
         let (created, result) = change.settled(&context.node, CREATE_TIMEOUT).await;
         let refusal = created.into_iter().find_map(|topic| topic.result.err());
         if let Some(error) = refusal.or(result.err()) {
-            tracing::warn!(%error, "{CONSUMER_OFFSETS_TOPIC} cannot be created");
+            tracing::warn!(%error, "{} cannot be created", M::TOPIC);
             return;
         }
     }
     for key in keys {
-        if let Ok(coordinator) = context.coordinators.find(key) {
+        if let Ok(coordinator) = of(context).find(key) {
             // An error: it never will. That is answered.
             let _ = coordinator.writable().await;
         }
     }
 }
 
-fn respond(context: &Context, request: &Request, keys: Vec<StrBytes>) -> Outcome {
+fn respond<M: Machine>(context: &Context, of: Of<M>, request: &Request, keys: Vec<StrBytes>) -> Outcome {
     let coordinators = keys
         .into_iter()
-        .map(|key| match locate(context, &request.connection.listener, &key) {
+        .map(|key| match locate(context, of, &request.connection.listener, &key) {
             Ok(coordinator) => coordinator.with_key(key),
             Err(Refusal { error, message }) => refused(key, error, message),
         });
@@ -165,24 +163,25 @@ fn respond(context: &Context, request: &Request, keys: Vec<StrBytes>) -> Outcome
 }
 
 /// The broker that leads the key's partition, at its address on the client's listener.
-fn locate(context: &Context, listener: &str, key: &str) -> Result<Coordinator, Refusal> {
+fn locate<M: Machine>(context: &Context, of: Of<M>, listener: &str, key: &str) -> Result<Coordinator, Refusal> {
     let unavailable = |message: &str| Refusal {
         error: ResponseError::CoordinatorNotAvailable,
         message: format!("The coordinator is not available: {message}"),
     };
     let config = context.config.load();
     let image = context.node.image();
-    let index = context.coordinators.groups.partition_of(key);
-    let partition = index.and_then(|index| image.topic(CONSUMER_OFFSETS_TOPIC)?.partition(index));
-    let partition = partition.ok_or_else(|| unavailable("there is no __consumer_offsets yet."))?;
-    let (leader, is_believed) = match context.coordinators.find(key) {
+    let index = of(context).partition_of(key);
+    let partition = index.and_then(|index| image.topic(M::TOPIC)?.partition(index));
+    let partition = partition.ok_or_else(|| unavailable(&format!("there is no {} yet.", M::TOPIC)))?;
+    let (leader, is_believed) = match of(context).find(key) {
         Ok(local) if serves(&local) => (config.node_id, true),
         Ok(local) if local.service() != Service::Elsewhere => {
-            return Err(unavailable(
-                "the group's partition of __consumer_offsets is loading or out of service.",
-            ));
+            return Err(unavailable(&format!(
+                "its partition of {} is loading or out of service.",
+                M::TOPIC
+            )));
         }
-        _ => leader_elsewhere(context, key).map_or((partition.leader, false), |it| (it.node_id, it.is_believed)),
+        _ => leader_elsewhere(context, of, key).map_or((partition.leader, false), |it| (it.node_id, it.is_believed)),
     };
     let broker = image.broker(leader).filter(|broker| is_believed || !broker.fenced);
     let endpoint = broker.and_then(|broker| broker.endpoint(listener));

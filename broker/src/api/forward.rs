@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
-use kafka_protocol::messages::{ApiKey, IncrementalAlterConfigsRequest};
+use kafka_protocol::messages::{ApiKey, IncrementalAlterConfigsRequest, InitProducerIdRequest};
 
 use super::{Api, Context, Handler};
 use crate::connection::{ConnectionInfo, Outcome, Request, Service};
@@ -58,7 +58,15 @@ pub(super) fn is_for_other(context: &Context, request: &Request) -> bool {
                 .any(|resource| resource.resource_type == BROKER_LOGGER)
         })
     };
-    request.header.api.key != ApiKey::IncrementalAlterConfigs || !is_of_loggers()
+    match request.header.api.key {
+        ApiKey::IncrementalAlterConfigs => !is_of_loggers(),
+        // One with a transactional id is for its coordinator.
+        ApiKey::InitProducerId => {
+            let body = request.decode::<InitProducerIdRequest>();
+            body.is_ok_and(|body| body.transactional_id.is_none())
+        }
+        _ => true,
+    }
 }
 
 /// Passes a request on. Where no controller is known the broker's own handler says so, in the words of its API.

@@ -3,68 +3,98 @@
 //! Without a transactional id: a new producer id with epoch 0, whatever id and epoch the producer had, as in Kafka; an
 //! id without an epoch, or the reverse, is 42.
 //!
-//! Deviation: transactions are not served. A transactional id is answered with 53, for the answer has no message, and
-//! this is the error with which the Java client and librdkafka both give up at once; an empty one with 42, as in Kafka.
+//! With one, its [coordinator](crate::transaction) answers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use consensus::BatchEnd;
 use kafka_protocol::error::ResponseError;
-use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
+use kafka_protocol::messages::{ApiKey, InitProducerIdRequest, InitProducerIdResponse, ProducerId};
 use parking_lot::Mutex;
 
 use super::changes::{DEFAULT_TIMEOUT, committed};
-use super::{Context, answer};
+use super::transactions::remote::Question;
+use super::{Context, answer, transactions};
 use crate::connection::{Outcome, Request};
 use crate::controller::decide::{
     Decision, PRODUCER_ID_BLOCK_SIZE, ProducerIdBlock, ProducerIdsExhausted, allocate_producer_ids,
 };
 use crate::error_codes as errors;
+use crate::peers::Forwarded;
+use crate::transaction::{Ask, Producer};
 
-/// No producer id, or no epoch.
-const NONE: i64 = -1;
+const NO_ID: i64 = -1;
+const NO_EPOCH: i16 = -1;
+/// From this version on clients know PRODUCER_FENCED.
+const FENCED_VERSION: i16 = 4;
+/// Of a frame's size.
+const SIZE_BYTES: usize = 4;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: InitProducerIdRequest = match request.decode() {
         Ok(body) => body,
         Err(error) => return error.into(),
     };
-    if let Err(error) = check(&body) {
-        return respond(&request, Err(error));
+    let known = match (body.producer_id.0, body.producer_epoch) {
+        (NO_ID, NO_EPOCH) => None,
+        (NO_ID, _) | (_, NO_EPOCH) => return respond(&request, Err(ResponseError::InvalidRequest)),
+        (id, epoch) => Some(Producer { id, epoch }),
+    };
+    if let Some(id) = &body.transactional_id {
+        let timeout_ms = body.transaction_timeout_ms;
+        let granted = transactions::ask(context, id, Ask::Init { timeout_ms, known });
+        return Outcome::later(async move { respond(&request, granted.await.map(|granted| granted.producer)) });
     }
     if let Some(id) = context.producer_ids.take() {
-        return respond(&request, Ok(id));
+        return respond(&request, Ok(Producer::first(id)));
     }
     let context = context.clone();
-    Outcome::later(async move {
-        let id = tokio::time::timeout(DEFAULT_TIMEOUT, context.producer_ids.next(&context)).await;
-        respond(&request, id.unwrap_or(Err(ResponseError::RequestTimedOut)))
-    })
+    Outcome::later(async move { respond(&request, next_id(&context).await.map(Producer::first)) })
 }
 
-fn check(request: &InitProducerIdRequest) -> Result<(), ResponseError> {
-    let has_id = request.producer_id.0 != NONE;
-    let has_epoch = i64::from(request.producer_epoch) != NONE;
-    match &request.transactional_id {
-        _ if has_id != has_epoch => Err(ResponseError::InvalidRequest),
-        None => Ok(()),
-        Some(id) if id.is_empty() => Err(ResponseError::InvalidRequest),
-        Some(_) => Err(ResponseError::TransactionalIdAuthorizationFailed),
-    }
+async fn next_id(context: &Context) -> Result<i64, ResponseError> {
+    let id = tokio::time::timeout(DEFAULT_TIMEOUT, context.producer_ids.next(context)).await;
+    id.unwrap_or(Err(ResponseError::RequestTimedOut))
 }
 
-fn respond(request: &Request, id: Result<i64, ResponseError>) -> Outcome {
-    let response = match id {
-        Ok(id) => InitProducerIdResponse::default()
-            .with_producer_id(ProducerId(id))
-            .with_producer_epoch(0),
-        Err(error) => InitProducerIdResponse::default()
-            .with_error_code(error.code())
-            .with_producer_id(ProducerId(NONE))
-            .with_producer_epoch(NONE as i16),
+/// A producer id that nobody has had, for a transaction coordinator. The controller gives them.
+pub(super) async fn new_id(context: &Context) -> Result<i64, ResponseError> {
+    let Some(cluster) = context.controlled_by_other() else {
+        return next_id(context)
+            .await
+            .map_err(|_| ResponseError::CoordinatorLoadInProgress);
     };
-    answer(request, &response, id.is_err())
+    let request = InitProducerIdRequest::default().with_transactional_id(None);
+    let question = Question::of(ApiKey::InitProducerId, FENCED_VERSION, &request);
+    let answer = match cluster
+        .forward(String::new(), String::new(), question.frame.clone())
+        .await
+    {
+        Forwarded::Answered(frame) if frame.len() > SIZE_BYTES => {
+            question.read(frame.slice(SIZE_BYTES..), FENCED_VERSION)
+        }
+        _ => None,
+    };
+    let given = answer.filter(|answer: &InitProducerIdResponse| answer.error_code == 0);
+    given
+        .map(|answer| answer.producer_id.0)
+        .ok_or(ResponseError::CoordinatorLoadInProgress)
+}
+
+fn respond(request: &Request, result: Result<Producer, ResponseError>) -> Outcome {
+    let Producer { id, epoch } = result.unwrap_or(Producer {
+        id: NO_ID,
+        epoch: NO_EPOCH,
+    });
+    let response = InitProducerIdResponse::default()
+        .with_error_code(transactions::code_of(
+            &result,
+            request.header.api_version >= FENCED_VERSION,
+        ))
+        .with_producer_id(ProducerId(id))
+        .with_producer_epoch(epoch);
+    answer(request, &response, result.is_err())
 }
 
 /// The producer ids that this broker has to give.

@@ -53,11 +53,11 @@ mod patience;
 mod produce;
 mod push_telemetry;
 mod sync_group;
+mod transactions;
 mod unregister_broker;
 mod update_features;
 mod view;
 mod without_security;
-mod without_transactions;
 
 #[cfg(test)]
 mod churn;
@@ -115,6 +115,11 @@ const HANDLERS: &[(ApiKey, Handler)] = &[
     (ApiKey::DeleteRecords, delete_records::handle),
     (ApiKey::InitProducerId, init_producer_id::handle),
     (ApiKey::OffsetForLeaderEpoch, offset_for_leader_epoch::handle),
+    (ApiKey::AddPartitionsToTxn, transactions::add_partitions_to_txn::handle),
+    (ApiKey::AddOffsetsToTxn, transactions::add_offsets_to_txn::handle),
+    (ApiKey::EndTxn, transactions::end_txn::handle),
+    (ApiKey::WriteTxnMarkers, transactions::write_txn_markers::handle),
+    (ApiKey::TxnOffsetCommit, transactions::txn_offset_commit::handle),
     (ApiKey::DescribeAcls, without_security::describe_acls),
     (ApiKey::CreateAcls, without_security::create_acls),
     (ApiKey::DeleteAcls, without_security::delete_acls),
@@ -150,8 +155,11 @@ const HANDLERS: &[(ApiKey, Handler)] = &[
     (ApiKey::DescribeCluster, describe_cluster::handle),
     (ApiKey::DescribeProducers, describe_producers::handle),
     (ApiKey::UnregisterBroker, unregister_broker::handle),
-    (ApiKey::DescribeTransactions, without_transactions::describe),
-    (ApiKey::ListTransactions, without_transactions::list),
+    (
+        ApiKey::DescribeTransactions,
+        transactions::describe_transactions::handle,
+    ),
+    (ApiKey::ListTransactions, transactions::list_transactions::handle),
     (ApiKey::GetTelemetrySubscriptions, get_telemetry_subscriptions::handle),
     (ApiKey::PushTelemetry, push_telemetry::handle),
     (ApiKey::ListConfigResources, list_config_resources::handle),
@@ -167,7 +175,7 @@ pub struct Context {
     pub config: Arc<ArcSwap<BrokerConfig>>,
     /// The consumers' incremental fetch sessions.
     pub fetch_sessions: FetchSessions,
-    /// The consumer groups of this node: give them to the node's observers.
+    /// The consumer groups and transactions of this node: give them to the node's observers.
     pub coordinators: Arc<Coordinators>,
     /// How often limits were reached: give them to [`crate::metrics::Metrics`].
     pub limits: Arc<LimitCounters>,

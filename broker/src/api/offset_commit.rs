@@ -17,6 +17,7 @@ use super::group_answer::{detached, encode, respond};
 use crate::connection::{Outcome, Request};
 use crate::error_codes::limit_of_group;
 use crate::group::Response;
+use crate::metrics::LimitCounters;
 use crate::wire::codec_gaps::offset_commit;
 use node::metadata::image::{Image, Topic};
 
@@ -30,7 +31,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         Err(error) => return error.into(),
     };
     let header = detached(&request.header);
-    let mut response = split(&mut body, &context.node.image(), version);
+    let mut response = split(&mut body, &context.node.image(), version >= TOPIC_ID_VERSION);
     if body.topics.is_empty() {
         let failed = has_error(&response);
         return encode(&header, &response, failed);
@@ -42,34 +43,43 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     });
     let limits = context.limits.clone();
     respond(header, answer, move |answer| {
-        match answer {
-            Ok(Response::OffsetCommit(answer)) => {
-                let codes = answer
-                    .topics
-                    .iter()
-                    .flat_map(|topic| &topic.partitions)
-                    .map(|partition| partition.error_code);
-                open_partitions(&mut response)
-                    .zip(codes)
-                    .for_each(|(partition, code)| partition.error_code = code);
-            }
-            Ok(other) => unreachable!("an OffsetCommit is not answered by {other:?}"),
-            Err(error) => open_partitions(&mut response).for_each(|partition| partition.error_code = error.code()),
-        }
-        let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-        let limit = partitions.find_map(|partition| limit_of_group(partition.error_code));
-        limit.inspect(|limit| limits.reached(*limit));
+        fill_in(&mut response, answer, &limits);
         let failed = has_error(&response);
         (response, failed)
     })
 }
 
+/// Puts what the coordinator has answered into the partitions that were left to it.
+pub(super) fn fill_in(
+    response: &mut OffsetCommitResponse,
+    answer: Result<Response, ResponseError>,
+    limits: &LimitCounters,
+) {
+    match answer {
+        Ok(Response::OffsetCommit(answer)) => {
+            let codes = answer
+                .topics
+                .iter()
+                .flat_map(|topic| &topic.partitions)
+                .map(|partition| partition.error_code);
+            open_partitions(response)
+                .zip(codes)
+                .for_each(|(partition, code)| partition.error_code = code);
+        }
+        Ok(other) => unreachable!("an OffsetCommit is not answered by {other:?}"),
+        Err(error) => open_partitions(response).for_each(|partition| partition.error_code = error.code()),
+    }
+    let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+    let limit = partitions.find_map(|partition| limit_of_group(partition.error_code));
+    limit.inspect(|limit| limits.reached(*limit));
+}
+
 /// Leaves in the request what the coordinator can commit. Returns the answer, in which the other partitions have their
 /// errors.
-fn split(request: &mut OffsetCommitRequest, image: &Image, version: i16) -> OffsetCommitResponse {
+pub(super) fn split(request: &mut OffsetCommitRequest, image: &Image, is_by_id: bool) -> OffsetCommitResponse {
     let mut response = OffsetCommitResponse::default();
     for mut topic in std::mem::take(&mut request.topics) {
-        let known = if version >= TOPIC_ID_VERSION {
+        let known = if is_by_id {
             image.topic_by_id(topic.topic_id)
         } else {
             image.topic(&topic.name)
@@ -79,7 +89,7 @@ fn split(request: &mut OffsetCommitRequest, image: &Image, version: i16) -> Offs
             continue;
         }
         let unknown = match known {
-            None if version >= TOPIC_ID_VERSION => ResponseError::UnknownTopicId,
+            None if is_by_id => ResponseError::UnknownTopicId,
             _ => ResponseError::UnknownTopicOrPartition,
         };
         let exists = |partition: &OffsetCommitRequestPartition| {
@@ -121,7 +131,7 @@ fn open_partitions(response: &mut OffsetCommitResponse) -> impl Iterator<Item = 
     partitions.filter(|partition| partition.error_code == 0)
 }
 
-fn has_error(response: &OffsetCommitResponse) -> bool {
+pub(super) fn has_error(response: &OffsetCommitResponse) -> bool {
     let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     partitions.any(|partition| partition.error_code != 0)
 }

@@ -2,12 +2,14 @@
 //!
 //! Every batch of a request is checked and appended before this returns, so that requests of one connection append in
 //! the order of their arrival; but for those that take long to decompress or recompress: they, and what the connection
-//! produces after them, go to a bounded pool ([`heavy`]), in that order. acks=0 is not answered, and an error then closes the connection; acks=1 is answered after
+//! produces after them, go to a bounded pool ([`heavy`]), in that order. The same holds for those that
+//! begin a transaction in their partition, and wait for its coordinator ([`transactional`]). acks=0 is not answered, and an error then closes the connection; acks=1 is answered after
 //! the leader's write; acks=all once the high watermark has passed the batch, or with REQUEST_TIMED_OUT after the
 //! request's timeout. A repeat of an idempotent batch is answered as the original, once that is committed.
 
 mod heavy;
 mod rows;
+mod transactional;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -24,6 +26,7 @@ use storage::record_batch::{BatchError, BatchHeader, TimestampType, check_front,
 use tokio::time::Instant;
 
 pub(super) use heavy::HeavyBatches;
+use transactional::{Transactional, Verdicts};
 
 use super::located::{self, here};
 use super::{Context, leader_hints};
@@ -61,28 +64,37 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         next: (0, 0),
         responses: Vec::new(),
         waiting: Vec::new(),
+        verdicts: None,
     };
-    match front {
-        Ok(Front::Transactional) if body.transactional_id.is_none() => {
-            work.refuse_rest(ResponseError::TransactionalIdAuthorizationFailed, None);
+    let transactional = match (front, body.transactional_id) {
+        (Ok(Front::Plain), _) => Ok(None),
+        (Ok(Front::Transactional), Some(id)) => {
+            Transactional::of(context, id, &work.topics, version).map_err(|error| (error, None))
+        }
+        (Ok(Front::Transactional), None) => Err((ResponseError::TransactionalIdAuthorizationFailed, None)),
+        (Err(error), _) => Err((errors::of_batch(&error), Some(error.to_string()))),
+    };
+    let mut unasked = match transactional {
+        Ok(transactional) => transactional,
+        Err((error, message)) => {
+            work.refuse_rest(error, message.as_deref());
             return finish(request.header, work, timeout_ms);
         }
-        Ok(_) => {}
-        Err(error) => {
-            work.refuse_rest(errors::of_batch(&error), Some(&error.to_string()));
-            return finish(request.header, work, timeout_ms);
-        }
-    }
+    };
     let heavy = &context.heavy_batches;
     let mut weight = None;
     // Else behind what this connection has in the pool, so that its batches stay in order.
     if !heavy.is_busy(connection) {
-        weight = work.run(Place::Connection);
-        if weight.is_none() {
-            return finish(request.header, work, timeout_ms);
+        work.verdicts = unasked.as_ref().and_then(|unasked| unasked.known(context));
+        unasked = unasked.filter(|_| work.verdicts.is_none());
+        if unasked.is_none() {
+            weight = work.run(Place::Connection);
+            if weight.is_none() {
+                return finish(request.header, work, timeout_ms);
+            }
         }
     }
-    if heavy.is_full() {
+    if heavy.is_full() && unasked.is_none() {
         // It waits for others, or is told to try again.
         context.limits.reached(Limit::HeavyBatches);
     }
@@ -91,7 +103,16 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         return finish(request.header, work, timeout_ms);
     };
     work.hurry();
-    let done = heavy.run(connection, room, weight, work, Work::run_in_pool);
+    let done = match unasked {
+        None => heavy.run(connection, room, weight, work, Work::run_in_pool),
+        Some(unasked) => {
+            let asked = async move {
+                work.verdicts = Some(unasked.ask(&work.context).await);
+                work
+            };
+            heavy.run_prepared(connection, room, asked, Work::run_in_pool)
+        }
+    };
     let header = request.header;
     Outcome::later(async move {
         match done.await {
@@ -253,6 +274,8 @@ struct Work {
     next: (usize, usize),
     responses: Vec<TopicProduceResponse>,
     waiting: Vec<Waiting>,
+    /// Of a request with batches of a transaction.
+    verdicts: Option<Verdicts>,
 }
 
 impl Work {
@@ -420,6 +443,7 @@ impl Work {
         let settings = partition.settings();
         let records = produced.records.as_ref().ok_or(ResponseError::InvalidRecord)?;
         let zstd_allowed = self.version >= ZSTD_FROM;
+        let admitted = self.verdicts.as_ref().map(|verdicts| verdicts.of(partition, produced));
         let refused = if !matches!(self.acks, ALL | 0 | 1) {
             Some(ResponseError::InvalidRequiredAcks)
         } else if is_internal_topic(&partition.topic) {
@@ -437,7 +461,9 @@ impl Work {
             return Err(error.into());
         }
         let now_ms = node.clock().wall_ms();
-        let batch = heavy::validate(records, &settings.rules, zstd_allowed, now_ms, place)?;
+        let admitted = admitted.transpose()?.unwrap_or_default();
+        let mut batch = heavy::validate(records, &settings.rules, zstd_allowed, now_ms, place)?;
+        batch.admitted = admitted;
         rows::check(partition, &batch, now_ms, || {
             Layout::of(&node.image(), &partition.topic)
         })?;

@@ -12,6 +12,7 @@ use super::settings::{Origin, Settings};
 use super::topic::{TopicConfig, TopicKind};
 use super::{ConfigError, InvalidValue};
 use super::{NodeConfig, hidden, lone_node, node_id};
+use crate::transaction::TransactionConfig;
 use node::metadata::image::Overrides;
 
 /// The one `replica.selector.class` that sends consumers to other replicas than the leader.
@@ -44,6 +45,8 @@ pub struct BrokerConfig {
     pub groups: GroupsConfig,
     /// Committed offsets.
     pub offsets: OffsetsConfig,
+    /// Transactions.
+    pub transactions: TransactionsConfig,
     host_name: String,
 }
 
@@ -166,6 +169,17 @@ pub struct OffsetsConfig {
     pub commit_timeout_ms: u64,
 }
 
+/// Transactions.
+#[derive(Debug, Clone, PartialEq)]
+pub struct TransactionsConfig {
+    /// What their coordinators obey.
+    pub coordinator: TransactionConfig,
+    /// `transaction.partition.verification.enable`.
+    pub verifies_partitions: bool,
+    /// `transaction.state.log.replication.factor`.
+    pub topic_replication_factor: i16,
+}
+
 impl OffsetsConfig {
     /// The replicas of `__consumer_offsets` in a cluster of so many brokers: what is set, capped at the brokers.
     pub fn replication_factor(&self, brokers: usize) -> i16 {
@@ -243,6 +257,7 @@ impl BrokerConfig {
                 load_buffer_size: settings.count("offsets.load.buffer.size"),
                 commit_timeout_ms: unsigned(&settings, "offsets.commit.timeout.ms"),
             },
+            transactions: TransactionsConfig::new(&settings),
             host_name: host_name.to_owned(),
             node,
         };
@@ -284,6 +299,22 @@ impl BrokerConfig {
         warnings.extend(node_id::warning(self.settings()));
         warnings.extend(hidden::warnings(self.settings()));
         warnings
+    }
+}
+
+impl TransactionsConfig {
+    fn new(settings: &Settings) -> Self {
+        TransactionsConfig {
+            coordinator: TransactionConfig {
+                max_timeout_ms: settings.int("transaction.max.timeout.ms"),
+                id_expiration_ms: unsigned(settings, "transactional.id.expiration.ms"),
+                grace_ms: unsigned(settings, "transaction.abort.timed.out.transaction.cleanup.interval.ms"),
+                max_memory_bytes: settings.count("weir.max.transaction.memory.bytes"),
+            },
+            verifies_partitions: settings.bool("transaction.partition.verification.enable"),
+            topic_replication_factor: i16::try_from(settings.long("transaction.state.log.replication.factor"))
+                .expect("the table says SHORT, and the value was read as one"),
+        }
     }
 }
 

@@ -180,7 +180,7 @@ impl Room {
 
 /// Whether the answer to a request of this API key may be far larger than the request. Of a key that is not known: yes.
 pub(super) fn may_be_large(key: i16) -> bool {
-    const IN_PROPORTION: [ApiKey; 15] = [
+    const IN_PROPORTION: [ApiKey; 16] = [
         ApiKey::Produce,
         ApiKey::Fetch,
         ApiKey::ListOffsets,
@@ -195,6 +195,7 @@ pub(super) fn may_be_large(key: i16) -> bool {
         ApiKey::AddPartitionsToTxn,
         ApiKey::AddOffsetsToTxn,
         ApiKey::EndTxn,
+        ApiKey::WriteTxnMarkers,
         ApiKey::TxnOffsetCommit,
     ];
     !IN_PROPORTION.iter().any(|known| *known as i16 == key)

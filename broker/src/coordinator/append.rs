@@ -4,12 +4,14 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use consensus::BatchEnd;
+use consensus::{AppendError, BatchEnd};
 use kafka_protocol::ResponseError;
 use storage::compression::Codec;
-use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
+use storage::log::LogError;
+use storage::record_batch::{Admitted, BatchBuilder, BatchHeader, Marker, ProducedBatch};
 
 use crate::error_codes::of_append;
+use crate::machine::Enlisted;
 use node::{Commit, Node, Partition};
 
 /// The offset of a batch's first record, and its end.
@@ -28,6 +30,23 @@ impl Appender<'_> {
     pub(super) fn records(&self, records: &[(Bytes, Option<Bytes>)], is_urgent: bool) -> Appended {
         let batch = self.build(BatchBuilder::new(Codec::None), records)?;
         self.append(&batch, is_urgent)
+    }
+
+    /// The same in a producer's transaction. They have no sequence: the producer does not number them.
+    pub(super) fn in_transaction(&self, records: &[(Bytes, Option<Bytes>)], producer: Enlisted) -> Appended {
+        let builder = BatchBuilder::new(Codec::None).producer(producer.id, producer.epoch, -1);
+        let mut batch = self.build(builder.transactional(), records)?;
+        batch.admitted = producer.admitted;
+        self.append(&batch, true)
+    }
+
+    /// Appends the end of a transaction.
+    pub(super) fn marker(&self, marker: Marker, bumps_epoch: bool) -> Appended {
+        let mut batch = marker.batch(self.node.clock().wall_ms());
+        if bumps_epoch {
+            batch.admitted = Admitted::InLaterEpoch;
+        }
+        self.append(&batch, true)
     }
 
     fn build(
@@ -66,15 +85,20 @@ impl Appender<'_> {
             return Err(ResponseError::NotEnoughReplicas);
         }
         let appended = self.node.append_in_lead(self.partition, batch, self.led);
-        let end = appended
-            .inspect_err(|error| self.say_refused(error))
-            .map_err(|error| of_append(&error))?
-            .end();
+        let end = appended.map_err(|error| self.refused(&error))?.end();
         if is_urgent {
             // It hurries the flush as it goes.
             drop(Commit::new(self.partition.clone(), end));
         }
         Ok((end.offset - i64::from(batch.header.record_count), end))
+    }
+
+    fn refused(&self, error: &AppendError) -> ResponseError {
+        // What a fenced producer is told is no news for the log.
+        if !matches!(error, AppendError::Log(LogError::Sequence(_))) {
+            self.say_refused(error);
+        }
+        of_append(error)
     }
 
     fn say_refused(&self, error: &dyn Display) {

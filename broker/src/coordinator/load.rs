@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use storage::log::{LogError, LogReader};
-use storage::record_batch::{BatchError, BatchHeader, Records, verify_crc};
+use storage::record_batch::{BatchError, BatchHeader, Marker, Records, verify_crc};
 
 use super::checkpoint::{self, Written};
 use crate::machine::{Machine, Now};
@@ -125,8 +125,12 @@ impl<M: Machine> Loading<M> {
         }
         self.next = end;
         if header.attributes.is_control() {
+            if let Some(marker) = Marker::read(&header, &batch) {
+                self.shard.load_marker(marker, base);
+            }
             return Ok(());
         }
+        let producer_id = header.is_of_transaction().then_some(header.producer_id);
         for record in records {
             let record = match record {
                 Ok(record) => record,
@@ -137,7 +141,9 @@ impl<M: Machine> Loading<M> {
                 }
             };
             let key = record.key.unwrap_or_default();
-            let load = self.shard.load_record(&key, record.value.as_deref(), record.offset);
+            let load = self
+                .shard
+                .load_record(&key, record.value.as_deref(), record.offset, producer_id);
             if let Err(error) = load {
                 self.skip(record.offset, "the record", &error);
             }

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::{Coordinators, Service};
+use super::{Coordinators, Service, transactions};
 use crate::group::{GroupMetrics, Shard};
 use crate::metrics::{Collector, Kind, TextWriter};
 
@@ -20,6 +20,7 @@ pub(super) struct Snapshot {
     sum: GroupMetrics,
     offsets: Vec<Committed>,
     left_out: usize,
+    transactions: transactions::Figures,
 }
 
 #[derive(Debug)]
@@ -64,6 +65,7 @@ impl Coordinators {
         for coordinator in self.groups.all() {
             coordinator.with_shard(|shard| snapshot.add(shard));
         }
+        snapshot.transactions = transactions::Figures::of(&self.transactions);
         self.snapshot.store(Arc::new(snapshot));
     }
 
@@ -198,5 +200,6 @@ impl Collector for Coordinators {
             self.groups.kind.skipped_records.load(Ordering::Relaxed),
         );
         self.collect_offsets(&snapshot, out);
+        snapshot.transactions.write(out);
     }
 }

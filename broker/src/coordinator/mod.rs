@@ -1,9 +1,9 @@
-//! The group coordinators of this node: the shell around [`crate::group`].
+//! The coordinators of this node: the shell around [`crate::group`] and [`crate::transaction`].
 //!
-//! There is one [`Coordinator`] for each partition of `__consumer_offsets` that is held here. It hands requests to its
-//! shard, carries out the shard's effects (answers, appends), and tells the shard what became of its appends once the
-//! partition's high watermark has passed them. [`Coordinators`] finds the one of a group, loads and closes them as
-//! topics come and go, and drives their timers and checkpoints.
+//! There is one [`Coordinator`] for each partition of `__consumer_offsets` and of `__transaction_state` that is held here. It hands
+//! requests to its shard, a [`Machine`](crate::machine::Machine), carries out the shard's effects (answers, appends), and tells the
+//! shard what became of its appends once the partition's high watermark has passed them. [`Shards`] finds the one of an id, and
+//! loads and closes them as topics come and go; [`Coordinators`] drives the timers and checkpoints of all.
 //!
 //! Invariants:
 //! - The appends of a shard are in the log in the order of its effects: one thread at a time carries effects out, others
@@ -23,6 +23,7 @@ mod metrics;
 mod partition;
 mod settings;
 mod shards;
+mod transactions;
 mod watch;
 
 #[cfg(test)]
@@ -42,9 +43,9 @@ pub use partition::{Answer, Coordinator, Orderer, Service};
 pub use settings::CoordinatorSettings;
 pub use shards::{Orders, Shards};
 
-use crate::group;
 use crate::machine::Now;
 use crate::metrics::{Limit, LimitCounters};
+use crate::{group, transaction};
 use metrics::Snapshot;
 use node::metadata::image::Image;
 use node::metadata::topic_name::CONSUMER_OFFSETS_TOPIC;
@@ -64,6 +65,8 @@ pub struct Coordinators {
     shared: Arc<Shared>,
     /// Those of `__consumer_offsets`.
     pub groups: Shards<group::Shard>,
+    /// Those of `__transaction_state`.
+    pub transactions: Shards<transaction::Shard>,
     /// Topics whose offsets are to be removed (once more) by the next housekeeping.
     gone: Mutex<BTreeSet<Arc<str>>>,
     next_checkpoint_ms: AtomicU64,
@@ -98,7 +101,7 @@ impl Shared {
 
 impl Coordinators {
     /// The coordinators of a node, none yet: make them its observer ([`Node::set_observer`]) before requests are served,
-    /// and every partition of `__consumer_offsets` is loaded. `new_uuid` makes member ids unique.
+    /// and every partition of their topics is loaded. `new_uuid` makes member ids unique.
     pub fn new(node: &Arc<Node>, settings: CoordinatorSettings, new_uuid: Arc<dyn Fn() -> Uuid + Send + Sync>) -> Self {
         let shared = Arc::new(Shared {
             clock: node.clock().clone(),
@@ -111,8 +114,11 @@ impl Coordinators {
             let new_uuid = new_uuid.clone();
             group::Shard::new(config.clone(), Box::new(move || new_uuid()))
         };
+        let config = settings.transactions;
+        let limit = (Limit::MaxTransactionMemoryBytes, config.max_memory_bytes);
         Self {
             node: Arc::downgrade(node),
+            transactions: Shards::new(node, &shared, limit, move || transaction::Shard::new(config)),
             groups: Shards::new(node, &shared, (Limit::MaxGroups, settings.max_groups), new_groups),
             shared,
             settings,
@@ -126,11 +132,13 @@ impl Coordinators {
     /// Fires the timers that are due.
     pub fn tick(&self) {
         self.groups.each(Coordinator::tick);
+        self.transactions.each(Coordinator::tick);
     }
 
     /// When [`Coordinators::tick`] is to be called next, on the node's monotonic clock.
     pub fn next_deadline(&self) -> Option<u64> {
-        self.groups.next_deadline()
+        let deadlines = [self.groups.next_deadline(), self.transactions.next_deadline()];
+        deadlines.into_iter().flatten().min()
     }
 
     /// Calls [`Coordinators::tick`] whenever a timer is due, for as long as it is polled. One task at a time.
@@ -159,8 +167,10 @@ impl Coordinators {
             coordinator.load();
             self.note_gone_topics(coordinator);
         });
+        self.transactions.each(Coordinator::load);
         if is_due(&self.next_checkpoint_ms, now_ms, CHECKPOINT_INTERVAL_MS) {
             self.groups.each(|coordinator| coordinator.checkpoint(false));
+            self.transactions.each(|coordinator| coordinator.checkpoint(false));
         }
         if is_due(&self.next_snapshot_ms, now_ms, SNAPSHOT_INTERVAL_MS) {
             self.take_snapshot();
@@ -171,6 +181,7 @@ impl Coordinators {
     /// appended is committed. Writes checkpoints, so that the next start reads little.
     pub fn stop(&self) {
         self.groups.stop();
+        self.transactions.stop();
     }
 
     /// Loads a log as a start does, apart from the coordinators.
@@ -185,6 +196,7 @@ impl Coordinators {
 
 impl TopicObserver for Coordinators {
     fn opened(&self, partition: &Arc<Partition>) {
+        self.transactions.opened(partition);
         if let Some(coordinator) = self.groups.opened(partition) {
             self.note_gone_topics(&coordinator);
         }
@@ -192,6 +204,7 @@ impl TopicObserver for Coordinators {
 
     fn removed(&self, topic: &str, _: Uuid) {
         self.groups.removed(topic);
+        self.transactions.removed(topic);
         if topic != CONSUMER_OFFSETS_TOPIC {
             self.topic_deleted(topic);
             self.gone.lock().insert(topic.into());

@@ -281,6 +281,11 @@ impl<M: Machine> Coordinator<M> {
         self.partition.confirm_lead()
     }
 
+    /// Its partition.
+    pub fn partition(&self) -> &Arc<Partition> {
+        &self.partition
+    }
+
     /// Index of the partition.
     pub fn index(&self) -> i32 {
         self.partition.id.partition
@@ -402,6 +407,16 @@ impl<M: Machine> Coordinator<M> {
                 Some(Effect::Append { id, records }) => {
                     let is_urgent = shard.is_urgent(id);
                     self.append(&mut state, id, |appender| appender.records(&records, is_urgent));
+                }
+                Some(Effect::AppendInTransaction { id, records, producer }) => {
+                    self.append(&mut state, id, |appender| appender.in_transaction(&records, producer));
+                }
+                Some(Effect::AppendMarker {
+                    id,
+                    marker,
+                    bumps_epoch,
+                }) => {
+                    self.append(&mut state, id, |appender| appender.marker(marker, bumps_epoch));
                 }
             }
         }

@@ -1,10 +1,11 @@
-//! What the configuration says about groups.
+//! What the configuration says about groups and transactions.
 
 use std::sync::Arc;
 
 use crate::config::BrokerConfig;
 use crate::group::{GroupConfig, MemberMemory, OffsetMemory};
 use crate::metrics::LimitCounters;
+use crate::transaction::TransactionConfig;
 
 /// The settings of all coordinators of a node; fixed while it runs.
 #[derive(Debug, Clone)]
@@ -13,6 +14,8 @@ pub struct CoordinatorSettings {
     pub groups: GroupConfig,
     /// `weir.max.groups`: beyond, joins and commits that would make a group are refused with POLICY_VIOLATION.
     pub max_groups: usize,
+    /// What each shard of transactions obeys.
+    pub transactions: TransactionConfig,
     /// Where it is counted when that is reached.
     pub limits: Arc<LimitCounters>,
 }
@@ -34,6 +37,7 @@ impl From<&BrokerConfig> for CoordinatorSettings {
                 offset_memory: OffsetMemory::new(groups.max_offsets_bytes),
             },
             max_groups: groups.max_groups,
+            transactions: config.transactions.coordinator,
             limits: Arc::default(),
         }
     }

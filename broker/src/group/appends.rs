@@ -10,6 +10,7 @@ use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::{LeaveGroupResponse, OffsetCommitResponse};
+use storage::record_batch::Marker;
 
 use super::offsets::CommittedOffset;
 use super::records;
@@ -48,6 +49,15 @@ impl Change {
             Change::Metadata { group, value } => (records::metadata_key(group), value.clone()),
         }
     }
+}
+
+/// What an append is to a producer's transaction.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum InTransaction {
+    /// Its changes are pending in that of this producer id.
+    Offsets(i64),
+    /// It has no changes, and is this marker.
+    End(Marker),
 }
 
 /// What a group does when its append is done.
@@ -96,6 +106,8 @@ pub(crate) enum Waiter {
     LeaveGroup { token: Token, response: LeaveGroupResponse },
     /// Tombstones that may take several appends, by the number of their deletion.
     Deletion(u64),
+    /// The end of a transaction.
+    Marker(Token),
 }
 
 /// Tombstones of several appends that give one answer.
@@ -113,6 +125,7 @@ pub(crate) struct Deletion {
 #[derive(Debug)]
 pub(crate) struct PendingAppend {
     pub(crate) changes: Vec<Change>,
+    pub(crate) transaction: Option<InTransaction>,
     pub(crate) completion: Completion,
     pub(crate) waiters: Vec<Waiter>,
     pub(crate) timer: Option<TimerKey>,
@@ -144,6 +157,7 @@ impl Appends {
     ) {
         let append = PendingAppend {
             changes,
+            transaction: None,
             completion,
             waiters,
             timer: Some(timer),

@@ -98,11 +98,11 @@ fn expired(group: &Group, runtime: &Runtime) -> (Vec<Change>, bool) {
             Some(expire_ms) => now_ms >= expire_ms,
             None => now_ms.saturating_sub(base_ms) >= retention_ms,
         };
-        if is_expired && !classic.is_subscribed_to(topic) {
+        if is_expired && !classic.is_subscribed_to(topic) && !group.pending.has(topic, partition) {
             tombstones.push(tombstone(&group.id, topic, partition));
         }
     }
-    let is_all = tombstones.len() == count;
+    let is_all = tombstones.len() == count && group.pending.is_empty();
     (tombstones, is_all)
 }
 

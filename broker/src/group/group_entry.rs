@@ -9,6 +9,7 @@ use super::classic::{ClassicGroup, State};
 use super::member_memory::Charge;
 use super::offset_memory::OffsetMemory;
 use super::offsets::Offsets;
+use super::pending::PendingOffsets;
 use super::records::GroupMetadata;
 
 /// See the module.
@@ -17,6 +18,7 @@ pub(crate) struct Group {
     pub(crate) id: Arc<str>,
     pub(crate) kind: Kind,
     pub(crate) offsets: Offsets,
+    pub(crate) pending: PendingOffsets,
     /// The last committed metadata record: what a restart would find. The group itself may be ahead of it.
     pub(crate) stored_metadata: Option<Bytes>,
     /// The last append that changes offsets.
@@ -59,6 +61,7 @@ impl Group {
             kind: Kind::Classic(ClassicGroup::new(Arc::clone(&id), wall_ms)),
             id,
             offsets: Offsets::default(),
+            pending: PendingOffsets::default(),
             stored_metadata: None,
             offsets_append: None,
             deletion_append: None,
@@ -98,6 +101,7 @@ impl Group {
             && classic.pending_joins.is_empty()
             && self.stored_metadata.is_none()
             && self.offsets.is_empty()
+            && self.pending.is_empty()
             && !appends.is_pending(self.offsets_append)
             && !appends.is_pending(self.deletion_append)
     }

@@ -118,6 +118,7 @@ impl Shard {
                 }
             }
         }
+        self.pending_groups.clear();
         self.runtime.timers.clear();
         self.runtime.counters.offsets = 0;
         self.applied = 0;

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 
 use kafka_protocol::ResponseError;
+use storage::record_batch::Marker;
 
 use super::{AppendId, CheckpointError, Effect, Now, RecordError, Response, Shard};
 use crate::machine::Machine;
@@ -47,8 +48,23 @@ impl Machine for Shard {
         Shard::applied_offset(self)
     }
 
-    fn load_record(&mut self, key: &[u8], value: Option<&[u8]>, offset: i64) -> Result<(), RecordError> {
-        Shard::load_record(self, key, value, offset)
+    fn load_record(
+        &mut self,
+        key: &[u8],
+        value: Option<&[u8]>,
+        offset: i64,
+        producer_id: Option<i64>,
+    ) -> Result<(), RecordError> {
+        match producer_id {
+            Some(producer_id) => self.load_pending(producer_id, key, value, offset),
+            None => Shard::load_record(self, key, value, offset),
+        }
+    }
+
+    fn load_marker(&mut self, marker: Marker, offset: i64) {
+        if offset >= self.applied {
+            self.apply_marker(marker, offset);
+        }
     }
 
     fn load_finished(&mut self, now: Now) {

@@ -34,6 +34,7 @@ mod offset_delete;
 mod offset_fetch;
 mod offset_memory;
 mod offsets;
+mod pending;
 pub(crate) mod records;
 mod resolve;
 mod runtime;
@@ -43,9 +44,10 @@ mod timers;
 #[cfg(test)]
 mod tests;
 
+pub use crate::machine::checkpoint::CheckpointError;
 pub use appends::AppendId;
-pub use checkpoint::CheckpointError;
 pub use config::GroupConfig;
+pub(crate) use errors::append_error;
 pub use member_memory::MemberMemory;
 pub use metrics::{GroupMetrics, StateCounts};
 pub use offset_memory::OffsetMemory;

@@ -4,6 +4,9 @@
 //! simple group by it. The answer waits until the records are committed; before, nobody is shown the offsets. A commit
 //! keeps the member's session.
 //!
+//! In a transaction (TxnOffsetCommit) a producer that names no member may commit to any group, also while it rebalances, and no session
+//! is kept by it. The offsets are [pending](super::pending).
+//!
 //! Topics come with their names; in version 10 whoever calls adds them to the ids.
 
 use std::sync::Arc;
@@ -15,16 +18,18 @@ use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use storage::planted::{Bug, is_planted};
 use uuid::Uuid;
 
-use super::appends::{Change, Completion, Waiter};
+use super::appends::{Change, Completion, InTransaction, Waiter};
 use super::classic::{ClassicGroup, State, heartbeat};
 use super::config::{MAX_NAME_BYTES, MAX_PENDING_APPENDS};
 use super::group_entry::{Kind, names_bytes};
 use super::offsets::{CommittedOffset, topic_bytes};
-use super::runtime::{Now, Response, Runtime, Token};
+use super::runtime::{Effect, Now, Response, Runtime, Token};
 use super::shard::{Shard, are_storable};
+use crate::machine::Enlisted;
 
 /// The version from which on a missing group is said to be missing.
 const GROUP_NOT_FOUND_VERSION: i16 = 9;
+const NEWEST_VERSION: i16 = 10;
 const NO_LEADER_EPOCH: i32 = -1;
 /// OffsetCommit without a retention of its own.
 const DEFAULT_RETENTION: i64 = -1;
@@ -33,8 +38,8 @@ impl Shard {
     /// Handles an OffsetCommit that came in this version of the API.
     pub fn offset_commit(&mut self, token: Token, api_version: i16, request: &OffsetCommitRequest, now: Now) {
         self.runtime.now = now;
-        let (changes, response) = match self.check_commit(api_version, request) {
-            Ok(()) => self.changes(request),
+        let (changes, response) = match self.check_commit(api_version, request, false) {
+            Ok(()) => self.changes(request, false),
             Err(error) => {
                 let response = error_answer(empty_answer(request), error);
                 return self.runtime.respond(token, Response::OffsetCommit(response));
@@ -54,7 +59,39 @@ impl Shard {
         self.group_or_new(&request.group_id).offsets_append = Some(append);
     }
 
-    fn check_commit(&mut self, api_version: i16, request: &OffsetCommitRequest) -> Result<(), ResponseError> {
+    /// Handles a TxnOffsetCommit, which is given, and answered, as an OffsetCommit.
+    pub fn offset_commit_in(&mut self, producer: Enlisted, token: Token, request: &OffsetCommitRequest, now: Now) {
+        self.runtime.now = now;
+        let (changes, response) = match self.check_commit(NEWEST_VERSION, request, true) {
+            Ok(()) => self.changes(request, true),
+            // Producers know one error for a member that is out of date.
+            Err(ResponseError::GroupIdNotFound | ResponseError::StaleMemberEpoch) => {
+                let error = ResponseError::IllegalGeneration;
+                (Vec::new(), error_answer(empty_answer(request), error))
+            }
+            Err(error) => (Vec::new(), error_answer(empty_answer(request), error)),
+        };
+        if changes.is_empty() {
+            return self.runtime.respond(token, Response::OffsetCommit(response));
+        }
+        self.runtime.counters.offset_commits += changes.len() as u64;
+        let records = changes.iter().map(Change::record).collect();
+        let (part, waiter) = (
+            InTransaction::Offsets(producer.id),
+            Waiter::OffsetCommit { token, response },
+        );
+        let id = self.runtime.await_in_transaction(changes, part, waiter);
+        let append = Effect::AppendInTransaction { id, records, producer };
+        self.runtime.effects.push_back(append);
+        self.group_or_new(&request.group_id).offsets_append = Some(id);
+    }
+
+    fn check_commit(
+        &mut self,
+        api_version: i16,
+        request: &OffsetCommitRequest,
+        is_transactional: bool,
+    ) -> Result<(), ResponseError> {
         let names = request.topics.iter().map(|topic| &*topic.name.0);
         if !are_storable(names.chain([&*request.group_id.0])) {
             return Err(ResponseError::InvalidRequest);
@@ -74,14 +111,14 @@ impl Shard {
             return Err(ResponseError::CoordinatorLoadInProgress);
         }
         let Kind::Classic(classic) = &mut group.kind;
-        check_member(classic, request)?;
-        if matches!(classic.state(), State::Stable | State::PreparingRebalance) {
+        check_member(classic, request, is_transactional)?;
+        if !is_transactional && matches!(classic.state(), State::Stable | State::PreparingRebalance) {
             heartbeat::keep_session(classic, &mut self.runtime, &request.member_id);
         }
         Ok(())
     }
 
-    fn changes(&self, request: &OffsetCommitRequest) -> (Vec<Change>, OffsetCommitResponse) {
+    fn changes(&self, request: &OffsetCommitRequest, is_transactional: bool) -> (Vec<Change>, OffsetCommitResponse) {
         let now_ms = self.runtime.now.wall_ms;
         let expire_timestamp_ms = match request.retention_time_ms {
             DEFAULT_RETENTION => None,
@@ -119,7 +156,11 @@ impl Shard {
                 };
                 let additional = known.map_or_else(
                     || topic_bytes(&name) + offset.bytes(),
-                    |group| group.offsets.more_with(&name, partition.partition_index, &offset),
+                    |group| match is_transactional && group.pending.has(&name, partition.partition_index) {
+                        // One that is pending is about to replace the committed one; any further is more.
+                        true => offset.bytes(),
+                        false => group.offsets.more_with(&name, partition.partition_index, &offset),
+                    },
                 );
                 if additional > 0 && !self.runtime.config.offset_memory.has_room(more + additional) {
                     answered.error_code = ResponseError::PolicyViolation.code();
@@ -138,19 +179,23 @@ impl Shard {
     }
 }
 
-fn check_member(group: &ClassicGroup, request: &OffsetCommitRequest) -> Result<(), ResponseError> {
+fn check_member(
+    group: &ClassicGroup,
+    request: &OffsetCommitRequest,
+    is_transactional: bool,
+) -> Result<(), ResponseError> {
     let generation = request.generation_id_or_member_epoch;
     let is_empty = group.state() == State::Empty;
     if generation < 0 && is_empty {
         return Ok(());
     }
     if generation < 0 && request.member_id.is_empty() && request.group_instance_id.is_none() {
-        return Err(ResponseError::UnknownMemberId);
+        return is_transactional.then_some(()).ok_or(ResponseError::UnknownMemberId);
     }
     group.validate_member(&request.member_id, request.group_instance_id.as_deref())?;
     if generation != group.generation {
         Err(ResponseError::IllegalGeneration)
-    } else if group.state() == State::CompletingRebalance {
+    } else if group.state() == State::CompletingRebalance && !is_transactional {
         Err(ResponseError::RebalanceInProgress)
     } else {
         Ok(())

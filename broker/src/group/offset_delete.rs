@@ -112,8 +112,10 @@ pub(crate) fn live_offsets(
     let mut live: BTreeSet<(Arc<str>, i32)> = group
         .offsets
         .iter()
-        .filter(|(topic, ..)| is_wanted(topic))
-        .map(|(topic, partition, _)| (Arc::clone(topic), partition))
+        .map(|(topic, partition, _)| (topic, partition))
+        .chain(group.pending.partitions())
+        .filter(|(topic, _)| is_wanted(topic))
+        .map(|(topic, partition)| (Arc::clone(topic), partition))
         .collect();
     if appends.is_pending(group.offsets_append) {
         for change in appends.changes() {

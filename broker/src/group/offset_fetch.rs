@@ -1,7 +1,8 @@
 //! OffsetFetch, versions 1–10, one group at a time (Kafka: `OffsetMetadataManager.fetchOffsets`, `fetchAllOffsets`).
 //!
 //! Shows what is committed. With `require_stable` the answer waits for the commits under way, so that it cannot miss
-//! one that came before. No group and no offset are no errors: offset −1.
+//! one that came before, and a partition with an offset that is pending in a transaction is UNSTABLE_OFFSET_COMMIT.
+//! No group and no offset are no errors: offset −1.
 //!
 //! Member id and epoch (version 9) matter to consumer groups of KIP-848 only. An offset that was committed for another
 //! topic of the same name, by its id, is not shown.
@@ -44,7 +45,7 @@ impl Shard {
             // The commit has timed out already, and nobody knows how it will end.
             error_answer(request, ResponseError::NotCoordinator)
         } else {
-            self.fetch_offsets(request)
+            self.fetch_offsets(request, require_stable)
         };
         self.runtime.respond(token, Response::OffsetFetch(response));
     }
@@ -81,9 +82,13 @@ impl Shard {
     }
 
     /// The committed offsets.
-    pub(super) fn fetch_offsets(&self, request: &OffsetFetchRequestGroup) -> OffsetFetchResponseGroup {
+    pub(super) fn fetch_offsets(
+        &self,
+        request: &OffsetFetchRequestGroup,
+        require_stable: bool,
+    ) -> OffsetFetchResponseGroup {
         let offsets = self.groups.get(&*request.group_id.0).map(|group| &group.offsets);
-        let topics = match &request.topics {
+        let mut topics: Vec<OffsetFetchResponseTopics> = match &request.topics {
             Some(topics) => topics
                 .iter()
                 .map(|topic| {
@@ -106,6 +111,16 @@ impl Shard {
                 .map(|(name, all)| all_of(name, all))
                 .collect(),
         };
+        let pending = self.groups.get(&*request.group_id.0).map(|group| &group.pending);
+        if let Some(pending) = pending.filter(|pending| require_stable && !pending.is_empty()) {
+            for topic in &mut topics {
+                let partitions = topic.partitions.iter_mut();
+                for unstable in partitions.filter(|it| pending.has(&topic.name, it.partition_index)) {
+                    let error = ResponseError::UnstableOffsetCommit;
+                    *unstable = answer(unstable.partition_index, None).with_error_code(error.code());
+                }
+            }
+        }
         OffsetFetchResponseGroup::default()
             .with_group_id(request.group_id.clone())
             .with_topics(topics)

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::LeaveGroupResponse;
 
-use super::appends::{AppendId, Change, Completion, Waiter};
+use super::appends::{AppendId, Change, Completion, InTransaction, Waiter};
 use super::classic::{ClassicGroup, PendingJoin, static_member, sync};
 use super::deletion;
 use super::errors::{append_error, fetch_error};
@@ -29,7 +29,15 @@ impl Shard {
                 Ok(base_offset) => {
                     let count = append.changes.len();
                     for (record_offset, change) in (base_offset..).zip(append.changes) {
-                        self.apply(change, record_offset);
+                        match append.transaction {
+                            Some(InTransaction::Offsets(producer_id)) => {
+                                self.apply_pending(producer_id, change, record_offset)
+                            }
+                            _ => self.apply(change, record_offset),
+                        }
+                    }
+                    if let Some(InTransaction::End(marker)) = append.transaction {
+                        self.apply_marker(marker, base_offset);
                     }
                     let end = base_offset.saturating_add(i64::try_from(count).unwrap_or(i64::MAX));
                     self.applied = self.applied.max(end);
@@ -93,6 +101,7 @@ impl Shard {
             } => {
                 if let Some(group) = self.groups.get_mut(&group) {
                     self.runtime.counters.offsets -= usize::from(group.offsets.remove(&topic, partition));
+                    group.pending.remove(&topic, partition);
                 }
             }
             Change::Metadata {
@@ -162,7 +171,7 @@ impl Shard {
             }
             Waiter::OffsetFetch { token, request } => {
                 let response = match result {
-                    Ok(()) => self.fetch_offsets(&request),
+                    Ok(()) => self.fetch_offsets(&request, true),
                     Err(error) => offset_fetch::error_answer(&request, fetch_error(error)),
                 };
                 self.runtime.respond(token, Response::OffsetFetch(response));
@@ -174,6 +183,7 @@ impl Shard {
                 };
                 self.runtime.respond(token, Response::LeaveGroup(response));
             }
+            Waiter::Marker(token) => self.runtime.respond(token, Response::Marker(result)),
             Waiter::Deletion(number) => deletion::part_done(&mut self.runtime, number, result.map_err(append_error)),
         }
     }

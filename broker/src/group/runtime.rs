@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::fmt;
 
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use kafka_protocol::messages::{
@@ -12,7 +13,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use super::appends::{AppendId, Appends, Change, Completion, Waiter};
+use super::appends::{AppendId, Appends, Change, Completion, InTransaction, Waiter};
 use super::config::GroupConfig;
 use super::metrics::Counters;
 use super::timers::{Timer, TimerKey, Timers};
@@ -56,6 +57,8 @@ pub enum Response {
     OffsetDelete(OffsetDeleteResponse),
     /// To those groups of a DeleteGroups that this shard was asked to delete.
     DeleteGroups(Vec<DeletableGroupResult>),
+    /// To the marker of a transaction: whether it is committed.
+    Marker(Result<(), ResponseError>),
 }
 
 /// See the module.
@@ -102,6 +105,20 @@ impl Runtime {
         let records = changes.iter().map(Change::record).collect();
         self.appends.push(id, changes, completion, waiters, timer);
         self.effects.push_back(Effect::Append { id, records });
+        id
+    }
+
+    /// Notes an append of a transaction, whose effect the caller gives.
+    pub(crate) fn await_in_transaction(
+        &mut self,
+        changes: Vec<Change>,
+        part: InTransaction,
+        waiter: Waiter,
+    ) -> AppendId {
+        let id = self.appends.next_id();
+        let timer = self.schedule(self.config.offset_commit_timeout_ms, Timer::AppendTimeout(id));
+        self.appends.push(id, changes, Completion::Nothing, vec![waiter], timer);
+        self.appends.get_mut(id).expect("just pushed").transaction = Some(part);
         id
     }
 

@@ -1,6 +1,6 @@
 //! The coordinator of one partition of `__consumer_offsets`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
@@ -21,6 +21,8 @@ use super::timers::Timer;
 #[derive(Debug)]
 pub struct Shard {
     pub(super) groups: BTreeMap<Arc<str>, Group>,
+    /// By producer id: the groups in which it may have pending offsets.
+    pub(super) pending_groups: BTreeMap<i64, BTreeSet<Arc<str>>>,
     pub(super) runtime: Runtime,
     /// The end of the committed records that the state contains.
     pub(super) applied: i64,
@@ -33,6 +35,7 @@ impl Shard {
     pub fn new(config: GroupConfig, uuids: UuidSource) -> Self {
         Self {
             groups: BTreeMap::new(),
+            pending_groups: BTreeMap::new(),
             runtime: Runtime::new(config, uuids),
             applied: 0,
             has_new_times: false,

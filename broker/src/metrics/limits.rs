@@ -57,6 +57,7 @@ limits! {
     MaxMemberMetadataBytes "weir.max.member.metadata.bytes"
     MaxGroupMemoryBytes "weir.max.group.memory.bytes"
     MaxOffsetsBytes "weir.max.offsets.bytes"
+    MaxTransactionMemoryBytes "weir.max.transaction.memory.bytes"
     Answer "fixed.answer"
     RequestFields "fixed.request.fields"
     HeavyBatches "fixed.heavy.batches"

@@ -27,7 +27,7 @@ use super::founding::Told;
 use super::hello::Identity;
 use super::listen::Streams;
 use super::secret::{self, SecretError};
-use super::{clients, dial, files, listen};
+use super::{brokers, clients, dial, files, listen};
 use crate::api::Api;
 use crate::config::{ClusterConfig, HostPort, TransferRates};
 
@@ -116,6 +116,7 @@ pub struct Cluster {
     runtime: Handle,
     /// What is served to clients, whom other nodes' clients are like.
     pub(super) served: clients::Served,
+    pub(super) brokers: brokers::Brokers,
     ending: AtomicBool,
     ended: (Mutex<()>, Condvar),
 }
@@ -169,6 +170,7 @@ impl Cluster {
             transfers: files::Transfers::default(),
             runtime: Handle::current(),
             served: clients::Served::default(),
+            brokers: brokers::Brokers::default(),
             ending: AtomicBool::new(false),
             ended: (Mutex::new(()), Condvar::new()),
             config: config.clone(),

@@ -1,9 +1,10 @@
 //! Connections between the nodes of a cluster.
 //!
 //! Each node dials each other. A connection is either a stream, on which only who dialled sends ([`dial`], [`listen`]), or a call,
-//! a question and its answer ([`call`]), or it has what clients ask ([`clients`]). Who is spoken to is proven by a common secret ([`hello`], [`secret`]).
+//! a question and its answer ([`call`]), or it has what clients ask ([`clients`]), or brokers for their transactions ([`brokers`]). Who is spoken to is proven by a common secret ([`hello`], [`secret`]).
 
 mod between_tables;
+mod brokers;
 mod call;
 mod clients;
 mod cluster;
@@ -14,5 +15,6 @@ mod hello;
 mod listen;
 mod secret;
 
+pub(crate) use brokers::Lane;
 pub use clients::ByCluster;
 pub use cluster::{Cluster, ClusterError, Forwarded, Joined};

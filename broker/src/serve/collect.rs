@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use crate::coordinator::{Coordinators, Service};
 use crate::metrics::{Collector, Kind, TextWriter};
-use node::metadata::topic_name::CONSUMER_OFFSETS_TOPIC;
+use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use node::{Node, Partition};
 use tables::Tables;
 
@@ -182,18 +182,17 @@ impl Collector for NodeCollector {
             "Offset below which a partition's records are committed",
             &|p| p.reader().high_watermark().offset as f64,
         );
-        // A partition whose log is in order is out of service all the same when its groups cannot be loaded.
+        // A partition whose log is in order is out of service all the same when its coordinator cannot load it.
         let damaged = self.node.troubled();
-        let without_groups = self
-            .coordinators
-            .groups
-            .not_serving()
-            .into_iter()
-            .filter(|(index, service)| {
-                let partition = format!("{CONSUMER_OFFSETS_TOPIC}-{index}");
-                matches!(service, Service::Closed(_)) && !damaged.iter().any(|(name, _)| *name == partition)
-            });
-        let out_of_service = damaged.len() + without_groups.count();
+        let closed = |topic: &str, not_serving: Vec<(i32, Service)>| {
+            let is_counted = |index: i32| damaged.iter().any(|(name, _)| *name == format!("{topic}-{index}"));
+            let is_closed =
+                |(index, service): &&(i32, Service)| matches!(service, Service::Closed(_)) && !is_counted(*index);
+            not_serving.iter().filter(is_closed).count()
+        };
+        let out_of_service = damaged.len()
+            + closed(CONSUMER_OFFSETS_TOPIC, self.coordinators.groups.not_serving())
+            + closed(TRANSACTION_STATE_TOPIC, self.coordinators.transactions.not_serving());
         out.family(
             "weir_partitions_out_of_service",
             Kind::Gauge,

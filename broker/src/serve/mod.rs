@@ -43,6 +43,7 @@ use crate::metrics::{Limit, Metrics};
 use crate::peers::{ByCluster, Cluster, ClusterError};
 use crate::settings::{LiveConfig, Observers};
 use node::config::{ConfiguredTopics, metadata_partition};
+use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC, TRANSACTION_STATE_TOPIC};
 use node::{Clock, Node, NodeThreads, OpenNode, StartError, SystemClock, TopicObserver, host_limits, topic_id};
 use reachable::Place;
 use ready_line::ReadyLine;
@@ -272,6 +273,7 @@ async fn serve(
     metrics.register(coordinators.clone());
     metrics.register(context.telemetry.clone());
     tokio::spawn(coordinators.clone().run_timers());
+    tokio::spawn(context.carry_out_orders());
     // Before anybody else writes to them.
     let recovering = tables.clone();
     let _ = tokio::task::spawn_blocking(move || tables::block_on(recovering.recover())).await;
@@ -316,7 +318,11 @@ async fn serve(
     }
     if cluster.is_some() {
         let replicas = config.offsets.topic_replication_factor;
-        let grow = move |node: &Node| node.grow_internal_topics(replicas);
+        let of_transactions = config.transactions.topic_replication_factor;
+        let grow = move |node: &Node| {
+            node.grow_internal_topics(&[CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC], replicas);
+            node.grow_internal_topics(&[TRANSACTION_STATE_TOPIC], of_transactions);
+        };
         tokio::spawn(now_and_then(node.clone(), GROWTH_INTERVAL, ending.subscribe(), grow));
     }
     let scrub = tokio::spawn(scrub(node.clone(), config.clone(), ending.subscribe()));

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use crate::admin_http::{Readiness, ReadinessReport, TroubledPartition};
 use crate::coordinator::{Coordinators, Service};
-use node::metadata::topic_name::CONSUMER_OFFSETS_TOPIC;
+use crate::machine::Machine;
+use crate::{group, transaction};
 use node::{Node, Trouble, TroubleKind};
 
 /// Ready means that every partition without a trouble, the metadata's own included, takes batches, and that the groups of every partition of
@@ -38,7 +39,8 @@ impl Readiness for NodeReadiness {
                 report.waiting_for = Some(format!("{partition} has no leader yet"));
             }
         }
-        add_groups(&mut report, self.coordinators.groups.not_serving());
+        add_coordinators::<group::Shard>(&mut report, self.coordinators.groups.not_serving());
+        add_coordinators::<transaction::Shard>(&mut report, self.coordinators.transactions.not_serving());
         report
     }
 }
@@ -52,20 +54,19 @@ fn word(kind: TroubleKind) -> &'static str {
 }
 
 /// Adds the coordinators that do not serve, by their partition. A partition that has a trouble of its own is named once.
-fn add_groups(report: &mut ReadinessReport, not_serving: Vec<(i32, Service)>) {
+fn add_coordinators<M: Machine>(report: &mut ReadinessReport, not_serving: Vec<(i32, Service)>) {
     for (partition, service) in not_serving {
-        let is_listed =
-            |known: &TroubledPartition| known.topic == CONSUMER_OFFSETS_TOPIC && known.partition == partition;
+        let is_listed = |known: &TroubledPartition| known.topic == M::TOPIC && known.partition == partition;
         match service {
             Service::Serving | Service::Elsewhere => {}
             Service::Loading => {
-                let what = format!("the groups of {CONSUMER_OFFSETS_TOPIC}-{partition} are being loaded");
+                let what = format!("the {} of {}-{partition} are being loaded", M::KEEPS, M::TOPIC);
                 report.waiting_for = Some(what);
             }
             Service::Closed(_) if report.troubled.iter().any(is_listed) => {}
             Service::Closed(reason) => report.troubled.push(TroubledPartition {
                 word: word(TroubleKind::Failed),
-                topic: CONSUMER_OFFSETS_TOPIC.to_owned(),
+                topic: M::TOPIC.to_owned(),
                 partition,
                 reason: reason.to_string(),
             }),

@@ -20,3 +20,4 @@ pub use header::{HeaderError, RequestHeader};
 pub use reader::DecodeError;
 pub use response::{BodyWriter, EncodeError, Part, Response};
 pub use versions::ApiSpec;
+pub use writer::Writer;

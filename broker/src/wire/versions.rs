@@ -42,7 +42,7 @@ const fn api(key: ApiKey, name: &'static str, min: i16, max: i16, flexible_from:
 
 /// How many APIs there are in [`APIS`]. A number of its own: where the length of [`APIS`] stands in a type, rustc 1.95
 /// finds a cycle when it optimises.
-pub const API_COUNT: usize = 52;
+pub const API_COUNT: usize = 57;
 
 /// Every API of this release, ordered by key.
 pub const APIS: [ApiSpec; API_COUNT] = [
@@ -70,6 +70,11 @@ pub const APIS: [ApiSpec; API_COUNT] = [
     // Version 6 is unstable in Kafka 4.3 (two-phase commit).
     api(ApiKey::InitProducerId, "InitProducerId", 0, 5, 2),
     api(ApiKey::OffsetForLeaderEpoch, "OffsetForLeaderEpoch", 2, 4, 4),
+    api(ApiKey::AddPartitionsToTxn, "AddPartitionsToTxn", 0, 5, 3),
+    api(ApiKey::AddOffsetsToTxn, "AddOffsetsToTxn", 0, 4, 3),
+    api(ApiKey::EndTxn, "EndTxn", 0, 5, 3),
+    api(ApiKey::WriteTxnMarkers, "WriteTxnMarkers", 1, 2, 1),
+    api(ApiKey::TxnOffsetCommit, "TxnOffsetCommit", 0, 5, 3),
     api(ApiKey::DescribeAcls, "DescribeAcls", 1, 3, 2),
     api(ApiKey::CreateAcls, "CreateAcls", 1, 3, 2),
     api(ApiKey::DeleteAcls, "DeleteAcls", 1, 3, 2),

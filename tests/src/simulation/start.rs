@@ -130,6 +130,7 @@ impl World {
         let settings = CoordinatorSettings {
             groups,
             max_groups: 1_000,
+            transactions: Default::default(),
             limits: Arc::default(),
         };
         let life = u128::from(self.random.next()) << 64;

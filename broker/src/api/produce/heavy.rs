@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use consensus::{Append, AppendError};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use storage::compression::{Codec, CompressionError};
 use storage::record_batch::{
     BatchError, BatchHeader, ProduceRules, ProducedBatch, TopicCompression, validate_produced,
@@ -118,6 +118,8 @@ fn weight(codec: Codec, len: usize, most: usize) -> usize {
 pub(in crate::api) struct HeavyBatches {
     units: Semaphore,
     is_closed: AtomicBool,
+    /// Held by who appends in his turn, and beside the pool.
+    beside: RwLock<()>,
     queued_bytes: AtomicUsize,
     tails: Mutex<Tails>,
     /// How many connections there are in it, so that others need not look.
@@ -146,6 +148,7 @@ impl Default for HeavyBatches {
         HeavyBatches {
             units: Semaphore::new(POOL_BYTES / UNIT),
             is_closed: AtomicBool::new(false),
+            beside: RwLock::default(),
             queued_bytes: AtomicUsize::new(0),
             tails: Mutex::default(),
             connections: AtomicUsize::new(0),
@@ -181,10 +184,45 @@ impl HeavyBatches {
     pub(super) fn run<W: Send + 'static>(
         self: &Arc<Self>,
         connection: u64,
-        Room(bytes): Room,
+        room: Room,
         weight: Option<usize>,
         work: W,
         step: fn(&mut W, Place) -> Option<usize>,
+    ) -> oneshot::Receiver<W> {
+        let pool = self.clone();
+        self.in_turn(connection, room, async move { pool.finish(weight, work, step).await })
+    }
+
+    /// The same for work that has to wait for something else first, in its turn. It needs the pool only for a heavy batch.
+    pub(super) fn run_prepared<W: Send + 'static>(
+        self: &Arc<Self>,
+        connection: u64,
+        room: Room,
+        prepared: impl Future<Output = W> + Send + 'static,
+        step: fn(&mut W, Place) -> Option<usize>,
+    ) -> oneshot::Receiver<W> {
+        let pool = self.clone();
+        self.in_turn(connection, room, async move {
+            let mut work = prepared.await;
+            let weight = {
+                let _beside = pool.beside.read();
+                if pool.is_closed.load(Ordering::SeqCst) {
+                    return Ok(None);
+                }
+                step(&mut work, Place::Connection)
+            };
+            match weight {
+                None => Ok(Some(work)),
+                weight => pool.finish(weight, work, step).await,
+            }
+        })
+    }
+
+    fn in_turn<W: Send + 'static>(
+        self: &Arc<Self>,
+        connection: u64,
+        Room(bytes): Room,
+        finished: impl Future<Output = Result<Option<W>, JoinError>> + Send + 'static,
     ) -> oneshot::Receiver<W> {
         let (tell, told) = oneshot::channel();
         let (done, is_done) = oneshot::channel::<()>();
@@ -195,7 +233,7 @@ impl HeavyBatches {
                 // It closes without a value.
                 let _ = before.await;
             }
-            let result = pool.finish(weight, work, step).await;
+            let result = finished.await;
             pool.leave(connection, number, bytes);
             drop(done);
             match result {
@@ -237,7 +275,7 @@ impl HeavyBatches {
     pub(in crate::api) async fn close(&self) {
         self.is_closed.store(true, Ordering::SeqCst);
         let all = self.units.acquire_many((POOL_BYTES / UNIT) as u32).await;
-        drop(all);
+        drop((all, self.beside.write()));
     }
 
     fn queue(&self, connection: u64, done: oneshot::Receiver<()>) -> (Option<oneshot::Receiver<()>>, u64) {

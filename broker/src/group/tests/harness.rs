@@ -90,6 +90,9 @@ impl Harness {
                     let before = self.answers.insert(token, response);
                     assert!(before.is_none(), "{token:?} was answered twice");
                 }
+                Effect::AppendInTransaction { .. } | Effect::AppendMarker { .. } => {
+                    unreachable!("nobody is in a transaction")
+                }
                 Effect::Append { id, records } => {
                     self.appends.push((id, records));
                     if self.commits_at_once {

@@ -98,6 +98,9 @@ impl World {
     fn run(&mut self) {
         while let Some(effect) = self.shard.poll_effect() {
             match effect {
+                Effect::AppendInTransaction { .. } | Effect::AppendMarker { .. } => {
+                    unreachable!("nobody is in a transaction")
+                }
                 Effect::Append { id, records } => self.pending.push((id, records)),
                 Effect::Respond { token, response } => {
                     assert!(self.waiting.remove(&token), "{token:?} was not waiting");

@@ -2,10 +2,11 @@ use kafka_protocol::messages::FindCoordinatorRequest;
 use storage::compression::Codec;
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 
-use super::{NodeReadiness, add_groups};
+use super::{NodeReadiness, add_coordinators};
 use crate::admin_http::{Readiness, ReadinessReport};
 use crate::api::test_node::{TestNode, text};
 use crate::coordinator::Service;
+use crate::group;
 
 const PROPERTIES: &[(&str, &str)] = &[("offsets.topic.num.partitions", "1")];
 
@@ -59,8 +60,8 @@ async fn groups_that_cannot_be_loaded_are_listed() {
 fn groups_that_are_being_loaded_are_waited_for() {
     let mut report = ReadinessReport::default();
     let lost = Service::Closed("it is damaged".into());
-    add_groups(&mut report, vec![(3, lost.clone()), (4, Service::Loading)]);
-    add_groups(&mut report, vec![(3, lost)]);
+    add_coordinators::<group::Shard>(&mut report, vec![(3, lost.clone()), (4, Service::Loading)]);
+    add_coordinators::<group::Shard>(&mut report, vec![(3, lost)]);
     assert_eq!(
         report.to_string(),
         "not ready: the groups of __consumer_offsets-4 are being loaded\n\

@@ -152,7 +152,7 @@ reasons! {
     Retired = "retired", "removed in Kafka 4 or before";
     Startup = "startup", "start-up is not limited in time";
     Threads = "threads", "threads are sized by the processors there are";
-    Transactions = "transactions", "transactions are not served";
+    Transactions = "transactions", "the transaction coordinator has a timer for each id, and nothing to tune";
     Unknown = "unknown", "unknown to Weir and to Kafka 4";
     Unstable = "unstable", "only stable versions are served";
     ZooKeeper = "zookeeper", "there is no ZooKeeper, the node keeps the metadata itself";

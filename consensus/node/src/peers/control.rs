@@ -94,10 +94,10 @@ impl Node {
     }
 
     /// As the controller: see [`grow_internal_topics`].
-    pub fn grow_internal_topics(&self, replicas: i16) {
+    pub fn grow_internal_topics(&self, names: &[&str], replicas: i16) {
         if self.is_controller() {
             self.decide("giving internal topics their replicas", |image| {
-                grow_internal_topics(image, replicas)
+                grow_internal_topics(image, names, replicas)
             });
         }
     }

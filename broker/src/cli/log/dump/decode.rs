@@ -3,6 +3,8 @@
 use bytes::Bytes;
 
 use crate::group::records::{GroupMetadata, Key, read_key, read_offset_value};
+use crate::machine::RecordError;
+use crate::transaction::record;
 use node::metadata::record::Record as MetadataRecord;
 
 /// Which topic a log is of, as far as its records can be decoded.
@@ -10,6 +12,8 @@ use node::metadata::record::Record as MetadataRecord;
 pub(super) enum Schema {
     /// `__consumer_offsets`.
     Groups,
+    /// `__transaction_state`.
+    Transactions,
     /// `__cluster_metadata`.
     Metadata,
 }
@@ -19,6 +23,7 @@ impl Schema {
     pub(super) fn of(partition: &str) -> Option<Self> {
         match partition.rsplit_once('-') {
             Some(("__consumer_offsets", _)) => Some(Schema::Groups),
+            Some(("__transaction_state", _)) => Some(Schema::Transactions),
             Some(("__cluster_metadata", _)) => Some(Schema::Metadata),
             _ => None,
         }
@@ -28,6 +33,9 @@ impl Schema {
     pub(super) fn decode(self, offset: i64, key: Option<&Bytes>, value: Option<&Bytes>) -> String {
         match self {
             Schema::Groups => group(offset, key, value),
+            Schema::Transactions => {
+                transaction(key, value).unwrap_or_else(|problem| format!("(not readable: {problem})"))
+            }
             Schema::Metadata => match value.map(|value| MetadataRecord::decode(value)) {
                 None => "nothing".to_owned(),
                 Some(Ok(record)) => format!("{record:?}"),
@@ -35,6 +43,26 @@ impl Schema {
             },
         }
     }
+}
+
+fn transaction(key: Option<&Bytes>, value: Option<&Bytes>) -> Result<String, RecordError> {
+    let Some(id) = record::read_key(key.map_or(&[], |key| key))? else {
+        return Ok("a record of a kind that is not decoded".to_owned());
+    };
+    let Some(stored) = value.map(|value| record::read_value(value)).transpose()?.flatten() else {
+        return Ok(format!("transactional id {id}: expired"));
+    };
+    let partitions = stored
+        .partitions
+        .iter()
+        .map(|(topic, index)| format!(", {topic}-{index}"));
+    Ok(format!(
+        "transactional id {id}: {}, producer {} epoch {}{}",
+        stored.status.name(),
+        stored.producer.id,
+        stored.producer.epoch,
+        partitions.collect::<String>()
+    ))
 }
 
 fn group(offset: i64, key: Option<&Bytes>, value: Option<&Bytes>) -> String {

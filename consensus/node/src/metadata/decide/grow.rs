@@ -7,16 +7,13 @@ use super::reassign;
 use crate::metadata::Decision;
 use crate::metadata::image::{Image, Topic};
 use crate::metadata::record::Record;
-use crate::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC};
 
-/// Gives so many replicas to the partitions of internal topics that were made with fewer, as soon as so many brokers run. One that
+/// Gives so many replicas to the partitions of these internal topics that were made with fewer, as soon as so many brokers run. One that
 /// somebody has moved stays as he wanted it.
-pub fn grow_internal_topics(image: &Image, replicas: i16) -> Decision<()> {
+pub fn grow_internal_topics(image: &Image, names: &[&str], replicas: i16) -> Decision<()> {
     let running = image.brokers().filter(|it| !it.fenced && !image.is_cordoned(it.id));
     let has_brokers = running.count() >= replicas as usize;
-    let topics = [CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC]
-        .into_iter()
-        .filter(|_| has_brokers);
+    let topics = names.iter().filter(|_| has_brokers);
     let topics = topics.filter_map(|name| image.topic(name));
     Decision {
         records: topics.flat_map(|topic| grow(image, topic, replicas)).collect(),

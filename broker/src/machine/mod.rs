@@ -3,10 +3,14 @@
 //! A machine is pure: requests, the results of its appends, and the time go in; [`Effect`]s and orders come out, to be polled until there
 //! are none. It never waits, never looks at a clock, and the same calls always give the same effects.
 
+pub mod checkpoint;
+
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
+use storage::record_batch::{Admitted, Marker};
 
-use crate::group::{CheckpointError, RecordError};
+pub use crate::group::RecordError;
+use checkpoint::CheckpointError;
 
 /// The time of a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -43,6 +47,35 @@ pub enum Effect<R> {
         /// The records of the batch.
         records: Vec<(Bytes, Option<Bytes>)>,
     },
+    /// The same as a part of a producer's transaction.
+    AppendInTransaction {
+        /// Names the append in its result.
+        id: AppendId,
+        /// The records of the batch.
+        records: Vec<(Bytes, Option<Bytes>)>,
+        /// Whose they are.
+        producer: Enlisted,
+    },
+    /// The same for the marker that ends such a transaction.
+    AppendMarker {
+        /// Names the append in its result.
+        id: AppendId,
+        /// The marker.
+        marker: Marker,
+        /// Whether its epoch is above that of the transaction.
+        bumps_epoch: bool,
+    },
+}
+
+/// A producer whose transaction has the machine's partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Enlisted {
+    /// Its id.
+    pub id: i64,
+    /// Its epoch.
+    pub epoch: i16,
+    /// Who says so.
+    pub admitted: Admitted,
 }
 
 /// The state of one partition of an internal topic.
@@ -85,11 +118,20 @@ pub trait Machine: Send + 'static {
     /// The offset from which on the log's records are not in the state yet.
     fn applied_offset(&self) -> i64;
 
-    /// Replays one committed record of the log.
+    /// Replays one committed record of the log; `producer_id` is there where it is part of a transaction.
     ///
     /// # Errors
     /// The record is of a known kind but damaged; the state is as before.
-    fn load_record(&mut self, key: &[u8], value: Option<&[u8]>, offset: i64) -> Result<(), RecordError>;
+    fn load_record(
+        &mut self,
+        key: &[u8],
+        value: Option<&[u8]>,
+        offset: i64,
+        producer_id: Option<i64>,
+    ) -> Result<(), RecordError>;
+
+    /// Replays the end of a transaction.
+    fn load_marker(&mut self, marker: Marker, offset: i64);
 
     /// Every committed record has been replayed.
     fn load_finished(&mut self, now: Now);

@@ -1,0 +1,111 @@
+//! Writes markers into the partitions that this node leads.
+//!
+//! Invariant: a marker is said to be written when it is committed and, whatever `write.caching` says, synced here. Its coordinator
+//! forgets the transaction then: were the marker lost, nobody would write it again.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use consensus::{BatchEnd, Durability};
+use futures_util::future::join_all;
+use kafka_protocol::ResponseError;
+use storage::record_batch::Marker;
+
+use crate::api::Context;
+use crate::coordinator::Answer;
+use crate::error_codes::{of_append, unless_deleted};
+use crate::group::Response;
+use crate::transaction::Partitions;
+use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, is_internal_topic};
+use node::{Commit, Committed, Located, Partition, TopicKey};
+
+/// So long a marker may take.
+const WRITTEN_WITHIN: Duration = Duration::from_secs(5);
+/// Between two looks at one that is committed before it is synced.
+const SYNC_PAUSE: Duration = Duration::from_millis(1);
+
+/// A marker that is appended.
+enum UnderWay {
+    Records(Commit, BatchEnd),
+    /// The groups' coordinator has pending offsets to end with it.
+    Offsets(Answer),
+}
+
+/// Appends a marker to each partition at once; their results come later, in the same order.
+pub(super) fn write(
+    context: &Context,
+    (marker, bumps_epoch): (Marker, bool),
+    partitions: &Partitions,
+) -> impl Future<Output = Vec<Result<(), ResponseError>>> + use<> {
+    let append = |(topic, index): &(Arc<str>, i32)| append(context, (marker, bumps_epoch), topic, *index);
+    let appended: Vec<_> = partitions.iter().map(append).collect();
+    join_all(appended.into_iter().map(|appended| async move {
+        let written = tokio::time::timeout(WRITTEN_WITHIN, written(appended?)).await;
+        written.unwrap_or(Err(ResponseError::RequestTimedOut))
+    }))
+}
+
+fn append(
+    context: &Context,
+    (marker, bumps_epoch): (Marker, bool),
+    topic: &str,
+    index: i32,
+) -> Result<UnderWay, ResponseError> {
+    let locator = context.node.locator();
+    let Located::Here(partition) = locator.find(TopicKey::Name(topic), index) else {
+        return Err(ResponseError::UnknownTopicOrPartition);
+    };
+    if topic == CONSUMER_OFFSETS_TOPIC {
+        let coordinator = context.coordinators.groups.of_partition(index);
+        let answer = coordinator.and_then(|coordinator| {
+            let written = coordinator.call(|shard, token, now| shard.write_marker(token, marker, bumps_epoch, now));
+            written.ok()
+        });
+        return answer.map(UnderWay::Offsets).ok_or(ResponseError::NotLeaderOrFollower);
+    }
+    if is_internal_topic(topic) {
+        return Err(ResponseError::InvalidTopicException);
+    }
+    if partition.leader_epoch().is_some() && partition.lacks_replicas() {
+        return Err(ResponseError::NotEnoughReplicas);
+    }
+    match context.node.append_marker(partition, marker, bumps_epoch) {
+        Ok(appended) => Ok(UnderWay::Records(
+            Commit::new(partition.clone(), appended.end()),
+            appended.end(),
+        )),
+        Err(error) => Err(unless_deleted(of_append(&error), &context.node, partition.id.topic_id)),
+    }
+}
+
+async fn written(marker: UnderWay) -> Result<(), ResponseError> {
+    match marker {
+        UnderWay::Records(commit, end) => {
+            let partition = commit.partition().clone();
+            match commit.done().await {
+                Committed::Yes => synced(&partition, end).await,
+                Committed::Never => Err(ResponseError::KafkaStorageError),
+                Committed::Overruled => Err(ResponseError::NotLeaderOrFollower),
+                Committed::Unknown => Err(ResponseError::RequestTimedOut),
+            }
+        }
+        UnderWay::Offsets(answer) => match answer.await {
+            Ok(Response::Marker(Err(ResponseError::NotCoordinator | ResponseError::CoordinatorLoadInProgress)))
+            | Err(_) => Err(ResponseError::NotLeaderOrFollower),
+            Ok(Response::Marker(result)) => result,
+            Ok(other) => unreachable!("a marker is not answered by {other:?}"),
+        },
+    }
+}
+
+async fn synced(partition: &Arc<Partition>, end: BatchEnd) -> Result<(), ResponseError> {
+    let caches = partition.settings().durability != Durability::Synced;
+    while caches && !partition.is_synced_to(end.offset) {
+        if partition.leader_epoch() != Some(end.epoch) {
+            return Err(ResponseError::NotLeaderOrFollower);
+        }
+        partition.sync_soon();
+        tokio::time::sleep(SYNC_PAUSE).await;
+    }
+    Ok(())
+}

@@ -1,0 +1,111 @@
+//! A machine's committed state as one piece of bytes, so that a start replays only what came after it.
+//!
+//! ```text
+//! "WGCP" · version u16 1 · applied offset i64 · record count u64
+//! records: record offset i64 · key length u32 · key · value length u32 · value
+//! CRC32C u32 of all the above
+//! ```
+//!
+//! The records are those of the log: what a perfect compaction would leave. All numbers are big-endian. Anything that is not exactly this
+//! is refused, and the whole log is replayed instead.
+
+use bytes::BufMut;
+use thiserror::Error;
+
+use super::RecordError;
+use crate::group::records::Reader;
+
+const MAGIC: &[u8; 4] = b"WGCP";
+const VERSION: i16 = 1;
+/// Where the count of records stands.
+const COUNT_AT: usize = 14;
+const CRC_BYTES: usize = 4;
+
+/// Why a checkpoint cannot be used.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
+pub enum CheckpointError {
+    /// The checksum does not fit the bytes.
+    #[error("checkpoint checksum is {found:#010x}, expected {expected:#010x}")]
+    Checksum {
+        /// What the bytes say.
+        found: u32,
+        /// What the bytes give.
+        expected: u32,
+    },
+    /// Too short, or not a checkpoint.
+    #[error("not a coordinator's checkpoint")]
+    NotACheckpoint,
+    /// Written by another version of this program.
+    #[error("checkpoint version {0} is not known")]
+    Version(i16),
+    /// A record in it cannot be read.
+    #[error(transparent)]
+    Record(#[from] RecordError),
+}
+
+/// A checkpoint that is being made.
+#[derive(Debug)]
+pub(crate) struct Writer {
+    bytes: Vec<u8>,
+    count: u64,
+}
+
+impl Writer {
+    /// Of the state as of this offset.
+    pub(crate) fn new(applied: i64) -> Self {
+        let mut bytes = Vec::new();
+        bytes.put_slice(MAGIC);
+        bytes.put_i16(VERSION);
+        bytes.put_i64(applied);
+        bytes.put_u64(0);
+        Writer { bytes, count: 0 }
+    }
+
+    /// Adds a record; its offset is −1 where that does not matter.
+    pub(crate) fn put(&mut self, record_offset: i64, key: &[u8], value: &[u8]) {
+        self.count += 1;
+        self.bytes.put_i64(record_offset);
+        for part in [key, value] {
+            let length = u32::try_from(part.len()).expect("a record is smaller than a frame");
+            self.bytes.put_u32(length);
+            self.bytes.put_slice(part);
+        }
+    }
+
+    pub(crate) fn finish(self) -> Vec<u8> {
+        let Writer { mut bytes, count } = self;
+        bytes[COUNT_AT..COUNT_AT + size_of::<u64>()].copy_from_slice(&count.to_be_bytes());
+        bytes.put_u32(crc32c::crc32c(&bytes));
+        bytes
+    }
+}
+
+/// Gives each record of a checkpoint to `replay`, with its offset, and returns the applied offset.
+pub(crate) fn read(
+    checkpoint: &[u8],
+    mut replay: impl FnMut(i64, &[u8], &[u8]) -> Result<(), RecordError>,
+) -> Result<i64, CheckpointError> {
+    let (body, crc) = checkpoint
+        .split_last_chunk::<CRC_BYTES>()
+        .ok_or(CheckpointError::NotACheckpoint)?;
+    let mut reader = Reader::new(body);
+    if reader.take("magic", MAGIC.len())? != MAGIC {
+        return Err(CheckpointError::NotACheckpoint);
+    }
+    let (found, expected) = (u32::from_be_bytes(*crc), crc32c::crc32c(body));
+    if found != expected {
+        return Err(CheckpointError::Checksum { found, expected });
+    }
+    let version = reader.int16("version")?;
+    if version != VERSION {
+        return Err(CheckpointError::Version(version));
+    }
+    let applied = reader.int64("applied offset")?;
+    for _ in 0..reader.int64("record count")? {
+        let record_offset = reader.int64("record offset")?;
+        let key = reader.bytes("key")?;
+        let value = reader.bytes("value")?;
+        replay(record_offset, key, value)?;
+    }
+    Ok(applied)
+}

@@ -1,0 +1,125 @@
+//! A shard's beginning and end, and all else that the coordinators' shell asks of it.
+//!
+//! A checkpoint has the groups' form, with the last record of each id.
+
+use kafka_protocol::ResponseError;
+use storage::record_batch::Marker;
+
+use super::entry::Busy;
+use super::record;
+use super::shard::{Order, Reply, Shard};
+use crate::machine::checkpoint::{self, CheckpointError};
+use crate::machine::{AppendId, Effect, Machine, Now, RecordError};
+use node::metadata::topic_name::TRANSACTION_STATE_TOPIC;
+
+impl Shard {
+    fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), RecordError> {
+        let Some(id) = record::read_key(key)? else {
+            return Ok(());
+        };
+        match value.map(record::read_value).transpose()?.flatten() {
+            Some(stored) => self.entries.entry(id.into()).or_default().stored = Some(stored),
+            None => _ = self.entries.remove(id),
+        }
+        Ok(())
+    }
+}
+
+impl Machine for Shard {
+    const TOPIC: &'static str = TRANSACTION_STATE_TOPIC;
+    const KEEPS: &'static str = "transactions";
+
+    type Response = Reply;
+    type Order = Order;
+
+    fn poll_effect(&mut self) -> Option<Effect<Reply>> {
+        self.runtime.effects.pop_front()
+    }
+
+    fn poll_order(&mut self) -> Option<Order> {
+        self.runtime.orders.pop_front()
+    }
+
+    fn next_deadline(&self) -> Option<u64> {
+        self.timers.first().map(|(at, _)| *at)
+    }
+
+    fn tick(&mut self, now: Now) {
+        let due = self.timers.iter().take_while(|(at, _)| *at <= now.monotonic_ms);
+        for id in due.map(|(_, id)| id.clone()).collect::<Vec<_>>() {
+            self.change(&id, now, |_, _| {});
+        }
+    }
+
+    fn appended(&mut self, id: AppendId, result: Result<i64, ResponseError>, now: Now) {
+        self.take_result(id, result, now);
+    }
+
+    fn is_urgent(&self, id: AppendId) -> bool {
+        matches!(self.runtime.appends.get(&id), Some(Some(_)))
+    }
+
+    fn weight(&self) -> usize {
+        self.bytes
+    }
+
+    fn applied_offset(&self) -> i64 {
+        self.applied
+    }
+
+    fn load_record(
+        &mut self,
+        key: &[u8],
+        value: Option<&[u8]>,
+        offset: i64,
+        _: Option<i64>,
+    ) -> Result<(), RecordError> {
+        if offset >= self.applied {
+            self.replay(key, value)?;
+            self.applied = offset.saturating_add(1);
+        }
+        Ok(())
+    }
+
+    /// Nobody writes in a transaction here.
+    fn load_marker(&mut self, _: Marker, _: i64) {}
+
+    /// What is decided gets its markers, and what is open its time-out.
+    fn load_finished(&mut self, now: Now) {
+        for id in self.entries.keys().cloned().collect::<Vec<_>>() {
+            self.change(&id, now, |entry, runtime| entry.resume(&runtime.config, now));
+        }
+    }
+
+    fn unload(&mut self, _: Now) {
+        for mut entry in std::mem::take(&mut self.entries).into_values() {
+            if let Some(Busy::Writing { token: Some(token), .. }) = entry.busy {
+                self.runtime.refuse(token, ResponseError::NotCoordinator);
+            }
+            self.runtime.failed(&mut entry, ResponseError::NotCoordinator);
+        }
+        self.timers.clear();
+        self.runtime.appends.clear();
+        self.runtime.orders.clear();
+        (self.bytes, self.applied) = (0, 0);
+    }
+
+    fn checkpoint(&self) -> Vec<u8> {
+        let mut checkpoint = checkpoint::Writer::new(self.applied);
+        for (id, stored) in self.all() {
+            checkpoint.put(-1, &record::key(id), &record::value(stored));
+        }
+        checkpoint.finish()
+    }
+
+    fn restore(&mut self, bytes: &[u8]) -> Result<i64, CheckpointError> {
+        let restored = checkpoint::read(bytes, |_, key, value| self.replay(key, Some(value)));
+        self.applied = restored.inspect_err(|_| self.entries.clear())?;
+        restored
+    }
+
+    /// Its deadlines are on the monotonic clock.
+    fn take_new_times(&mut self, _: Now) -> bool {
+        false
+    }
+}
