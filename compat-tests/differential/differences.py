@@ -59,7 +59,6 @@ ACCEPTED: list[Accepted] = [
         24: "AddPartitionsToTxn", 25: "AddOffsetsToTxn", 26: "EndTxn", 27: "WriteTxnMarkers", 28: "TxnOffsetCommit"}),
     *_unserved("security comes later", {51: "AlterUserScramCredentials"}),
     *_unserved("quotas come later", {49: "AlterClientQuotas"}),
-    *_unserved("the consumer protocol of KIP-848 comes later", {68: "ConsumerGroupHeartbeat", 69: "ConsumerGroupDescribe"}),
     *_unserved("share groups come later", {
         76: "ShareGroupHeartbeat", 77: "ShareGroupDescribe", 78: "ShareFetch", 79: "ShareAcknowledge",
         83: "InitializeShareGroupState", 84: "ReadShareGroupState", 85: "WriteShareGroupState", 86: "DeleteShareGroupState",
@@ -72,7 +71,6 @@ ACCEPTED: list[Accepted] = [
     Accepted("Features", "*", "ApiVersions", "FinalizedFeatures[=*]", "Weir names a feature when it serves it", weir=ABSENT),
     Accepted("Features", "*", "ApiVersions", "SupportedFeatures[=metadata.version].MinVersion",
              "Weir has no metadata of older formats to read"),
-    Accepted("Features", "features.group_version[same]", "UpdateFeatures", "*", "Weir names a feature when it serves it"),
     Accepted("Produce", "batch.bytes_after_compressed[zstd]", "Produce", "Responses[].PartitionResponses[].ErrorCode",
              "Kafka fails on bytes that do not decompress", kafka=-1, weir=87),
     Accepted("Configs of Weir's own", "*", "CreateTopics", "Topics[].Configs[=write.caching]",
@@ -124,6 +122,11 @@ ACCEPTED: list[Accepted] = [
              weir="(text)", sometimes=True),
     Accepted("Groups", "group_members.first_has_nothing[no_*]", "DescribeGroups", "Groups[].*",
              "in Weir a member that is refused leaves no empty group behind"),
+    Accepted("Groups", "*", "ConsumerGroupHeartbeat", "HeartbeatIntervalMs",
+             "Weir asks a member that has just joined, or waits for partitions, to come back sooner "
+             "(`weir.group.settling.heartbeat.interval.ms`)", weir=500),
+    Accepted("Groups", "consumer_state.looks[*]", "OffsetFetch", "Groups[].ErrorCode",
+             "Kafka fails on a member epoch without a member id", kafka=-1, weir=25),
     Accepted("Groups", "coordinator.kind[*]", "FindCoordinator", "Coordinators[].ErrorMessage", SAYS_WHY,
              kafka="", weir="(text)"),
     Accepted("Groups", "group_members.rebalance_timeouts[*]", "SyncGroup", "*",
@@ -212,7 +215,7 @@ def _table(entries: list[Accepted]) -> list[str]:
 
 # What the last part of a field's name says, for people.
 _WORDS = {"ErrorCode": "error code", "ErrorMessage": "error message", "ConfigSource": "source", "PartitionSize": "size",
-          "LastTimestamp": "time of the last batch", "MinVersion": "lowest version", "LogStartOffset": "log start offset", "ReadOnly": "whether it needs a restart"}
+          "HeartbeatIntervalMs": "heartbeat interval", "LastTimestamp": "time of the last batch", "MinVersion": "lowest version", "LogStartOffset": "log start offset", "ReadOnly": "whether it needs a restart"}
 
 
 def _what(entry: Accepted) -> str:

@@ -48,7 +48,9 @@ UNORDERED = {("JoinGroup", "Members"), ("DescribeGroups", "Members"), ("Describe
              ("OffsetFetch", "Partitions"), ("CreateTopics", "Topics"), ("DeleteTopics", "Responses"), ("CreatePartitions", "Results"),
              ("IncrementalAlterConfigs", "Responses"), ("AlterConfigs", "Responses"), ("DescribeConfigs", "Results"),
              ("DeleteGroups", "Results"), ("AlterReplicaLogDirs", "Partitions"), ("DescribeUserScramCredentials", "Results"),
-             ("ListTransactions", "UnknownStateFilters"), ("GetTelemetrySubscriptions", "RequestedMetrics")}
+             ("ListTransactions", "UnknownStateFilters"), ("GetTelemetrySubscriptions", "RequestedMetrics"),
+             ("ConsumerGroupHeartbeat", "TopicPartitions"), ("ConsumerGroupHeartbeat", "Partitions"),
+             *(("ConsumerGroupDescribe", field) for field in ("Groups", "Members", "SubscribedTopicNames", "TopicPartitions", "Partitions"))}
 
 # API and field of lists that are compared by key: the field that is their key.
 KEYED = {("ApiVersions", "ApiKeys"): "ApiKey", ("ApiVersions", "SupportedFeatures"): "Name",

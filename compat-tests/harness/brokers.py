@@ -65,6 +65,7 @@ PROFILES = {
         "delete.topic.enable": "false",
         "group.initial.rebalance.delay.ms": "0",
         "group.max.size": "3",
+        "group.consumer.max.size": "2",
         "log.retention.ms": "-1",
         "offsets.retention.check.interval.ms": "300",
         "max.incremental.fetch.session.cache.slots": "0",

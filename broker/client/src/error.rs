@@ -30,6 +30,8 @@ impl ErrorCode {
     pub const NOT_COORDINATOR: Self = Self(16);
     /// A member that the group does not have.
     pub const UNKNOWN_MEMBER_ID: Self = Self(25);
+    /// What was asked for is not served, or is switched off.
+    pub const UNSUPPORTED_VERSION: Self = Self(35);
     /// A name that is taken.
     pub const TOPIC_ALREADY_EXISTS: Self = Self(36);
     /// The broker cannot read or write the partition's log.

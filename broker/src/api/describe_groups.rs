@@ -19,7 +19,7 @@ const AUTHORIZED_OPERATIONS_VERSION: i16 = 3;
 const ERROR_MESSAGE_VERSION: i16 = 6;
 /// Without an authorizer everybody may do all that Kafka knows of a group: read, delete, describe, and describe and alter
 /// its configuration, each a bit at its number in `AclOperation`.
-const OPERATIONS_ON_GROUP: i32 = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11;
+pub(super) const OPERATIONS_ON_GROUP: i32 = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: DescribeGroupsRequest = match request.decode() {

@@ -13,6 +13,8 @@ mod alter_replica_log_dirs;
 mod answer_budget;
 mod api_versions;
 mod changes;
+mod consumer_group_describe;
+mod consumer_group_heartbeat;
 mod create_partitions;
 mod create_topics;
 mod delete_groups;
@@ -160,6 +162,8 @@ const HANDLERS: &[(ApiKey, Handler)] = &[
         transactions::describe_transactions::handle,
     ),
     (ApiKey::ListTransactions, transactions::list_transactions::handle),
+    (ApiKey::ConsumerGroupHeartbeat, consumer_group_heartbeat::handle),
+    (ApiKey::ConsumerGroupDescribe, consumer_group_describe::handle),
     (ApiKey::GetTelemetrySubscriptions, get_telemetry_subscriptions::handle),
     (ApiKey::PushTelemetry, push_telemetry::handle),
     (ApiKey::ListConfigResources, list_config_resources::handle),
@@ -190,6 +194,8 @@ pub struct Context {
     producer_ids: ProducerIds,
     /// One push of metrics is read at a time.
     telemetry_turns: Semaphore,
+    /// So many groups' regular expressions are matched against the topics at a time.
+    lookup_turns: Semaphore,
     heavy_batches: Arc<HeavyBatches>,
 }
 
@@ -211,6 +217,7 @@ impl Context {
             coordinators: Arc::new(coordinators),
             telemetry: Arc::new(ClientTelemetry::new(limits.clone())),
             telemetry_turns: Semaphore::new(1),
+            lookup_turns: Semaphore::new(2),
             limits,
             loggers: Loggers::default(),
             cluster: None,

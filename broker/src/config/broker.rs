@@ -12,6 +12,7 @@ use super::settings::{Origin, Settings};
 use super::topic::{TopicConfig, TopicKind};
 use super::{ConfigError, InvalidValue};
 use super::{NodeConfig, hidden, lone_node, node_id};
+use crate::group::ConsumerConfig;
 use crate::transaction::TransactionConfig;
 use node::metadata::image::Overrides;
 
@@ -139,6 +140,8 @@ pub struct GroupsConfig {
     pub max_session_timeout_ms: i32,
     pub initial_rebalance_delay_ms: i32,
     pub max_size: usize,
+    /// `group.consumer.*`.
+    pub consumer: ConsumerConfig,
     /// `weir.max.groups`.
     pub max_groups: usize,
     /// `weir.max.member.metadata.bytes`.
@@ -241,6 +244,7 @@ impl BrokerConfig {
                 max_session_timeout_ms: settings.int("group.max.session.timeout.ms"),
                 initial_rebalance_delay_ms: settings.int("group.initial.rebalance.delay.ms"),
                 max_size: settings.count("group.max.size"),
+                consumer: super::consumer_groups::read(&settings, node_id)?,
                 max_groups: settings.count("weir.max.groups"),
                 max_member_metadata_bytes: settings.count("weir.max.member.metadata.bytes"),
                 max_offsets_bytes: settings.count("weir.max.offsets.bytes"),

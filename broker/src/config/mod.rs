@@ -10,6 +10,7 @@ pub mod broker;
 mod change;
 pub mod client_metrics;
 mod cluster;
+mod consumer_groups;
 pub mod describe;
 pub mod environment;
 pub mod group;

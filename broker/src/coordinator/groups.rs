@@ -1,12 +1,19 @@
 //! What only the groups' coordinators need of their shell.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 
 use kafka_protocol::ResponseError;
 
 use super::{Answer, Coordinator, Coordinators};
-use crate::group::{Now, Shard, Token};
+use crate::group::{Lookup, MetadataSource, Now, Shard, Token};
+use node::Node;
+
+/// The metadata as a node has it, for as long as there is the node.
+pub(super) fn metadata_of(node: &Weak<Node>) -> MetadataSource {
+    let node = node.clone();
+    Box::new(move || node.upgrade().map(|node| Arc::clone(&node.image())))
+}
 
 impl Coordinator {
     /// As [`Coordinator::call`], for a request that may make the group.
@@ -22,6 +29,12 @@ impl Coordinator {
         let has_room =
             |shard: &Shard| kind.weight.load(Ordering::Relaxed) < kind.max_weight || shard.has_group(group_id);
         self.call_admitted(has_room, handle)
+    }
+
+    /// Runs a lookup of its shard, without the lock, and gives that the result. It may take long: not for an I/O thread.
+    pub fn look_up(&self, lookup: Lookup) {
+        let result = lookup.run();
+        self.tell(|shard, now| shard.looked_up(result, now));
     }
 }
 

@@ -39,6 +39,10 @@ impl Snapshot {
         sum.groups.preparing_rebalance += metrics.groups.preparing_rebalance;
         sum.groups.completing_rebalance += metrics.groups.completing_rebalance;
         sum.groups.stable += metrics.groups.stable;
+        sum.groups.assigning += metrics.groups.assigning;
+        sum.groups.reconciling += metrics.groups.reconciling;
+        sum.consumer_groups += metrics.consumer_groups;
+        sum.consumer_epochs_total += metrics.consumer_epochs_total;
         sum.members += metrics.members;
         sum.offsets += metrics.offsets;
         sum.pending_appends += metrics.pending_appends;
@@ -120,10 +124,19 @@ impl Collector for Coordinators {
             ("Empty", sum.groups.empty),
             ("PreparingRebalance", sum.groups.preparing_rebalance),
             ("CompletingRebalance", sum.groups.completing_rebalance),
+            ("Assigning", sum.groups.assigning),
+            ("Reconciling", sum.groups.reconciling),
             ("Stable", sum.groups.stable),
         ] {
             out.sample(&[("state", state)], count);
         }
+        out.family(
+            "weir_groups_by_type",
+            Kind::Gauge,
+            "Groups by the protocol that they speak.",
+        );
+        out.sample(&[("type", "classic")], sum.groups.all() - sum.consumer_groups);
+        out.sample(&[("type", "consumer")], sum.consumer_groups);
         let not_serving = self.groups.not_serving();
         let closed = not_serving
             .iter()
@@ -168,6 +181,11 @@ impl Collector for Coordinators {
                 "weir_group_rebalances_total",
                 "Completed rebalances.",
                 sum.completed_rebalances_total,
+            ),
+            (
+                "weir_group_epochs_total",
+                "Epochs begun in groups of the consumer protocol: members or topics have changed.",
+                sum.consumer_epochs_total,
             ),
             (
                 "weir_group_offset_commits_total",

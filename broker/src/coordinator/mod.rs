@@ -110,9 +110,11 @@ impl Coordinators {
             alarm: Notify::new(),
         });
         let config = settings.groups.clone();
+        let of_groups = Arc::downgrade(node);
         let new_groups = move || {
             let new_uuid = new_uuid.clone();
-            group::Shard::new(config.clone(), Box::new(move || new_uuid()))
+            let metadata = groups::metadata_of(&of_groups);
+            group::Shard::new(config.clone(), Box::new(move || new_uuid())).with_metadata(metadata)
         };
         let config = settings.transactions;
         let limit = (Limit::MaxTransactionMemoryBytes, config.max_memory_bytes);

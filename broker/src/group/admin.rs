@@ -11,7 +11,6 @@ use kafka_protocol::messages::describe_groups_response::{DescribedGroup, Describ
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::protocol::StrBytes;
 
-use super::appends::Change;
 use super::classic::member::Member;
 use super::classic::{ClassicGroup, State};
 use super::deletion::append_tombstones;
@@ -31,16 +30,17 @@ impl Shard {
     /// The groups of a DescribeGroups of this version, in the order in which they were asked for.
     pub fn describe_groups(&self, group_ids: &[GroupId], api_version: i16) -> Vec<DescribedGroup> {
         let describe = |group_id: &GroupId| {
-            let described = match self.groups.get(&*group_id.0) {
-                Some(group) => {
-                    let Kind::Classic(classic) = &group.kind;
-                    describe(classic)
-                }
-                None if api_version >= GROUP_NOT_FOUND_VERSION => DescribedGroup::default()
-                    .with_group_state(StrBytes::from_static_str(DEAD))
+            let dead = || DescribedGroup::default().with_group_state(StrBytes::from_static_str(DEAD));
+            let not_found = |why: &str| {
+                dead()
                     .with_error_code(ResponseError::GroupIdNotFound.code())
-                    .with_error_message(Some(format!("Group {} not found.", group_id.0).into())),
-                None => DescribedGroup::default().with_group_state(StrBytes::from_static_str(DEAD)),
+                    .with_error_message(Some(format!("Group {} {why}.", group_id.0).into()))
+            };
+            let described = match self.groups.get(&*group_id.0).map(|group| &group.kind) {
+                Some(Kind::Classic(classic)) => describe(classic),
+                _ if api_version < GROUP_NOT_FOUND_VERSION => dead(),
+                Some(_) => not_found("is not a classic group"),
+                None => not_found("not found"),
             };
             described
                 .with_group_id(group_id.clone())
@@ -56,13 +56,13 @@ impl Shard {
         };
         let mut listed = Vec::new();
         for group in self.groups.values() {
-            let Kind::Classic(classic) = &group.kind;
-            if passes(states, classic.state().name()) && passes(types, group.kind.name()) {
+            let state = group.kind.state_name();
+            if passes(states, state) && passes(types, group.kind.name()) {
                 listed.push(
                     ListedGroup::default()
                         .with_group_id(str_bytes(&group.id).into())
-                        .with_protocol_type(classic.protocol_type.as_deref().map(str_bytes).unwrap_or_default())
-                        .with_group_state(StrBytes::from_static_str(classic.state().name()))
+                        .with_protocol_type(str_bytes(group.kind.protocol_type()))
+                        .with_group_state(StrBytes::from_static_str(state))
                         .with_group_type(StrBytes::from_static_str(group.kind.name())),
                 );
             }
@@ -89,17 +89,14 @@ impl Shard {
                 tombstones.push(tombstone(&group.id, &topic, partition));
             }
             self.runtime.counters.offset_deletions += (tombstones.len() - before) as u64;
-            tombstones.push(Change::Metadata {
-                group: Arc::clone(&group.id),
-                value: None,
-            });
+            tombstones.extend(group.tombstones());
             deleted.insert(Arc::clone(&group.id));
         }
         let answer = Some((token, Response::DeleteGroups(results)));
         let last = append_tombstones(&mut self.runtime, tombstones, answer);
         for group_id in deleted {
             if let Some(group) = self.groups.get_mut(&group_id) {
-                group.deletion_append = last;
+                group.being_deleted(last, &mut self.runtime);
             }
         }
     }
@@ -108,12 +105,11 @@ impl Shard {
         let Some(group) = self.groups.get(&*group_id.0) else {
             return Some(ResponseError::GroupIdNotFound);
         };
-        let Kind::Classic(classic) = &group.kind;
         if deleted.contains(&group.id) {
             Some(ResponseError::GroupIdNotFound)
         } else if group.is_being_deleted(&self.runtime.appends) {
             Some(ResponseError::CoordinatorLoadInProgress)
-        } else if classic.state() != State::Empty {
+        } else if !group.kind.is_empty() {
             Some(ResponseError::NonEmptyGroup)
         } else {
             None

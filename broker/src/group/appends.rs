@@ -13,7 +13,7 @@ use kafka_protocol::messages::{LeaveGroupResponse, OffsetCommitResponse};
 use storage::record_batch::Marker;
 
 use super::offsets::CommittedOffset;
-use super::records;
+use super::records::{self, Part};
 use super::runtime::{Response, Token};
 use super::timers::TimerKey;
 
@@ -31,6 +31,12 @@ pub(crate) enum Change {
     },
     /// Sets a group's stored metadata, or removes it.
     Metadata { group: Arc<str>, value: Option<Bytes> },
+    /// Sets one of the records of a group that has changed already, or removes it.
+    Part {
+        group: Arc<str>,
+        part: Part,
+        value: Option<Bytes>,
+    },
 }
 
 impl Change {
@@ -47,6 +53,7 @@ impl Change {
                 offset.as_ref().map(records::offset_value),
             ),
             Change::Metadata { group, value } => (records::metadata_key(group), value.clone()),
+            Change::Part { group, part, value } => (part.key(group), value.clone()),
         }
     }
 }
@@ -102,6 +109,8 @@ pub(crate) enum Waiter {
         token: Token,
         request: OffsetFetchRequestGroup,
     },
+    /// An answer to a member, which rests on what its group has written.
+    Stored { token: Token, response: Response },
     /// Members that left; the group became empty.
     LeaveGroup { token: Token, response: LeaveGroupResponse },
     /// Tombstones that may take several appends, by the number of their deletion.
@@ -196,6 +205,20 @@ impl Appends {
     /// Everything that is under way will change, in order.
     pub(crate) fn changes(&self) -> impl Iterator<Item = &Change> {
         self.pending.values().flat_map(|append| &append.changes)
+    }
+
+    /// The same without the appends that are known to have failed.
+    pub(crate) fn hopeful_changes(&self) -> impl Iterator<Item = &Change> {
+        let hopeful = self
+            .pending
+            .values()
+            .filter(|append| !matches!(append.result, Some(Err(_))));
+        hopeful.flat_map(|append| &append.changes)
+    }
+
+    /// What one append that is under way would change.
+    pub(crate) fn changes_of(&self, id: AppendId) -> &[Change] {
+        self.pending.get(&id).map_or(&[], |append| &append.changes)
     }
 
     /// Takes all appends out; their results will be ignored.

@@ -15,6 +15,9 @@ impl Shard {
             if let Some(value) = &group.stored_metadata {
                 checkpoint.put(-1, &records::metadata_key(&group.id), value);
             }
+            for (part, value) in &group.stored {
+                checkpoint.put(-1, &part.key(&group.id), value);
+            }
             for (topic, partition, offset) in group.offsets.iter() {
                 let key = records::offset_key(&group.id, topic, partition);
                 checkpoint.put(offset.record_offset, &key, &records::offset_value(offset));

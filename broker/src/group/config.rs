@@ -1,5 +1,6 @@
 //! The broker properties that the coordinator obeys, by their Kafka names.
 
+use super::consumer::ConsumerConfig;
 use super::member_memory::MemberMemory;
 use super::offset_memory::OffsetMemory;
 
@@ -14,6 +15,8 @@ pub struct GroupConfig {
     pub initial_rebalance_delay_ms: u64,
     /// `group.max.size`
     pub max_size: usize,
+    /// `group.consumer.*`
+    pub consumer: ConsumerConfig,
     /// `offset.metadata.max.bytes`, counted in UTF-16 units, as Kafka counts.
     pub offset_metadata_max_size: usize,
     /// `offsets.retention.minutes`, in milliseconds.
@@ -36,6 +39,7 @@ impl Default for GroupConfig {
             max_session_timeout_ms: 1_800_000,
             initial_rebalance_delay_ms: 3_000,
             max_size: i32::MAX as usize,
+            consumer: ConsumerConfig::default(),
             offset_metadata_max_size: 4_096,
             offsets_retention_ms: 7 * 24 * 60 * 60 * 1_000,
             offsets_retention_check_interval_ms: 600_000,

@@ -1,9 +1,22 @@
-//! The one thing that the coordinator reads in the members' opaque metadata: which topics they subscribe to, so that
-//! offsets of topics that nobody reads can expire.
+//! What the coordinator reads and writes of classic consumers' opaque bytes: the topics that they subscribe to, so that offsets of
+//! others can expire; and all of it, for members of a consumer group.
+//!
+//! ```text
+//! subscription  version i16 · topics [string] · user data bytes? · [v1+ owned partitions] · [v2+ generation i32] · [v3+ rack string?]
+//! assignment    version i16 · partitions · user data bytes?
+//! partitions    [topic string · [i32]]
+//! ```
 
 use std::collections::BTreeSet;
 
-use super::records::Reader;
+use bytes::{BufMut, Bytes, BytesMut};
+use uuid::Uuid;
+
+use super::classic::member::Protocol;
+use super::records::{Reader, put_string};
+
+/// Later versions only add to it.
+const NEWEST_VERSION: i16 = 3;
 
 /// The protocol type of consumers (Kafka: `ConsumerProtocol.PROTOCOL_TYPE`).
 pub(crate) const CONSUMER: &str = "consumer";
@@ -22,4 +35,95 @@ pub(crate) fn add_subscribed_topics(subscription: &[u8], topics: &mut BTreeSet<S
         topics.insert(topic.to_owned());
     }
     Some(())
+}
+
+/// What a consumer says when it joins.
+pub(crate) struct Subscription<'a> {
+    pub(crate) topics: Vec<&'a str>,
+    /// What it still reads.
+    pub(crate) owned: Vec<(&'a str, Vec<i32>)>,
+    pub(crate) rack: Option<&'a str>,
+}
+
+/// What a leader has given a consumer.
+pub(crate) struct Assignment<'a> {
+    pub(crate) partitions: Vec<(&'a str, Vec<i32>)>,
+    pub(crate) has_user_data: bool,
+}
+
+/// `None` where the bytes are not a subscription.
+pub(crate) fn read_subscription(bytes: &[u8]) -> Option<Subscription<'_>> {
+    let reader = &mut Reader::new(bytes);
+    let version = read_version(reader)?;
+    let topics = read_array(reader, |reader| reader.string("topic").ok())?;
+    read_user_data(reader)?;
+    let owned = if version >= 1 {
+        read_partitions(reader)?
+    } else {
+        Vec::new()
+    };
+    if version >= 2 {
+        reader.int32("generation").ok()?;
+    }
+    let rack = if version >= 3 {
+        reader.nullable_string("rack").ok()?
+    } else {
+        None
+    };
+    let rack = rack.filter(|rack| !rack.is_empty());
+    Some(Subscription { topics, owned, rack })
+}
+
+/// `None` where the bytes are not an assignment.
+pub(crate) fn read_assignment(bytes: &[u8]) -> Option<Assignment<'_>> {
+    let reader = &mut Reader::new(bytes);
+    read_version(reader)?;
+    Some(Assignment {
+        partitions: read_partitions(reader)?,
+        has_user_data: !read_user_data(reader)?.is_empty(),
+    })
+}
+
+/// An assignment of these partitions, in the version in which a member with these protocols subscribes.
+pub(crate) fn assignment_for<'a>(
+    protocols: &[Protocol],
+    topics: impl Iterator<Item = (Uuid, &'a str, Vec<i32>)>,
+) -> Bytes {
+    let version = protocols
+        .first()
+        .and_then(|first| read_version(&mut Reader::new(&first.metadata)));
+    let topics: Vec<_> = topics.collect();
+    let count = |count: usize| i32::try_from(count).expect("partitions are numbered by an i32, and bounded");
+    let mut buffer = BytesMut::new();
+    buffer.put_i16(version.unwrap_or(0).min(NEWEST_VERSION));
+    buffer.put_i32(count(topics.len()));
+    for (_, name, partitions) in topics {
+        put_string(&mut buffer, name);
+        buffer.put_i32(count(partitions.len()));
+        partitions.into_iter().for_each(|partition| buffer.put_i32(partition));
+    }
+    buffer.put_i32(-1);
+    buffer.freeze()
+}
+
+fn read_version(reader: &mut Reader<'_>) -> Option<i16> {
+    reader.int16("version").ok().filter(|version| *version >= 0)
+}
+
+fn read_array<'a, T>(reader: &mut Reader<'a>, item: impl Fn(&mut Reader<'a>) -> Option<T>) -> Option<Vec<T>> {
+    let count = u32::try_from(reader.int32("count").ok()?).ok()?;
+    (0..count).map(|_| item(reader)).collect()
+}
+
+fn read_partitions<'a>(reader: &mut Reader<'a>) -> Option<Vec<(&'a str, Vec<i32>)>> {
+    read_array(reader, |reader| {
+        let topic = reader.string("topic").ok()?;
+        Some((topic, read_array(reader, |reader| reader.int32("partition").ok())?))
+    })
+}
+
+/// Null is empty.
+fn read_user_data<'a>(reader: &mut Reader<'a>) -> Option<&'a [u8]> {
+    let length = reader.int32("user data").ok()?;
+    reader.take("user data", usize::try_from(length).unwrap_or(0)).ok()
 }

@@ -1,13 +1,46 @@
 //! Tombstones, in batches of a bounded size. One answer waits for all of them.
 
+use std::sync::Arc;
+
 use super::appends::{AppendId, Change, Completion, Waiter};
+use super::classic::ClassicGroup;
 use super::config::TOMBSTONE_BATCH_BYTES;
+use super::group_entry::{Group, Kind};
 use super::runtime::{Response, Runtime, Token};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::OffsetDeleteResponse;
 
 /// Bytes of a record beside its group's and topic's names, roughly.
 const RECORD_OVERHEAD_BYTES: usize = 24;
+
+impl Group {
+    /// The tombstones of a group without members, but for those of its offsets.
+    pub(crate) fn tombstones(&self) -> Vec<Change> {
+        let group = Arc::clone(&self.id);
+        match self.kind {
+            Kind::Classic(_) => vec![Change::Metadata { group, value: None }],
+            Kind::Consumer(_) => {
+                let parts = self.parts().into_iter();
+                parts
+                    .map(|part| Change::Part {
+                        group: Arc::clone(&group),
+                        part,
+                        value: None,
+                    })
+                    .collect()
+            }
+        }
+    }
+
+    /// They are being appended, the last of them in this append.
+    pub(crate) fn being_deleted(&mut self, last: Option<AppendId>, runtime: &mut Runtime) {
+        self.deletion_append = last;
+        if let Kind::Consumer(_) = self.kind {
+            let blank = ClassicGroup::new(Arc::clone(&self.id), runtime.now.wall_ms);
+            self.turn_into(Kind::Classic(blank), ResponseError::GroupIdNotFound, runtime);
+        }
+    }
+}
 
 /// Appends tombstones; the answer follows when all are committed, or tells the first error. Returns the last append,
 /// `None` where there was nothing to append (then the answer has been given).
@@ -41,7 +74,7 @@ fn split(tombstones: Vec<Change>) -> Vec<Vec<Change>> {
         size += RECORD_OVERHEAD_BYTES
             + match &change {
                 Change::Offset { group, topic, .. } => group.len() + topic.len(),
-                Change::Metadata { group, .. } => group.len(),
+                Change::Metadata { group, .. } | Change::Part { group, .. } => group.len(),
             };
         batch.push(change);
         if size >= TOMBSTONE_BATCH_BYTES {

@@ -3,11 +3,12 @@
 //! Expired are: in a group without members, everything, once it has been empty for the retention; in a simple group,
 //! what was committed that long ago; in a Stable consumer group the same, of topics that no member reads. A group
 //! without members and offsets goes as well. An offset that brought its own expiry goes by that.
+//! In a group of the consumer protocol, in any state, what was committed that long ago of topics that no member reads is expired.
 
 use std::sync::Arc;
 
 use super::appends::Change;
-use super::classic::{ClassicGroup, State};
+use super::classic::State;
 use super::deletion::append_tombstones;
 use super::group_entry::{Group, Kind};
 use super::offset_delete::tombstone;
@@ -55,12 +56,9 @@ pub(crate) fn expire(shard: &mut Shard) {
             tombstones.extend(expired);
             touched.push(Arc::clone(&group.id));
         }
-        let Kind::Classic(classic) = &group.kind;
-        if is_all && classic.state() == State::Empty && classic.pending_joins.is_empty() {
-            tombstones.push(Change::Metadata {
-                group: Arc::clone(&group.id),
-                value: None,
-            });
+        let is_awaited = matches!(&group.kind, Kind::Classic(classic) if !classic.pending_joins.is_empty());
+        if is_all && group.kind.is_empty() && !is_awaited {
+            tombstones.extend(group.tombstones());
             unused.push(Arc::clone(&group.id));
         }
     }
@@ -72,7 +70,7 @@ pub(crate) fn expire(shard: &mut Shard) {
     }
     for group_id in unused {
         if let Some(group) = shard.groups.get_mut(&group_id) {
-            group.deletion_append = last;
+            group.being_deleted(last, runtime);
         }
     }
 }
@@ -84,21 +82,20 @@ pub(crate) fn schedule(runtime: &mut Runtime) {
 
 /// Tombstones of the expired offsets, and whether that is all that the group has.
 fn expired(group: &Group, runtime: &Runtime) -> (Vec<Change>, bool) {
-    let Kind::Classic(classic) = &group.kind;
     let now_ms = runtime.now.wall_ms;
     let retention_ms = runtime.config.offsets_retention_ms;
     let mut tombstones = Vec::new();
     let mut count = 0;
     for (topic, partition, offset) in group.offsets.iter() {
         count += 1;
-        let Some(base_ms) = retention_base(classic, offset) else {
+        let Some(base_ms) = retention_base(&group.kind, offset) else {
             continue;
         };
         let is_expired = match offset.expire_timestamp_ms {
             Some(expire_ms) => now_ms >= expire_ms,
             None => now_ms.saturating_sub(base_ms) >= retention_ms,
         };
-        if is_expired && !classic.is_subscribed_to(topic) && !group.pending.has(topic, partition) {
+        if is_expired && !group.kind.is_subscribed_to(topic) && !group.pending.has(topic, partition) {
             tombstones.push(tombstone(&group.id, topic, partition));
         }
     }
@@ -107,7 +104,10 @@ fn expired(group: &Group, runtime: &Runtime) -> (Vec<Change>, bool) {
 }
 
 /// From when on an offset's retention counts; `None` where the group's offsets do not expire now.
-fn retention_base(group: &ClassicGroup, offset: &CommittedOffset) -> Option<i64> {
+fn retention_base(kind: &Kind, offset: &CommittedOffset) -> Option<i64> {
+    let Kind::Classic(group) = kind else {
+        return Some(offset.commit_timestamp_ms);
+    };
     let is_simple = group.protocol_type.is_none();
     match group.state() {
         _ if is_simple => Some(offset.commit_timestamp_ms),

@@ -6,11 +6,14 @@ use bytes::Bytes;
 
 use super::appends::{AppendId, Appends};
 use super::classic::{ClassicGroup, State};
+use super::consumer::ConsumerGroup;
+use super::consumer_protocol::CONSUMER;
 use super::member_memory::Charge;
 use super::offset_memory::OffsetMemory;
 use super::offsets::Offsets;
 use super::pending::PendingOffsets;
 use super::records::GroupMetadata;
+use super::stored::Stored;
 
 /// See the module.
 #[derive(Debug)]
@@ -21,6 +24,10 @@ pub(crate) struct Group {
     pub(crate) pending: PendingOffsets,
     /// The last committed metadata record: what a restart would find. The group itself may be ahead of it.
     pub(crate) stored_metadata: Option<Bytes>,
+    /// The same for a group that is stored in parts.
+    pub(crate) stored: Stored,
+    /// The last append of parts.
+    pub(crate) parts_append: Option<AppendId>,
     /// The last append that changes offsets.
     pub(crate) offsets_append: Option<AppendId>,
     /// The last append of the group's deletion. Until it is done the group takes no members and no commits.
@@ -35,11 +42,13 @@ pub(crate) fn names_bytes(id: &str, protocol_type: &str) -> usize {
     2 * (id.len() + protocol_type.len())
 }
 
-/// The types of groups. Those of KIP-848 will stand beside the classic one.
+/// The types of groups.
 #[derive(Debug)]
 pub(crate) enum Kind {
     /// Rebalances by JoinGroup and SyncGroup. Also simple groups, which only commit offsets.
     Classic(ClassicGroup),
+    /// Is assigned by the coordinator (KIP-848).
+    Consumer(ConsumerGroup),
 }
 
 impl Kind {
@@ -47,6 +56,46 @@ impl Kind {
     pub(crate) fn name(&self) -> &'static str {
         match self {
             Kind::Classic(_) => "classic",
+            Kind::Consumer(_) => "consumer",
+        }
+    }
+
+    /// As ListGroups says it.
+    pub(crate) fn state_name(&self) -> &'static str {
+        match self {
+            Kind::Classic(classic) => classic.state().name(),
+            Kind::Consumer(consumer) => consumer.state().name(),
+        }
+    }
+
+    /// Empty where it has never had a member.
+    pub(crate) fn protocol_type(&self) -> &str {
+        match self {
+            Kind::Classic(classic) => classic.protocol_type.as_deref().unwrap_or_default(),
+            Kind::Consumer(_) => CONSUMER,
+        }
+    }
+
+    /// Whether it is in the state Empty.
+    pub(crate) fn is_empty(&self) -> bool {
+        match self {
+            Kind::Classic(classic) => classic.state() == State::Empty,
+            Kind::Consumer(consumer) => consumer.size() == 0,
+        }
+    }
+
+    /// Whether members read this topic, or may.
+    pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
+        match self {
+            Kind::Classic(classic) => classic.is_subscribed_to(topic),
+            Kind::Consumer(consumer) => consumer.is_subscribed_to(topic),
+        }
+    }
+
+    pub(crate) fn classic_mut(&mut self) -> Option<&mut ClassicGroup> {
+        match self {
+            Kind::Classic(classic) => Some(classic),
+            Kind::Consumer(_) => None,
         }
     }
 }
@@ -63,6 +112,8 @@ impl Group {
             offsets: Offsets::default(),
             pending: PendingOffsets::default(),
             stored_metadata: None,
+            stored: Stored::new(),
+            parts_append: None,
             offsets_append: None,
             deletion_append: None,
         }
@@ -70,17 +121,16 @@ impl Group {
 
     /// Counts what its names hold now: the protocol's has come or gone.
     pub(crate) fn weigh(&mut self) {
-        let Kind::Classic(classic) = &self.kind;
-        let protocol_type = classic.protocol_type.as_deref().unwrap_or_default();
-        self.names.set(names_bytes(&self.id, protocol_type));
+        self.names.set(names_bytes(&self.id, self.kind.protocol_type()));
     }
 
     /// The clock jumped forward by so much, and is at `wall_ms`: nothing of the group is older by that. What lies ahead of a clock
     /// that was set back stays so, for that clock may be the wrong one, and put right while the broker is stopped.
     pub(crate) fn follow_clock(&mut self, jumped_ms: i64, wall_ms: i64) {
-        let Kind::Classic(classic) = &mut self.kind;
         let follow = |since: i64| since.saturating_add(jumped_ms).min(wall_ms).max(since);
-        classic.follow_clock(follow);
+        if let Kind::Classic(classic) = &mut self.kind {
+            classic.follow_clock(follow);
+        }
         self.offsets.follow_clock(follow);
         if let Some(Ok(mut stored)) = self.stored_metadata.as_deref().map(GroupMetadata::decode) {
             stored.state_timestamp_ms = stored.state_timestamp_ms.map(follow);
@@ -95,11 +145,15 @@ impl Group {
     /// Whether nothing would be lost with the group: it was never stored, has no offsets, and nobody is in it or about
     /// to be.
     pub(crate) fn is_vacant(&self, appends: &Appends) -> bool {
-        let Kind::Classic(classic) = &self.kind;
+        let Kind::Classic(classic) = &self.kind else {
+            return false;
+        };
         classic.state() == State::Empty
             && classic.generation == 0
             && classic.pending_joins.is_empty()
             && self.stored_metadata.is_none()
+            && self.stored.is_empty()
+            && !appends.is_pending(self.parts_append)
             && self.offsets.is_empty()
             && self.pending.is_empty()
             && !appends.is_pending(self.offsets_append)

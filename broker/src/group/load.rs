@@ -6,10 +6,11 @@ use bytes::Bytes;
 use kafka_protocol::ResponseError;
 
 use super::appends::{Change, Waiter};
-use super::classic::{ClassicGroup, State, heartbeat, join, rebalance, sync};
+use super::classic::{ClassicGroup, rebalance};
+use super::consumer::{self, ConsumerGroup};
 use super::expiry;
 use super::group_entry::Kind;
-use super::records::{self, GroupMetadata, Key, RecordError};
+use super::records::{self, ConsumerValue, GroupMetadata, Key, RecordError};
 use super::runtime::Now;
 use super::shard::Shard;
 
@@ -47,6 +48,12 @@ impl Shard {
                 };
                 self.apply(change, offset);
             }
+            // The group is made of its parts when all are there: compaction leaves them in any order.
+            Some(Key::Part { group, part }) => {
+                value.map(|value| ConsumerValue::decode(&part, value)).transpose()?;
+                let (group, value) = (group.into(), value.map(Bytes::copy_from_slice));
+                self.apply(Change::Part { group, part, value }, offset);
+            }
             Some(Key::Metadata { group }) => {
                 let id: Arc<str> = group.into();
                 let stored = value.map(GroupMetadata::decode).transpose()?;
@@ -77,13 +84,18 @@ impl Shard {
         let runtime = &mut self.runtime;
         self.groups.retain(|_, group| !group.is_vacant(&runtime.appends));
         for group in self.groups.values_mut() {
-            let Kind::Classic(classic) = &mut group.kind;
-            for member_id in classic.member_ids() {
-                heartbeat::keep_session(classic, runtime, &member_id);
+            if !group.stored.is_empty() {
+                let memory = &runtime.config.member_memory;
+                group.kind = Kind::Consumer(ConsumerGroup::from_records(
+                    Arc::clone(&group.id),
+                    &group.stored,
+                    memory,
+                ));
+                group.weigh();
             }
-            if classic.size() > runtime.config.max_size && classic.state() == State::Stable {
-                // The limit was lowered: the last ones to come back will not be let in.
-                rebalance::prepare(classic, runtime, "the loaded group is over group.max.size");
+            match &mut group.kind {
+                Kind::Classic(classic) => rebalance::resume(classic, runtime, None),
+                Kind::Consumer(consumer) => consumer::resume(consumer, runtime),
             }
         }
         let _ = runtime.clock.jumped(now.wall_ms, now.monotonic_ms);
@@ -105,17 +117,8 @@ impl Shard {
         }
         super::deletion::fail_all(&mut self.runtime, error);
         for mut group in std::mem::take(&mut self.groups).into_values() {
-            let Kind::Classic(classic) = &mut group.kind;
-            for member_id in classic.member_ids() {
-                if let Some(token) = classic.set_awaiting_join(&member_id, None) {
-                    join::refuse(&mut self.runtime, token, &member_id, error);
-                }
-                if let Some(token) = classic
-                    .member_mut(&member_id)
-                    .and_then(|member| member.awaiting_sync.take())
-                {
-                    sync::refuse(&mut self.runtime, token, error);
-                }
+            if let Kind::Classic(classic) = &mut group.kind {
+                rebalance::dissolve(classic, &mut self.runtime, error);
             }
         }
         self.pending_groups.clear();

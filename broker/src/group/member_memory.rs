@@ -55,12 +55,22 @@ impl MemberMemory {
         if bytes <= before {
             return Ok(());
         }
+        self.admit_size(bytes)?;
+        self.has_room(bytes - before)
+            .then_some(())
+            .ok_or(ResponseError::PolicyViolation)
+    }
+
+    /// Whether one member may be this large.
+    ///
+    /// # Errors
+    /// POLICY_VIOLATION.
+    pub(crate) fn admit_size(&self, bytes: usize) -> Result<(), ResponseError> {
         if bytes > self.max_of_member {
             self.limits.reached(Limit::MaxMemberMetadataBytes);
-        } else if self.has_room(bytes - before) {
-            return Ok(());
+            return Err(ResponseError::PolicyViolation);
         }
-        Err(ResponseError::PolicyViolation)
+        Ok(())
     }
 
     /// Whether so much more may be held. Where not, that is counted: it is to be refused.

@@ -1,6 +1,7 @@
 //! What a shard counts.
 
 use super::classic::State;
+use super::consumer;
 use super::group_entry::Kind;
 use super::shard::Shard;
 
@@ -10,6 +11,7 @@ pub(crate) struct Counters {
     /// Committed offsets, in all groups.
     pub(crate) offsets: usize,
     pub(crate) completed_rebalances: u64,
+    pub(crate) consumer_epochs: u64,
     pub(crate) offset_commits: u64,
     pub(crate) offset_expirations: u64,
     pub(crate) offset_deletions: u64,
@@ -25,8 +27,24 @@ pub struct StateCounts {
     pub preparing_rebalance: usize,
     /// Waiting for the leader's assignment.
     pub completing_rebalance: usize,
+    /// Waiting for the coordinator's assignment.
+    pub assigning: usize,
+    /// Members are on the way to what they are assigned.
+    pub reconciling: usize,
     /// At work.
     pub stable: usize,
+}
+
+impl StateCounts {
+    /// In any state.
+    pub fn all(&self) -> usize {
+        self.empty
+            + self.preparing_rebalance
+            + self.completing_rebalance
+            + self.assigning
+            + self.reconciling
+            + self.stable
+    }
 }
 
 /// A snapshot of a shard's figures. Those ending in `_total` only grow.
@@ -34,6 +52,10 @@ pub struct StateCounts {
 pub struct GroupMetrics {
     /// Groups by state.
     pub groups: StateCounts,
+    /// Those of them that speak the consumer protocol.
+    pub consumer_groups: usize,
+    /// Epochs that those have begun.
+    pub consumer_epochs_total: u64,
     /// Members of all groups.
     pub members: usize,
     /// Committed offsets of all groups.
@@ -53,13 +75,14 @@ pub struct GroupMetrics {
 }
 
 impl Shard {
-    /// The figures of now. Takes time in the number of groups: for a scrape, not for each request.
+    /// The figures of now. Takes time in the number of groups and members: for a scrape, not for each request.
     pub fn metrics(&self) -> GroupMetrics {
         let counters = &self.runtime.counters;
         let mut metrics = GroupMetrics {
             offsets: counters.offsets,
             pending_appends: self.runtime.appends.len(),
             completed_rebalances_total: counters.completed_rebalances,
+            consumer_epochs_total: counters.consumer_epochs,
             offset_commits_total: counters.offset_commits,
             offset_expirations_total: counters.offset_expirations,
             offset_deletions_total: counters.offset_deletions,
@@ -67,14 +90,30 @@ impl Shard {
             ..GroupMetrics::default()
         };
         for group in self.groups.values() {
-            let Kind::Classic(classic) = &group.kind;
-            metrics.members += classic.size();
-            match classic.state() {
-                State::Empty => metrics.groups.empty += 1,
-                State::PreparingRebalance => metrics.groups.preparing_rebalance += 1,
-                State::CompletingRebalance => metrics.groups.completing_rebalance += 1,
-                State::Stable => metrics.groups.stable += 1,
-            }
+            let states = &mut metrics.groups;
+            let (members, of_state) = match &group.kind {
+                Kind::Classic(classic) => {
+                    let of_state = match classic.state() {
+                        State::Empty => &mut states.empty,
+                        State::PreparingRebalance => &mut states.preparing_rebalance,
+                        State::CompletingRebalance => &mut states.completing_rebalance,
+                        State::Stable => &mut states.stable,
+                    };
+                    (classic.size(), of_state)
+                }
+                Kind::Consumer(consumer) => {
+                    metrics.consumer_groups += 1;
+                    let of_state = match consumer.state() {
+                        consumer::State::Empty => &mut states.empty,
+                        consumer::State::Assigning => &mut states.assigning,
+                        consumer::State::Reconciling => &mut states.reconciling,
+                        consumer::State::Stable => &mut states.stable,
+                    };
+                    (consumer.size(), of_state)
+                }
+            };
+            *of_state += 1;
+            metrics.members += members;
         }
         metrics
     }

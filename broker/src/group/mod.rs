@@ -11,16 +11,19 @@
 //! - Every token gets exactly one response.
 //! - What a new shard learns by replaying the committed records is what this one would write into a checkpoint.
 //!
-//! Each protocol has a folder: `classic`. `offset_commit`, `offset_fetch`, `offset_delete` and `expiry` deal with offsets,
+//! Each protocol has a folder: `classic`, `consumer`. `offset_commit`, `offset_fetch`, `offset_delete` and `expiry` deal with offsets,
 //! `admin` with describing, listing and deleting groups. `resolve` takes the results of appends, `load` and `checkpoint`
-//! bring a shard up.
+//! bring a shard up. Groups that the coordinator assigns for rest on `stored` (records, and what a failed append takes back),
+//! `deadlines` and `topics`.
 
 mod admin;
 mod appends;
 mod checkpoint;
 mod classic;
 mod config;
+mod consumer;
 mod consumer_protocol;
+mod deadlines;
 mod deletion;
 mod errors;
 mod expiry;
@@ -39,7 +42,9 @@ pub(crate) mod records;
 mod resolve;
 mod runtime;
 mod shard;
+mod stored;
 mod timers;
+mod topics;
 
 #[cfg(test)]
 mod tests;
@@ -47,10 +52,11 @@ mod tests;
 pub use crate::machine::checkpoint::CheckpointError;
 pub use appends::AppendId;
 pub use config::GroupConfig;
+pub use consumer::{Assignor, Bounded, CheckedHeartbeat, ConsumerConfig, Lookup, LookupResult, Refusal};
 pub(crate) use errors::append_error;
 pub use member_memory::MemberMemory;
 pub use metrics::{GroupMetrics, StateCounts};
 pub use offset_memory::OffsetMemory;
 pub use records::RecordError;
-pub use runtime::{Client, Effect, Now, Response, Token, UuidSource};
+pub use runtime::{Client, Effect, MetadataSource, Now, Response, Token, UuidSource};
 pub use shard::Shard;

@@ -21,6 +21,7 @@ use uuid::Uuid;
 use super::appends::{Change, Completion, InTransaction, Waiter};
 use super::classic::{ClassicGroup, State, heartbeat};
 use super::config::{MAX_NAME_BYTES, MAX_PENDING_APPENDS};
+use super::consumer;
 use super::group_entry::{Kind, names_bytes};
 use super::offsets::{CommittedOffset, topic_bytes};
 use super::runtime::{Effect, Now, Response, Runtime, Token};
@@ -110,7 +111,12 @@ impl Shard {
         if group.is_being_deleted(&self.runtime.appends) {
             return Err(ResponseError::CoordinatorLoadInProgress);
         }
-        let Kind::Classic(classic) = &mut group.kind;
+        let classic = match &mut group.kind {
+            Kind::Classic(classic) => classic,
+            Kind::Consumer(consumer) => {
+                return consumer::offsets::check_commit(consumer, api_version, request, is_transactional);
+            }
+        };
         check_member(classic, request, is_transactional)?;
         if !is_transactional && matches!(classic.state(), State::Stable | State::PreparingRebalance) {
             heartbeat::keep_session(classic, &mut self.runtime, &request.member_id);

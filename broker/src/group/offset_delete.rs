@@ -8,9 +8,9 @@ use kafka_protocol::messages::offset_delete_response::{OffsetDeleteResponseParti
 use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
 use super::appends::{Appends, Change};
-use super::classic::State;
+use super::consumer_protocol::CONSUMER;
 use super::deletion::append_tombstones;
-use super::group_entry::{Group, Kind};
+use super::group_entry::Group;
 use super::runtime::{Now, Response, Token};
 use super::shard::Shard;
 
@@ -26,12 +26,11 @@ impl Shard {
                 return self.runtime.respond(token, Response::OffsetDelete(response));
             }
         };
-        let Kind::Classic(classic) = &group.kind;
         let live = live_offsets(group, &self.runtime.appends, |_| true);
         let mut tombstones = Vec::new();
         let mut topics = Vec::with_capacity(request.topics.len());
         for topic in &request.topics {
-            let is_read = classic.is_subscribed_to(&topic.name);
+            let is_read = group.kind.is_subscribed_to(&topic.name);
             let error_code = if is_read {
                 ResponseError::GroupSubscribedToTopic.code()
             } else {
@@ -92,10 +91,9 @@ fn check<'a>(group: Option<&'a Group>, appends: &Appends, group_id: &str) -> Res
         return Err(ResponseError::InvalidGroupId);
     }
     let group = group.ok_or(ResponseError::GroupIdNotFound)?;
-    let Kind::Classic(classic) = &group.kind;
     if group.is_being_deleted(appends) {
         Err(ResponseError::CoordinatorLoadInProgress)
-    } else if classic.state() != State::Empty && !classic.is_consumer_group() {
+    } else if !group.kind.is_empty() && group.kind.protocol_type() != CONSUMER {
         Err(ResponseError::NonEmptyGroup)
     } else {
         Ok(group)

@@ -15,6 +15,8 @@ use kafka_protocol::messages::offset_fetch_response::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::appends::Waiter;
+use super::consumer;
+use super::group_entry::Kind;
 use super::offsets::{CommittedOffset, Partitions};
 use super::runtime::{Now, Response, Token, str_bytes};
 use super::shard::Shard;
@@ -29,6 +31,13 @@ impl Shard {
     pub fn offset_fetch(&mut self, token: Token, request: &OffsetFetchRequestGroup, require_stable: bool, now: Now) {
         self.runtime.now = now;
         let group = self.groups.get(&*request.group_id.0);
+        if let Some(Kind::Consumer(consumer)) = group.map(|group| &group.kind)
+            && let Err(error) = consumer::offsets::check_fetch(consumer, request)
+        {
+            return self
+                .runtime
+                .respond(token, Response::OffsetFetch(error_answer(request, error)));
+        }
         if let Some(append) = group.and_then(|group| group.offsets_append).filter(|_| require_stable)
             && let Some(append) = self.runtime.appends.get_mut(append)
             && append.timer.is_some()

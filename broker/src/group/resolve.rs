@@ -11,13 +11,12 @@ use kafka_protocol::messages::LeaveGroupResponse;
 
 use super::appends::{AppendId, Change, Completion, InTransaction, Waiter};
 use super::classic::{ClassicGroup, PendingJoin, static_member, sync};
-use super::deletion;
 use super::errors::{append_error, fetch_error};
-use super::group_entry::Kind;
 use super::offset_commit::error_answer;
 use super::offset_fetch;
 use super::runtime::Response;
 use super::shard::Shard;
+use super::{deletion, stored};
 
 impl Shard {
     /// Takes the results that have come, in the order of the appends.
@@ -113,6 +112,11 @@ impl Shard {
                 group.weigh();
             }
             Change::Metadata { group, value: None } => self.metadata_removed(&group),
+            Change::Part { group, part, value } => {
+                if value.is_some() || self.groups.contains_key(&group) {
+                    self.group_or_new(&group).store(part, value);
+                }
+            }
         }
     }
 
@@ -123,7 +127,9 @@ impl Shard {
             return;
         };
         group.stored_metadata = None;
-        let Kind::Classic(classic) = &mut group.kind;
+        let Some(classic) = group.kind.classic_mut() else {
+            return;
+        };
         for PendingJoin { timer, .. } in std::mem::take(&mut classic.pending_joins).into_values() {
             self.runtime.timers.cancel(Some(timer));
         }
@@ -139,14 +145,16 @@ impl Shard {
                 generation,
                 assignment,
             } => {
-                if let Some(group) = self.groups.get_mut(&group) {
-                    let Kind::Classic(classic) = &mut group.kind;
+                if let Some(classic) = self.groups.get_mut(&group).and_then(|group| group.kind.classic_mut()) {
                     sync::assignment_stored(classic, &mut self.runtime, generation, assignment, result);
                 }
             }
             Completion::StaticMember(stored) => {
-                if let Some(group) = self.groups.get_mut(&stored.group) {
-                    let Kind::Classic(classic) = &mut group.kind;
+                if let Some(classic) = self
+                    .groups
+                    .get_mut(&stored.group)
+                    .and_then(|group| group.kind.classic_mut())
+                {
                     static_member::stored(classic, &mut self.runtime, *stored, result);
                 }
             }
@@ -154,8 +162,11 @@ impl Shard {
     }
 
     fn answer_static_member(&mut self, stored: &super::appends::StaticMemberStored, error: ResponseError) {
-        if let Some(group) = self.groups.get_mut(&stored.group) {
-            let Kind::Classic(classic) = &mut group.kind;
+        if let Some(classic) = self
+            .groups
+            .get_mut(&stored.group)
+            .and_then(|group| group.kind.classic_mut())
+        {
             static_member::store_timed_out(classic, &mut self.runtime, stored, error);
         }
     }
@@ -175,6 +186,13 @@ impl Shard {
                     Err(error) => offset_fetch::error_answer(&request, fetch_error(error)),
                 };
                 self.runtime.respond(token, Response::OffsetFetch(response));
+            }
+            Waiter::Stored { token, response } => {
+                let response = match result {
+                    Ok(()) => response,
+                    Err(error) => stored::unstored(response, error),
+                };
+                self.runtime.respond(token, response);
             }
             Waiter::LeaveGroup { token, response } => {
                 let response = match result {
@@ -197,7 +215,8 @@ fn touched_groups(changes: &[Change]) -> Vec<Arc<str>> {
         let (Change::Offset {
             group, offset: Some(_), ..
         }
-        | Change::Metadata { group, .. }) = change
+        | Change::Metadata { group, .. }
+        | Change::Part { group, .. }) = change
         else {
             continue;
         };

@@ -2,13 +2,16 @@
 
 use std::collections::VecDeque;
 use std::fmt;
+use std::sync::Arc;
 
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use kafka_protocol::messages::{
-    HeartbeatResponse, JoinGroupResponse, LeaveGroupResponse, OffsetCommitResponse, OffsetDeleteResponse,
-    SyncGroupResponse,
+    ConsumerGroupHeartbeatResponse, HeartbeatResponse, JoinGroupResponse, LeaveGroupResponse, OffsetCommitResponse,
+    OffsetDeleteResponse, SyncGroupResponse,
 };
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
@@ -18,6 +21,7 @@ use super::config::GroupConfig;
 use super::metrics::Counters;
 use super::timers::{Timer, TimerKey, Timers};
 use node::ClockWatch;
+use node::metadata::image::Image;
 
 pub use crate::machine::{Now, Token};
 
@@ -35,6 +39,9 @@ pub struct Client<'a> {
 /// Makes the unique part of member ids. Injected, so that a simulation can replay.
 pub type UuidSource = Box<dyn FnMut() -> Uuid + Send>;
 
+/// Gives the cluster's metadata as it is now: topics, and what is set for groups. `None` is as good as empty.
+pub type MetadataSource = Box<dyn Fn() -> Option<Arc<Image>> + Send>;
+
 /// What the shard wants done.
 pub type Effect = crate::machine::Effect<Response>;
 
@@ -49,6 +56,8 @@ pub enum Response {
     Heartbeat(HeartbeatResponse),
     /// To LeaveGroup.
     LeaveGroup(LeaveGroupResponse),
+    /// To ConsumerGroupHeartbeat.
+    ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse),
     /// To OffsetCommit.
     OffsetCommit(OffsetCommitResponse),
     /// To one group of an OffsetFetch.
@@ -70,6 +79,7 @@ pub(crate) struct Runtime {
     pub(crate) appends: Appends,
     pub(crate) effects: VecDeque<Effect>,
     pub(crate) counters: Counters,
+    pub(crate) metadata: MetadataSource,
     uuids: UuidSource,
 }
 
@@ -83,6 +93,7 @@ impl Runtime {
             appends: Appends::default(),
             effects: VecDeque::new(),
             counters: Counters::default(),
+            metadata: Box::new(|| None),
             uuids,
         }
     }
@@ -125,6 +136,16 @@ impl Runtime {
     /// A member id that nobody has: what the member is known by, and a UUID (Kafka: `ClassicGroup.generateMemberId`).
     pub(crate) fn new_member_id(&mut self, prefix: &str) -> String {
         format!("{prefix}-{}", (self.uuids)())
+    }
+
+    /// The same in a consumer group: a UUID alone, as Kafka writes them.
+    pub(crate) fn new_plain_member_id(&mut self) -> Arc<str> {
+        URL_SAFE_NO_PAD.encode((self.uuids)().as_bytes()).into()
+    }
+
+    /// The cluster's metadata.
+    pub(crate) fn image(&self) -> Arc<Image> {
+        (self.metadata)().unwrap_or_else(|| Arc::new(Image::empty("")))
     }
 }
 

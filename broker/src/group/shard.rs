@@ -8,10 +8,10 @@ use kafka_protocol::ResponseError;
 use super::appends::AppendId;
 use super::classic::{heartbeat, rebalance};
 use super::config::{GroupConfig, MAX_NAME_BYTES};
-use super::expiry;
 use super::group_entry::{Group, Kind};
-use super::runtime::{Effect, Now, Runtime, UuidSource};
+use super::runtime::{Effect, MetadataSource, Now, Runtime, UuidSource};
 use super::timers::Timer;
+use super::{consumer, expiry};
 
 /// All groups of one partition. See the [module](super).
 ///
@@ -42,6 +42,13 @@ impl Shard {
         }
     }
 
+    /// The same, which learns of topics from this source. Without one there are none.
+    #[must_use]
+    pub fn with_metadata(mut self, source: MetadataSource) -> Self {
+        self.runtime.metadata = source;
+        self
+    }
+
     /// The next thing that the shard wants done.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.runtime.effects.pop_front()
@@ -66,6 +73,7 @@ impl Shard {
             Timer::Session { group, .. }
             | Timer::InitialDelay { group, .. }
             | Timer::JoinPhase { group }
+            | Timer::Member { group, .. }
             | Timer::SyncPhase { group, .. } => Arc::clone(group),
             Timer::AppendTimeout(id) => return self.append_timed_out(*id),
             Timer::OffsetExpiry => return expiry::expire(self),
@@ -73,7 +81,12 @@ impl Shard {
         let Some(group) = self.groups.get_mut(&group_id) else {
             return;
         };
-        let Kind::Classic(classic) = &mut group.kind;
+        if let Timer::Member { member, .. } = timer {
+            return consumer::deadline_passed(group, member, &mut self.runtime);
+        }
+        let Kind::Classic(classic) = &mut group.kind else {
+            return;
+        };
         match timer {
             Timer::Session { member, .. } => heartbeat::session_expired(classic, &mut self.runtime, &member),
             Timer::InitialDelay {
@@ -88,7 +101,7 @@ impl Shard {
             Timer::SyncPhase { generation, .. } => {
                 rebalance::sync_phase_expired(classic, &mut self.runtime, generation);
             }
-            Timer::AppendTimeout(_) | Timer::OffsetExpiry => {}
+            Timer::Member { .. } | Timer::AppendTimeout(_) | Timer::OffsetExpiry => {}
         }
         self.drop_if_vacant(&group_id);
     }
@@ -96,9 +109,15 @@ impl Shard {
     /// Tells what became of an append: the offset of its first record once all of it is committed, or the error with
     /// which it failed, in which case nothing of it is or will be in the log. Every append needs one call, in any order;
     /// results take effect in the order of the appends. An unknown id is ignored.
+    ///
+    /// A failure is to be told before the next effect is polled, or the appends that were polled in between have to fail as well:
+    /// they may rest on this one.
     pub fn appended(&mut self, id: AppendId, result: Result<i64, ResponseError>, now: Now) {
         self.runtime.now = now;
         self.runtime.appends.set_result(id, result);
+        if let Err(error) = result {
+            self.take_back(id, error);
+        }
         self.resolve_appends();
     }
 

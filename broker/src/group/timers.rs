@@ -30,6 +30,8 @@ pub(crate) enum Timer {
     JoinPhase { group: Arc<str> },
     /// The rebalance timeout has passed in the sync phase of this generation.
     SyncPhase { group: Arc<str>, generation: i32 },
+    /// A member of a consumer group may have missed one of its deadlines.
+    Member { group: Arc<str>, member: Arc<str> },
     /// The answers that wait for this append have waited long enough.
     AppendTimeout(AppendId),
     /// Time to look for expired offsets and groups.

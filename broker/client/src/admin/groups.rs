@@ -99,6 +99,8 @@ impl Cluster {
             if connection.serves(ApiKey::ConsumerGroupDescribe).is_some() {
                 match self.consumer_group(name).await {
                     Err(problem) if problem.code() == Some(ErrorCode::GROUP_ID_NOT_FOUND) => {}
+                    // The protocol is switched off.
+                    Err(problem) if problem.code() == Some(ErrorCode::UNSUPPORTED_VERSION) => {}
                     answer => return answer,
                 }
             }

@@ -74,6 +74,8 @@ pub(crate) struct ClassicGroup {
     pub(crate) assignment_append: Option<AppendId>,
     /// The last assignment could not be stored: until one is, the group rebalances again and again, which is no news.
     pub(crate) is_unstored: bool,
+    /// Its record has members and no leader: it is of a consumer group whose members had not reached their targets.
+    pub(crate) was_stored_unsettled: bool,
 }
 
 /// An id that was handed out.
@@ -118,6 +120,7 @@ impl ClassicGroup {
             sync_timer: None,
             assignment_append: None,
             is_unstored: false,
+            was_stored_unsettled: false,
         }
     }
 
@@ -137,6 +140,7 @@ impl ClassicGroup {
         }
         if !group.members.is_empty() {
             group.state = State::Stable;
+            group.was_stored_unsettled = stored.leader.is_none();
             // A leader that is no member would never be replaced.
             if group
                 .leader
@@ -148,6 +152,23 @@ impl ClassicGroup {
         }
         group.subscribed_topics = group.compute_subscribed_topics();
         group
+    }
+
+    /// A Stable group of consumers that have their assignments; `None` where there is no protocol that all know.
+    pub(crate) fn of_consumers(
+        id: Arc<str>,
+        generation: i32,
+        members: impl Iterator<Item = Member>,
+        wall_ms: i64,
+    ) -> Option<Self> {
+        let mut group = Self::new(id, wall_ms);
+        members.for_each(|member| group.add(member));
+        group.state = State::Stable;
+        group.generation = generation;
+        group.protocol_type = Some(CONSUMER.into());
+        group.protocol_name = Some(group.select_protocol()?);
+        group.subscribed_topics = group.compute_subscribed_topics();
+        Some(group)
     }
 
     /// The group as it is to be stored, with this assignment.

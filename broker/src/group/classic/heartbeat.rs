@@ -6,6 +6,7 @@ use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 
 use super::rebalance;
 use super::{ClassicGroup, State};
+use crate::group::consumer::classic_members;
 use crate::group::group_entry::Kind;
 use crate::group::runtime::{Now, Response, Runtime, Token, millis};
 use crate::group::shard::Shard;
@@ -25,7 +26,9 @@ impl Shard {
         }
         let group_id: &str = &request.group_id;
         let group = self.groups.get_mut(group_id).ok_or(ResponseError::UnknownMemberId)?;
-        let Kind::Classic(classic) = &mut group.kind;
+        let Kind::Classic(classic) = &mut group.kind else {
+            return classic_members::heartbeat(group, request, &mut self.runtime);
+        };
         classic.validate_member(&request.member_id, request.group_instance_id.as_deref())?;
         if request.generation_id != classic.generation {
             return Err(ResponseError::IllegalGeneration);

@@ -20,13 +20,14 @@ use super::rebalance;
 use super::static_member;
 use super::{ClassicGroup, PendingJoin, State};
 use crate::group::config::{MAX_NAME_BYTES, MAX_PENDING_JOINS, NEW_MEMBER_JOIN_TIMEOUT_MS};
+use crate::group::consumer::{classic_members, migration};
 use crate::group::group_entry::{Kind, names_bytes};
 use crate::group::runtime::{Client, Now, Response, Runtime, Token, millis, str_bytes};
 use crate::group::shard::{Shard, are_storable};
 use crate::group::timers::Timer;
 
 /// The version from which on a member has to come with an id (KIP-394).
-const MEMBER_ID_REQUIRED_VERSION: i16 = 4;
+pub(crate) const MEMBER_ID_REQUIRED_VERSION: i16 = 4;
 /// Room in a member id for what follows the client id.
 const MEMBER_ID_SUFFIX_BYTES: usize = 37;
 
@@ -86,8 +87,16 @@ impl Shard {
                 ResponseError::CoordinatorLoadInProgress,
             );
         }
-        let Kind::Classic(classic) = &mut group.kind;
         let runtime = &mut self.runtime;
+        if let Kind::Consumer(consumer) = &group.kind {
+            if consumer.size() > 0 {
+                return classic_members::join(group, &join, runtime);
+            } else if !join.member_id.is_empty() {
+                return refuse(runtime, token, join.member_id, ResponseError::UnknownMemberId);
+            }
+            migration::give_way(group, runtime);
+        }
+        let classic = group.kind.classic_mut().expect("it was one, or has become one");
         if !has_room(classic, runtime, join.member_id) {
             rebalance::remove_member(classic, runtime, join.member_id);
             refuse(runtime, token, "", ResponseError::GroupMaxSizeReached);
@@ -110,8 +119,13 @@ impl Shard {
         let bytes: usize = protocols
             .map(|protocol| protocol.name.len() + protocol.metadata.len())
             .sum();
-        let before = self.groups.get(&*request.group_id.0).and_then(|group| {
-            let Kind::Classic(classic) = &group.kind;
+        let kind = self.groups.get(&*request.group_id.0).map(|group| &group.kind);
+        if matches!(kind, Some(Kind::Consumer(consumer)) if consumer.size() > 0) {
+            // It weighs its members itself.
+            return Ok(());
+        }
+        let before = kind.and_then(|kind| {
+            let Kind::Classic(classic) = kind else { return None };
             let instance_id = request.group_instance_id.as_deref();
             let replaced = instance_id.and_then(|id| classic.static_member_id(id));
             classic.member(replaced.map_or(&*request.member_id, |id| id))

@@ -14,7 +14,8 @@ use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 use super::rebalance;
 use super::{ClassicGroup, State};
 use crate::group::appends::Waiter;
-use crate::group::group_entry::Kind;
+use crate::group::consumer::classic_members;
+use crate::group::group_entry::{Group, Kind};
 use crate::group::runtime::{Now, Response, Runtime, Token};
 use crate::group::shard::Shard;
 
@@ -41,14 +42,26 @@ impl Shard {
                 .iter()
                 .map(|identity| answer(identity, Err(ResponseError::UnknownMemberId)))
                 .collect(),
-            Some(group) => {
-                let Kind::Classic(classic) = &mut group.kind;
+            Some(Group {
+                kind: Kind::Classic(classic),
+                ..
+            }) => {
                 let mut leave = |identity| answer(identity, remove(classic, runtime, identity));
                 let members: Vec<MemberResponse> = identities.iter().map(&mut leave).collect();
                 if members.iter().any(|member| member.error_code == 0) && classic.state() != State::Empty {
                     append = rebalance::prepare_or_complete(classic, runtime, "members left");
                 }
                 members
+            }
+            Some(group) => {
+                let before = group.parts_append;
+                let results = classic_members::leave(group, identities, runtime);
+                append = group.parts_append.filter(|id| Some(*id) != before);
+                identities
+                    .iter()
+                    .zip(results)
+                    .map(|(identity, result)| answer(identity, result))
+                    .collect()
             }
         };
         let response = if is_single {

@@ -10,8 +10,8 @@ use kafka_protocol::ResponseError;
 
 use super::join::{generation_answer, refuse};
 use super::member::Member;
-use super::sync;
 use super::{ClassicGroup, State};
+use super::{heartbeat, sync};
 use crate::group::appends::{AppendId, Change, Completion};
 use crate::group::config::MIN_REBALANCE_RETRY_MS;
 use crate::group::runtime::{Response, Runtime, millis};
@@ -181,6 +181,39 @@ pub(crate) fn remove_member(group: &mut ClassicGroup, runtime: &mut Runtime, mem
     }
     if let Some(token) = member.awaiting_sync {
         sync::refuse(runtime, token, ResponseError::UnknownMemberId);
+    }
+}
+
+/// The group was made of a record, or of another group: all sessions begin, and a rebalance if there is a reason.
+pub(crate) fn resume(group: &mut ClassicGroup, runtime: &mut Runtime, reason: Option<&str>) {
+    for member_id in group.member_ids() {
+        heartbeat::keep_session(group, runtime, &member_id);
+    }
+    // Where the limit was lowered, the last ones to come back will not be let in.
+    let reason = reason
+        .or((group.size() > runtime.config.max_size).then_some("the loaded group is over group.max.size"))
+        .or(group
+            .was_stored_unsettled
+            .then_some("the group was stored before its rebalance"));
+    if let Some(reason) = reason.filter(|_| group.state() == State::Stable) {
+        prepare(group, runtime, reason);
+    }
+}
+
+/// The group is about to be dropped: its timers go, and who waits is told this error.
+pub(crate) fn dissolve(group: &mut ClassicGroup, runtime: &mut Runtime, error: ResponseError) {
+    for member in group.members() {
+        runtime.timers.cancel(member.session_timer);
+        if let Some(token) = member.awaiting_join {
+            refuse(runtime, token, &member.id, error);
+        }
+        if let Some(token) = member.awaiting_sync {
+            sync::refuse(runtime, token, error);
+        }
+    }
+    let pending = group.pending_joins.values().map(|pending| Some(pending.timer));
+    for timer in pending.chain([group.join_timer, group.sync_timer]) {
+        runtime.timers.cancel(timer);
     }
 }
 

@@ -17,6 +17,7 @@ use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use super::rebalance;
 use super::{ClassicGroup, State};
 use crate::group::appends::Completion;
+use crate::group::consumer::classic_members;
 use crate::group::group_entry::Kind;
 use crate::group::runtime::{Now, Response, Runtime, Token, millis, str_bytes};
 use crate::group::shard::Shard;
@@ -33,7 +34,15 @@ impl Shard {
         let Some(group) = self.groups.get_mut(group_id) else {
             return refuse(runtime, token, ResponseError::UnknownMemberId);
         };
-        let Kind::Classic(classic) = &mut group.kind;
+        let classic = match &mut group.kind {
+            Kind::Classic(classic) => classic,
+            Kind::Consumer(consumer) => {
+                return match classic_members::sync(consumer, request, runtime) {
+                    Ok(response) => group.answer_when_stored(token, Response::SyncGroup(response), runtime),
+                    Err(error) => refuse(runtime, token, error),
+                };
+            }
+        };
         if let Err(error) = check(classic, request) {
             return refuse(runtime, token, error);
         }

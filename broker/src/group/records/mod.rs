@@ -1,21 +1,27 @@
 //! The records of `__consumer_offsets`, in Kafka's schemas
 //! (`group-coordinator/src/main/resources/common/message/*.json`).
 //!
-//! A key starts with an i16 that says what it is: 0 and 1 an offset commit, 2 a classic group's metadata. A value starts
-//! with its schema's version. A null value is a tombstone. Every version is read; what Kafka 4.3 writes is written.
+//! A key starts with an i16 that says what it is: 0 and 1 an offset commit, 2 a classic group's metadata, 3 to 8 and 16
+//! the parts of a consumer group. A value starts with its schema's version.
+//! A null value is a tombstone. Every version is read; what Kafka 4.3 writes is written.
 
+mod consumer_group;
 mod group_metadata;
 mod offset_commit;
+mod part;
 mod reader;
 mod writer;
 
 #[cfg(test)]
 mod tests;
 
+pub(crate) use consumer_group::{ConsumerValue, current_value, epoch_value, member_value, regex_value, target_value};
 pub(crate) use group_metadata::{GroupMetadata, MemberMetadata, metadata_key};
 pub(crate) use offset_commit::{offset_key, offset_value, read_offset_value};
+pub(crate) use part::Part;
 pub(crate) use reader::Reader;
 pub use reader::RecordError;
+pub(crate) use writer::put_string;
 
 /// What a record is about.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,6 +34,8 @@ pub(crate) enum Key {
     },
     /// The members and the generation of a classic group.
     Metadata { group: String },
+    /// One of the records of a consumer group.
+    Part { group: String, part: Part },
 }
 
 /// Reads a key. `None` where the kind is of a later Kafka; such records are skipped, as Kafka skips them.
@@ -45,6 +53,9 @@ pub(crate) fn read_key(bytes: &[u8]) -> Result<Option<Key>, RecordError> {
         2 => Ok(Some(Key::Metadata {
             group: reader.string("group")?.to_owned(),
         })),
-        _ => Ok(None),
+        kind => Ok(Part::read(kind, &mut reader)?.map(|(group, part)| Key::Part {
+            group: group.to_owned(),
+            part,
+        })),
     }
 }

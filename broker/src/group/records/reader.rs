@@ -180,6 +180,27 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
+    /// Skips the tagged fields; returns that of tag 0, if it is there.
+    pub(crate) fn first_tag(&mut self) -> Result<Option<Reader<'a>>, RecordError> {
+        let mut first = None;
+        self.tagged_fields(|tag, field| {
+            if tag == 0 {
+                first = Some(Reader::new(field));
+            }
+            Ok(())
+        })?;
+        Ok(first)
+    }
+
+    /// An array of a flexible version; null is empty. Each item takes a byte at least, which bounds it.
+    pub(crate) fn compact_array<T>(
+        &mut self,
+        field: &'static str,
+        mut item: impl FnMut(&mut Self) -> Result<T, RecordError>,
+    ) -> Result<Vec<T>, RecordError> {
+        (1..self.unsigned_varint(field)?).map(|_| item(self)).collect()
+    }
+
     fn utf8(&mut self, field: &'static str, length: usize) -> Result<&'a str, RecordError> {
         std::str::from_utf8(self.take(field, length)?).map_err(|_| RecordError::Utf8 { field })
     }

@@ -26,9 +26,43 @@ pub(crate) fn put_bytes(buffer: &mut BytesMut, bytes: &[u8]) {
 
 /// A string of a flexible version.
 pub(crate) fn put_compact_string(buffer: &mut BytesMut, text: &str) {
-    let length = u32::try_from(text.len()).expect("no frame is larger than an i32 can say");
-    put_unsigned_varint(buffer, length + 1);
-    buffer.put_slice(text.as_bytes());
+    put_compact_bytes(buffer, text.as_bytes());
+}
+
+/// A string of a flexible version, null as length 0.
+pub(crate) fn put_nullable_compact_string(buffer: &mut BytesMut, text: Option<&str>) {
+    match text {
+        Some(text) => put_compact_string(buffer, text),
+        None => put_unsigned_varint(buffer, 0),
+    }
+}
+
+/// Bytes of a flexible version.
+pub(crate) fn put_compact_bytes(buffer: &mut BytesMut, bytes: &[u8]) {
+    put_length(buffer, bytes.len() + 1);
+    buffer.put_slice(bytes);
+}
+
+/// An array of a flexible version.
+pub(crate) fn put_compact_array<T>(buffer: &mut BytesMut, items: &[T], put_item: impl Fn(&mut BytesMut, &T)) {
+    put_length(buffer, items.len() + 1);
+    items.iter().for_each(|item| put_item(buffer, item));
+}
+
+/// The tagged fields of a structure that has one, of tag 0.
+pub(crate) fn put_tag(buffer: &mut BytesMut, put_field: impl FnOnce(&mut BytesMut)) {
+    let mut field = BytesMut::new();
+    put_field(&mut field);
+    buffer.put_slice(&[1, 0]);
+    put_length(buffer, field.len());
+    buffer.put_slice(&field);
+}
+
+fn put_length(buffer: &mut BytesMut, length: usize) {
+    put_unsigned_varint(
+        buffer,
+        u32::try_from(length).expect("no frame is larger than an i32 can say"),
+    );
 }
 
 /// An unsigned varint.

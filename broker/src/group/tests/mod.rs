@@ -1,5 +1,6 @@
 //! Scripts against one shard. Each test tells a story in a group's life.
 
+mod consumer;
 mod harness;
 mod join;
 mod lifecycle;

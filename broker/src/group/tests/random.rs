@@ -335,7 +335,9 @@ impl World {
     fn check_generations(&mut self) {
         for group_id in GROUPS {
             let generation = self.shard.groups.get(group_id).map_or(0, |group| {
-                let group_entry::Kind::Classic(classic) = &group.kind;
+                let group_entry::Kind::Classic(classic) = &group.kind else {
+                    unreachable!("only classic members join")
+                };
                 classic.generation
             });
             let before = self.generations.insert(group_id, generation).unwrap_or(0);
@@ -349,7 +351,9 @@ impl World {
     /// The counts that groups keep agree with their members.
     fn check_groups(&self) {
         for group in self.shard.groups.values() {
-            let group_entry::Kind::Classic(classic) = &group.kind;
+            let group_entry::Kind::Classic(classic) = &group.kind else {
+                unreachable!("only classic members join")
+            };
             let waiting = classic
                 .members()
                 .filter(|member| member.awaiting_join.is_some())

@@ -20,7 +20,12 @@ pub const GROUP_VERSION: &str = "group.version";
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 
 /// Every feature of this release, ordered by name. Level 30 is Kafka's 4.3-IV0.
-pub const SUPPORTED: [Feature; 2] = [
+pub const SUPPORTED: [Feature; 3] = [
+    Feature {
+        name: GROUP_VERSION,
+        min: 0,
+        max: 1,
+    },
     Feature {
         name: "metadata.version",
         min: 30,

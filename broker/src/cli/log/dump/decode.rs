@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::group::records::{GroupMetadata, Key, read_key, read_offset_value};
+use crate::group::records::{ConsumerValue, GroupMetadata, Key, Part, read_key, read_offset_value};
 use crate::machine::RecordError;
 use crate::transaction::record;
 use node::metadata::record::Record as MetadataRecord;
@@ -93,6 +93,24 @@ fn group(offset: i64, key: Option<&Bytes>, value: Option<&Bytes>) -> String {
                 Some(Err(problem)) => said(&problem),
             };
             format!("offset of group {group:?} for {topic}-{partition}: {what}")
+        }
+        (Ok(Some(Key::Part { group, part })), value) => {
+            let what = match value.map(|value| ConsumerValue::decode(&part, value)) {
+                None => "deleted".to_owned(),
+                Some(Ok(Some(it))) => it.to_string(),
+                Some(Ok(None)) => "not decoded".to_owned(),
+                Some(Err(problem)) => said(&problem),
+            };
+            let of = match part {
+                Part::Epoch | Part::Classic => String::new(),
+                Part::TargetEpoch => ", targets".to_owned(),
+                Part::Topics => ", topics".to_owned(),
+                Part::Member(id) => format!(", member {id:?}"),
+                Part::Target(id) => format!(", target of {id:?}"),
+                Part::Current(id) => format!(", assignment of {id:?}"),
+                Part::Regex(regex) => format!(", regular expression {regex:?}"),
+            };
+            format!("consumer group {group:?}{of}: {what}")
         }
         (Ok(Some(Key::Metadata { group })), value) => {
             let what = match value.map(|value| GroupMetadata::decode(value)) {

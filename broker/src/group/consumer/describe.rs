@@ -1,0 +1,71 @@
+//! ConsumerGroupDescribe, versions 0–1. Members are in the order of their ids; topics that are gone are left out.
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::GroupId;
+use kafka_protocol::messages::consumer_group_describe_response::{self as wire, DescribedGroup};
+use node::metadata::image::Image;
+
+use super::assignors;
+use super::member::Member;
+use crate::group::group_entry::Kind;
+use crate::group::runtime::str_bytes;
+use crate::group::shard::Shard;
+use crate::group::topics::{TopicPartition, by_name};
+
+impl Shard {
+    /// One group of a ConsumerGroupDescribe.
+    pub fn describe_consumer_group(&self, group_id: &GroupId) -> DescribedGroup {
+        let described = DescribedGroup::default().with_group_id(group_id.clone());
+        let group = match self.groups.get(group_id.as_str()).map(|group| &group.kind) {
+            Some(Kind::Consumer(group)) => group,
+            other => {
+                return described
+                    .with_error_code(ResponseError::GroupIdNotFound.code())
+                    .with_error_message(Some(not_found(group_id, other.is_some()).into()));
+            }
+        };
+        let image = self.runtime.image();
+        let assignor = assignors::preferred(group, &self.runtime.config.consumer);
+        described
+            .with_group_state(str_bytes(group.state().name()))
+            .with_group_epoch(group.epoch())
+            .with_assignment_epoch(group.target_epoch())
+            .with_assignor_name(str_bytes(assignor.name()))
+            .with_members(group.members().map(|member| describe(member, &image)).collect())
+    }
+}
+
+/// The words for a consumer group that is not there.
+pub(super) fn not_found(group_id: &str, is_of_another_type: bool) -> String {
+    match is_of_another_type {
+        true => format!("Group {group_id} is not a consumer group."),
+        false => format!("Group {group_id} not found."),
+    }
+}
+
+fn describe(member: &Member, image: &Image) -> wire::Member {
+    let profile = &member.profile;
+    let topics = profile.subscription.topics.iter();
+    wire::Member::default()
+        .with_member_id(str_bytes(&member.id))
+        .with_instance_id(profile.instance_id.as_deref().map(str_bytes))
+        .with_rack_id(profile.rack_id.as_deref().map(str_bytes))
+        .with_member_epoch(member.current.epoch)
+        .with_client_id(str_bytes(&profile.client_id))
+        .with_client_host(str_bytes(&profile.client_host))
+        .with_subscribed_topic_names(topics.map(|topic| str_bytes(topic).into()).collect())
+        .with_subscribed_topic_regex(Some(str_bytes(&profile.subscription.regex)))
+        .with_assignment(assignment(member.current.held(), image))
+        .with_target_assignment(assignment(member.target.iter().copied(), image))
+        .with_member_type(i8::from(!member.is_classic()))
+}
+
+fn assignment(partitions: impl IntoIterator<Item = TopicPartition>, image: &Image) -> wire::Assignment {
+    let topics = by_name(partitions, image).map(|(id, name, partitions)| {
+        wire::TopicPartitions::default()
+            .with_topic_id(id)
+            .with_topic_name(str_bytes(name).into())
+            .with_partitions(partitions)
+    });
+    wire::Assignment::default().with_topic_partitions(topics.collect())
+}

@@ -1,0 +1,400 @@
+//! ConsumerGroupHeartbeat, versions 0–1 (Kafka: `GroupMetadataManager.consumerGroupHeartbeat`).
+//!
+//! Epoch 0 joins, −1 leaves, −2 leaves a static member's place open. What a request leaves out is as it was. The answer has the
+//! member's partitions where they have changed, or where the request said everything. A refused request changes nothing.
+//!
+//! Deviations: a member that has just joined, or waits for partitions, is asked to come back sooner than the others. Names longer
+//! than a record can hold: INVALID_REQUEST.
+
+use std::sync::Arc;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
+use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+use node::metadata::image::Image;
+
+use super::advance::{self, News};
+use super::config::ConsumerConfig;
+use super::group::ConsumerGroup;
+use super::member::{AWAY_EPOCH, Current, Held, JOINING_EPOCH, LEAVING_EPOCH, Member, Profile, Progress};
+use super::refusal::Refusal;
+use super::subscriptions::Subscription;
+use super::{migration, regex};
+use crate::group::config::MAX_PENDING_APPENDS;
+use crate::group::consumer_protocol::CONSUMER;
+use crate::group::deadlines::Duty;
+use crate::group::group_entry::{Kind, names_bytes};
+use crate::group::records::Part;
+use crate::group::runtime::{Client, Now, Response, Runtime, Token, millis, str_bytes};
+use crate::group::shard::{Shard, are_storable};
+use crate::group::topics::{TopicPartition, by_topic};
+
+/// The version from which on members choose their ids.
+const OWN_MEMBER_ID_VERSION: i16 = 1;
+/// The rebalance timeout of a request that does not say it.
+const NO_TIMEOUT: i32 = -1;
+
+/// A heartbeat that makes sense by itself. Checking needs no coordinator, and no lock.
+#[derive(Debug)]
+pub struct CheckedHeartbeat<'a> {
+    request: &'a ConsumerGroupHeartbeatRequest,
+    client: Client<'a>,
+    owned: Option<Vec<TopicPartition>>,
+    /// What is wrong with its regular expression; that counts last.
+    regex_fault: Option<regex::SyntaxError>,
+}
+
+/// What a heartbeat that is let in does to its member.
+struct Admitted {
+    member_id: Arc<str>,
+    /// `None` where it is as it was.
+    profile: Option<Profile>,
+    /// The static member whose place it takes.
+    replaced: Option<Arc<str>>,
+}
+
+impl<'a> CheckedHeartbeat<'a> {
+    /// Checks a request.
+    ///
+    /// # Errors
+    /// INVALID_REQUEST, UNSUPPORTED_ASSIGNOR.
+    pub fn new(
+        request: &'a ConsumerGroupHeartbeatRequest,
+        client: Client<'a>,
+        config: &ConsumerConfig,
+    ) -> Result<Self, Refusal> {
+        if let Some(fault) = fault(request, client) {
+            return Err(Refusal::new(ResponseError::InvalidRequest, fault));
+        }
+        let served = || config.assignors.iter().map(|assignor| assignor.name());
+        if let Some(name) = request.server_assignor.as_deref()
+            && !served().any(|served| served == name)
+        {
+            let served = served().collect::<Vec<_>>().join(", ");
+            let message = format!("There is no assignor {name} here. There are: {served}.");
+            return Err(Refusal::new(ResponseError::UnsupportedAssignor, message));
+        }
+        let owned = request.topic_partitions.as_ref().map(|topics| {
+            let of_topics = topics.iter().flat_map(|topic| {
+                let partitions = topic.partitions.iter();
+                partitions.map(|&partition| (topic.topic_id, partition))
+            });
+            of_topics.collect()
+        });
+        let regex = request.subscribed_topic_regex.as_deref();
+        Ok(Self {
+            request,
+            client,
+            owned,
+            regex_fault: regex.and_then(|regex| regex::check(regex).err()),
+        })
+    }
+
+    fn admit(&self, group: &ConsumerGroup, runtime: &mut Runtime) -> Result<Admitted, Refusal> {
+        let request = self.request;
+        let instance_id = request.instance_id.as_deref();
+        advance::check_size(group, &request.member_id, runtime)?;
+        let (member_id, before, replaced);
+        if request.member_epoch == JOINING_EPOCH {
+            replaced = instance_id.and_then(|instance_id| group.static_member(instance_id));
+            if let Some(holder) = replaced.filter(|holder| holder.current.epoch != AWAY_EPOCH && !holder.is_classic()) {
+                let message = format!("Member {} has this instance id, and has not left.", holder.id);
+                return Err(Refusal::new(ResponseError::UnreleasedInstanceId, message));
+            }
+            member_id = match request.member_id.as_str() {
+                "" => runtime.new_plain_member_id(),
+                own => own.into(),
+            };
+            before = replaced.or_else(|| group.member(&member_id));
+        } else {
+            let member = group.identify(&request.member_id, instance_id)?;
+            self.check_epoch(&member.current)?;
+            (member_id, before, replaced) = (Arc::clone(&member.id), Some(member), None);
+        }
+        let profile = match before {
+            Some(before) if replaced.is_none() && self.says_nothing_new(&before.profile) => None,
+            Some(before) => {
+                Some(self.profile(&before.profile)).filter(|new| replaced.is_some() || *new != before.profile)
+            }
+            None => Some(self.profile(&Profile::default())),
+        };
+        if let Some(profile) = &profile {
+            if let Some(fault) = self.regex_fault {
+                let message = format!("{fault} in the regular expression `{}`", profile.subscription.regex);
+                return Err(Refusal::new(ResponseError::InvalidRegularExpression, message));
+            }
+            advance::check_memory(&member_id, profile, before, runtime)?;
+        }
+        Ok(Admitted {
+            member_id,
+            profile,
+            replaced: replaced.map(|replaced| Arc::clone(&replaced.id)),
+        })
+    }
+
+    /// A member that has missed the answer with its epoch is let through, if it reads nothing that is not its own.
+    fn check_epoch(&self, current: &Current) -> Result<(), Refusal> {
+        let epoch = self.request.member_epoch;
+        let is_own = |owned: &Vec<TopicPartition>| owned.iter().all(|&partition| current.assigned.contains(partition));
+        let has_missed = epoch < current.epoch && epoch == current.previous_epoch;
+        if epoch == current.epoch || (has_missed && self.owned.as_ref().is_some_and(is_own)) {
+            return Ok(());
+        }
+        let message = format!(
+            "The member's epoch is {}, not {epoch}. It has to give up its partitions and join again.",
+            current.epoch
+        );
+        Err(Refusal::new(ResponseError::FencedMemberEpoch, message))
+    }
+
+    /// Whether it is the usual heartbeat, for which nothing has to be built.
+    fn says_nothing_new(&self, before: &Profile) -> bool {
+        let request = self.request;
+        let keeps = |said: Option<&str>, before: Option<&str>| said.is_none() || said == before;
+        keeps(request.instance_id.as_deref(), before.instance_id.as_deref())
+            && keeps(request.rack_id.as_deref(), before.rack_id.as_deref())
+            && keeps(request.server_assignor.as_deref(), before.assignor.as_deref())
+            && [NO_TIMEOUT, before.rebalance_timeout_ms].contains(&request.rebalance_timeout_ms)
+            && !self.says_subscription()
+            && (self.client.id, self.client.host) == (&before.client_id, &before.client_host)
+            && before.classic.is_none()
+    }
+
+    fn says_subscription(&self) -> bool {
+        self.request.subscribed_topic_names.is_some() || self.request.subscribed_topic_regex.is_some()
+    }
+
+    fn profile(&self, before: &Profile) -> Profile {
+        let request = self.request;
+        let or = |said: Option<&str>, before: &Option<Arc<str>>| said.map(Into::into).or_else(|| before.clone());
+        let regex = request.subscribed_topic_regex.as_deref();
+        let regex = regex.unwrap_or(&before.subscription.regex);
+        Profile {
+            instance_id: or(request.instance_id.as_deref(), &before.instance_id),
+            rack_id: or(request.rack_id.as_deref(), &before.rack_id),
+            client_id: self.client.id.into(),
+            client_host: self.client.host.into(),
+            subscription: match &request.subscribed_topic_names {
+                Some(topics) => Subscription::new(topics.iter().map(|topic| topic.as_str()), regex),
+                None => Subscription::new(before.subscription.topics.iter().map(|topic| &**topic), regex),
+            },
+            rebalance_timeout_ms: match request.rebalance_timeout_ms {
+                NO_TIMEOUT => before.rebalance_timeout_ms,
+                timeout_ms => timeout_ms,
+            },
+            assignor: or(request.server_assignor.as_deref(), &before.assignor),
+            classic: None,
+        }
+    }
+
+    fn carry_out(
+        &self,
+        group: &mut ConsumerGroup,
+        admitted: Admitted,
+        image: &Image,
+        runtime: &mut Runtime,
+    ) -> ConsumerGroupHeartbeatResponse {
+        let (request, member_id) = (self.request, &admitted.member_id);
+        let news = admitted.profile.map_or_else(News::default, |profile| {
+            advance::enter(group, member_id, profile, admitted.replaced.as_deref(), runtime)
+        });
+        advance::follow_topics(group, news.needs_epoch, image, runtime);
+        advance::assign(group, image, runtime);
+        let has_other_partitions = advance::step(group, member_id, self.owned.as_deref(), news, image, runtime);
+
+        let config = &runtime.config.consumer;
+        let session_ms = config.session_timeout_ms(&group.id, image);
+        let mut interval_ms = config.heartbeat_interval_ms(&group.id, image);
+        let (epoch, now_ms) = (group.epoch(), runtime.now.monotonic_ms);
+        let member = group.member_mut(member_id).expect("it was there, or has entered");
+        let is_joining = request.member_epoch == JOINING_EPOCH;
+        if is_joining {
+            member.new_until_ms = now_ms.saturating_add(millis(interval_ms));
+        }
+        if is_settling(member, epoch, now_ms) {
+            interval_ms = interval_ms.min(config.settling_heartbeat_interval_ms);
+        }
+        member.deadlines.set(Duty::Heartbeat, millis(session_ms), runtime);
+        // It may have spoken the classic protocol until now.
+        member.deadlines.clear(Duty::Join);
+        member.deadlines.clear(Duty::Sync);
+
+        let says_all = request.rebalance_timeout_ms != NO_TIMEOUT && self.says_subscription() && self.owned.is_some();
+        let tells_partitions = is_joining || says_all || has_other_partitions;
+        ConsumerGroupHeartbeatResponse::default()
+            .with_member_id(Some(str_bytes(member_id)))
+            .with_member_epoch(member.current.epoch)
+            .with_heartbeat_interval_ms(interval_ms)
+            .with_assignment(tells_partitions.then(|| assignment(&member.current.assigned)))
+    }
+}
+
+impl Shard {
+    /// Handles a ConsumerGroupHeartbeat. Answered once all that the answer rests on is committed. Afterwards the group may want
+    /// its regular expressions looked up: [`Shard::take_lookup`].
+    pub fn consumer_group_heartbeat(&mut self, token: Token, heartbeat: &CheckedHeartbeat<'_>, now: Now) {
+        self.runtime.now = now;
+        let request = heartbeat.request;
+        let result = match request.member_epoch {
+            _ if self.runtime.appends.len() >= MAX_PENDING_APPENDS => {
+                Err(ResponseError::CoordinatorLoadInProgress.into())
+            }
+            JOINING_EPOCH => self.join_consumer_group(heartbeat),
+            LEAVING_EPOCH | AWAY_EPOCH => self.leave_consumer_group(request),
+            _ => self.go_on(heartbeat),
+        };
+        match (result, self.groups.get_mut(request.group_id.as_str())) {
+            (Ok(response), Some(group)) => {
+                group.write(Vec::new(), &mut self.runtime);
+                group.answer_when_stored(token, Response::ConsumerGroupHeartbeat(response), &mut self.runtime);
+            }
+            (result, _) => {
+                let response = Response::ConsumerGroupHeartbeat(result.unwrap_or_else(Into::into));
+                self.runtime.respond(token, response);
+            }
+        }
+    }
+
+    fn go_on(&mut self, heartbeat: &CheckedHeartbeat<'_>) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
+        let (group, runtime) = self.consumer_group(&heartbeat.request.group_id)?;
+        let admitted = heartbeat.admit(group, runtime)?;
+        Ok(heartbeat.carry_out(group, admitted, &runtime.image(), runtime))
+    }
+
+    /// Where there is no consumer group, one is made aside, and takes its place once the member is let in.
+    fn join_consumer_group(
+        &mut self,
+        heartbeat: &CheckedHeartbeat<'_>,
+    ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
+        let group_id: &str = &heartbeat.request.group_id;
+        let image = self.runtime.image();
+        let config = &self.runtime.config;
+        let known = self.groups.get(group_id);
+        if known.is_some_and(|group| group.is_being_deleted(&self.runtime.appends)) {
+            return Err(ResponseError::CoordinatorLoadInProgress.into());
+        }
+        let mut made = match known.map(|group| &group.kind) {
+            Some(Kind::Consumer(_)) => return self.go_on(heartbeat),
+            Some(Kind::Classic(classic)) => migration::upgraded(classic, &image, config)?,
+            None if config.offset_memory.has_room(names_bytes(group_id, CONSUMER)) => {
+                ConsumerGroup::new(group_id.into(), &config.member_memory)
+            }
+            None => {
+                return Err(Refusal::new(
+                    ResponseError::PolicyViolation,
+                    "weir.max.offsets.bytes is reached.",
+                ));
+            }
+        };
+        let tombstone = known.map(|_| (Part::Classic, None));
+        let admitted = heartbeat.admit(&made, &mut self.runtime)?;
+        advance::resume(&mut made, &mut self.runtime);
+        let response = heartbeat.carry_out(&mut made, admitted, &image, &mut self.runtime);
+        self.group_or_new(group_id);
+        let group = self.groups.get_mut(group_id).expect("it has just been made sure of");
+        group.turn_into(
+            Kind::Consumer(made),
+            ResponseError::RebalanceInProgress,
+            &mut self.runtime,
+        );
+        group.write(tombstone.into_iter().collect(), &mut self.runtime);
+        Ok(response)
+    }
+
+    fn leave_consumer_group(
+        &mut self,
+        request: &ConsumerGroupHeartbeatRequest,
+    ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
+        let (group, _) = self.consumer_group(&request.group_id)?;
+        let member = group.identify(&request.member_id, request.instance_id.as_deref())?;
+        let member_id = Arc::clone(&member.id);
+        let response = ConsumerGroupHeartbeatResponse::default()
+            .with_member_id(Some(str_bytes(&member_id)))
+            .with_member_epoch(request.member_epoch);
+        if request.member_epoch == AWAY_EPOCH {
+            // Whoever takes its place begins at epoch 0, and may commit for these partitions from then on.
+            let assigned = member.current.assigned.partitions();
+            let away = Current {
+                epoch: AWAY_EPOCH,
+                assigned: assigned.map(|partition| (partition, JOINING_EPOCH)).collect(),
+                revoking: Held::default(),
+                ..member.current
+            };
+            group.set_current(&member_id, away);
+            if let Some(member) = group.member_mut(&member_id) {
+                member.deadlines.clear(Duty::Revoke);
+            }
+        } else if let Some(group) = self.groups.get_mut(request.group_id.as_str()) {
+            advance::remove_members(group, &[member_id], &mut self.runtime);
+        }
+        Ok(response)
+    }
+
+    fn consumer_group(&mut self, group_id: &str) -> Result<(&mut ConsumerGroup, &mut Runtime), Refusal> {
+        match self.groups.get_mut(group_id).map(|group| &mut group.kind) {
+            Some(Kind::Consumer(group)) => Ok((group, &mut self.runtime)),
+            other => {
+                let message = super::describe::not_found(group_id, other.is_some());
+                Err(Refusal::new(ResponseError::GroupIdNotFound, message))
+            }
+        }
+    }
+}
+
+/// Whether the member's next answer is likely to tell it something. One that revokes comes back by itself when it is done.
+fn is_settling(member: &Member, group_epoch: i32, now_ms: u64) -> bool {
+    match member.current.progress {
+        Progress::Stable => member.current.epoch != group_epoch || now_ms < member.new_until_ms,
+        Progress::Revoking => false,
+        Progress::Waiting => true,
+    }
+}
+
+fn assignment(assigned: &Held) -> Assignment {
+    let topics = by_topic(assigned.partitions()).into_iter();
+    let topics =
+        topics.map(|(id, partitions)| TopicPartitions::default().with_topic_id(id).with_partitions(partitions));
+    Assignment::default().with_topic_partitions(topics.collect())
+}
+
+/// Why a request is no valid one.
+fn fault(request: &ConsumerGroupHeartbeatRequest, client: Client<'_>) -> Option<&'static str> {
+    let epoch = request.member_epoch;
+    let is_blank = |name: &str| name.bytes().all(|byte| byte <= b' ');
+    let needs_member_id =
+        client.api_version >= OWN_MEMBER_ID_VERSION || epoch > JOINING_EPOCH || epoch == LEAVING_EPOCH;
+    let optional = [&request.instance_id, &request.rack_id, &request.subscribed_topic_regex];
+    let topics = request
+        .subscribed_topic_names
+        .iter()
+        .flatten()
+        .map(|topic| topic.as_str());
+    let names = [
+        request.group_id.as_str(),
+        request.member_id.as_str(),
+        client.id,
+        client.host,
+    ];
+    let names = names
+        .into_iter()
+        .chain(optional.into_iter().filter_map(|name| name.as_deref()));
+    Some(match epoch {
+        _ if needs_member_id && is_blank(&request.member_id) => "The member id is empty.",
+        _ if is_blank(&request.group_id) => "The group id is empty.",
+        _ if request.instance_id.as_deref().is_some_and(is_blank) => "The instance id is empty.",
+        _ if request.rack_id.as_deref().is_some_and(is_blank) => "The rack is empty.",
+        _ if !are_storable(names.chain(topics)) => "A name is longer than 32767 bytes.",
+        JOINING_EPOCH if request.rebalance_timeout_ms == NO_TIMEOUT => {
+            "A member that joins has to say its rebalance timeout."
+        }
+        JOINING_EPOCH if !request.topic_partitions.as_ref().is_some_and(Vec::is_empty) => {
+            "A member that joins has to send an empty list of partitions."
+        }
+        JOINING_EPOCH if request.subscribed_topic_names.is_none() && request.subscribed_topic_regex.is_none() => {
+            "A member that joins has to subscribe to topics or to a regular expression."
+        }
+        AWAY_EPOCH if request.instance_id.is_none() => "Only a member with an instance id can leave with epoch -2.",
+        ..AWAY_EPOCH => "There is no member epoch below -2.",
+        _ => return None,
+    })
+}

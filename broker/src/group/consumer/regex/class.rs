@@ -1,0 +1,127 @@
+//! Sets of characters. Topics' names are ASCII, so only that much of any set is kept.
+
+use std::fmt::Write;
+
+/// The scripts and categories that RE2/J knows and that have no character of a topic's name.
+const OTHER_UNICODE_CLASSES: &str = "Arabic Armenian Avestan Balinese Bamum Batak Bengali Bopomofo Brahmi Braille Buginese \
+    Buhid C Canadian_Aboriginal Carian Cc Cf Cham Cherokee Co Coptic Cs Cuneiform Cypriot Cyrillic Deseret Devanagari \
+    Egyptian_Hieroglyphs Ethiopic Georgian Glagolitic Gothic Greek Gujarati Gurmukhi Han Hangul Hanunoo Hebrew Hiragana \
+    Imperial_Aramaic Inherited Inscriptional_Pahlavi Inscriptional_Parthian Javanese Kaithi Kannada Katakana Kayah_Li Kharoshthi \
+    Khmer Lao Lepcha Limbu Linear_B Lisu Lm Lo Lt Lycian Lydian M Malayalam Mandaic Mc Me Meetei_Mayek Mn Mongolian Myanmar \
+    New_Tai_Lue Nko Nl No Ogham Ol_Chiki Old_Italic Old_Persian Old_South_Arabian Old_Turkic Oriya Osmanya Pe Pf Phags_Pa \
+    Phoenician Pi Ps Rejang Runic S Samaritan Saurashtra Sc Shavian Sinhala Sk Sm So Sundanese Syloti_Nagri Syriac Tagalog \
+    Tagbanwa Tai_Le Tai_Tham Tai_Viet Tamil Telugu Thaana Thai Tibetan Tifinagh Ugaritic Unknown Vai Yi Z Zl Zp Zs";
+
+const DIGITS: Class = Class::ascii(b'0', b'9');
+const UPPER: Class = Class::ascii(b'A', b'Z');
+const LOWER: Class = Class::ascii(b'a', b'z');
+const LETTERS: Class = UPPER.or(LOWER);
+const DASH: Class = Class::ascii(b'-', b'-');
+const DOT: Class = Class::ascii(b'.', b'.');
+const UNDERSCORE: Class = Class::ascii(b'_', b'_');
+const PUNCTUATION: Class = DASH.or(DOT).or(UNDERSCORE);
+const WORD: Class = LETTERS.or(DIGITS).or(UNDERSCORE);
+
+/// A bit for each character of ASCII; exact for those that a topic's name can have.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Class(u128);
+
+impl Class {
+    pub(super) const NONE: Self = Self(0);
+    pub(super) const ANY: Self = WORD.or(PUNCTUATION);
+
+    const fn ascii(first: u8, last: u8) -> Self {
+        Self((u128::MAX << first) & (u128::MAX >> (127 - last)))
+    }
+
+    /// The code points from `first` to `last`, and their other cases if those count.
+    pub(super) fn range(first: u32, last: u32, ignores_case: bool) -> Self {
+        let mut class = match first {
+            ..128 => Self::ascii(first as u8, last.min(127) as u8),
+            _ => Self::NONE,
+        };
+        // The Kelvin sign and the long s are cases of letters of ASCII.
+        for (other, letter) in [(0x212A, b'k'), (0x17F, b's')] {
+            if ignores_case && (first..=last).contains(&other) {
+                class = class.or(Self::ascii(letter, letter));
+            }
+        }
+        class.folded(ignores_case)
+    }
+
+    /// `\d`, `\s`, `\w`, by the letter in lower case.
+    pub(super) fn perl(letter: char) -> Option<Self> {
+        match letter {
+            'd' => Some(DIGITS),
+            's' => Some(Self::NONE),
+            'w' => Some(WORD),
+            _ => None,
+        }
+    }
+
+    /// `[:name:]`
+    pub(super) fn posix(name: &str) -> Option<Self> {
+        Some(match name {
+            "alnum" => LETTERS.or(DIGITS),
+            "alpha" => LETTERS,
+            "ascii" | "graph" | "print" => Self::ANY,
+            "blank" | "cntrl" | "space" => Self::NONE,
+            "digit" => DIGITS,
+            "lower" => LOWER,
+            "punct" => PUNCTUATION,
+            "upper" => UPPER,
+            "word" => WORD,
+            "xdigit" => DIGITS.or(Self::ascii(b'a', b'f')).folded(true),
+            _ => return None,
+        })
+    }
+
+    /// `\p{name}`
+    pub(super) fn unicode(name: &str) -> Option<Self> {
+        Some(match name {
+            "Any" => Self::ANY,
+            "L" | "Latin" => LETTERS,
+            "Ll" => LOWER,
+            "Lu" => UPPER,
+            "N" | "Nd" => DIGITS,
+            "P" => PUNCTUATION,
+            "Pc" => UNDERSCORE,
+            "Pd" => DASH,
+            "Po" => DOT,
+            "Common" => DIGITS.or(PUNCTUATION),
+            _ if OTHER_UNICODE_CLASSES.split(' ').any(|other| other == name) => Self::NONE,
+            _ => return None,
+        })
+    }
+
+    pub(super) const fn or(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+
+    pub(super) fn negated(self, is_negated: bool) -> Self {
+        if is_negated { Self(!self.0) } else { self }
+    }
+
+    /// With both cases of its letters, if case is ignored.
+    pub(super) fn folded(self, ignores_case: bool) -> Self {
+        let others = ((self.0 & UPPER.0) << 32) | ((self.0 & LOWER.0) >> 32);
+        if ignores_case { Self(self.0 | others) } else { self }
+    }
+
+    /// Writes it as the crate `regex` reads it.
+    pub(super) fn write(self, out: &mut String) {
+        let mut left = self.0 & Self::ANY.0;
+        if left == 0 {
+            // No name has it.
+            return out.push('!');
+        }
+        out.push('[');
+        while left != 0 {
+            let first = left.trailing_zeros();
+            let last = first + (left >> first).trailing_ones() - 1;
+            write!(out, r"\x{first:02x}-\x{last:02x}").expect("a string takes all");
+            left &= u128::MAX << (last + 1);
+        }
+        out.push(']');
+    }
+}

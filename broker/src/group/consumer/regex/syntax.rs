@@ -1,0 +1,358 @@
+//! Reads a regular expression as RE2/J does, and writes one for the crate `regex` that matches the same names of topics.
+//!
+//! The two differ in what they take: `\Q…\E`, octal numbers, a `{` that counts nothing, `[` and `&&` in classes, `a**`, flags.
+//! A name has no line breaks, and matches as a whole or not at all, so of the flags only `i` matters, and laziness does not.
+//!
+//! Deviation: what nests deeper than [`MAX_DEPTH`], or is longer than [`MAX_SIZE`] with its repetitions written out, is refused.
+
+use std::collections::BTreeSet;
+use std::fmt::Write;
+
+use thiserror::Error;
+
+use super::class::Class;
+
+const MAX_DEPTH: usize = 50;
+const MAX_SIZE: usize = 40_000;
+/// The highest count of a repetition, as in RE2/J.
+const MAX_COUNT: usize = 1_000;
+
+/// Why an expression is refused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
+pub(crate) enum SyntaxError {
+    #[error("Parentheses do not pair up")]
+    Parentheses,
+    #[error("A [ is not closed")]
+    OpenClass,
+    #[error("A range or a class of characters does not exist")]
+    Class,
+    #[error("A backslash is followed by nothing that it can escape")]
+    Escape,
+    #[error("A (? is followed by neither flags nor a name; there is no look-around")]
+    Flags,
+    #[error("The name of a group is malformed or used twice")]
+    Name,
+    #[error("A repetition has nothing before it, or another repetition")]
+    Repetition,
+    #[error("A count is above 1000, or below the one before it")]
+    Count,
+    #[error("There is too much nesting or repetition")]
+    TooLarge,
+}
+
+/// A group that is open.
+struct Open {
+    /// As it was before the group.
+    ignores_case: bool,
+    size_before: usize,
+}
+
+struct Translator<'a> {
+    rest: &'a str,
+    out: String,
+    ignores_case: bool,
+    open: Vec<Open>,
+    names: BTreeSet<&'a str>,
+    /// Of all so far, with repetitions written out.
+    size: usize,
+    /// The size of what a repetition would repeat; `None` where there is nothing.
+    last_size: Option<usize>,
+}
+
+/// The expression for the crate `regex`, without Unicode, anchored at both ends.
+pub(super) fn translate(regex: &str) -> Result<String, SyntaxError> {
+    let mut translator = Translator {
+        rest: regex,
+        out: "^(?:".to_owned(),
+        ignores_case: false,
+        open: Vec::new(),
+        names: BTreeSet::new(),
+        size: 0,
+        last_size: None,
+    };
+    let mut was_repetition = false;
+    while let Some(next) = translator.next() {
+        let counts = translator.counts(next)?;
+        match counts {
+            Some(_) if was_repetition => return Err(SyntaxError::Repetition),
+            Some((least, most)) => translator.repeat(least, most)?,
+            None => translator.item(next)?,
+        }
+        was_repetition = counts.is_some();
+        if translator.size > MAX_SIZE || translator.open.len() > MAX_DEPTH {
+            return Err(SyntaxError::TooLarge);
+        }
+    }
+    if !translator.open.is_empty() {
+        return Err(SyntaxError::Parentheses);
+    }
+    Ok(translator.out + ")$")
+}
+
+impl<'a> Translator<'a> {
+    fn next(&mut self) -> Option<char> {
+        let mut characters = self.rest.chars();
+        let next = characters.next()?;
+        self.rest = characters.as_str();
+        Some(next)
+    }
+
+    fn eat(&mut self, prefix: &str) -> bool {
+        self.rest.strip_prefix(prefix).map(|rest| self.rest = rest).is_some()
+    }
+
+    /// What stands before `end`, which is taken as well.
+    fn until(&mut self, end: &str) -> Option<&'a str> {
+        let (before, rest) = self.rest.split_once(end)?;
+        self.rest = rest;
+        Some(before)
+    }
+
+    /// How often a repetition repeats, at least and at most, if one begins with this character.
+    fn counts(&mut self, first: char) -> Result<Option<(usize, Option<usize>)>, SyntaxError> {
+        let counts = match first {
+            '*' => (0, None),
+            '+' => (1, None),
+            '?' => (0, Some(1)),
+            '{' => {
+                let Some((counts, rest)) = braces(self.rest) else {
+                    return Ok(None);
+                };
+                self.rest = rest;
+                counts
+            }
+            _ => return Ok(None),
+        };
+        match counts {
+            (least, most) if (least..=MAX_COUNT).contains(&most.unwrap_or(least)) => Ok(Some(counts)),
+            _ => Err(SyntaxError::Count),
+        }
+    }
+
+    fn repeat(&mut self, least: usize, most: Option<usize>) -> Result<(), SyntaxError> {
+        self.eat("?");
+        let once = self.last_size.ok_or(SyntaxError::Repetition)?;
+        let all = once * most.unwrap_or(least).max(1);
+        self.size += all - once;
+        self.last_size = Some(all);
+        let most = most.map(|most| most.to_string()).unwrap_or_default();
+        write!(self.out, "{{{least},{most}}}").expect("a string takes all");
+        Ok(())
+    }
+
+    fn item(&mut self, first: char) -> Result<(), SyntaxError> {
+        match first {
+            '(' => self.open_group()?,
+            ')' => {
+                let open = self.open.pop().ok_or(SyntaxError::Parentheses)?;
+                self.out.push(')');
+                self.ignores_case = open.ignores_case;
+                self.size += 1;
+                self.last_size = Some(self.size - open.size_before);
+            }
+            '|' => {
+                self.out.push('|');
+                self.last_size = None;
+            }
+            '^' => self.assertion("^"),
+            '$' => self.assertion("$"),
+            '.' => self.class(Class::ANY),
+            '[' => {
+                let class = self.bracket()?;
+                self.class(class);
+            }
+            '\\' => self.escaped()?,
+            literal => self.literal(literal.into()),
+        }
+        Ok(())
+    }
+
+    fn class(&mut self, class: Class) {
+        class.write(&mut self.out);
+        self.size += 1;
+        self.last_size = Some(1);
+    }
+
+    fn literal(&mut self, code: u32) {
+        self.class(Class::range(code, code, self.ignores_case));
+    }
+
+    fn assertion(&mut self, text: &str) {
+        self.out.extend(["(?:", text, ")"]);
+        self.size += 1;
+        self.last_size = Some(1);
+    }
+
+    fn open_group(&mut self) -> Result<(), SyntaxError> {
+        let open = Open {
+            ignores_case: self.ignores_case,
+            size_before: self.size,
+        };
+        if self.eat("?P<") || self.eat("?<") {
+            let name = self.until(">").ok_or(SyntaxError::Name)?;
+            let is_word = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+            if !is_word || !self.names.insert(name) {
+                return Err(SyntaxError::Name);
+            }
+        } else if self.eat("?") && !self.flags()? {
+            return Ok(());
+        }
+        self.open.push(open);
+        self.out.push_str("(?:");
+        self.last_size = None;
+        Ok(())
+    }
+
+    /// Reads flags; true where they are those of a group that begins.
+    fn flags(&mut self) -> Result<bool, SyntaxError> {
+        let (mut sets, mut lacks_flag) = (true, false);
+        loop {
+            match self.next() {
+                Some('i') => (self.ignores_case, lacks_flag) = (sets, false),
+                Some('m' | 's' | 'U') => lacks_flag = false,
+                Some('-') if sets => (sets, lacks_flag) = (false, true),
+                Some(end @ (':' | ')')) if !lacks_flag => return Ok(end == ':'),
+                _ => return Err(SyntaxError::Flags),
+            }
+        }
+    }
+
+    /// What follows a backslash outside a class.
+    fn escaped(&mut self) -> Result<(), SyntaxError> {
+        for (letter, assertion) in [("A", "^"), ("z", "$"), ("b", r"\b"), ("B", r"\B")] {
+            if self.eat(letter) {
+                self.assertion(assertion);
+                return Ok(());
+            }
+        }
+        if self.eat("Q") {
+            let quoted = self.until(r"\E").unwrap_or_else(|| std::mem::take(&mut self.rest));
+            quoted.chars().for_each(|literal| self.literal(literal.into()));
+        } else if let Some(class) = self.escaped_class()? {
+            self.class(class);
+        } else {
+            let code = self.escaped_character().ok_or(SyntaxError::Escape)?;
+            self.literal(code);
+        }
+        Ok(())
+    }
+
+    /// `\d`, `\pL` and their like, behind the backslash.
+    fn escaped_class(&mut self) -> Result<Option<Class>, SyntaxError> {
+        let Some(letter @ ('d' | 's' | 'w' | 'p' | 'D' | 'S' | 'W' | 'P')) = self.rest.chars().next() else {
+            return Ok(None);
+        };
+        self.next();
+        let is_negated = letter.is_ascii_uppercase();
+        if let Some(class) = Class::perl(letter.to_ascii_lowercase()) {
+            return Ok(Some(class.negated(is_negated)));
+        }
+        let before = self.rest;
+        let name = match self.next().ok_or(SyntaxError::Class)? {
+            '{' => self.until("}").ok_or(SyntaxError::Class)?,
+            letter => &before[..letter.len_utf8()],
+        };
+        Ok(Some(self.named(name, Class::unicode)?.negated(is_negated)))
+    }
+
+    /// A class by its name, before which may stand a `^`.
+    fn named(&self, name: &str, find: fn(&str) -> Option<Class>) -> Result<Class, SyntaxError> {
+        let negated = name.strip_prefix('^');
+        let class = find(negated.unwrap_or(name)).ok_or(SyntaxError::Class)?;
+        Ok(class.folded(self.ignores_case).negated(negated.is_some()))
+    }
+
+    /// One character, behind the backslash.
+    fn escaped_character(&mut self) -> Option<u32> {
+        let octal_digits = self
+            .rest
+            .bytes()
+            .take(3)
+            .take_while(|byte| (b'0'..=b'7').contains(byte));
+        let (octal, rest) = self.rest.split_at(octal_digits.count());
+        // One digit would name a group.
+        if octal.len() > 1 || octal == "0" {
+            self.rest = rest;
+            return u32::from_str_radix(octal, 8).ok();
+        }
+        Some(match self.next()? {
+            'x' => {
+                let digits = if self.eat("{") {
+                    self.until("}")?
+                } else {
+                    let (digits, rest) = self.rest.split_at_checked(2)?;
+                    self.rest = rest;
+                    digits
+                };
+                let code = u32::from_str_radix(digits, 16).ok();
+                code.filter(|code| !digits.starts_with('+') && *code <= char::MAX.into())?
+            }
+            'a' => 0x07,
+            't' => 0x09,
+            'n' => 0x0A,
+            'v' => 0x0B,
+            'f' => 0x0C,
+            'r' => 0x0D,
+            other if other.is_ascii_alphanumeric() => return None,
+            other => other.into(),
+        })
+    }
+
+    /// A class, behind its `[`.
+    fn bracket(&mut self) -> Result<Class, SyntaxError> {
+        let is_negated = self.eat("^");
+        // A `]` that comes first is a character.
+        let mut class = self.bracket_item()?;
+        while !self.eat("]") {
+            class = class.or(self.bracket_item()?);
+        }
+        Ok(class.negated(is_negated))
+    }
+
+    fn bracket_item(&mut self) -> Result<Class, SyntaxError> {
+        let before = self.rest;
+        if self.eat("[:")
+            && let Some(name) = self.until(":]")
+        {
+            return self.named(name, Class::posix);
+        }
+        self.rest = before;
+        if self.eat("\\")
+            && let Some(class) = self.escaped_class()?
+        {
+            return Ok(class);
+        }
+        self.rest = before;
+        let first = self.bracket_character()?;
+        let is_range = !self.rest.starts_with("-]") && self.eat("-");
+        let last = if is_range { self.bracket_character()? } else { first };
+        if last < first {
+            return Err(SyntaxError::Class);
+        }
+        Ok(Class::range(first, last, self.ignores_case))
+    }
+
+    fn bracket_character(&mut self) -> Result<u32, SyntaxError> {
+        match self.next().ok_or(SyntaxError::OpenClass)? {
+            '\\' => self.escaped_character().ok_or(SyntaxError::Escape),
+            literal => Ok(literal.into()),
+        }
+    }
+}
+
+/// `n}`, `n,}` or `n,m}`, and what follows. Anything else makes the `{` before it a character.
+fn braces(text: &str) -> Option<((usize, Option<usize>), &str)> {
+    let (least, rest) = number(text)?;
+    let (most, rest) = match rest.strip_prefix(',') {
+        None => (Some(least), rest),
+        Some(rest) if rest.starts_with('}') => (None, rest),
+        Some(rest) => number(rest).map(|(most, rest)| (Some(most), rest))?,
+    };
+    Some(((least, most), rest.strip_prefix('}')?))
+}
+
+fn number(text: &str) -> Option<(usize, &str)> {
+    let (digits, rest) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
+    let is_number = digits.len() == 1 || (digits.len() > 1 && !digits.starts_with('0'));
+    is_number.then(|| (digits.parse().unwrap_or(usize::MAX), rest))
+}

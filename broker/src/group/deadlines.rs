@@ -1,0 +1,95 @@
+//! What a member has to do in time, in the groups that the coordinator assigns for.
+//!
+//! Invariant: a member has one timer, which fires at or before the first of its deadlines. A deadline that is put off
+//! leaves the timer alone, so a heartbeat does not touch the queue of timers.
+
+use std::sync::Arc;
+
+use super::runtime::Runtime;
+use super::timers::{Timer, TimerKey};
+
+/// What is awaited of a member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Duty {
+    /// Any sign of life.
+    Heartbeat,
+    /// That it gives up partitions.
+    Revoke,
+    /// Of a classic member: its JoinGroup.
+    Join,
+    /// Of a classic member: its SyncGroup.
+    Sync,
+}
+
+const DUTIES: [Duty; 4] = [Duty::Heartbeat, Duty::Revoke, Duty::Join, Duty::Sync];
+
+/// The deadlines of one member, on the monotonic clock.
+#[derive(Debug)]
+pub(crate) struct Deadlines {
+    group: Arc<str>,
+    member: Arc<str>,
+    due_ms: [Option<u64>; DUTIES.len()],
+    timer: Option<(u64, TimerKey)>,
+}
+
+impl Deadlines {
+    /// None yet.
+    pub(crate) fn new(group: &Arc<str>, member: &Arc<str>) -> Self {
+        Self {
+            group: Arc::clone(group),
+            member: Arc::clone(member),
+            due_ms: [None; DUTIES.len()],
+            timer: None,
+        }
+    }
+
+    /// The member has so long from now.
+    pub(crate) fn set(&mut self, duty: Duty, within_ms: u64, runtime: &mut Runtime) {
+        let due_ms = runtime.now.monotonic_ms.saturating_add(within_ms);
+        self.due_ms[duty as usize] = Some(due_ms);
+        self.ring_by(due_ms, runtime);
+    }
+
+    /// The same, unless it has been given a time already.
+    pub(crate) fn set_once(&mut self, duty: Duty, within_ms: u64, runtime: &mut Runtime) {
+        if self.due_ms[duty as usize].is_none() {
+            self.set(duty, within_ms, runtime);
+        }
+    }
+
+    /// It is done, or not needed any more.
+    pub(crate) fn clear(&mut self, duty: Duty) {
+        self.due_ms[duty as usize] = None;
+    }
+
+    /// The timer has fired: what the member has failed to do. Where there is nothing, the timer is set again.
+    pub(crate) fn missed(&mut self, runtime: &mut Runtime) -> Option<Duty> {
+        self.timer = None;
+        let set = DUTIES
+            .iter()
+            .filter_map(|&duty| Some((self.due_ms[duty as usize]?, duty)));
+        let (due_ms, duty) = set.min_by_key(|(due_ms, _)| *due_ms)?;
+        if due_ms <= runtime.now.monotonic_ms {
+            return Some(duty);
+        }
+        self.ring_by(due_ms, runtime);
+        None
+    }
+
+    /// The member is gone.
+    pub(crate) fn cancel(&mut self, runtime: &mut Runtime) {
+        runtime.timers.cancel(self.timer.take().map(|(_, key)| key));
+    }
+
+    fn ring_by(&mut self, due_ms: u64, runtime: &mut Runtime) {
+        if self.timer.is_some_and(|(rings_ms, _)| rings_ms <= due_ms) {
+            return;
+        }
+        self.cancel(runtime);
+        let timer = Timer::Member {
+            group: Arc::clone(&self.group),
+            member: Arc::clone(&self.member),
+        };
+        self.timer = Some((due_ms, runtime.timers.schedule(due_ms, timer)));
+    }
+}

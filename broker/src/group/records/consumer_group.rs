@@ -1,0 +1,315 @@
+//! The values of a consumer group's records. All are of version 0, and flexible.
+//!
+//! ```text
+//! Epoch        epoch i32 · tag 0: hash of the topics i64
+//! TargetEpoch  epoch i32 · tag 0: when the targets were made i64
+//! Member       instance id? · rack? · client id · client host · topics [string] · regular expression? · rebalance timeout i32
+//!              · assignor? · tag 0: present i8 · session timeout i32 · protocols [name · metadata bytes]
+//! Target       [topic id · partitions [i32]]
+//! Current      epoch i32 · previous epoch i32 · state i8 · assigned, then to be revoked:
+//!              [topic id · partitions [i32] · tag 0: the epochs in which they were assigned [i32]]
+//! Regex        topics [string] · offset of the metadata i64 · when it was resolved i64
+//! ```
+
+use std::fmt;
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use bytes::{BufMut, Bytes, BytesMut};
+
+use super::Part;
+use super::reader::{Reader, RecordError, name};
+use super::writer::{
+    put_compact_array, put_compact_bytes, put_compact_string, put_nullable_compact_string, put_tag, put_unsigned_varint,
+};
+use crate::group::classic::member::Protocol;
+use crate::group::consumer::{ClassicProfile, Current, Held, Profile, Progress, Resolved, Subscription};
+use crate::group::topics::{TopicPartition, by_topic};
+
+const VERSION: i16 = 0;
+const NO_TAGS: u32 = 0;
+
+/// What a record of a consumer group says.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum ConsumerValue {
+    Epoch { epoch: i32, metadata_hash: i64 },
+    TargetEpoch { epoch: i32, made_ms: i64 },
+    Member(Profile),
+    Target(Vec<TopicPartition>),
+    Current(Current),
+    Regex(Resolved),
+}
+
+impl ConsumerValue {
+    /// Reads the value of this part; `None` for parts that are not read.
+    ///
+    /// # Errors
+    /// The bytes are not a value of a known version.
+    pub(crate) fn decode(part: &Part, bytes: &[u8]) -> Result<Option<Self>, RecordError> {
+        let reader = &mut Reader::new(bytes);
+        let version = reader.int16("version")?;
+        Ok(Some(match part {
+            Part::Topics | Part::Classic => return Ok(None),
+            _ if version != VERSION => {
+                let record = "a consumer group's value";
+                return Err(RecordError::Version { record, version });
+            }
+            Part::Epoch => {
+                let (epoch, metadata_hash) = read_epoch(reader)?;
+                Self::Epoch { epoch, metadata_hash }
+            }
+            Part::TargetEpoch => {
+                let (epoch, made_ms) = read_epoch(reader)?;
+                Self::TargetEpoch { epoch, made_ms }
+            }
+            Part::Member(_) => Self::Member(read_member(reader)?),
+            Part::Target(_) => Self::Target(read_held(reader, 0)?.partitions().collect()),
+            Part::Current(_) => Self::Current(read_current(reader)?),
+            Part::Regex(_) => Self::Regex(Resolved {
+                topics: read_names(reader)?,
+                metadata_offset: reader.int64("version")?,
+                resolved_ms: reader.int64("timestamp")?,
+            }),
+        }))
+    }
+}
+
+impl fmt::Display for ConsumerValue {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Epoch { epoch, metadata_hash } => write!(out, "epoch {epoch}, hash of the topics {metadata_hash}"),
+            Self::TargetEpoch { epoch, made_ms } => write!(out, "epoch {epoch}, made {made_ms}"),
+            Self::Member(it) => {
+                let protocol = if it.classic.is_some() { "classic" } else { "consumer" };
+                write!(
+                    out,
+                    "{protocol} protocol, client {:?} at {:?}",
+                    it.client_id, it.client_host
+                )?;
+                write!(
+                    out,
+                    ", topics {:?}, rebalance timeout {}",
+                    it.subscription.topics, it.rebalance_timeout_ms
+                )?;
+                let regex = Some(&it.subscription.regex).filter(|regex| !regex.is_empty());
+                let optional = [
+                    ("regular expression", regex),
+                    ("instance", it.instance_id.as_ref()),
+                    ("rack", it.rack_id.as_ref()),
+                    ("assignor", it.assignor.as_ref()),
+                ];
+                let mut set = optional.into_iter().filter_map(|(name, value)| Some((name, value?)));
+                set.try_for_each(|(name, value)| write!(out, ", {name} {value:?}"))
+            }
+            Self::Target(target) => out.write_str(&listed(target.iter().copied())),
+            Self::Current(it) => write!(
+                out,
+                "epoch {} after {}, {:?}, assigned {}, to revoke {}",
+                it.epoch,
+                it.previous_epoch,
+                it.progress,
+                listed(it.assigned.partitions()),
+                listed(it.revoking.partitions())
+            ),
+            Self::Regex(it) => write!(out, "topics {:?}, resolved {}", it.topics, it.resolved_ms),
+        }
+    }
+}
+
+/// Topics by their ids, as Kafka writes those.
+fn listed(partitions: impl Iterator<Item = TopicPartition>) -> String {
+    let topics = by_topic(partitions).into_iter();
+    let topics = topics.map(|(id, partitions)| format!("{} {partitions:?}", URL_SAFE_NO_PAD.encode(id.as_bytes())));
+    format!("{{{}}}", topics.collect::<Vec<_>>().join(", "))
+}
+
+/// The value of [`Part::Epoch`], with the hash; and of [`Part::TargetEpoch`], with the time.
+pub(crate) fn epoch_value(epoch: i32, tagged: i64) -> Bytes {
+    value(|buffer| {
+        buffer.put_i32(epoch);
+        match tagged {
+            0 => put_unsigned_varint(buffer, NO_TAGS),
+            _ => put_tag(buffer, |field| field.put_i64(tagged)),
+        }
+    })
+}
+
+/// The value of [`Part::Member`].
+pub(crate) fn member_value(profile: &Profile) -> Bytes {
+    value(|buffer| {
+        put_nullable_compact_string(buffer, profile.instance_id.as_deref());
+        put_nullable_compact_string(buffer, profile.rack_id.as_deref());
+        put_compact_string(buffer, &profile.client_id);
+        put_compact_string(buffer, &profile.client_host);
+        put_names(buffer, &profile.subscription.topics);
+        put_compact_string(buffer, &profile.subscription.regex);
+        buffer.put_i32(profile.rebalance_timeout_ms);
+        put_nullable_compact_string(buffer, profile.assignor.as_deref());
+        put_tag(buffer, |field| {
+            field.put_u8(profile.classic.is_some().into());
+            if let Some(classic) = &profile.classic {
+                field.put_i32(classic.session_timeout_ms);
+                put_compact_array(field, &classic.protocols, |field, protocol| {
+                    put_compact_string(field, &protocol.name);
+                    put_compact_bytes(field, &protocol.metadata);
+                    put_unsigned_varint(field, NO_TAGS);
+                });
+                put_unsigned_varint(field, NO_TAGS);
+            }
+        });
+    })
+}
+
+/// The value of [`Part::Target`].
+pub(crate) fn target_value(target: &[TopicPartition]) -> Bytes {
+    value(|buffer| {
+        put_compact_array(
+            buffer,
+            &by_topic(target.iter().copied()),
+            |buffer, (topic, partitions)| {
+                buffer.put_slice(topic.as_bytes());
+                put_compact_array(buffer, partitions, |buffer, partition| buffer.put_i32(*partition));
+                put_unsigned_varint(buffer, NO_TAGS);
+            },
+        );
+        put_unsigned_varint(buffer, NO_TAGS);
+    })
+}
+
+/// The value of [`Part::Current`].
+pub(crate) fn current_value(current: &Current) -> Bytes {
+    value(|buffer| {
+        buffer.put_i32(current.epoch);
+        buffer.put_i32(current.previous_epoch);
+        buffer.put_u8(current.progress as u8);
+        for held in [&current.assigned, &current.revoking] {
+            let topics: Vec<_> = held.entries().chunk_by(|one, next| one.0.0 == next.0.0).collect();
+            put_compact_array(buffer, &topics, |buffer, topic| {
+                buffer.put_slice(topic[0].0.0.as_bytes());
+                put_compact_array(buffer, topic, |buffer, ((_, partition), _)| buffer.put_i32(*partition));
+                put_tag(buffer, |field| {
+                    put_compact_array(field, topic, |field, (_, epoch)| field.put_i32(*epoch));
+                });
+            });
+        }
+        put_unsigned_varint(buffer, NO_TAGS);
+    })
+}
+
+/// The value of [`Part::Regex`].
+pub(crate) fn regex_value(resolved: &Resolved) -> Bytes {
+    value(|buffer| {
+        put_names(buffer, &resolved.topics);
+        buffer.put_i64(resolved.metadata_offset);
+        buffer.put_i64(resolved.resolved_ms);
+        put_unsigned_varint(buffer, NO_TAGS);
+    })
+}
+
+/// It takes no more memory than its bytes, for it is kept.
+fn value(put_fields: impl FnOnce(&mut BytesMut)) -> Bytes {
+    let mut buffer = BytesMut::with_capacity(256);
+    buffer.put_i16(VERSION);
+    put_fields(&mut buffer);
+    Bytes::copy_from_slice(&buffer)
+}
+
+fn put_names(buffer: &mut BytesMut, names: &[Arc<str>]) {
+    put_compact_array(buffer, names, |buffer, name| put_compact_string(buffer, name));
+}
+
+fn read_epoch(reader: &mut Reader<'_>) -> Result<(i32, i64), RecordError> {
+    let epoch = reader.int32("epoch")?;
+    let tagged = reader.first_tag()?.map(|mut field| field.int64("tag 0"));
+    Ok((epoch, tagged.transpose()?.unwrap_or(0)))
+}
+
+fn read_name(reader: &mut Reader<'_>, field: &'static str) -> Result<Option<Arc<str>>, RecordError> {
+    let text = reader.nullable_compact_string(field)?;
+    text.map(|text| Ok(name(field, text)?.into())).transpose()
+}
+
+fn read_names(reader: &mut Reader<'_>) -> Result<Vec<Arc<str>>, RecordError> {
+    let mut names = reader.compact_array("topics", |reader| Ok(read_name(reader, "topic")?.unwrap_or_default()))?;
+    names.sort_unstable();
+    names.dedup();
+    Ok(names)
+}
+
+fn read_member(reader: &mut Reader<'_>) -> Result<Profile, RecordError> {
+    Ok(Profile {
+        instance_id: read_name(reader, "instance id")?,
+        rack_id: read_name(reader, "rack")?,
+        client_id: read_name(reader, "client id")?.unwrap_or_default(),
+        client_host: read_name(reader, "client host")?.unwrap_or_default(),
+        subscription: Arc::new(Subscription {
+            topics: read_names(reader)?,
+            regex: read_name(reader, "regular expression")?.unwrap_or_default(),
+        }),
+        rebalance_timeout_ms: reader.int32("rebalance timeout")?,
+        assignor: read_name(reader, "assignor")?,
+        classic: match reader.first_tag()? {
+            Some(mut field) => read_classic(&mut field)?,
+            None => None,
+        },
+    })
+}
+
+fn read_classic(reader: &mut Reader<'_>) -> Result<Option<ClassicProfile>, RecordError> {
+    if reader.unsigned_varint("classic member")? == 0 {
+        return Ok(None);
+    }
+    let session_timeout_ms = reader.int32("session timeout")?;
+    let protocols = reader.compact_array("protocols", |reader| {
+        let name = read_name(reader, "protocol")?.unwrap_or_default();
+        let metadata = Bytes::copy_from_slice(reader.compact_bytes("metadata")?);
+        reader.first_tag()?;
+        Ok(Protocol { name, metadata })
+    })?;
+    Ok(Some(ClassicProfile {
+        session_timeout_ms,
+        protocols,
+    }))
+}
+
+fn read_current(reader: &mut Reader<'_>) -> Result<Current, RecordError> {
+    let epoch = reader.int32("member epoch")?;
+    let previous_epoch = reader.int32("previous epoch")?;
+    let state = reader.take("state", 1)?[0];
+    let assigned = read_held(reader, epoch.max(0))?;
+    let revoking = read_held(reader, epoch.max(0))?;
+    // From a state of a later Kafka the member goes on by what it holds.
+    let progress = match state {
+        1 => Progress::Revoking,
+        _ if !revoking.is_empty() => Progress::Revoking,
+        0 => Progress::Stable,
+        _ => Progress::Waiting,
+    };
+    Ok(Current {
+        epoch,
+        previous_epoch,
+        progress,
+        assigned,
+        revoking,
+    })
+}
+
+/// Partitions without an epoch of their own, as Kafka wrote them before 4.3, get this one.
+fn read_held(reader: &mut Reader<'_>, epoch: i32) -> Result<Held, RecordError> {
+    let mut entries = Vec::new();
+    reader.compact_array("topics", |reader| {
+        let topic = reader.uuid("topic id")?;
+        let partitions = reader.compact_array("partitions", |reader| reader.int32("partition"))?;
+        let mut epochs = match reader.first_tag()? {
+            Some(mut field) => field.compact_array("epochs", |field| field.int32("epoch"))?,
+            None => Vec::new(),
+        };
+        if epochs.len() != partitions.len() {
+            epochs = vec![epoch; partitions.len()];
+        }
+        entries.extend(partitions.into_iter().map(|partition| (topic, partition)).zip(epochs));
+        Ok(())
+    })?;
+    Ok(entries.into_iter().collect())
+}

@@ -1,0 +1,167 @@
+//! Groups that are stored in many records, a [`Part`] each, and that run ahead of the log.
+//!
+//! Such a group changes at once, and its records follow in one batch. Invariants:
+//! - No member is told of a change before that is committed, with all the group's changes before it.
+//! - When a batch fails, the group's later ones are not written either, and the group is again what the log has and will have.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::{HeartbeatResponse, JoinGroupResponse, LeaveGroupResponse, SyncGroupResponse};
+
+use super::appends::{AppendId, Change, Completion, Waiter};
+use super::classic::{ClassicGroup, rebalance};
+use super::consumer::{self, ConsumerGroup};
+use super::errors::append_error;
+use super::group_entry::{Group, Kind};
+use super::records::{GroupMetadata, Part};
+use super::runtime::{Effect, Response, Runtime, Token};
+use super::shard::Shard;
+
+/// The values of a group's records.
+pub(crate) type Stored = BTreeMap<Part, Bytes>;
+
+impl Group {
+    /// Appends these records and what has changed in the group, as one batch.
+    pub(crate) fn write(&mut self, mut records: Vec<(Part, Option<Bytes>)>, runtime: &mut Runtime) {
+        if let Kind::Consumer(consumer) = &mut self.kind {
+            records.extend(consumer.take_changes());
+        }
+        if records.is_empty() {
+            return;
+        }
+        let change = |(part, value)| Change::Part {
+            group: Arc::clone(&self.id),
+            part,
+            value,
+        };
+        let changes = records.into_iter().map(change).collect();
+        self.parts_append = Some(runtime.append(changes, Completion::Nothing, Vec::new()));
+    }
+
+    /// Gives an answer once all that the group has written is committed.
+    pub(crate) fn answer_when_stored(&self, token: Token, response: Response, runtime: &mut Runtime) {
+        match self.parts_append.and_then(|id| runtime.appends.get_mut(id)) {
+            None => runtime.respond(token, response),
+            Some(append) if append.timer.is_some() => append.waiters.push(Waiter::Stored { token, response }),
+            Some(_) => runtime.respond(token, unstored(response, ResponseError::RequestTimedOut)),
+        }
+    }
+
+    /// Every part that the log may have of the group, in the order in which they are to be removed.
+    pub(crate) fn parts(&self) -> BTreeSet<Part> {
+        let mut parts: BTreeSet<Part> = self.stored.keys().cloned().collect();
+        if let Kind::Consumer(consumer) = &self.kind {
+            parts.extend(consumer.parts());
+        }
+        parts
+    }
+
+    /// Takes in a record that is committed.
+    pub(crate) fn store(&mut self, part: Part, value: Option<Bytes>) {
+        put(&mut self.stored, &mut self.stored_metadata, part, value);
+    }
+
+    /// The group is of another kind from now on. Nobody waits for what it was any more.
+    pub(crate) fn turn_into(&mut self, kind: Kind, error: ResponseError, runtime: &mut Runtime) {
+        match &mut std::mem::replace(&mut self.kind, kind) {
+            Kind::Classic(classic) => rebalance::dissolve(classic, runtime, error),
+            Kind::Consumer(consumer) => consumer.dissolve(runtime),
+        }
+        self.weigh();
+    }
+
+    /// Makes the group what the log has, with the appends that are under way and have not failed.
+    fn roll_back(&mut self, runtime: &mut Runtime) {
+        let (mut stored, mut metadata) = (self.stored.clone(), self.stored_metadata.clone());
+        for change in runtime.appends.hopeful_changes() {
+            match change {
+                Change::Part { group, part, value } if *group == self.id => {
+                    put(&mut stored, &mut metadata, part.clone(), value.clone());
+                }
+                Change::Metadata { group, value } if *group == self.id => metadata.clone_from(value),
+                _ => {}
+            }
+        }
+        let memory = &runtime.config.member_memory;
+        let id = Arc::clone(&self.id);
+        let kind = if !stored.is_empty() {
+            let mut consumer = ConsumerGroup::from_records(id, &stored, memory);
+            if let Kind::Consumer(before) = &mut self.kind {
+                consumer.take_deadlines(before);
+            }
+            Kind::Consumer(consumer)
+        } else if let Some(Ok(metadata)) = metadata.as_deref().map(GroupMetadata::decode) {
+            Kind::Classic(ClassicGroup::from_metadata(id, &metadata, memory))
+        } else {
+            Kind::Classic(ClassicGroup::new(id, runtime.now.wall_ms))
+        };
+        self.turn_into(kind, ResponseError::CoordinatorNotAvailable, runtime);
+        match &mut self.kind {
+            Kind::Classic(classic) => rebalance::resume(classic, runtime, Some("a change could not be stored")),
+            Kind::Consumer(consumer) => consumer::resume(consumer, runtime),
+        }
+    }
+}
+
+impl Shard {
+    /// An append has failed, and that is noted: takes back what groups have made of it. Their appends that still wait among the
+    /// effects rest on it, and fail as well.
+    pub(super) fn take_back(&mut self, failed: AppendId, error: ResponseError) {
+        let Runtime { appends, effects, .. } = &mut self.runtime;
+        let mut groups: BTreeSet<Arc<str>> = groups_with_parts(appends.changes_of(failed)).collect();
+        if groups.is_empty() {
+            return;
+        }
+        effects.retain(|effect| {
+            let Effect::Append { id, .. } = effect else {
+                return true;
+            };
+            let changes = appends.changes_of(*id);
+            let rests_on_it = changes.iter().any(|change| {
+                matches!(change, Change::Part { group, .. } | Change::Metadata { group, .. } if groups.contains(group))
+            });
+            if rests_on_it {
+                groups.extend(groups_with_parts(changes));
+                appends.set_result(*id, Err(error));
+            }
+            !rests_on_it
+        });
+        for group_id in groups {
+            if let Some(group) = self.groups.get_mut(&group_id) {
+                group.roll_back(&mut self.runtime);
+            }
+        }
+    }
+}
+
+/// What is answered instead, where the append that an answer waited for has ended with this error.
+pub(crate) fn unstored(response: Response, error: ResponseError) -> Response {
+    let error = append_error(error);
+    let code = error.code();
+    match response {
+        Response::JoinGroup(_) => Response::JoinGroup(JoinGroupResponse::default().with_error_code(code)),
+        Response::SyncGroup(_) => Response::SyncGroup(SyncGroupResponse::default().with_error_code(code)),
+        Response::Heartbeat(_) => Response::Heartbeat(HeartbeatResponse::default().with_error_code(code)),
+        Response::LeaveGroup(_) => Response::LeaveGroup(LeaveGroupResponse::default().with_error_code(code)),
+        Response::ConsumerGroupHeartbeat(_) => Response::ConsumerGroupHeartbeat(consumer::Refusal::from(error).into()),
+        other => unreachable!("{other:?} is no answer to a member"),
+    }
+}
+
+fn put(stored: &mut Stored, metadata: &mut Option<Bytes>, part: Part, value: Option<Bytes>) {
+    match (part, value) {
+        (Part::Classic, value) => *metadata = value,
+        (part, Some(value)) => drop(stored.insert(part, value)),
+        (part, None) => drop(stored.remove(&part)),
+    }
+}
+
+fn groups_with_parts(changes: &[Change]) -> impl Iterator<Item = Arc<str>> {
+    changes.iter().filter_map(|change| match change {
+        Change::Part { group, .. } => Some(Arc::clone(group)),
+        _ => None,
+    })
+}
