@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use kafka_protocol::ResponseError;
 use storage::record_batch::Marker;
 
+use super::appends::Change;
 use super::{AppendId, CheckpointError, Effect, Now, RecordError, Response, Shard};
 use crate::machine::Machine;
 use node::metadata::topic_name::CONSUMER_OFFSETS_TOPIC;
@@ -36,8 +37,10 @@ impl Machine for Shard {
         Shard::appended(self, id, result, now);
     }
 
-    fn is_urgent(&self, _: AppendId) -> bool {
-        false
+    /// A member's step does not wait for company where there is none yet: the next member's may wait for it.
+    fn is_urgent(&self, id: AppendId) -> bool {
+        let appends = &self.runtime.appends;
+        appends.len() == 1 && matches!(appends.changes_of(id).first(), Some(Change::Part { .. }))
     }
 
     fn weight(&self) -> usize {

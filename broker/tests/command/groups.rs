@@ -4,9 +4,15 @@ use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use serde_json::Value;
+use client::{Cluster, Options};
+use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
+use kafka_protocol::messages::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, GroupId, UpdateFeaturesRequest,
+};
+use kafka_protocol::protocol::{Request, StrBytes};
+use serde_json::{Value, json};
 
-use crate::starter::{Weir, weir_with};
+use crate::starter::{Weir, log, weir_with};
 
 #[test]
 fn offsets_of_a_topic_that_is_gone_are_left_out() {
@@ -81,4 +87,89 @@ fn a_group_goes_on_where_it_was_and_shares_partitions() {
     );
     let partitions = weir.say(&["consume", "t:0", "--group", "g"]);
     assert_eq!(partitions.code, Some(2), "{}", partitions.err);
+}
+
+/// Sends a request to the coordinator of the group `g`.
+fn call<R: Request>(weir: &Weir, request: &R) -> R::Response {
+    let options = Options {
+        bootstrap: vec![weir.kafka.parse().unwrap()],
+        timeout: Duration::from_secs(60),
+        client_id: "app".to_owned(),
+        on_delay: None,
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.unwrap().block_on(async {
+        let cluster = Cluster::connect(options).await.unwrap();
+        cluster.coordinator("g").await.unwrap().call(request).await.unwrap()
+    })
+}
+
+/// A heartbeat that says everything, of a member that subscribes to `t.*`.
+fn heartbeat(weir: &Weir, epoch: i32) -> ConsumerGroupHeartbeatResponse {
+    let request = ConsumerGroupHeartbeatRequest::default()
+        .with_group_id(GroupId(StrBytes::from_static_str("g")))
+        .with_member_id(StrBytes::from_static_str("m"))
+        .with_member_epoch(epoch)
+        .with_rebalance_timeout_ms(60_000)
+        .with_subscribed_topic_regex(Some(StrBytes::from_static_str("t.*")))
+        .with_topic_partitions(Some(Vec::new()));
+    call(weir, &request)
+}
+
+#[test]
+fn a_group_of_the_consumer_protocol_outlives_a_restart_and_is_managed_as_any() {
+    let mut weir = Weir::start();
+    weir.ok(&["topic", "create", "t", "-p", "2"], "");
+    weir.ok(&["produce", "t", "-p", "0"], "a\nb\nc\n");
+    let reset = ["group", "reset", "g", "--topic", "t", "--to-earliest", "--execute"];
+    weir.ok(&reset, "");
+    let begin = Instant::now();
+    while heartbeat(&weir, 0).member_epoch != 2 {
+        assert!(
+            begin.elapsed() < Duration::from_secs(60),
+            "the expression finds no topics"
+        );
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    assert_eq!(weir.stop(), Some(0));
+    let weir = Weir::open(std::mem::replace(&mut weir.data, tempfile::tempdir().unwrap()), &[]);
+
+    assert_eq!(weir.json(&["group", "list"])[0]["kind"], "consumer");
+    let group = &weir.json(&["group", "describe", "g"])[0];
+    let told = json!([
+        group["state"],
+        group["assignor"],
+        group["lag"],
+        group["members"][0]["partitions"]
+    ]);
+    assert_eq!(told, json!(["Stable", "uniform", 3, 2]));
+    let delete = ["group", "delete", "g", "--yes"];
+    assert_eq!(
+        [weir.say(&reset).code, weir.say(&delete).code].map(|code| code == Some(0)),
+        [false; 2]
+    );
+    let dump = log(&["dump", "--decode"], &weir.data.path().join("__consumer_offsets-1")).out;
+    assert!(
+        dump.contains(r#"consumer group "g", regular expression "t.*": topics ["t"]"#),
+        "{dump}"
+    );
+
+    assert_eq!(heartbeat(&weir, -1).error_code, 0);
+    weir.ok(&reset, "");
+    weir.ok(&delete, "");
+    assert_eq!(weir.json(&["group", "list"]), json!([]));
+}
+
+#[test]
+fn at_group_version_0_there_are_classic_groups_only() {
+    let weir = Weir::start();
+    weir.ok(&["topic", "create", "t"], "");
+    weir.ok(&["group", "reset", "g", "--topic", "t", "--to-latest", "--execute"], "");
+    let downgrade = FeatureUpdateKey::default()
+        .with_feature(StrBytes::from_static_str("group.version"))
+        .with_upgrade_type(2);
+    let request = UpdateFeaturesRequest::default().with_feature_updates(vec![downgrade]);
+    assert_eq!(call(&weir, &request).error_code, 0);
+    assert_eq!(heartbeat(&weir, 0).error_code, 35);
+    assert_eq!(weir.json(&["group", "describe", "g"])[0]["kind"], "classic");
 }

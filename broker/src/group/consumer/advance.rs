@@ -6,7 +6,7 @@ use kafka_protocol::ResponseError;
 use node::metadata::image::Image;
 
 use super::group::ConsumerGroup;
-use super::member::{Current, JOINING_EPOCH, Member, Profile, Progress};
+use super::member::{Current, JOINING_EPOCH, Member, PARTITION_BYTES, Profile, Progress};
 use super::reconcile::{self, Owned};
 use super::refusal::Refusal;
 use super::{assignors, migration};
@@ -110,7 +110,7 @@ pub(super) fn follow_topics(group: &mut ConsumerGroup, needs_epoch: bool, image:
     }
 }
 
-/// Makes the targets of the group's epoch, unless it has them or the last ones are too young.
+/// Makes the targets of the group's epoch, unless it has them, the last ones are too young, or there is no memory for more partitions.
 pub(super) fn assign(group: &mut ConsumerGroup, image: &Image, runtime: &Runtime) {
     if group.target_epoch() == group.epoch() {
         return;
@@ -120,6 +120,12 @@ pub(super) fn assign(group: &mut ConsumerGroup, image: &Image, runtime: &Runtime
     let interval_ms = config.assignment_interval_ms(&group.id, image);
     // Targets from the future tell of a clock that was set back.
     if group.targets_made_ms() != 0 && (0..interval_ms.into()).contains(&age_ms) {
+        return;
+    }
+    let topics = group.subscriptions.topics().filter_map(|name| image.topic(name));
+    let partitions: usize = topics.map(|topic| topic.partitions.len()).sum();
+    let more = partitions.saturating_sub(group.members().map(|member| member.target.len()).sum());
+    if more > 0 && !runtime.config.member_memory.has_room(more * PARTITION_BYTES) {
         return;
     }
     let assignor = assignors::preferred(group, config);

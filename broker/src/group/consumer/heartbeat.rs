@@ -18,7 +18,7 @@ use super::config::ConsumerConfig;
 use super::group::ConsumerGroup;
 use super::member::{AWAY_EPOCH, Current, Held, JOINING_EPOCH, LEAVING_EPOCH, Member, Profile, Progress};
 use super::refusal::Refusal;
-use super::subscriptions::Subscription;
+use super::subscriptions::{NAME_BYTES, Subscription};
 use super::{migration, regex};
 use crate::group::config::MAX_PENDING_APPENDS;
 use crate::group::consumer_protocol::CONSUMER;
@@ -111,6 +111,9 @@ impl<'a> CheckedHeartbeat<'a> {
             self.check_epoch(&member.current)?;
             (member_id, before, replaced) = (Arc::clone(&member.id), Some(member), None);
         }
+        // Before the names are sorted, for which the coordinator is held.
+        let named = request.subscribed_topic_names.as_ref().map_or(0, Vec::len);
+        runtime.config.member_memory.admit_size(named * NAME_BYTES)?;
         let profile = match before {
             Some(before) if replaced.is_none() && self.says_nothing_new(&before.profile) => None,
             Some(before) => {

@@ -17,10 +17,8 @@ pub(super) const AWAY_EPOCH: i32 = -2;
 
 /// What a member takes beside names and partitions: itself, its timer, and the entries of its records, about.
 const MEMBER_BYTES: usize = size_of::<Member>() + 500;
-/// What a partition takes, in the member and in its record, about.
-const TARGET_BYTES: usize = size_of::<TopicPartition>() + 8;
-/// The same for one that is held, with its entry among the group's held partitions.
-const HELD_BYTES: usize = 2 * TARGET_BYTES + 16;
+/// What a partition takes, about: in a target, where it is held, in the records of both, and among the group's held partitions.
+pub(super) const PARTITION_BYTES: usize = 100;
 
 /// See the module.
 #[derive(Debug)]
@@ -98,7 +96,8 @@ impl Member {
     /// Counts anew what the member holds, after it has changed.
     pub(super) fn recharge(&mut self) {
         let held = self.current.assigned.0.len() + self.current.revoking.0.len();
-        let partitions = self.target.len() * TARGET_BYTES + held * HELD_BYTES;
+        // A target counts as held from the start: no member is refused what it was promised.
+        let partitions = self.target.len().max(held) * PARTITION_BYTES;
         self.charge.set(self.profile.bytes(&self.id) + partitions);
     }
 }

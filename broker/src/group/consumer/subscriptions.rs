@@ -9,7 +9,7 @@ use std::sync::Arc;
 use crate::group::member_memory::{Charge, MemberMemory};
 
 /// What a name takes beside its bytes, with its place in the lists, about.
-const NAME_BYTES: usize = 48;
+pub(super) const NAME_BYTES: usize = 48;
 
 /// What one member subscribes to.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Default)]

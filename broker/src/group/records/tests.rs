@@ -42,11 +42,7 @@ fn keys_of_both_offset_versions_and_of_groups_are_read() {
         read_key(&bytes("0002 0001 67")),
         Ok(Some(Key::Metadata { group: "g".into() }))
     );
-    assert_eq!(
-        read_key(&bytes("0003 0001 67")),
-        Ok(None),
-        "a kind of a later Kafka"
-    );
+    assert_eq!(read_key(&bytes("0063 0001 67")), Ok(None), "a kind of a later Kafka");
     assert!(read_key(&bytes("0001 0001 67 ffff 00000005")).is_err());
 }
 

@@ -51,6 +51,8 @@ struct Translator<'a> {
     rest: &'a str,
     out: String,
     ignores_case: bool,
+    /// How much of the text is left at its last `:]`. Behind that none is looked for, which would take time again and again.
+    at_last_name_end: usize,
     open: Vec<Open>,
     names: BTreeSet<&'a str>,
     /// Of all so far, with repetitions written out.
@@ -65,6 +67,7 @@ pub(super) fn translate(regex: &str) -> Result<String, SyntaxError> {
         rest: regex,
         out: "^(?:".to_owned(),
         ignores_case: false,
+        at_last_name_end: regex.rfind(":]").map_or(usize::MAX, |place| regex.len() - place),
         open: Vec::new(),
         names: BTreeSet::new(),
         size: 0,
@@ -311,7 +314,8 @@ impl<'a> Translator<'a> {
 
     fn bracket_item(&mut self) -> Result<Class, SyntaxError> {
         let before = self.rest;
-        if self.eat("[:")
+        if before.len() > self.at_last_name_end
+            && self.eat("[:")
             && let Some(name) = self.until(":]")
         {
             return self.named(name, Class::posix);

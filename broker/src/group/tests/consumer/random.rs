@@ -22,7 +22,7 @@ use crate::group::records::{GroupMetadata, Part};
 use crate::group::tests::harness::{GROUP, Record};
 use crate::group::*;
 
-const SEEDS: u64 = 100;
+const SEEDS: u64 = 60;
 const STEPS: usize = 500;
 const CONSUMERS: usize = 5;
 

@@ -207,6 +207,100 @@ fn members_take_no_more_memory_than_there_is_for_them() {
 }
 
 #[test]
+fn a_group_is_not_assigned_more_partitions_than_there_is_memory_for() {
+    let mut rig = Rig::with(|config| config.member_memory = MemberMemory::new(4_000, 10_000));
+    rig.send(&joining("a", &["t"]));
+    rig.topics.grow("t", 100);
+    assert_eq!(rig.send(&beat("a", 2)).member_epoch, 2);
+    assert_eq!(describe(&rig.harness.shard).group_state.as_str(), "Assigning");
+    assert!(rig.config.member_memory.used() <= 10_000);
+}
+
+#[test]
+fn partitions_go_to_others_when_their_member_turns_to_an_expression_without_topics() {
+    let mut rig = Rig::new();
+    let matching = |member, regex| joining(member, &[]).with_subscribed_topic_regex(Some(text(regex)));
+    rig.send(&matching("a", "t"));
+    rig.look_up();
+    rig.send(&matching("b", "t"));
+    rig.send(&matching("a", "none"));
+    rig.harness.pass(10_001);
+    assert!(rig.look_up());
+    assert_eq!(told(&rig.send(&matching("b", "t"))), Some(rig.partitions(0..4)));
+}
+
+/// A static classic member joins a consumer group and syncs: its id and generation.
+fn classic_member(rig: &mut Rig, member: &str, instance: &str) -> (String, i32) {
+    let token = rig.harness.join_static(member, instance);
+    let joined = rig.harness.joined(token);
+    rig.harness.send_sync(&joined.member_id, joined.generation_id, &[]);
+    (joined.member_id.to_string(), joined.generation_id)
+}
+
+#[test]
+fn two_turns_in_a_row_give_nothing_away_that_is_still_read() {
+    let mut rig = Rig::new();
+    rig.send(&joining("idle", &[]));
+    classic_member(&mut rig, "", "old");
+    // Half of the classic member's partitions are no longer its target; it has not heard of that.
+    rig.send(&joining("a", &["t"]));
+    rig.send(&beat("a", -1));
+    rig.send(&beat("idle", -1));
+    assert_eq!(rig.harness.state(), "PreparingRebalance");
+    assert_eq!(told(&rig.send(&joining("b", &["t"]))), Some(Vec::new()));
+}
+
+#[test]
+fn an_upgrade_does_not_end_a_rebalance() {
+    let mut rig = Rig::new();
+    rig.send(&joining("a", &["t"]));
+    let (old, generation) = classic_member(&mut rig, "", "old");
+    rig.send(&beat("a", -1));
+    // It brings no reason of its own for a new assignment.
+    rig.send(&joining("idle", &[]));
+    assert_eq!(
+        rig.harness.heartbeat(&old, Some("old"), generation),
+        code(ResponseError::RebalanceInProgress)
+    );
+}
+
+#[test]
+fn classic_members_alone_take_over_from_one_that_left() {
+    let mut rig = Rig::with(|config| config.consumer.may_downgrade = false);
+    rig.send(&joining("a", &["t"]));
+    let (old, generation) = classic_member(&mut rig, "", "old");
+    rig.send(&beat("a", -1));
+    assert_eq!(
+        rig.harness.heartbeat(&old, Some("old"), generation),
+        code(ResponseError::RebalanceInProgress)
+    );
+    classic_member(&mut rig, &old, "old");
+    let assignment = &describe(&rig.harness.shard).members[0].assignment;
+    assert_eq!(assignment.topic_partitions[0].partitions, [0, 1, 2, 3]);
+}
+
+#[test]
+fn a_large_group_writes_a_few_records_for_each_member() {
+    let mut rig = Rig::with(|config| config.consumer.assignment_interval.default_ms = 1_000);
+    rig.topics.grow("t", 9_996);
+    let mut members: Vec<_> = (0..1_000).map(|number| (number.to_string(), 0, Vec::new())).collect();
+    for _ in 0..4 {
+        for (id, epoch, owned) in &mut members {
+            let answer = rig.send(&if *epoch == 0 {
+                joining(id, &["t"])
+            } else {
+                owning(id, *epoch, owned)
+            });
+            *epoch = answer.member_epoch;
+            *owned = told(&answer).unwrap_or(owned.clone());
+        }
+        rig.harness.pass(1_000);
+    }
+    assert!(members.iter().all(|(_, _, owned)| owned.len() == 10));
+    assert!(rig.harness.log.len() < 9_000, "{} records", rig.harness.log.len());
+}
+
+#[test]
 fn the_policy_says_which_way_a_group_may_turn() {
     for (may_upgrade, may_downgrade) in [(false, true), (true, false), (true, true)] {
         let mut rig = Rig::with(|config| {
