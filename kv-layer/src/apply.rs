@@ -13,6 +13,7 @@ use storage::disk::{DiskFile, read_exact_at};
 use storage::log::Segment;
 use storage::planted::{Bug, is_planted};
 use storage::record_batch::{BatchHeader, HEADER_LEN, KeyedRecords, LoneRecord, RecordHeader, Records};
+use storage::txn_index::AbortedSet;
 
 use crate::Table;
 use crate::ends::EXPIRES;
@@ -20,14 +21,15 @@ use crate::keydir::{KeyHash, Place, PlaceInFile, Says};
 use crate::table::unavailable;
 
 /// Bytes of the log that are read at once, unless one batch has more.
-const READ_BYTES: u64 = 1 << 20;
+pub(crate) const READ_BYTES: u64 = 1 << 20;
 
 impl Table {
-    /// Has all below `end` in the table, which has to be committed.
+    /// Has all below `end` in the table, which has to be committed; as far as it is stable.
     pub(crate) fn apply_to(&self, end: i64) -> Result<()> {
-        while self.applied() < end {
+        let is_behind = || self.applied() < end && self.applied() < self.stable().offset;
+        while is_behind() {
             let _one_at_a_time = self.applying.lock();
-            if self.applied() < end {
+            if is_behind() {
                 if !self.is_made() {
                     self.check_memory()?;
                 }
@@ -39,7 +41,7 @@ impl Table {
 
     /// Applies the next piece of the log. Only under the lock `applying`.
     fn apply_next(&self) -> Result<()> {
-        let limit = self.reader.high_watermark();
+        let limit = self.stable();
         let from = self.applied().max(self.reader.start_offset());
         if let Some(own) = self.own.take(from, limit.offset)
             && !self.indexes.are_there()
@@ -52,16 +54,23 @@ impl Table {
             self.has_applied(header.next_offset());
             return Ok(());
         }
-        let Some(slice) = self.reader.read(from, limit, READ_BYTES).map_err(unavailable)? else {
+        let Some(fetched) = self
+            .reader
+            .fetch_stable(from, limit, READ_BYTES, false)
+            .map_err(unavailable)?
+        else {
             // The cleaner has left nothing up to there, unless damage begins there.
             self.reader.check_damage(limit.offset - 1).map_err(unavailable)?;
             self.has_applied(limit.offset);
             return Ok(());
         };
+        let (slice, aborted) = (fetched.slice, AbortedSet::new(fetched.aborted));
         let bytes = Bytes::from(slice.read().map_err(unavailable)?);
         let file = self.files.number_of(&slice.file);
         for_each_batch(&bytes, |at, header, batch| {
-            self.apply_batch(header, batch, file.map(|file| (file, slice.position + at as u64)))?;
+            if aborted.of(header).is_none() || is_planted(Bug::AbortedRowApplied) {
+                self.apply_batch(header, batch, file.map(|file| (file, slice.position + at as u64)))?;
+            }
             self.has_applied(header.next_offset());
             Ok(())
         })
@@ -116,8 +125,8 @@ impl Table {
         let mut written = HashSet::new();
         // An index can have a batch before `applied` says so, but nothing that is not committed. Reading is faster than
         // writing: it comes to an end.
-        while from < self.reader.high_watermark().offset && !is_planted(Bug::SearchLooksOnce) {
-            let limit = self.reader.high_watermark();
+        while from < self.stable().offset && !is_planted(Bug::SearchLooksOnce) {
+            let limit = self.stable();
             let Some(slice) = self.reader.read(from, limit, READ_BYTES).map_err(unavailable)? else {
                 break;
             };

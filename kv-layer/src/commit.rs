@@ -253,6 +253,7 @@ impl Table {
         match put {
             Put::Off => self.make_room().await,
             Put::Behind(hold) => hold.over().await,
+            Put::InTransaction => self.transactions_ended().await,
             Put::Late => Ok(()),
             Put::Changed(error) => {
                 self.settle_all().await?;

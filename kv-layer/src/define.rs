@@ -22,6 +22,8 @@ use crate::spread::DECISIONS;
 const INDEXES: &str = "kv.indexes";
 /// The setting that says what becomes of a record that is no row.
 const INVALID: &str = "kv.invalid";
+/// The setting that says whether Kafka's transactions hold their rows.
+const ISOLATION: &str = "kv.isolation";
 
 /// What a table's topic is given. Overwritten rows leave the disk when full segments are cleaned: with Kafka's segments a busy
 /// counter would keep 2 GB.
@@ -305,14 +307,16 @@ fn said_indexes(overrides: &Overrides) -> Vec<Index> {
     indexes.unwrap_or_default()
 }
 
-/// Whether a topic is a table whose rows are checked for values that only one may have.
-pub(crate) fn has_unique(image: &Image, topic: &str) -> bool {
-    says_unique(image.overrides(ResourceType::Topic, topic))
+/// Whether a topic is a table whose producers are checked: for values that only one row may have, or for rows that a Kafka
+/// transaction holds.
+pub(crate) fn checks_producers(image: &Image, topic: &str) -> bool {
+    says_checked(image.overrides(ResourceType::Topic, topic))
 }
 
 /// Whether a topic with these settings is one.
-pub(crate) fn says_unique(overrides: &Overrides) -> bool {
-    said_indexes(overrides).iter().any(Index::is_unique) && says_table(overrides)
+pub(crate) fn says_checked(overrides: &Overrides) -> bool {
+    let is_strict = overrides.get(ISOLATION).is_some_and(|value| value.trim() == "strict");
+    (is_strict || said_indexes(overrides).iter().any(Index::is_unique)) && says_table(overrides)
 }
 
 /// Checks what the settings `kv.…` of a topic say, beyond their types.

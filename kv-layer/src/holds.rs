@@ -188,6 +188,10 @@ impl Table {
 
     /// Waits until no commit is about to write this row: some of its other rows may be seen already.
     pub async fn released(&self, key: &[u8]) -> Result<()> {
+        if self.has_strict_holds() {
+            // Apart, so that it takes no room in other reads.
+            Box::pin(self.stable_by_now(Some(key))).await?;
+        }
         if !self.holds.are_there() || is_planted(Bug::HeldRowRead) {
             return Ok(());
         }
@@ -200,10 +204,14 @@ impl Table {
     /// Whether a commit is about to write this row.
     pub(crate) fn is_held(&self, key: &[u8]) -> bool {
         self.holds.are_there() && self.holds.of_written(self.keydir.hash(key)).is_some()
+            || self.has_strict_holds() && self.may_be_unstable(key)
     }
 
     /// The same for all rows that are held now.
     pub async fn all_released(&self) -> Result<()> {
+        if self.has_strict_holds() {
+            self.stable_by_now(None).await?;
+        }
         if self.holds.are_there() {
             for hold in self.holds.all() {
                 hold.over().await?;

@@ -19,6 +19,7 @@ mod files;
 mod find;
 mod holds;
 mod index;
+mod kafka;
 mod keydir;
 mod layout;
 mod link;

@@ -38,6 +38,7 @@ impl Follower for Link {
     fn leads(&self, _epoch: Option<i32>) {
         if let Some(table) = self.0.upgrade() {
             table.catch_up.ask();
+            table.transactions.wake();
         }
     }
 
@@ -45,6 +46,7 @@ impl Follower for Link {
     fn failed(&self) {
         if let Some(table) = self.0.upgrade() {
             table.has_failed.store(true, Ordering::Release);
+            table.transactions.wake();
         }
     }
 

@@ -61,7 +61,8 @@ impl Table {
         self.window.lock().forget();
         self.own.forget();
         self.uniques.forget();
-        self.watched_from.store(end, Ordering::Release);
+        self.leave_unwatched(0);
+        self.watch_from(end);
         self.checked_from.store(end, Ordering::Release);
         self.office.store(i64::from(epoch), Ordering::Release);
         Ok(Some(epoch))

@@ -3,7 +3,7 @@
 //! Invariants:
 //! - the log is the only truth: all here is made of it, and made anew at each start;
 //! - the keydir has committed records only. What is appended and not there yet stands in the window;
-//! - a read sees every record that was committed before it began.
+//! - a read sees every record that was committed before it began, as far as no Kafka transaction is open before it.
 
 mod produced;
 mod read;
@@ -26,6 +26,7 @@ use crate::ends::{EXPIRES, Ends};
 use crate::files::Files;
 use crate::holds::Holds;
 use crate::index::Indexes;
+use crate::kafka::Transactions;
 use crate::keydir::{Keydir, SECRET_LEN};
 use crate::layout::Layout;
 use crate::link::Link;
@@ -83,6 +84,7 @@ pub struct Table {
     pub(crate) uniques: Uniques,
     pub(crate) window: Mutex<Window>,
     pub(crate) holds: Holds,
+    pub(crate) transactions: Transactions,
     /// In a cluster.
     pub(crate) post: Option<Arc<Post>>,
     /// From the check of a write until it is appended: nothing comes between.
@@ -146,6 +148,7 @@ impl Table {
             uniques: Uniques::opening(&setup.indexes),
             window: Mutex::default(),
             holds: Holds::default(),
+            transactions: Transactions::default(),
             post,
             gate: Mutex::default(),
             queue: Queue::default(),
@@ -179,8 +182,9 @@ impl Table {
         let link = Arc::new(Link::new(&table));
         table.guard();
         if !table.has_company() {
+            let _gate = table.gate.lock();
             let end = table.reader.end_offset();
-            table.watched_from.store(end, Ordering::Release);
+            table.watch_from(end);
             table.checked_from.store(end, Ordering::Release);
         }
         partition.set_follower(Some(link));
@@ -217,6 +221,7 @@ impl Table {
     pub(crate) fn retire(&self) {
         let _nobody_writes = self.gate.lock();
         self.is_retired.store(true, Ordering::Release);
+        self.transactions.wake();
         if let Some(post) = &self.post {
             post.end_term();
         }
@@ -279,7 +284,17 @@ impl Table {
         !self.has_company() || Mistake::EndedByOwnClock.is_planted()
     }
 
-    /// Whether the window has all that is appended and not in the table.
+    /// The window is told of all from this offset on. What lies below is about to be in the table, unless a transaction is open.
+    pub(crate) fn watch_from(&self, end: i64) {
+        let mut from = end;
+        if self.reader.is_in_transaction() {
+            self.leave_unwatched(end);
+            from = end.min(self.stable().offset);
+        }
+        self.watched_from.store(from, Ordering::Release);
+    }
+
+    /// Whether the window has all that is appended and not in the table, but for what [Kafka's transactions](crate::kafka) keep out.
     pub(crate) fn knows_window(&self) -> bool {
         self.applied() >= self.watched_from.load(Ordering::Acquire) && self.holds_office()
     }
@@ -365,6 +380,7 @@ impl Table {
 /// What the partition tells, and asks.
 impl Table {
     pub(crate) fn was_committed(&self) {
+        self.transactions.wake();
         if self.writers.load(Ordering::Acquire) == 0 {
             self.catch_up.ask();
         }

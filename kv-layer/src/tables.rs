@@ -23,7 +23,7 @@ use uuid::Uuid;
 
 use crate::across::{Commits, Open as OpenCommits};
 use crate::block_on::block_on;
-use crate::define::{Definer, Definition, Made, has_unique, indexes_of, no_table, own_topic};
+use crate::define::{Definer, Definition, Made, checks_producers, indexes_of, no_table, own_topic};
 use crate::index::Over;
 use crate::spread::{DECISIONS, Post, Spread, on_own_thread};
 use crate::unique::Shut;
@@ -241,6 +241,8 @@ impl Tables {
     fn end_rows(&self) {
         self.tend_unique();
         for table in self.open_tables() {
+            // Who waits for a Kafka transaction looks at the clock.
+            table.transactions.wake();
             let begun = Instant::now();
             while !table.end_rows().is_empty() && begun.elapsed() < ENDING_TIME {}
         }
@@ -371,7 +373,7 @@ impl Tables {
             begun: Instant::now(),
         };
         let indexes = known.indexes.clone();
-        let is_checked = has_unique(image, &partition.topic);
+        let is_checked = checks_producers(image, &partition.topic);
         // Nobody gets past before the table is there to check him, nor where it cannot be opened.
         let shut = {
             let (node, partition, post) = (node.clone(), partition.clone(), post.clone());
@@ -422,7 +424,7 @@ impl TopicObserver for Tables {
         self.keep_if_unsure(partition);
         self.close_if_owed(partition);
         let image = self.node.image().clone();
-        if has_unique(&image, &partition.topic) {
+        if checks_producers(&image, &partition.topic) {
             // What keeps it from that is tried again.
             let _ = self.open(partition, &image);
         }

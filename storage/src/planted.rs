@@ -100,6 +100,12 @@ pub enum Bug {
     DedupeLostAtFailover,
     /// A table answers by its keydir alone, whatever is committed and not applied.
     TableWithoutWindow,
+    /// A table takes in the records of aborted transactions.
+    AbortedRowApplied,
+    /// A list of keys has them.
+    AbortedRowListed,
+    /// A table's own write is checked and appended behind an open transaction.
+    WriteBehindOpenTransaction,
     /// A write is refused for a row that can still be lost.
     RefusalAnsweredEarly,
     /// A search by an index does not look at what was written since it began.

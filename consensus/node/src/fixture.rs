@@ -154,6 +154,7 @@ fn settings(log: LogConfig) -> PartitionSettings {
         log: Arc::new(log),
         rules: ProduceRules::default(),
         row_check: crate::RowCheck::None,
+        is_strict: false,
         durability: Durability::Synced,
         flush_ms: u64::MAX,
         flush_messages: u64::MAX,

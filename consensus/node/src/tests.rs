@@ -47,6 +47,23 @@ async fn a_replica_that_panicked_is_opened_anew() {
 }
 
 #[tokio::test]
+async fn releases_without_transactions_are_kept_out_once_there_may_be_some() {
+    let mut node = TestNode::start();
+    let disk = node.disk.clone();
+    let meta = node.node.ground.data_dir.join("weir.meta");
+    let says = |format: &[u8]| storage::disk::read_file(&disk, &meta).unwrap().starts_with(format);
+    node.create_topic("t", 1, &[]).await;
+    assert!(says(b"format=1\n"));
+    node.create_topic(crate::metadata::topic_name::TRANSACTION_STATE_TOPIC, 1, &[])
+        .await;
+    assert!(says(b"format=3\n"));
+    node.stop_flusher();
+    disk.kill(false);
+    drop(node);
+    assert_eq!(append(&TestNode::restart(disk.clone()), b"after").await, 0);
+}
+
+#[tokio::test]
 async fn many_partitions_are_synced_at_once_after_a_kill() {
     let mut node = TestNode::start();
     node.create_topic("t", 20, &[]).await;

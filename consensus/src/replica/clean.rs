@@ -32,7 +32,7 @@ impl Replica {
             }
             let log = &mut core.raft_log().log;
             // A cut may go back to the high watermark, and needs to know of producers whose batches are dropped.
-            Ok(match log.remembers_producers(end, synced.offset.min(mark)) {
+            Ok(match log.remembers_outcomes(end, synced.offset.min(mark)) {
                 true => Readiness::Ready,
                 false => Readiness::Later,
             })

@@ -246,6 +246,7 @@ impl Part {
             searches,
             writes,
         } = self;
+        table.check_no_transaction()?;
         let keys = reads.iter().map(|(key, _)| key);
         let keys = keys.chain(writes.iter().map(|write| &write.key));
         let hold = table.holds.of_any(keys.clone().map(|key| table.keydir.hash(key)));

@@ -28,6 +28,8 @@ pub(crate) enum Put {
     Off,
     /// A commit over several partitions comes first.
     Behind(Arc<Hold>),
+    /// A Kafka transaction is open, and comes first.
+    InTransaction,
     /// So much has come since its searches that it is to be looked at without the gate first.
     Late,
     /// One of its searches would find more by now. That can still be lost.
@@ -181,7 +183,7 @@ impl Table {
         let mut outcomes = Vec::with_capacity(queued.len());
         for queued in queued {
             let unique = self.uniques.current(&queued.unique, Write::values(&queued.writes));
-            match self.can_decide(queued, &unique, &room) {
+            match self.can_decide(queued, &unique, &room, ends_now) {
                 Ok(()) => outcomes.push((queued, Ok(self.enter(queued, &unique, ends_now, &mut entering)))),
                 Err(changed @ Put::Changed(_)) => outcomes.push((queued, Err(changed))),
                 Err(put) => queued.decide(Err(put)),
@@ -216,7 +218,8 @@ impl Table {
     }
 
     /// Whether nothing has to come first.
-    fn can_decide(&self, queued: &Queued, unique: &Encoded, room: &Result<()>) -> Result<(), Put> {
+    fn can_decide(&self, queued: &Queued, unique: &Encoded, room: &Result<()>, ends_now: i64) -> Result<(), Put> {
+        self.check_transactions(queued, ends_now)?;
         // A node that has won the lead again looks for what its unique indexes have before it goes by them.
         let writes_rows = || queued.writes.iter().any(|write| write.value.is_some());
         if self.partition.has_company() && writes_rows() && self.uniques.not_checked().is_some() {
@@ -238,6 +241,22 @@ impl Table {
         match &queued.together {
             Some(rests_on) => self.look_at_last(&rests_on.searches),
             None => Ok(()),
+        }
+    }
+
+    /// Who only reads needs no more than what is stable, unless Kafka's transactions hold their rows.
+    fn check_transactions(&self, queued: &Queued, ends_now: i64) -> Result<(), Put> {
+        let only_reads = || {
+            queued.writes.is_empty()
+                && !self.partition.settings().is_strict
+                && self.deletions_before(queued.keys_told_of(), ends_now).is_empty()
+        };
+        match self.check_no_transaction() {
+            Err(Put::InTransaction) if only_reads() => match self.applied() < self.stable().offset {
+                true => Err(Put::Off),
+                false => Ok(()),
+            },
+            checked => checked,
         }
     }
 

@@ -16,6 +16,7 @@ use storage::disk::{DiskFile, read_exact_at};
 use storage::log::{KEYS, LogFiles, Segment};
 use storage::planted::{Bug, is_planted};
 use storage::record_batch::{BatchHeader, HEADER_LEN};
+use storage::txn_index::Aborted;
 
 use crate::Table;
 use crate::beside_log::{LastBatch, checksum};
@@ -33,12 +34,15 @@ pub(super) const SECTION_LEN: usize = 8;
 pub(super) struct Identity([u8; IDENTITY_LEN]);
 
 impl Identity {
-    /// That of a table: the secret of the hashes, and which records are rows.
-    pub(super) fn of(table: &Table) -> Self {
+    /// That of a table: the secret of the hashes, which records are rows, and which transactions were aborted among the listed
+    /// batches: a power cut may take a marker that was only cached, and another may come in its place.
+    pub(super) fn of(table: &Table, aborted: &[Aborted]) -> Self {
         let mut bytes = [0; IDENTITY_LEN];
         let (secret, layout) = bytes.split_at_mut(SECRET_LEN);
         secret.copy_from_slice(table.keydir.secret());
-        layout.copy_from_slice(&checksum(table.layout.to_string().as_bytes()).to_le_bytes());
+        let mut said = table.layout.to_string().into_bytes();
+        said.extend(aborted.iter().flat_map(|aborted| aborted.last_offset.to_le_bytes()));
+        layout.copy_from_slice(&checksum(&said).to_le_bytes());
         Identity(bytes)
     }
 }

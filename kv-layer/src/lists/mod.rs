@@ -1,6 +1,6 @@
 //! Key lists: what a start needs to know of a segment, so that it does not read the values.
 //!
-//! The log is the only truth. A list is made of a segment that is committed, names what it was made of, and counts for nothing
+//! The log is the only truth. A list is made of a segment that is stable, names what it was made of, and counts for nothing
 //! else; where there is none the segment itself is read. So no sync orders anything here: a list may be lost, old or damaged.
 
 mod file;
@@ -12,10 +12,11 @@ use std::sync::{Arc, Weak};
 use std::thread::available_parallelism;
 
 use model::Result;
-use storage::log::{KEYS, Segment};
+use storage::log::{KEYS, Segment, Watermarks};
 
 use crate::Table;
 use crate::keydir::SHARDS;
+use crate::table::unavailable;
 use file::{Identity, KeyList};
 use write::Writing;
 
@@ -50,13 +51,19 @@ impl Lists {
 impl Table {
     /// Has all that is committed in the table: what lists tell, and what they do not tell from the log.
     pub(crate) fn load(&self) -> Result<()> {
-        let limit = self.reader.high_watermark().offset;
-        let (segments, identity) = (self.reader.segments(), Identity::of(self));
+        let limit = self.stable().offset;
+        let segments = self.reader.segments();
         let mut run = Vec::new();
         for (segment, place) in segments.iter().zip(1..) {
             let end = segments.get(place).map_or(limit, |next| next.base_offset()).min(limit);
             let list = KeyList::open(self.reader.files(), segment);
-            let list = list.filter(|list| list.covered.next_offset <= limit && list.identity == identity);
+            let list = list.filter(|list| {
+                let is_whole = list.covered.size == segment.size();
+                let until = if is_whole { end } else { list.covered.next_offset };
+                let aborted = || self.reader.aborted_among(&segments, segment.base_offset(), until);
+                list.covered.next_offset <= limit
+                    && aborted().is_ok_and(|aborted| list.identity == Identity::of(self, &aborted))
+            });
             let covered = list.as_ref().map_or(0, |list| list.covered.size);
             if let Some(list) = list {
                 self.lists.lock().note(segment, covered);
@@ -144,11 +151,16 @@ impl Table {
         let writing = match lists.writing.take() {
             Some(writing) => Some(writing),
             None => {
-                let Some((segment, end)) = self.to_list(lists, at_end) else {
+                // The limit first: the segments have the markers of all below it.
+                let (limit, segments) = (self.reader.watermarks(), self.reader.segments());
+                let Some((segment, end, end_offset)) = self.to_list(lists, &segments, limit, at_end) else {
                     return false;
                 };
                 lists.note(&segment, end);
-                let begun = Writing::begin(self.reader.files(), &segment, end);
+                let aborted = self.reader.aborted_among(&segments, segment.base_offset(), end_offset);
+                let begun = aborted
+                    .map_err(unavailable)
+                    .and_then(|aborted| Writing::begin(self.reader.files(), &segment, end, aborted));
                 begun.inspect_err(|error| self.cannot_list(error)).ok()
             }
         };
@@ -170,10 +182,15 @@ impl Table {
         tracing::debug!(partition = %self.partition, %error, "a segment gets no list of its keys: the next start reads it");
     }
 
-    /// The first segment that lacks a list, and up to where it gets one. Lists of segments that are gone go as well.
-    fn to_list(&self, lists: &mut Lists, at_end: bool) -> Option<(Arc<Segment>, u64)> {
-        let limit = self.reader.high_watermark();
-        let segments = self.reader.segments();
+    /// The first segment that lacks a list, and up to which byte and offset it gets one. Lists of segments that are gone go as well.
+    fn to_list(
+        &self,
+        lists: &mut Lists,
+        segments: &[Arc<Segment>],
+        limit: Watermarks,
+        at_end: bool,
+    ) -> Option<(Arc<Segment>, u64, i64)> {
+        let (is_all_stable, limit) = (limit.stable == limit.committed, limit.stable);
         let is_there = |base: i64| {
             segments
                 .binary_search_by_key(&base, |segment| segment.base_offset())
@@ -186,13 +203,13 @@ impl Table {
         }
         let sealed = segments.iter().zip(segments.iter().skip(1));
         let mut sealed = sealed.filter(|(_, next)| next.base_offset() <= limit.offset);
-        if let Some((segment, _)) = sealed.find(|(segment, _)| lists.has(segment) < segment.size()) {
-            return Some((segment.clone(), segment.size()));
+        if let Some((segment, next)) = sealed.find(|(segment, _)| lists.has(segment) < segment.size()) {
+            return Some((segment.clone(), segment.size(), next.base_offset()));
         }
         let active = segments
             .last()
-            .filter(|active| at_end && active.base_offset() == limit.segment_base)?;
-        (limit.position >= lists.has(active) + WORTH_LISTING).then(|| (active.clone(), limit.position))
+            .filter(|active| at_end && is_all_stable && active.base_offset() == limit.segment_base)?;
+        (limit.position >= lists.has(active) + WORTH_LISTING).then(|| (active.clone(), limit.position, limit.offset))
     }
 
     /// Removes all lists: the topic is no table any more.

@@ -6,6 +6,7 @@ use model::{Error, Result};
 use storage::log::{KEYS, LogFiles, NewFile, Segment};
 use storage::planted::{Bug, is_planted};
 use storage::record_batch::BatchHeader;
+use storage::txn_index::{Aborted, AbortedSet};
 
 use super::file::{Covered, Identity, ending, section};
 use crate::Table;
@@ -22,6 +23,8 @@ pub(super) struct Writing {
     pub(super) segment: Arc<Segment>,
     /// Where it is to end.
     pub(super) end: u64,
+    /// Their records are left out.
+    aborted: (Vec<Aborted>, AbortedSet),
     new: NewFile,
     covered: Covered,
     shards: Vec<Vec<u8>>,
@@ -30,8 +33,8 @@ pub(super) struct Writing {
 }
 
 impl Writing {
-    /// Begins the list of the first `end` bytes of a segment.
-    pub(super) fn begin(files: &LogFiles, segment: &Arc<Segment>, end: u64) -> Result<Writing> {
+    /// Begins the list of the first `end` bytes of a segment, in which these transactions were aborted.
+    pub(super) fn begin(files: &LogFiles, segment: &Arc<Segment>, end: u64, aborted: Vec<Aborted>) -> Result<Writing> {
         let base = segment.base_offset();
         // The room is the log's, where there is little.
         if files.disk.free_bytes(&files.dir).map_err(unavailable)? < end {
@@ -40,6 +43,7 @@ impl Writing {
         Ok(Writing {
             segment: segment.clone(),
             end,
+            aborted: (aborted.clone(), AbortedSet::new(aborted)),
             new: NewFile::begin(files, &files.path(base, KEYS)).map_err(unavailable)?,
             covered: Covered {
                 base,
@@ -63,6 +67,11 @@ impl Writing {
         let bytes = read_batches(&**self.segment.file(), position, self.end).map_err(unavailable)?;
         for_each_batch(&bytes, |at, header: &BatchHeader, batch| {
             let at = position + at as u64;
+            self.covered.last = LastBatch::new(at, header);
+            self.covered.next_offset = header.next_offset();
+            if self.aborted.1.of(header).is_some() && !is_planted(Bug::AbortedRowListed) {
+                return Ok(());
+            }
             each_key(
                 header,
                 batch,
@@ -78,10 +87,7 @@ impl Writing {
                     Listed::write(hash, place, table.says(key, place.offset, value), entries);
                     self.entries += (entries.len() - before) / crate::keydir::LISTED_LEN;
                 },
-            )?;
-            self.covered.last = LastBatch::new(at, header);
-            self.covered.next_offset = header.next_offset();
-            Ok(())
+            )
         })?;
         self.covered.size += bytes.len() as u64;
         if self.entries >= BLOCK_ENTRIES {
@@ -103,7 +109,11 @@ impl Writing {
     /// Puts it in its place.
     pub(super) fn finish(mut self, table: &Table) -> Result<()> {
         let written = self.end_block().and_then(|()| {
-            let ending = ending(std::mem::take(&mut self.index), &Identity::of(table), &self.covered);
+            let ending = ending(
+                std::mem::take(&mut self.index),
+                &Identity::of(table, &self.aborted.0),
+                &self.covered,
+            );
             self.new.write(&ending).map_err(unavailable)
         });
         match written {

@@ -207,7 +207,8 @@ pub(crate) fn append_past(
     batch: &ProducedBatch,
     now_ms: i64,
 ) -> Result<Append, AppendError> {
-    let Some(post) = post.upgrade() else {
+    // A marker changes no row that a fence is about.
+    let Some(post) = post.upgrade().filter(|_| !batch.header.attributes.is_control()) else {
         return partition.append_past(gate, batch, now_ms);
     };
     let led = partition.leader_epoch().ok_or(AppendError::NotLeader)?;

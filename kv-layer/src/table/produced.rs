@@ -16,8 +16,7 @@ impl Table {
     /// Somebody else's batch, a producer's: its records enter the window before they are written.
     pub(crate) fn append(&self, batch: &ProducedBatch, now_ms: i64) -> Result<Append, AppendError> {
         if batch.header.attributes.is_control() {
-            let _gate = self.gate.lock();
-            return self.partition.append_ungated(batch, None, now_ms);
+            return self.append_marker(batch, now_ms);
         }
         if self.partition.settings().row_check == RowCheck::None {
             // It stays so in this life: others may have passed that check before it was changed.
@@ -56,10 +55,16 @@ impl Table {
         let encoded = self.uniques.current(&encoded, values());
         if is_new {
             self.let_in(&records)?;
+            self.let_transaction_in(&batch.header)?;
+            let keys = records.iter().flatten().filter_map(|record| record.key.as_ref());
+            self.check_not_held(&batch.header, keys.map(|key| self.keydir.hash(key)))?;
             let now_ms = self.node.clock().wall_ms();
             if let Some(repeat) = self.admit(batch, records.as_deref(), &encoded, now_ms)? {
                 return Ok(repeat);
             }
+        }
+        if batch.header.is_of_transaction() || self.reader.is_in_transaction() {
+            return self.append_unwatched(|| append(led));
         }
         let base = self.reader.end_offset();
         let mut entered = Vec::new();

@@ -87,6 +87,9 @@ impl Table {
     /// What the key's row is, or will be once all that is appended is committed.
     pub fn newest(&self, key: &[u8]) -> Result<Option<Row>> {
         let hash = self.keydir.hash(key);
+        if !self.has_all_unwatched() {
+            self.apply_to(self.reader.committed())?;
+        }
         // Under the gate nothing is in the window that may not be written after all.
         let gate = self.gate.lock();
         if self.has_company() {
@@ -117,7 +120,7 @@ impl Table {
             let window = self.window.lock();
             hashes.iter().any(|hash| window.newest(*hash).is_some())
         };
-        if !self.knows_window() || is_there() {
+        if !self.knows_window() || !self.has_all_unwatched() || is_there() {
             self.apply_to(end)?;
         }
         Ok(())

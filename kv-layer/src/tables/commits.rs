@@ -197,11 +197,14 @@ impl FindTable for Tables {
     }
 }
 
-/// The gate of a partition that takes nothing for now.
+/// The gate of a partition that takes nothing but markers for now.
 struct Closed;
 
 impl Gate for Closed {
-    fn append(&self, _: &Partition, _: &ProducedBatch, _: i64) -> Result<Append, AppendError> {
-        Err(AppendError::NotReady)
+    fn append(&self, partition: &Partition, batch: &ProducedBatch, now_ms: i64) -> Result<Append, AppendError> {
+        match batch.header.attributes.is_control() {
+            true => partition.append_past(self, batch, now_ms),
+            false => Err(AppendError::NotReady),
+        }
     }
 }

@@ -21,6 +21,8 @@ pub(crate) const TOPIC: &str = "t";
 pub(crate) const CACHED: &str = "cached";
 /// A table of JSON that takes records that are no rows.
 pub(crate) const TAKES_ANY: &str = "takes-any";
+/// A table in which Kafka's transactions hold their rows.
+pub(crate) const STRICT: &str = "strict";
 /// So long deletions stay in the log.
 pub(crate) const KEPT_MS: i64 = 1_000;
 /// Turns within which something that waits has to come to its end.
@@ -135,6 +137,10 @@ impl Ground {
         if takes_any {
             let skip = Definition::Alter(vec![("kv.invalid".to_owned(), "skip".to_owned())]);
             wait(node, self.definer.change(node, topic, &skip)).unwrap();
+        }
+        if topic == STRICT {
+            let strict = Definition::Alter(vec![("kv.isolation".to_owned(), "strict".to_owned())]);
+            wait(node, self.definer.change(node, topic, &strict)).unwrap();
         }
         let partition = node.topics().partition(topic, 0).unwrap();
         wait(node, partition.writable()).unwrap();

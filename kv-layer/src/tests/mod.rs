@@ -9,6 +9,7 @@ mod across;
 mod cluster;
 mod diary;
 mod history;
+mod kafka;
 pub(crate) mod life;
 mod memory;
 mod turns;
@@ -108,4 +109,26 @@ fn mistakes_in_commits_over_several_tables_are_found() {
         Bug::DecisionCarriedOutTwice,
     ];
     find_all(&bugs, |seed, speaks| across::World::new(seed, speaks).run());
+}
+
+#[test]
+fn a_table_is_what_read_committed_shows() {
+    let (runs, answers) = run_some(18, |seed, speaks| kafka::World::new(seed, speaks).run());
+    assert!(answers > 20 * runs, "hardly anything was answered");
+}
+
+/// With this seed a power cut takes markers that were only cached, behind segments that the cleaner has wanted.
+#[test]
+fn the_cleaner_goes_by_no_marker_that_can_be_lost() {
+    kafka::World::new(227, false).run();
+}
+
+#[test]
+fn mistakes_beside_transactions_of_kafka_are_found() {
+    let bugs = [
+        Bug::AbortedRowApplied,
+        Bug::AbortedRowListed,
+        Bug::WriteBehindOpenTransaction,
+    ];
+    find_all(&bugs, |seed, speaks| kafka::World::new(seed, speaks).run());
 }

@@ -289,7 +289,7 @@ impl Topic {
         let tables = tables.iter().flat_map(|tables| tables.iter());
         let ends = tables.zip(0..).map(|(table, partition)| Revision {
             partition,
-            offset: table.reader.high_watermark().offset,
+            offset: table.stable().offset,
         });
         Ok(ends.collect())
     }

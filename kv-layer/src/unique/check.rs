@@ -193,7 +193,7 @@ impl Table {
         })?;
         if !ended.is_empty() {
             self.delete_ended(ended).map_err(|put| match put {
-                Put::Off | Put::Late => AppendError::NotReady,
+                Put::Off | Put::Late | Put::InTransaction => AppendError::NotReady,
                 Put::Behind(hold) => hold.keeps_out(),
                 Put::Aside(error) | Put::Changed(error) => AppendError::NotChecked(error.to_string()),
             })?;

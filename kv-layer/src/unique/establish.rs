@@ -179,6 +179,8 @@ impl Table {
         }
         // Transactions over several tables have their rows checked only before there was the rule.
         self.all_released().await?;
+        // Nor have Kafka's, which get no more records in since.
+        self.transactions_ended().await?;
         self.settle_all().await?;
         self.apply_to(self.reader.high_watermark().offset)
     }

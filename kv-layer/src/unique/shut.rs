@@ -1,4 +1,4 @@
-//! What producers meet where unique values are to be checked, and the table is not open yet.
+//! What producers meet where unique values or held rows are to be checked, and the table is not open yet.
 
 use std::sync::{Arc, Weak};
 
@@ -6,10 +6,10 @@ use consensus::{Append, AppendError};
 use node::{Gate, Node, Partition};
 use storage::record_batch::ProducedBatch;
 
-use crate::define::has_unique;
+use crate::define::checks_producers;
 use crate::spread::{Post, append_past};
 
-/// A gate that lets only repeats in. The table puts its own in its place.
+/// A gate that lets only repeats and markers in. The table puts its own in its place.
 pub(crate) struct Shut(Weak<Node>, Weak<Post>);
 
 impl Shut {
@@ -20,14 +20,14 @@ impl Shut {
 
 impl Gate for Shut {
     fn append(&self, partition: &Partition, batch: &ProducedBatch, now_ms: i64) -> Result<Append, AppendError> {
-        let is_asked = |node: Arc<Node>| has_unique(&node.image(), &partition.topic);
-        if !self.0.upgrade().is_some_and(is_asked) {
+        let is_asked = |node: Arc<Node>| checks_producers(&node.image(), &partition.topic);
+        if batch.header.attributes.is_control() || !self.0.upgrade().is_some_and(is_asked) {
             return append_past(&self.1, self, partition, batch, now_ms);
         }
         match partition.repeat_of(batch, now_ms)? {
             Some(repeat) => Ok(repeat),
             None => Err(AppendError::NotChecked(format!(
-                "{} has unique indexes, and its rows are being read: try again soon",
+                "{} has unique indexes or kv.isolation=strict, and its rows are being read: try again soon",
                 partition.topic
             ))),
         }

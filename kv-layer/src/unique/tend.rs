@@ -1,5 +1,6 @@
 //! The unique indexes of all tables of a node: their tables are open before anybody writes, and they come into force.
 
+use std::sync::Arc;
 use std::thread::Builder;
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use node::metadata::image::{Image, ResourceType};
 
 use crate::Tables;
 use crate::block_on::block_on;
-use crate::define::{has_unique, indexes_of, says_unique};
+use crate::define::{checks_producers, indexes_of, says_checked};
 
 /// A table that could not be opened is not tried again before.
 const PAUSE: Duration = Duration::from_secs(5);
@@ -20,16 +21,21 @@ fn serves(partition: &Partition) -> bool {
 }
 
 impl Tables {
-    /// Opens the tables that have unique indexes. Until they are open no producer is let in.
+    /// Opens the tables that check their producers. Until they are open no producer is let in.
     pub(crate) fn open_unique(&self, image: &Image) {
-        for (topic, overrides) in image.resources(ResourceType::Topic) {
-            if says_unique(overrides)
-                && let Some(partition) = self.node.topics().partition(topic, 0)
-            {
-                // What keeps it from that is tried again.
-                let _ = self.open(&partition, image);
-            }
+        for partition in self.checking(image) {
+            // What keeps it from that is tried again.
+            let _ = self.open(&partition, image);
         }
+    }
+
+    /// The partitions here of those tables.
+    fn checking(&self, image: &Image) -> Vec<Arc<Partition>> {
+        let topics = image.resources(ResourceType::Topic);
+        let topics = topics.filter(|(_, overrides)| says_checked(overrides));
+        let here = self.node.topics().load_full();
+        let topics = topics.filter_map(|(topic, _)| here.by_id(image.topic(topic)?.id));
+        topics.flat_map(|topic| topic.partitions.values().cloned()).collect()
     }
 
     /// Brings unique indexes into force that are not, and opens the tables again that could not be read. To be called when there
@@ -38,18 +44,11 @@ impl Tables {
         let image = self.node.image().clone();
         let (mut tables, mut closed) = (Vec::new(), Vec::new());
         let opened = self.opened.lock();
-        for (topic, overrides) in image.resources(ResourceType::Topic) {
-            // One that could not even be begun with, or was forgotten when others were opened.
-            if says_unique(overrides)
-                && let Some(partition) = self.node.topics().partition(topic, 0)
-                && serves(&partition)
-                && !opened.contains_key(&partition.id)
-            {
-                closed.push(partition);
-            }
-        }
+        // One that could not even be begun with, or was forgotten when others were opened.
+        let is_closed = |partition: &Arc<Partition>| serves(partition) && !opened.contains_key(&partition.id);
+        closed.extend(self.checking(&image).into_iter().filter(is_closed));
         for known in opened.values() {
-            if !has_unique(&image, &known.partition.topic) {
+            if !checks_producers(&image, &known.partition.topic) {
                 continue;
             }
             match &*known.table.borrow() {

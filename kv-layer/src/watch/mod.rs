@@ -11,6 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use model::{Change, From, KvRow, Result, Revision, WatchPlace};
 use storage::record_batch::{BatchHeader, Record, Records};
+use storage::txn_index::AbortedSet;
 use tokio::sync::Notify;
 
 use crate::Table;
@@ -53,7 +54,7 @@ impl Watch {
     /// Watches the rows whose keys begin with `prefix`.
     pub(crate) fn new(tables: &[Arc<Table>], from: &From, prefix: &[u8]) -> Result<Self> {
         let watched = |(number, table): (i32, &Arc<Table>)| {
-            let end = table.reader.high_watermark().offset;
+            let end = table.stable().offset;
             Watched {
                 table: table.clone(),
                 number,
@@ -89,7 +90,7 @@ impl Watch {
         for watched in &mut self.partitions {
             watched.next = watched.table.reader.start_offset();
             watched.taken = watched.next;
-            watched.current_until = watched.table.reader.high_watermark().offset;
+            watched.current_until = watched.table.stable().offset;
         }
         self.known_ms = self.now_ms();
         self.known_everywhere_ms = self.goal_ms;
@@ -106,7 +107,7 @@ impl Watch {
     fn go_on(&mut self, offsets: Option<Vec<i64>>, at_ms: Option<i64>) {
         let is_there = |watched: &Watched, offset: i64| {
             let reader = &watched.table.reader;
-            (reader.start_offset()..=reader.high_watermark().offset).contains(&offset)
+            (reader.start_offset()..=watched.table.stable().offset).contains(&offset)
         };
         let offsets = offsets.filter(|offsets| {
             let mut places = self.partitions.iter().zip(offsets);
@@ -142,7 +143,7 @@ impl Watch {
         if self.has_reached_goal() {
             self.goal_ms = now_ms;
             for watched in &mut self.partitions {
-                watched.goal = watched.table.reader.high_watermark().offset;
+                watched.goal = watched.table.stable().offset;
             }
         }
     }
@@ -191,7 +192,7 @@ impl Watch {
 
     /// Whether there is something to read.
     pub(crate) fn is_behind(&self) -> bool {
-        let is_behind = |watched: &Watched| watched.next < watched.table.reader.high_watermark().offset;
+        let is_behind = |watched: &Watched| watched.next < watched.table.stable().offset;
         self.partitions.iter().any(is_behind)
     }
 
@@ -246,7 +247,7 @@ impl Watch {
         for _ in 0..self.partitions.len() {
             self.turn = (self.turn + 1) % self.partitions.len();
             let watched = &mut self.partitions[self.turn];
-            if self.changes.is_empty() && watched.next < watched.table.reader.high_watermark().offset {
+            if self.changes.is_empty() && watched.next < watched.table.stable().offset {
                 self.changes.extend(watched.read(&self.prefix)?);
                 break;
             }
@@ -276,9 +277,13 @@ impl Watch {
 impl Watched {
     /// The changes in the next piece of the log.
     fn read(&mut self, prefix: &[u8]) -> Result<Vec<Change>> {
-        let (table, limit) = (&self.table, self.table.reader.high_watermark());
+        let (table, limit) = (&self.table, self.table.stable());
         let from = self.next.max(table.reader.start_offset());
-        let Some(slice) = table.reader.read(from, limit, READ_BYTES).map_err(unavailable)? else {
+        let Some(fetched) = table
+            .reader
+            .fetch_stable(from, limit, READ_BYTES, false)
+            .map_err(unavailable)?
+        else {
             table.reader.check_damage(limit.offset - 1).map_err(unavailable)?;
             self.next = limit.offset;
             return Ok(Vec::new());
@@ -286,12 +291,13 @@ impl Watched {
         if from < self.current_until {
             table.apply_to(self.current_until)?;
         }
-        let bytes = Bytes::from(slice.read().map_err(unavailable)?);
+        let bytes = Bytes::from(fetched.slice.read().map_err(unavailable)?);
+        let aborted = AbortedSet::new(fetched.aborted);
         let (mut changes, mut at) = (Vec::new(), 0);
         while at < bytes.len() {
             let header = BatchHeader::parse(&bytes[at..]).map_err(unavailable)?;
             let end = (at + header.size()).min(bytes.len());
-            if !header.attributes.is_control() {
+            if !header.attributes.is_control() && aborted.of(&header).is_none() {
                 let batch = bytes.slice(at..end);
                 for record in Records::new(&batch, table.max_decompressed).map_err(unavailable)? {
                     let record = record.map_err(unavailable)?;

@@ -8,11 +8,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::filter::{Filter, Filtered, LOOKED_UP_AT_ONCE, LastBatch};
-use super::transactions::{AbortedHere, Begun};
+use super::transactions::Begun;
 use super::{Choice, KeyHash, OffsetMap, SegmentSize, group};
 use crate::log::{BatchReader, CleanedWriter, Damage, LogError, LogPosition, LogReader, Met, Replacement, Segment};
 use crate::planted::{Bug, is_planted};
 use crate::record_batch::{BatchError, BatchHeader, HEADER_LEN, KeyedRecords};
+use crate::txn_index::AbortedSet;
 
 /// What a round goes by.
 #[derive(Debug, Clone, Copy)]
@@ -112,7 +113,7 @@ pub struct Clean {
     /// All segments as they were then: a transaction below the round's end may have its marker behind it.
     all: Arc<Vec<Arc<Segment>>>,
     /// What was aborted in the segment that is being read.
-    aborted: AbortedHere,
+    aborted: AbortedSet,
     begun: Begun,
     map: OffsetMap,
     mapped_until: i64,
@@ -162,7 +163,7 @@ impl Clean {
             choice,
             segments,
             all,
-            aborted: AbortedHere::default(),
+            aborted: AbortedSet::default(),
             begun: Begun::default(),
             map,
             mapped_until: choice.first_dirty - 1,
@@ -246,9 +247,9 @@ impl Clean {
         next.map_or(self.choice.first_uncleanable, |next| next.base_offset())
     }
 
-    fn aborted_in(&self, place: usize) -> Result<AbortedHere, LogError> {
+    fn aborted_in(&self, place: usize) -> Result<AbortedSet, LogError> {
         let (from, until) = (self.segments[place].base_offset(), self.end_of(place));
-        Ok(AbortedHere::new(self.reader.aborted_among(&self.all, from, until)?))
+        Ok(AbortedSet::new(self.reader.aborted_among(&self.all, from, until)?))
     }
 
     fn map(&mut self, budget: u64) -> Result<Progress, CleanError> {

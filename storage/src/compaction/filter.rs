@@ -21,8 +21,13 @@ pub(super) const LOOKED_UP_AT_ONCE: usize = 64;
 pub enum LastBatch {
     /// The one that ends at this offset has its last sequence.
     Records(i64),
-    /// It has no sequence in its epoch, which is this: its markers tell that.
-    Marker(i16),
+    /// It has no sequence in its epoch: its markers tell the epoch.
+    Marker {
+        /// The epoch.
+        epoch: i16,
+        /// One that ends below this offset is not the last.
+        from: i64,
+    },
 }
 
 impl LastBatch {
@@ -30,7 +35,10 @@ impl LastBatch {
     pub fn of_all(producers: &ProducerStates) -> BTreeMap<i64, LastBatch> {
         let last = |entry: &ProducerEntry| match entry.batches().last() {
             Some(batch) => LastBatch::Records(batch.last_offset),
-            None => LastBatch::Marker(entry.epoch()),
+            None => LastBatch::Marker {
+                epoch: entry.epoch(),
+                from: entry.markers_below(),
+            },
         };
         producers.iter().map(|(id, entry)| (id, last(entry))).collect()
     }
@@ -38,7 +46,9 @@ impl LastBatch {
     fn is(self, header: &BatchHeader) -> bool {
         match self {
             LastBatch::Records(last_offset) => header.last_offset() == last_offset,
-            LastBatch::Marker(epoch) => header.attributes.is_control() && header.producer_epoch == epoch,
+            LastBatch::Marker { epoch, from } => {
+                header.attributes.is_control() && header.producer_epoch == epoch && header.next_offset() >= from
+            }
         }
     }
 }

@@ -3,36 +3,11 @@
 //! Invariant: a marker stays, and an aborted transaction's entry with it, in every round that meets a batch of its transaction, even
 //! one that this round drops: the segments are replaced one group after the other, and a reader may have seen that batch.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 
 use crate::planted::{Bug, is_planted};
 use crate::record_batch::BatchHeader;
-use crate::txn_index::Aborted;
-
-/// The aborted transactions that have batches in one segment.
-#[derive(Debug, Default)]
-pub(super) struct AbortedHere(HashMap<i64, Vec<Aborted>>);
-
-impl AbortedHere {
-    /// Of entries in the order of their markers.
-    pub(super) fn new(entries: Vec<Aborted>) -> Self {
-        let mut by_producer: HashMap<i64, Vec<Aborted>> = HashMap::new();
-        for entry in entries {
-            by_producer.entry(entry.producer_id).or_default().push(entry);
-        }
-        AbortedHere(by_producer)
-    }
-
-    /// The aborted transaction that a batch has records of, or ends.
-    pub(super) fn of(&self, header: &BatchHeader) -> Option<Aborted> {
-        if !header.is_of_transaction() {
-            return None;
-        }
-        let (entries, offset) = (self.0.get(&header.producer_id)?, header.last_offset());
-        let next = entries.get(entries.partition_point(|entry| entry.last_offset < offset))?;
-        (next.first_offset <= offset).then_some(*next)
-    }
-}
+use crate::txn_index::{Aborted, AbortedSet};
 
 /// What is to become of a batch.
 #[derive(Debug, Default)]
@@ -49,7 +24,7 @@ pub(super) struct Begun(HashSet<i64>);
 
 impl Begun {
     /// Takes the next batch.
-    pub(super) fn see(&mut self, header: &BatchHeader, aborted: &AbortedHere) -> Verdict {
+    pub(super) fn see(&mut self, header: &BatchHeader, aborted: &AbortedSet) -> Verdict {
         if !header.is_of_transaction() {
             return Verdict::default();
         }

@@ -91,7 +91,7 @@ impl Aborts {
         let behind = &entries[entries.partition_point(|entry| entry.last_offset < from)..];
         let near = behind
             .iter()
-            .take_while(|entry| entry.last_offset - state.longest < until);
+            .take_while(|entry| entry.last_offset.saturating_sub(state.longest) < until);
         found.extend(near.filter(|entry| entry.first_offset < until));
         Ok(())
     }
@@ -160,7 +160,7 @@ impl Aborts {
         state.stale_from.get_or_insert(entries.len());
         entries.push(entry);
         state.tally = state.tally.map(|tally| tally.and(&entry));
-        state.longest = state.longest.max(entry.last_offset - entry.first_offset);
+        state.longest = state.longest.max(entry.last_offset.saturating_sub(entry.first_offset));
         state.changes += 1;
         self.lowest_first.fetch_min(entry.first_offset, Ordering::AcqRel);
     }
@@ -245,7 +245,9 @@ impl Aborts {
 
     fn put(&self, state: &mut State, entries: Vec<Aborted>) {
         let witness = Witness::of(0, &entries);
-        let spans = entries.iter().map(|entry| entry.last_offset - entry.first_offset);
+        let spans = entries
+            .iter()
+            .map(|entry| entry.last_offset.saturating_sub(entry.first_offset));
         state.longest = spans.max().unwrap_or(0);
         state.tally = witness.map_or(Some(Tally::default()), |witness| witness.tally);
         state.entries = Some(entries);

@@ -222,6 +222,8 @@ impl Log {
             end: RwLock::new(end),
             watermarks: RwLock::default(),
             has_aborts: false.into(),
+            is_in_transaction: false.into(),
+            has_unstable: false.into(),
             committed: 0.into(),
             epochs: RwLock::new(epochs),
             damage: ArcSwapOption::empty(),

@@ -118,6 +118,8 @@ pub struct LogReader {
     pub(super) end: RwLock<LogPosition>,
     pub(super) watermarks: RwLock<Watermarks>,
     pub(super) has_aborts: AtomicBool,
+    pub(super) is_in_transaction: AtomicBool,
+    pub(super) has_unstable: AtomicBool,
     /// The high watermark's offset, for who asks at each read. Changes with it.
     pub(super) committed: AtomicI64,
     pub(super) epochs: RwLock<LeaderEpochs>,
@@ -154,9 +156,21 @@ impl LogReader {
         *self.watermarks.read()
     }
 
+    /// Whether the last stable offset lies below the high watermark, for who asks at each read.
+    pub fn has_unstable(&self) -> bool {
+        self.has_unstable.load(Ordering::Acquire)
+    }
+
+    /// Whether a transaction is open at the log's end: what is appended now is not stable before that has ended.
+    pub fn is_in_transaction(&self) -> bool {
+        self.is_in_transaction.load(Ordering::Acquire)
+    }
+
     pub(super) fn set_watermarks(&self, new: Watermarks) {
         let mut watermarks = self.watermarks.write();
         *watermarks = new;
+        self.has_unstable
+            .store(new.stable.offset < new.committed.offset, Ordering::Release);
         self.committed.store(new.committed.offset, Ordering::Release);
     }
 

@@ -61,7 +61,8 @@ impl Log {
         let (mut producers, mut appendix) = (self.config.no_producers(), Appendix::default());
         // The lowest first offset of a transaction whose marker may be among what cannot be read.
         let mut in_doubt = None;
-        for segment in self.reader.segments.load().iter().filter(|it| it.cleaned().is_some()) {
+        let from = self.first_uncleaned();
+        for segment in self.reader.segments.load().iter().filter(|it| it.base_offset() < from) {
             let mut firsts = Vec::new();
             let walked = self.replay(segment, 0, end, |header, _, marker| {
                 let was_open = producers.record_with(header, marker, header.max_timestamp);
@@ -86,7 +87,7 @@ impl Log {
         Ok(Remembered {
             producers,
             appendix,
-            from: self.first_uncleaned(),
+            from,
         })
     }
 
@@ -140,6 +141,7 @@ impl Log {
             self.unstable.end(first, marker);
         }
         self.unstable.reset(from, self.producers.open_transactions());
+        self.publish_open();
         let segments = self.reader.segments();
         for (place, segment) in segments.iter().enumerate() {
             let base = segment.base_offset();
@@ -197,8 +199,9 @@ impl Log {
                     position,
                 });
             }
-            _ => {}
+            _ => return,
         }
+        self.publish_open();
     }
 
     /// After a cut: makes the producers' state as of `end`. When a producer was last heard of is known better than its batches say.
@@ -219,6 +222,7 @@ impl Log {
         if !is_planted(Bug::CutMarkerStillEnds) {
             self.unstable.reset(end, self.producers.open_transactions());
         }
+        self.publish_open();
         Ok(())
     }
 

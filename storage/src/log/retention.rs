@@ -10,6 +10,7 @@ use super::error::LogError;
 use super::files::SNAPSHOT;
 use super::{Log, Segment};
 use crate::planted::{Bug, is_planted};
+use crate::producer_state::ProducerStates;
 
 impl Log {
     /// The base offset of the first segment that stays, if any segment before it has to go by `retention.ms` or
@@ -75,13 +76,29 @@ impl Log {
     /// Whether the producers would still be known after a crash if everything below `base` were gone: a whole, durable
     /// snapshot lies between `base` and `synced`. If not, the next flush writes one.
     pub fn remembers_producers(&mut self, base: i64, synced: i64) -> bool {
+        self.has_snapshot(base, synced, i64::MIN)
+    }
+
+    /// The same for the cleaner, with each transaction that begins below `base` having ended below that snapshot: a marker that
+    /// is committed may still be only cached, and the cleaner must not go by one that a power cut can take.
+    pub fn remembers_outcomes(&mut self, base: i64, synced: i64) -> bool {
+        self.has_snapshot(base, synced, base)
+    }
+
+    fn has_snapshot(&mut self, base: i64, synced: i64, none_open_below: i64) -> bool {
         let mut synced = synced.min(self.shared.durable_snapshot());
         if !self.unstable.is_empty() {
             // A cut takes the snapshots above it along, and may open a transaction again whose batches are gone.
             synced = synced.min(self.reader.high_watermark().offset);
         }
-        let is_whole =
-            |&&offset: &&i64| (base..=synced).contains(&offset) && matches!(self.look_at_snapshot(offset), Ok(Ok(_)));
+        let is_settled =
+            |(producers, _): (ProducerStates, _)| producers.open_transactions().all(|first| first >= none_open_below);
+        let is_whole = |&&offset: &&i64| {
+            (base..=synced).contains(&offset)
+                && self
+                    .look_at_snapshot(offset)
+                    .is_ok_and(|read| read.is_ok_and(is_settled))
+        };
         let remembers = self.producers.is_empty() || self.snapshots.iter().rev().any(|offset| is_whole(&offset));
         self.dirty.checkpoint_due |= !remembers;
         remembers

@@ -11,5 +11,6 @@ mod recovery;
 mod refused;
 mod retention;
 mod scenario;
+mod transactions;
 mod truncate;
 mod write;

@@ -4,6 +4,7 @@
 //! log start offset. It is published with the high watermark, under one lock.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::Ordering;
 
 use super::Log;
 use super::reader::{LogPosition, Watermarks};
@@ -85,6 +86,12 @@ impl Unstable {
 }
 
 impl Log {
+    /// Tells readers whether a transaction is open.
+    pub(super) fn publish_open(&self) {
+        let is_open = !self.unstable.open.is_empty();
+        self.reader.is_in_transaction.store(is_open, Ordering::Release);
+    }
+
     /// Tells readers this high watermark, and the last stable offset that goes with it.
     pub(super) fn publish(&mut self, committed: LogPosition) {
         let start = self.reader.start_offset();

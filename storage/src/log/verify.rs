@@ -2,6 +2,7 @@
 //!
 //! Invariant: what a log needs to be read right and whole is damage; what can be made anew from it is only a finding.
 
+mod aborted;
 mod indexes;
 mod journaled;
 
@@ -19,6 +20,7 @@ use crate::disk::{Entry, read_exact_at, read_file};
 use crate::journal::{CleanedSegment, GroupState};
 use crate::producer_state::ProducerStates;
 use crate::record_batch::{BatchHeader, HEADER_LEN, verify_crc};
+use aborted::AbortedFiles;
 use indexes::Indexes;
 use journaled::Journaled;
 pub(super) use journaled::check_mark;
@@ -92,6 +94,7 @@ fn run(files: &LogFiles, journaled: Option<Journaled<'_>>) -> Result<Verified, L
         files,
         journaled,
         epoch: -1,
+        aborted: AbortedFiles::default(),
         seen: Verified {
             next_offset: start,
             ..Verified::default()
@@ -121,11 +124,14 @@ fn run(files: &LogFiles, journaled: Option<Journaled<'_>>) -> Result<Verified, L
             false => i64::MAX,
         };
         let mut indexes = Indexes::read(files, base, size, vouched, &aside, &mut walk.seen);
+        walk.aborted
+            .begin(files, base, snapshots.last().copied().unwrap_or(0), &aside);
         walk.segment(&segment, &path, is_last, &mut indexes)?;
         if walk.seen.damage.is_some() || walk.seen.torn_tail.is_some() {
             return Ok(walk.seen);
         }
         indexes.end(files, base, !is_last, &mut walk.seen);
+        walk.aborted.end(&mut walk.seen);
         end = (path, size);
     }
     let lacks = walk.journaled.and_then(|it| it.lacks(&bases, walk.seen.next_offset));
@@ -151,6 +157,7 @@ struct Walk<'a> {
     files: &'a LogFiles,
     journaled: Option<Journaled<'a>>,
     epoch: i32,
+    aborted: AbortedFiles,
     seen: Verified,
 }
 
@@ -200,6 +207,7 @@ impl Walk<'_> {
             }
             place.pass_header(&header);
             indexes.see(self.files, base, &header, position, &mut self.seen);
+            self.aborted.see(&header, &bytes, &mut self.seen);
             self.seen.batches += 1;
             self.seen.bytes += header.size() as u64;
             self.seen.next_offset = header.next_offset();

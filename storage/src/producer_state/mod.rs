@@ -198,6 +198,11 @@ impl ProducerEntry {
         self.transaction_first_offset
     }
 
+    /// The offset behind its last marker, if that came since the log was opened.
+    pub(crate) fn markers_below(&self) -> i64 {
+        self.markers_below
+    }
+
     /// Its last batches of this epoch, oldest first.
     pub fn batches(&self) -> &[BatchMetadata] {
         &self.batches[..self.kept]

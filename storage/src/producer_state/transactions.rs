@@ -2,6 +2,9 @@
 //!
 //! Invariant: a transaction begins only on a word of its coordinator that is younger than the producer's last marker here.
 
+#[cfg(test)]
+mod tests;
+
 use super::{NO_EPOCH, NO_SEQUENCE, ProducerStates, SequenceCheck, SequenceError, is_coordinators};
 use crate::planted::{Bug, is_planted};
 use crate::record_batch::{Admission, Admitted, BatchHeader, Guard, Marker};

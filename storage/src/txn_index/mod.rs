@@ -9,6 +9,9 @@
 //! It has no checksum, and a segment without aborted transactions has no such file. So the file alone says nothing: it counts where
 //! it fits a [`Witness`], which the snapshot of the producers keeps.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::{BTreeSet, HashMap};
 
 use crate::record_batch::{BatchHeader, Marker};
@@ -47,13 +50,6 @@ impl Aborted {
         })
     }
 
-    /// Whether the records of this batch are among those that it aborts.
-    pub fn covers(&self, header: &BatchHeader) -> bool {
-        header.producer_id == self.producer_id
-            && header.is_of_transaction()
-            && (self.first_offset..self.last_offset).contains(&header.last_offset())
-    }
-
     fn encode(&self) -> [u8; ENTRY_SIZE] {
         let mut entry = [0; ENTRY_SIZE];
         entry[..2].copy_from_slice(&VERSION.to_be_bytes());
@@ -67,6 +63,31 @@ impl Aborted {
             place.copy_from_slice(&field.to_be_bytes());
         }
         entry
+    }
+}
+
+/// Aborted transactions, to be asked about batches.
+#[derive(Debug, Default)]
+pub struct AbortedSet(HashMap<i64, Vec<Aborted>>);
+
+impl AbortedSet {
+    /// Of entries in the order of their markers.
+    pub fn new(entries: Vec<Aborted>) -> Self {
+        let mut by_producer: HashMap<i64, Vec<Aborted>> = HashMap::new();
+        for entry in entries {
+            by_producer.entry(entry.producer_id).or_default().push(entry);
+        }
+        AbortedSet(by_producer)
+    }
+
+    /// The aborted transaction that a batch has records of, or ends.
+    pub fn of(&self, header: &BatchHeader) -> Option<Aborted> {
+        if !header.is_of_transaction() {
+            return None;
+        }
+        let (entries, offset) = (self.0.get(&header.producer_id)?, header.last_offset());
+        let next = entries.get(entries.partition_point(|entry| entry.last_offset < offset))?;
+        (next.first_offset <= offset).then_some(*next)
     }
 }
 

@@ -3,11 +3,14 @@ use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
-use kafka_protocol::messages::{DeleteTopicsRequest, FetchRequest, FetchResponse};
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::{DeleteTopicsRequest, FetchRequest, FetchResponse, ListOffsetsRequest};
 use node::metadata::Decision;
 use node::metadata::image::Partition;
 use node::metadata::record::{BrokerEndpoint, Record, RegisterBrokerRecord, TopicRecord};
+use storage::compression::Codec;
 use storage::disk::simulated::Fault;
+use storage::record_batch::{Admitted, BatchBuilder, BatchHeader, Marker, ProducedBatch};
 use uuid::Uuid;
 
 use crate::api::test_node::{TestNode, batch, name};
@@ -206,6 +209,56 @@ async fn transactions_are_told_of_what_is_read_and_of_what_there_is_not() {
     assert_eq!(aborted(("a", 0, 0), 1, 1_000).await, (75, None));
     assert_eq!(aborted(("a", 0, 99), 1, -1).await, (1, None));
     assert_eq!(aborted(("a", 9, 0), 0, -1).await, (3, Some(0)));
+}
+
+#[tokio::test]
+async fn a_reader_of_committed_records_waits_for_the_marker_and_is_told_of_an_abort() {
+    let node = node().await;
+    let partition = node.context.node.topics().partition("a", 0).unwrap();
+    let mut open = BatchBuilder::new(Codec::None).producer(7, 0, 0).transactional();
+    let bytes = open.push(5, None, Some(b"v"), &[]).build();
+    let mut open = ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes);
+    open.admitted = Admitted::Unchecked;
+    node.context.node.append(&partition, &open).unwrap();
+    append(&node).await;
+
+    let offset = async |level: i8, timestamp: i64| {
+        let asked = ListOffsetsPartition::default().with_timestamp(timestamp);
+        let topic = ListOffsetsTopic::default()
+            .with_name(name("a"))
+            .with_partitions(vec![asked]);
+        let request = ListOffsetsRequest::default()
+            .with_isolation_level(level)
+            .with_topics(vec![topic]);
+        node.call(7, &request).await.topics[0].partitions[0].offset
+    };
+    assert_eq!([offset(0, -1).await, offset(1, -1).await], [3, 1]);
+    assert_eq!([offset(0, 5).await, offset(1, 5).await], [1, -1]);
+    let committed = |from: i64| fetch(&[("a", 0, from)]).with_isolation_level(1);
+    let response = node.call(12, &committed(0)).await;
+    let data = partitions(&response)[0].1;
+    assert_eq!((data.high_watermark, data.last_stable_offset), (3, 1));
+    assert_eq!(data.records.as_ref().unwrap().len(), batch(b"v").bytes.len());
+
+    let marker = Marker {
+        producer_id: 7,
+        producer_epoch: 1,
+        coordinator_epoch: 4,
+        commits: false,
+    };
+    let abort = async {
+        tokio::task::yield_now().await;
+        let end = node.context.node.append_marker(&partition, marker, true).unwrap().end();
+        partition.committed(end).await.unwrap();
+    };
+    let waiting = committed(1).with_max_wait_ms(600_000);
+    let (response, ()) = tokio::join!(node.call(12, &waiting), abort);
+    let data = partitions(&response)[0].1;
+    let aborted = data.aborted_transactions.iter().flatten();
+    let aborted: Vec<_> = aborted.map(|it| (it.producer_id.0, it.first_offset)).collect();
+    assert_eq!((data.last_stable_offset, aborted), (4, vec![(7, 1)]));
+    let described = partition.with_producers(|all| all.get(7).map(|it| (it.epoch(), it.coordinator_epoch())));
+    assert_eq!(described, Some(Some((1, 4))));
 }
 
 #[tokio::test]

@@ -35,6 +35,7 @@ fn a_topic_has_the_names_that_kafka_reports_and_weirs_own() {
         "kv.enable",
         "kv.indexes",
         "kv.invalid",
+        "kv.isolation",
         "kv.key",
         "kv.partitioner",
         "kv.value",

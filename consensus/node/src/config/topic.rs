@@ -163,6 +163,8 @@ pub struct TopicConfig {
     pub kv_enable: bool,
     /// Whether it is `reject`.
     pub kv_invalid: bool,
+    /// Whether it is `strict`.
+    pub kv_isolation: bool,
     /// Whether it is `json`.
     pub kv_value: bool,
     pub max_compaction_lag_ms: i64,
@@ -233,6 +235,7 @@ impl TopicConfig {
             index_interval_bytes: values.int("index.interval.bytes"),
             kv_enable: values.value("kv.enable") == Value::Bool(true),
             kv_invalid: values.text("kv.invalid") == "reject",
+            kv_isolation: values.text("kv.isolation") == "strict",
             kv_value: values.text("kv.value") == "json",
             max_compaction_lag_ms: values.long("max.compaction.lag.ms"),
             max_message_bytes: values.int("max.message.bytes"),

@@ -9,8 +9,11 @@ use std::path::{Path, PathBuf};
 use storage::disk::{Disk, read_file, replace_file};
 use uuid::Uuid;
 
-/// The newest format that this release reads, and writes for a node among several.
-pub const FORMAT: u32 = 2;
+/// The newest format that this release reads: that of logs with transactions. Older releases would show aborted records as committed,
+/// and let them take the place of others when they clean.
+pub const FORMAT: u32 = 3;
+/// The format of a node among several.
+const AMONG_SEVERAL: u32 = 2;
 /// The format of a node that is alone, which older releases read as well.
 const ALONE: u32 = 1;
 
@@ -156,12 +159,26 @@ pub(crate) fn open(disk: &dyn Disk, dir: &Path, node_id: i32, new_cluster_id: &s
 
 /// Writes whose directory this is; on return it is durable.
 pub fn write(disk: &dyn Disk, dir: &Path, meta: &Meta) -> Result<(), DataDirError> {
+    let format = if meta.place.is_some() { AMONG_SEVERAL } else { ALONE };
+    write_as(disk, dir, meta, format)
+}
+
+/// Keeps releases out that know no transactions; on return that is durable.
+pub(crate) fn note_transactions(disk: &dyn Disk, dir: &Path) -> Result<(), DataDirError> {
+    let is_noted = |content: Vec<u8>| content.starts_with(format!("format={FORMAT}\n").as_bytes());
+    if read_file(disk, &dir.join(META)).is_ok_and(is_noted) {
+        return Ok(());
+    }
+    let meta = read(disk, dir)?.ok_or_else(|| DataDirError::Unreadable(dir.join(META)))?;
+    write_as(disk, dir, &meta, FORMAT)
+}
+
+fn write_as(disk: &dyn Disk, dir: &Path, meta: &Meta, format: u32) -> Result<(), DataDirError> {
     let Meta {
         cluster_id,
         node_id,
         place,
     } = meta;
-    let format = if place.is_some() { FORMAT } else { ALONE };
     let mut text = format!("format={format}\ncluster.id={cluster_id}\nnode.id={node_id}\n");
     if let Some(Place { directory, first, own }) = place {
         text += &format!("directory.id={directory}\nmetadata.first={first}\nmetadata.own={own}\n");

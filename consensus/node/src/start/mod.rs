@@ -231,6 +231,7 @@ impl OpenNode {
             applying: Mutex::new(()),
             tries: Mutex::default(),
             has_predecessors: meta.place.is_some().into(),
+            has_noted_transactions: false.into(),
             boot_to_note: Mutex::default(),
         };
         Ok(Node {

@@ -3,6 +3,7 @@
 mod batches;
 mod check;
 mod replaced;
+mod transactions;
 mod world;
 
 use super::random::Random;

@@ -22,13 +22,22 @@ fn number(variable: &str, default: u64) -> u64 {
 }
 
 #[test]
-#[allow(clippy::print_stdout)]
 fn the_log_agrees_with_the_model() {
+    run_all(RUNS, false);
+}
+
+#[test]
+fn a_log_with_transactions_agrees_with_the_model() {
+    run_all(RUNS / 4, true);
+}
+
+#[allow(clippy::print_stdout)]
+fn run_all(runs: u64, has_transactions: bool) {
     let first = number("WEIR_MODEL_SEED", FIRST_SEED);
-    let runs = number("WEIR_MODEL_RUNS", RUNS);
+    let runs = number("WEIR_MODEL_RUNS", runs);
     let mut totals: BTreeMap<String, u64> = BTreeMap::new();
     for seed in first..first + runs {
-        match catch_unwind(AssertUnwindSafe(|| run::run(seed))) {
+        match catch_unwind(AssertUnwindSafe(|| run::run(seed, has_transactions))) {
             Ok(counts) => counts
                 .into_iter()
                 .for_each(|(name, n)| *totals.entry(name).or_default() += n),
@@ -51,15 +60,19 @@ fn the_log_agrees_with_the_model() {
 fn planted_bugs_are_caught() {
     use crate::planted::{Bug, plant};
 
-    for (bug, limit) in [
-        (Bug::CutBelowSyncedMark, 100),
-        (Bug::DedupeStateLostAtRestart, 20),
-        (Bug::IndexOffByOne, 20),
-        (Bug::NewFileWithoutDirectorySync, 50),
-        (Bug::RetentionDeletesActiveEnd, 200),
+    for (bug, limit, has_transactions) in [
+        (Bug::CutBelowSyncedMark, 100, false),
+        (Bug::DedupeStateLostAtRestart, 20, false),
+        (Bug::IndexOffByOne, 20, false),
+        (Bug::NewFileWithoutDirectorySync, 50, false),
+        (Bug::RetentionDeletesActiveEnd, 200, false),
+        (Bug::StableBeforeMarkerCommitted, 50, true),
+        (Bug::CutMarkerStillEnds, 50, true),
+        (Bug::TxnIndexTrusted, 200, true),
     ] {
         plant(Some(bug));
-        let caught = (FIRST_SEED..=limit).find(|&seed| catch_unwind(AssertUnwindSafe(|| run::run(seed))).is_err());
+        let fails = |&seed: &u64| catch_unwind(AssertUnwindSafe(|| run::run(seed, has_transactions))).is_err();
+        let caught = (FIRST_SEED..=limit).find(fails);
         plant(None);
         let seed = caught.unwrap_or_else(|| panic!("{bug:?} is not caught by the first {limit} seeds"));
         println!("{bug:?} is caught by seed {seed}");

@@ -499,10 +499,11 @@ impl Scenario {
         seen
     }
 
-    /// Epoch, last sequence and last offset of each producer, by the entries.
+    /// Epoch, last sequence and last offset of each producer without transactions, by the entries.
     pub(super) fn producers(&self) -> BTreeMap<i64, (i16, i32, i64)> {
         let mut producers = BTreeMap::new();
-        for Batch { header, .. } in self.batches().filter(|batch| batch.header.has_producer()) {
+        let is_idempotent = |batch: &&Batch| batch.header.has_producer() && !batch.header.is_of_transaction();
+        for Batch { header, .. } in self.batches().filter(is_idempotent) {
             let state = (header.producer_epoch, header.last_sequence(), header.last_offset());
             producers.insert(header.producer_id, state);
         }

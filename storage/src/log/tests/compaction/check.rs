@@ -28,7 +28,11 @@ impl World {
             assert_eq!(**record, known, "the record at {offset}");
         }
         let mut latest: BTreeMap<&Bytes, &Record> = BTreeMap::new();
-        for record in self.records.range(start..mark).map(|(_, record)| record) {
+        let ((markers, aborted), stable) = (self.hidden(), reader.watermarks().stable.offset);
+        let counts = |record: &&Record| {
+            record.offset < stable && !markers.contains(&record.offset) && !aborted.contains(&record.offset)
+        };
+        for record in self.records.range(start..mark).map(|(_, record)| record).filter(counts) {
             if let Some(key) = &record.key {
                 latest.insert(key, record);
             }
@@ -49,7 +53,11 @@ impl World {
                 record.offset,
                 self.scenario.now_ms
             );
-            let back = there.values().find(|other| other.key.as_ref() == Some(key));
+            let back = there
+                .values()
+                .copied()
+                .filter(counts)
+                .find(|other| other.key.as_ref() == Some(key));
             assert_eq!(back, None, "{key:?} is resurrected");
         }
         // What no round has reached is whole.
@@ -71,16 +79,24 @@ impl World {
         if let Some(expected) = &self.expected {
             let found: Vec<i64> = there
                 .values()
-                .filter(|it| it.value.is_some())
+                .filter(|it| it.value.is_some() && !markers.contains(&it.offset))
                 .map(|it| it.offset)
                 .collect();
             let dirty = self.scenario.journal.dirty_from(GROUP).unwrap_or(0);
             let expected: Vec<i64> = expected
                 .iter()
                 .copied()
-                .filter(|it| self.records[it].value.is_some())
+                .filter(|it| self.records[it].value.is_some() && !markers.contains(it))
                 .collect();
             assert_eq!(found, expected, "clean up to {dirty}");
+        }
+        if self.has_transactions {
+            let has_records = |base| {
+                batches
+                    .iter()
+                    .any(|(header, _)| header.base_offset == base && header.record_count > 0)
+            };
+            super::super::transactions::check(&self.scenario, &mut self.random, has_records).expect("a healthy disk");
         }
     }
 

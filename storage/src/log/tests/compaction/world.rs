@@ -1,6 +1,6 @@
 //! A log that is compacted, and every record that it ever had.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -9,6 +9,7 @@ use super::super::super::verify::verify_journaled;
 use super::super::super::*;
 use super::super::random::Random;
 use super::super::scenario::{Down, GROUP, Scenario, dir, files, mark};
+use super::super::transactions::{self, FIRST_PRODUCER, Scanned};
 use crate::compaction::{Choice, Clean, CleanError, CleanOptions, CompactionConfig, Progress, SegmentFacts, choose};
 use crate::compression::Codec;
 use crate::disk::Disk;
@@ -35,7 +36,9 @@ pub(super) enum Round {
 /// What is known.
 pub(super) struct World {
     pub(super) scenario: Scenario,
-    random: Random,
+    pub(super) random: Random,
+    /// Whether some producers write in transactions.
+    pub(super) has_transactions: bool,
     /// Everything that was appended, by offset.
     pub(super) records: BTreeMap<i64, Record>,
     /// The batch that was the last of each producer.
@@ -72,6 +75,7 @@ impl World {
         World {
             scenario,
             random,
+            has_transactions: false,
             records: BTreeMap::new(),
             producers: BTreeMap::new(),
             sequences: BTreeMap::new(),
@@ -107,7 +111,18 @@ impl World {
             Codec::Snappy,
         ]);
         let mut builder = BatchBuilder::new(codec);
+        let transactional =
+            (self.has_transactions && random.percent(70)).then(|| FIRST_PRODUCER + random.below(3) as i64);
+        if let Some(id) = transactional {
+            if random.percent(45) {
+                let now_ms = self.scenario.now_ms;
+                let marker = transactions::marker(id, random.percent(50));
+                return self.append_built(marker.batch(now_ms).bytes, &[now_ms], None);
+            }
+            builder = transactions::builder(&self.scenario, codec, id);
+        }
         let producer = match random.below(3) {
+            _ if transactional.is_some() => None,
             0 => Some(7_000 + random.below(4) as i64),
             _ => None,
         };
@@ -134,18 +149,41 @@ impl World {
             };
             builder.push(timestamp, key, value, header);
         }
+        self.append_built(builder.build(), &timestamps, producer.or(transactional))
+    }
+
+    fn append_built(&mut self, bytes: Bytes, timestamps: &[i64], producer: Option<i64>) -> Result<(), Down> {
         let base = self.scenario.log.end().offset;
-        let bytes = builder.base_offset(base).build();
         for record in Records::new(&bytes, MAX_DECOMPRESSED).expect("just built") {
-            let record = record.expect("just built");
+            let mut record = record.expect("just built");
+            record.offset += base;
             self.records.insert(record.offset, record);
         }
         self.expected = None;
-        assert!(self.scenario.append_built(bytes, &timestamps)?);
+        assert!(self.scenario.append_built(bytes, timestamps)?);
         if let Some(id) = producer {
             self.producers.insert(id, self.scenario.log.end().offset - 1);
         }
         Ok(())
+    }
+
+    /// The offsets of markers, and of the records that are known to be aborted.
+    pub(super) fn hidden(&self) -> (BTreeSet<i64>, BTreeSet<i64>) {
+        let aborted = Scanned::below(&self.scenario, self.scenario.log.reader().committed()).aborted;
+        let offsets = |is_meant: &dyn Fn(&BatchHeader) -> bool| {
+            let headers = self
+                .scenario
+                .batches()
+                .map(|batch| batch.header)
+                .filter(|header| is_meant(header));
+            headers
+                .flat_map(|header| header.base_offset..header.next_offset())
+                .collect()
+        };
+        (
+            offsets(&|header| header.attributes.is_control()),
+            offsets(&|header| aborted.contains(&header.base_offset)),
+        )
     }
 
     pub(super) fn restart_in_order(&mut self) {
@@ -180,7 +218,7 @@ impl World {
         let choice = choose::<()>(
             &facts,
             self.scenario.journal.dirty_from(GROUP),
-            reader.high_watermark().offset,
+            reader.watermarks().stable.offset,
             &self.scenario.config.compaction,
             self.scenario.now_ms,
             |_| Ok(-1),
@@ -201,11 +239,11 @@ impl World {
         };
         let end = choice.first_uncleanable;
         let mark = self.scenario.log.reader().high_watermark().offset;
-        if !self.scenario.log.remembers_producers(end, mark) {
+        if !self.scenario.log.remembers_outcomes(end, mark) {
             if self.scenario.flush().is_err() {
                 return Round::Down;
             }
-            if !self.scenario.log.remembers_producers(end, mark) {
+            if !self.scenario.log.remembers_outcomes(end, mark) {
                 return Round::Refused;
             }
         }
@@ -308,6 +346,7 @@ impl World {
     /// What a naive cleaner leaves of `before`: it knows all that was ever written.
     fn left_of(&self, before: &[i64], choice: Choice, dirty_from: i64) -> Vec<i64> {
         let mut latest = BTreeMap::new();
+        let (markers, aborted) = self.hidden();
         for record in self
             .records
             .range(choice.first_dirty..dirty_from)
@@ -315,6 +354,8 @@ impl World {
         {
             if let Some(key) = &record.key
                 && before.binary_search(&record.offset).is_ok()
+                && !markers.contains(&record.offset)
+                && !aborted.contains(&record.offset)
             {
                 latest.insert(key.clone(), record.offset);
             }
@@ -326,7 +367,7 @@ impl World {
             }
             let Some(key) = &record.key else { return false };
             let is_latest = latest.get(key).is_none_or(|latest| latest <= offset);
-            is_latest && record.value.is_some()
+            is_latest && record.value.is_some() && !aborted.contains(offset)
         };
         // Of tombstones the batch's horizon decides, which `check` looks at.
         before.iter().copied().filter(stays).collect()
@@ -382,7 +423,7 @@ impl World {
             .filter(|&&it| it < dirty)
             .map(|it| self.records[it].key.clone())
             .collect();
-        let distinct: std::collections::BTreeSet<_> = keys.iter().collect();
+        let distinct: BTreeSet<_> = keys.iter().collect();
         keys.len() - distinct.len()
     }
 

@@ -38,7 +38,7 @@ pub(in crate::log::tests) fn state(scenario: &Scenario, producers_may_be_lost: b
     }
     for name in scenario.names("") {
         match parse_name(&name) {
-            Some((base, INDEX | TIME_INDEX)) => assert!(
+            Some((base, INDEX | TIME_INDEX | TXN_INDEX)) => assert!(
                 reader.segments().iter().any(|segment| segment.base_offset() == base),
                 "{name} without its segment"
             ),
@@ -66,7 +66,10 @@ pub(in crate::log::tests) fn producers(scenario: &Scenario, may_be_lost: bool) {
     let start = scenario.log.reader().start_offset();
     let expected = scenario.producers();
     let found = scenario.log.producers();
-    for (id, _) in found.iter() {
+    for (id, _) in found
+        .iter()
+        .filter(|(id, _)| *id < super::super::transactions::FIRST_PRODUCER)
+    {
         assert!(expected.contains_key(&id), "producer {id} of no batch");
     }
     for (id, (epoch, sequence, offset)) in expected {

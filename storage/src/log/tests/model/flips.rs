@@ -94,7 +94,8 @@ impl Run {
         let last = self.scenario.last();
         if self.scenario.log.reader().start_offset() < plan.end.offset {
             assert_eq!(
-                last, index,
+                last,
+                index - u64::from(plan.filler.is_empty() && !plan.is_end_certain),
                 "everything below the damage stays, and one batch stands for the rest"
             );
         }

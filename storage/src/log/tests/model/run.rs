@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use super::super::super::*;
 use super::super::random::Random;
 use super::super::scenario::{Down, GROUP, Opened, Scenario, dir, files, open};
+use super::super::transactions;
 use super::check;
+use crate::compression::Codec;
 use crate::disk::Disk;
 use crate::disk::simulated::{CrashOptions, Fault, Keep};
 use crate::journal::GroupState;
@@ -37,9 +39,10 @@ pub(super) struct Run {
     is_traced: bool,
     producers: i64,
     spread_ms: u64,
+    has_transactions: bool,
 }
 
-pub(super) fn run(seed: u64) -> BTreeMap<String, u64> {
+pub(super) fn run(seed: u64, has_transactions: bool) -> BTreeMap<String, u64> {
     let mut random = Random(seed);
     let config = LogConfig {
         segment_bytes: random.pick(&[900, 3_000, 20_000]),
@@ -62,6 +65,7 @@ pub(super) fn run(seed: u64) -> BTreeMap<String, u64> {
         is_traced: std::env::var_os("WEIR_MODEL_TRACE").is_some(),
         producers: random.between(1, 4) as i64,
         spread_ms: random.pick(&[1, 10, 500]),
+        has_transactions,
         random,
     };
     for _ in 0..run.random.between(2, 6) {
@@ -179,6 +183,11 @@ impl Run {
         let operation = self.random.below(100);
         self.trace(&format!("before operation {operation}"));
         match operation {
+            0..30 if self.has_transactions => self.append_in_transaction()?,
+            70..73 if self.has_transactions && self.random.percent(30) => {
+                transactions::harm_an_index(&self.scenario, &mut self.random);
+            }
+            95.. if self.has_transactions => self.scenario.commit(last),
             0..45 => self.append()?,
             45..48 => self.scenario.roll(),
             48..55 => self.scenario.take_flush(false),
@@ -213,6 +222,29 @@ impl Run {
             89..90 => self.scenario.disk.set_capacity(None),
             90..95 => check::read(&self.scenario, &mut self.random),
             _ => check::times(&self.scenario, &mut self.random),
+        }
+        if self.has_transactions && transactions::check(&self.scenario, &mut self.random, |_| true).is_ok() {
+            self.count("committed records compared");
+        }
+        Ok(())
+    }
+
+    fn append_in_transaction(&mut self) -> Result<(), Down> {
+        let (id, now) = (
+            transactions::FIRST_PRODUCER + self.random.below(3) as i64,
+            self.scenario.now_ms,
+        );
+        let bytes = match self.random.percent(45) {
+            true => transactions::marker(id, self.random.percent(50)).batch(now).bytes,
+            false => {
+                let value = vec![0; self.random.pick(&[0, 150, 700])];
+                let mut batch = transactions::builder(&self.scenario, Codec::None, id);
+                batch.push(now, Some(b"key"), Some(&value), &[]).build()
+            }
+        };
+        if self.scenario.append_built(bytes, &[now])? {
+            self.appended_at = self.scenario.disk.operations();
+            self.count("appends in transactions");
         }
         Ok(())
     }
@@ -251,7 +283,11 @@ impl Run {
     /// A producer's last batch, sent again, is known.
     fn repeat(&mut self) {
         let start = self.scenario.log.reader().start_offset();
-        let mut batches = self.scenario.batches().rev();
+        let mut batches = self
+            .scenario
+            .batches()
+            .rev()
+            .filter(|it| !it.header.is_of_transaction());
         let Some(batch) = batches.find(|batch| batch.header.has_producer() && batch.header.base_offset >= start) else {
             return;
         };
@@ -408,6 +444,10 @@ impl Run {
         for _ in 0..10 {
             check::read(&self.scenario, &mut self.random);
             check::times(&self.scenario, &mut self.random);
+        }
+        // A repair may take all snapshots along, and with them where a transaction began whose first batches have expired.
+        if self.has_transactions && (repairs == 0 || start == 0) {
+            transactions::check(&self.scenario, &mut self.random, |_| true).expect("a healthy disk");
         }
         let verified = verify::verify(&files(&self.scenario.disk)).expect("readable");
         assert_eq!(verified.damage, None);

@@ -1,0 +1,124 @@
+//! The cleaner over a log with transactions. `WEIR_MODEL_RUNS` says how many seeds; a failure prints its own.
+
+use std::panic::{catch_unwind, resume_unwind};
+
+use super::super::super::{SNAPSHOT, TXN_INDEX};
+use super::super::scenario::{dir, open};
+use super::super::transactions::{consume, harm_an_index};
+use super::world::{Round, World};
+use crate::disk::Disk;
+use crate::disk::simulated::{CrashOptions, Keep};
+
+/// Rounds, some of them broken off by a crash, with starts that lack files.
+fn run(seed: u64) {
+    let mut world = World::new(seed, [1 << 20, 24 * 6][seed as usize % 2]);
+    world.has_transactions = true;
+    for _ in 0..8 {
+        world.append_many(25);
+        match world.random.below(6) {
+            0 => world.restart_in_order(),
+            1 => harm_an_index(&world.scenario, &mut world.random),
+            2 => {
+                world.scenario.disk.kill(false);
+                for name in world.scenario.names(SNAPSHOT) {
+                    world.scenario.disk.remove_file(&dir().join(name)).expect("there");
+                }
+                world.restart("without snapshots");
+            }
+            _ => {}
+        }
+        let disk = world.scenario.disk.clone();
+        if world.random.percent(40) {
+            disk.halt_at(disk.operations() + world.random.between(1, 250));
+            world.clean(None);
+            let keep = [Keep::Nothing, Keep::Everything, Keep::Random];
+            disk.crash(CrashOptions {
+                data: world.random.pick(&keep),
+                names: world.random.pick(&keep),
+            });
+            disk.halt_at(u64::MAX);
+            world.restart("after a crash");
+        } else {
+            assert!([Round::Done, Round::Idle].contains(&world.clean(None)));
+        }
+        world.check();
+    }
+}
+
+#[test]
+#[allow(clippy::print_stdout)]
+fn aborted_records_go_and_never_look_committed() {
+    let runs = std::env::var("WEIR_MODEL_RUNS").map_or(20, |runs| runs.parse().expect("a number"));
+    for seed in 0..runs {
+        if let Err(panic) = catch_unwind(|| run(seed)) {
+            println!("the run of seed {seed} failed");
+            resume_unwind(panic);
+        }
+    }
+}
+
+#[test]
+fn markers_and_their_entries_go_some_time_after_their_records() {
+    let mut world = World::new(1, 1 << 20);
+    world.has_transactions = true;
+    world.append_many(80);
+    let (markers, aborted) = world.hidden();
+    let left = |world: &World, of: &std::collections::BTreeSet<i64>| {
+        let records = world.read_all().into_iter().flat_map(|(_, records)| records);
+        records
+            .filter(|record| record.offset < 40 && of.contains(&record.offset))
+            .count()
+    };
+    let before = left(&world, &markers);
+    assert_eq!(world.clean(None), Round::Done);
+    assert_eq!((left(&world, &aborted), before > 0), (0, true));
+    assert_eq!(
+        left(&world, &markers),
+        before,
+        "no marker goes in the round that meets it first"
+    );
+    for _ in 0..5 {
+        world.scenario.now_ms += 1_000;
+        world.append_many(80);
+        assert_eq!(world.clean(None), Round::Done);
+        world.check();
+    }
+    assert_eq!(left(&world, &markers), 0);
+    let reader = world.scenario.log.reader();
+    assert_eq!(reader.aborted_among(&reader.segments(), 0, 40).expect("readable"), []);
+    assert!(!world.scenario.names(TXN_INDEX).is_empty(), "later ones are there");
+    world.restart_in_order();
+    world.check_files();
+}
+
+#[test]
+fn below_a_missing_segment_no_aborted_record_is_read() {
+    for seed in 0..10 {
+        let mut world = World::new(seed, 1 << 20);
+        world.has_transactions = true;
+        world.append_many(150);
+        assert_eq!(world.clean(None), Round::Done);
+        world.restart_in_order();
+        world.remove_a_cleaned_segment();
+        let opened = open(&world.scenario.disk, &world.scenario.config, 0).expect("a healthy disk");
+        assert!(opened.recovered.damage.is_some());
+        let reader = opened.recovered.log.reader();
+        let (_, aborted) = world.hidden();
+        // It ends at the damage, or before.
+        let taken = consume(reader, reader.start_offset(), 1).unwrap_or_default();
+        assert!(taken.iter().all(|offset| !aborted.contains(offset)), "seed {seed}");
+    }
+}
+
+#[cfg(feature = "planted-bugs")]
+#[test]
+fn planted_bugs_are_caught() {
+    use crate::planted::{Bug, plant};
+
+    for bug in [Bug::AbortedRecordMapped, Bug::MarkerDroppedEarly] {
+        plant(Some(bug));
+        let is_caught = (0..50).any(|seed| catch_unwind(|| run(seed)).is_err());
+        plant(None);
+        assert!(is_caught, "{bug:?}");
+    }
+}

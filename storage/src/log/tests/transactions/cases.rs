@@ -1,0 +1,185 @@
+//! Single cases of transactions in a log.
+
+use std::sync::Arc;
+
+use super::super::super::*;
+use super::super::random::Random;
+use super::super::scenario::{Scenario, files, open};
+use super::{FIRST_PRODUCER as A, builder, check, consume, marker};
+use crate::compression::Codec;
+use crate::disk::{Disk, SimulatedDisk, read_file};
+use crate::producer_state::ProducerStates;
+use crate::txn_index::{self, Aborted};
+
+const B: i64 = A + 1;
+
+fn records(scenario: &mut Scenario, id: i64) {
+    let bytes = builder(scenario, Codec::None, id)
+        .push(1, Some(b"k"), Some(b"v"), &[])
+        .build();
+    assert!(scenario.append_built(bytes, &[1]).unwrap());
+}
+
+fn end(scenario: &mut Scenario, id: i64, commits: bool) {
+    assert!(scenario.append_built(marker(id, commits).batch(1).bytes, &[1]).unwrap());
+}
+
+/// Offsets 0 and 2 are aborted at 3, in the second segment; 1 is committed at 4; 5 is plain, in the third. It is stopped in order.
+fn stopped() -> Scenario {
+    let mut scenario = Scenario::new(1, LogConfig::default());
+    scenario.begin_epoch().unwrap();
+    records(&mut scenario, A);
+    records(&mut scenario, B);
+    scenario.roll();
+    records(&mut scenario, A);
+    end(&mut scenario, A, false);
+    end(&mut scenario, B, true);
+    scenario.roll();
+    scenario.append_some(1);
+    scenario.flush().unwrap();
+    scenario.commit(scenario.last());
+    scenario.stop().unwrap();
+    scenario.disk.kill(false);
+    scenario
+}
+
+const ABORTED: Aborted = Aborted {
+    producer_id: A,
+    first_offset: 0,
+    last_offset: 3,
+    last_stable_offset: 1,
+};
+
+#[test]
+fn an_orderly_stop_leaves_kafkas_index_beside_the_marker() {
+    let scenario = stopped();
+    assert_eq!(scenario.names(TXN_INDEX).len(), 1);
+    let content = read_file(&scenario.disk, &scenario.path(2, TXN_INDEX)).unwrap();
+    assert_eq!(content, txn_index::encode(&[ABORTED]));
+}
+
+#[test]
+fn aborted_records_stay_hidden_without_index_and_without_snapshots() {
+    for suffixes in [&[TXN_INDEX][..], &[SNAPSHOT], &[TXN_INDEX, SNAPSHOT]] {
+        let mut scenario = stopped();
+        for name in suffixes.iter().flat_map(|suffix| scenario.names(suffix)) {
+            scenario
+                .disk
+                .remove_file(&files(&scenario.disk).dir.join(name))
+                .unwrap();
+        }
+        assert_eq!(scenario.restart().damage, None);
+        assert_eq!(
+            consume(scenario.log.reader(), 0, 1),
+            Ok(vec![1, 5]),
+            "without {suffixes:?}"
+        );
+        assert_eq!(scenario.names(TXN_INDEX).len(), 1, "it is made anew");
+        assert_eq!(verify::verify(&files(&scenario.disk)).unwrap().findings, []);
+    }
+}
+
+#[test]
+fn a_verification_finds_a_wrong_index() {
+    // Producer, first offset and marker's offset.
+    for byte in [9, 17, 25] {
+        let scenario = stopped();
+        scenario.disk.flip_bit(&scenario.path(2, TXN_INDEX), byte, 0).unwrap();
+        scenario.disk.drop_cache();
+        let verified = verify::verify(&files(&scenario.disk)).unwrap();
+        assert!(verified.damage.is_none() && verified.findings[0].file.ends_with(TXN_INDEX));
+    }
+}
+
+#[test]
+fn a_damaged_marker_commits_nothing() {
+    let mut scenario = stopped();
+    let abort = scenario.batches().nth(3).unwrap().clone();
+    // The bit that tells commit from abort.
+    let position = abort.start.position + crate::record_batch::HEADER_LEN as u64 + 8;
+    scenario.disk.flip_bit(&scenario.path(2, LOG), position, 0).unwrap();
+    scenario.disk.drop_cache();
+    scenario.disk.remove_file(&scenario.path(2, TXN_INDEX)).unwrap();
+    assert_eq!(scenario.restart().damage, None);
+    assert!(consume(scenario.log.reader(), 0, 1).is_err());
+    scenario.disk.kill(false);
+    for name in scenario.names(SNAPSHOT) {
+        scenario
+            .disk
+            .remove_file(&files(&scenario.disk).dir.join(name))
+            .unwrap();
+    }
+    let recovered = open(&scenario.disk, &scenario.config, 0).unwrap().recovered;
+    assert_eq!(recovered.damage.map(|damage| damage.offset), Some(3));
+    assert_eq!(consume(recovered.log.reader(), 0, 1), Ok(Vec::new()));
+}
+
+#[test]
+fn below_damage_that_was_noted_aborted_records_stay_hidden() {
+    let scenario = stopped();
+    scenario.disk.remove_file(&scenario.path(5, LOG)).unwrap();
+    let recovered = open(&scenario.disk, &scenario.config, 0).unwrap().recovered;
+    let reader = recovered.log.reader();
+    assert_eq!(reader.watermarks().stable.offset, 5);
+    assert_eq!(reader.aborted_among(&reader.segments(), 0, 5).unwrap(), [ABORTED]);
+}
+
+#[test]
+fn a_marker_that_is_cut_after_a_start_opens_its_transaction_again() {
+    let mut scenario = Scenario::new(1, LogConfig::default());
+    scenario.begin_epoch().unwrap();
+    records(&mut scenario, A);
+    scenario.append_some(1);
+    scenario.flush().unwrap();
+    scenario.commit(scenario.last());
+    end(&mut scenario, A, false);
+    scenario.stop().unwrap();
+    scenario.disk.kill(false);
+    scenario.restart();
+    check(&scenario, &mut Random(1), |_| true).unwrap();
+    scenario.truncate(scenario.last()).unwrap();
+    assert_eq!(scenario.names(TXN_INDEX), Vec::<String>::new());
+    scenario.begin_epoch().unwrap();
+    end(&mut scenario, A, true);
+    scenario.flush().unwrap();
+    scenario.commit(scenario.last());
+    assert_eq!(consume(scenario.log.reader(), 0, 1), Ok(vec![0, 1]));
+}
+
+#[test]
+fn a_replica_that_gets_files_finds_what_was_aborted() {
+    let mut scenario = stopped();
+    scenario.restart();
+    let (reader, disk) = (scenario.log.reader(), SimulatedDisk::new(2));
+    let files = LogFiles::new(Arc::new(disk.clone()), "/data/topic-0".into());
+    let (producers, from) = scenario.log.producers_below(6).unwrap();
+    let mut incoming = IncomingLog::begin(&files, &[], &reader.epoch_starts(6), (&producers, from), 0).unwrap();
+    for (segment, end_offset) in reader.segments().iter().zip([2, 5, 6]) {
+        let (base_offset, size) = (segment.base_offset(), segment.size());
+        let outline = Outline {
+            base_offset,
+            end_offset,
+            size,
+            stamps: None,
+        };
+        incoming.begin_segment(outline, 0).unwrap();
+        incoming
+            .write(&read_file(&scenario.disk, &scenario.path(base_offset, LOG)).unwrap())
+            .unwrap();
+        incoming.end_segment().unwrap();
+    }
+    incoming.finish(6).unwrap();
+    let read = |offset, suffix| {
+        read_file(
+            &disk,
+            &LogFiles::new(files.disk.clone(), install_dir(&files.dir)).path(offset, suffix),
+        )
+        .unwrap()
+    };
+    let (_, appendix) = ProducerStates::decode_snapshot_with(&read(6, SNAPSHOT), 10).unwrap();
+    let [witness] = appendix.aborted[..] else {
+        panic!("{appendix:?}")
+    };
+    assert_eq!((witness.segment_base, witness.lowest_first), (2, 0));
+    assert_eq!(witness.tally.unwrap().find_in(&read(2, TXN_INDEX)), Some(vec![ABORTED]));
+}

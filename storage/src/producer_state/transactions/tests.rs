@@ -1,0 +1,183 @@
+use super::*;
+use crate::compression::Codec;
+use crate::record_batch::{BatchBuilder, ProducedBatch};
+
+const ID: i64 = 7;
+const LEADER: i32 = 3;
+
+/// The producers of a log that ends at `end`.
+struct Leader {
+    states: ProducerStates,
+    end: i64,
+}
+
+impl Leader {
+    fn new(max_producers: usize) -> Self {
+        Leader {
+            states: ProducerStates::new(max_producers),
+            end: 0,
+        }
+    }
+
+    fn append(&mut self, batch: &ProducedBatch, admitted: Admitted) -> Result<SequenceCheck, SequenceError> {
+        let checked = self.states.admit((&batch.header, &batch.bytes), admitted, LEADER)?;
+        if checked == SequenceCheck::New {
+            let header = BatchHeader {
+                base_offset: self.end,
+                ..batch.header
+            };
+            self.states.record_with(&header, Marker::read(&header, &batch.bytes), 0);
+            self.end = header.next_offset();
+        }
+        Ok(checked)
+    }
+
+    fn guard(&self, epoch: i16) -> Guard {
+        match self.states.admission(ID, epoch, LEADER, self.end) {
+            Ok(Admission::ToVerify(guard)) => guard,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn begin(&mut self, epoch: i16, sequence: i32) -> Result<SequenceCheck, SequenceError> {
+        self.append(&records(epoch, sequence), Admitted::Verified(self.guard(epoch)))
+    }
+}
+
+fn built(mut batch: BatchBuilder) -> ProducedBatch {
+    let bytes = batch.push(0, None, None, &[]).build();
+    ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes)
+}
+
+fn records(epoch: i16, sequence: i32) -> ProducedBatch {
+    built(
+        BatchBuilder::new(Codec::None)
+            .producer(ID, epoch, sequence)
+            .transactional(),
+    )
+}
+
+fn marker(producer_epoch: i16, coordinator_epoch: i32) -> ProducedBatch {
+    let marker = Marker {
+        producer_id: ID,
+        producer_epoch,
+        coordinator_epoch,
+        commits: true,
+    };
+    marker.batch(0)
+}
+
+fn is_misfit(result: Result<SequenceCheck, SequenceError>) -> bool {
+    matches!(result, Err(SequenceError::TransactionState { .. }))
+}
+
+#[test]
+fn a_marker_is_kafkas_control_batch() {
+    let batch = marker(2, 0x0102);
+    assert_eq!(
+        batch.bytes[crate::record_batch::HEADER_LEN..],
+        [32, 0, 0, 0, 8, 0, 0, 0, 1, 12, 0, 0, 0, 0, 1, 2, 0]
+    );
+    assert_eq!((batch.header.attributes.0, batch.header.base_sequence), (0x30, -1));
+    assert_eq!(
+        Marker::read(&batch.header, &batch.bytes).unwrap().batch(0).bytes,
+        batch.bytes
+    );
+    assert!((0..batch.bytes.len()).all(|len| Marker::read(&batch.header, &batch.bytes[..len]).is_none()));
+}
+
+#[test]
+fn a_transaction_begins_on_its_coordinators_word_and_goes_on_without() {
+    let mut leader = Leader::new(10);
+    assert!(is_misfit(leader.append(&records(0, 0), Admitted::IfOpen)));
+    leader.begin(0, 0).unwrap();
+    assert_eq!(leader.states.admission(ID, 0, LEADER, 1), Ok(Admission::Open));
+    leader.append(&records(0, 1), Admitted::IfOpen).unwrap();
+    let plain = built(BatchBuilder::new(Codec::None).producer(ID, 0, 2));
+    assert!(is_misfit(leader.append(&plain, Admitted::Unchecked)));
+    leader.append(&marker(0, 0), Admitted::IfOpen).unwrap();
+    assert!(is_misfit(leader.append(&records(0, 2), Admitted::IfOpen)));
+    let repeat = leader.append(&records(0, 1), Admitted::IfOpen);
+    assert!(matches!(repeat, Ok(SequenceCheck::Duplicate { base_offset: 1, .. })));
+    leader.append(&records(0, 2), Admitted::Unchecked).unwrap();
+}
+
+/// Whether a batch is refused whose guard was given out before its producer's first marker.
+fn refuses_after_marker(between: impl Fn(&mut ProducerStates)) -> bool {
+    let mut leader = Leader::new(10);
+    let guard = leader.guard(0);
+    leader.append(&marker(0, 0), Admitted::IfOpen).unwrap();
+    between(&mut leader.states);
+    is_misfit(leader.append(&records(0, 0), Admitted::Verified(guard))) && leader.begin(0, 0).is_ok()
+}
+
+#[test]
+fn a_word_counts_for_nothing_after_a_marker_or_another_leader() {
+    assert!(refuses_after_marker(|_| ()));
+    assert!(refuses_after_marker(|states| assert_eq!(states.expire(10, 1), 1)));
+    assert!(refuses_after_marker(|states| {
+        let mut again = ProducerStates::decode_snapshot(&states.encode_snapshot(), 10).unwrap();
+        again.adopt_below(states, 1);
+        *states = again;
+    }));
+    let (leader, batch) = (Leader::new(10), records(0, 0));
+    let admitted = Admitted::Verified(leader.guard(0));
+    assert!(is_misfit(leader.states.admit(
+        (&batch.header, &batch.bytes),
+        admitted,
+        LEADER + 1
+    )));
+}
+
+#[cfg(feature = "planted-bugs")]
+#[test]
+fn a_guard_that_outlives_a_marker_is_caught() {
+    crate::planted::plant(Some(Bug::GuardOutlivesMarker));
+    assert!(!refuses_after_marker(|_| ()));
+    crate::planted::plant(None);
+}
+
+#[test]
+fn markers_of_old_producers_and_old_coordinators_are_refused() {
+    let is_old = |result| matches!(result, Err(SequenceError::InvalidProducerEpoch { .. }));
+    let mut leader = Leader::new(10);
+    leader.begin(1, 0).unwrap();
+    assert!(is_old(leader.append(&marker(0, 5), Admitted::IfOpen)));
+    assert!(is_old(leader.append(&marker(1, 5), Admitted::InLaterEpoch)));
+    leader.append(&marker(2, 5), Admitted::InLaterEpoch).unwrap();
+    leader
+        .append(&marker(2, 5), Admitted::InLaterEpoch)
+        .expect("it may come twice");
+    let fenced = leader.append(&marker(2, 4), Admitted::InLaterEpoch);
+    assert!(matches!(
+        fenced,
+        Err(SequenceError::CoordinatorFenced { found: 4, last: 5, .. })
+    ));
+    assert!(leader.states.admission(ID, 1, LEADER, leader.end).is_err());
+    leader.begin(i16::MAX, 0).unwrap();
+    leader.append(&marker(i16::MAX, 5), Admitted::InLaterEpoch).unwrap();
+    Leader::new(0)
+        .append(&marker(0, 0), Admitted::IfOpen)
+        .expect("it needs no room");
+}
+
+#[test]
+fn an_unknown_producer_of_version_2_begins_with_sequence_0() {
+    let mut leader = Leader::new(10);
+    let admitted = Admitted::Verified(leader.guard(0).bumping_epochs());
+    let refused = leader.append(&records(0, 5), admitted);
+    assert!(matches!(refused, Err(SequenceError::OutOfOrderSequence { .. })));
+    leader.begin(0, 5).unwrap();
+}
+
+#[test]
+fn a_coordinators_batches_have_no_sequence() {
+    let mut leader = Leader::new(10);
+    assert!(is_misfit(leader.append(&records(0, -1), Admitted::IfOpen)));
+    leader
+        .append(&records(0, -1), Admitted::Verified(leader.guard(0).bumping_epochs()))
+        .unwrap();
+    assert_eq!(leader.append(&records(0, -1), Admitted::IfOpen), Ok(SequenceCheck::New));
+    let again = ProducerStates::decode_snapshot(&leader.states.encode_snapshot(), 10).unwrap();
+    assert_eq!(again.open_since(ID), Some(0));
+}
