@@ -25,7 +25,7 @@ def main() -> int:
     # An ended runner unwinds, so that brokers stop and directories go.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     brokers.Weir.binary = options.weir.resolve()
-    chosen = [suites.SUITES[name] for name in suites.SUITES if not options.suite or name in options.suite]
+    chosen = [suite for suite in suites.SUITES.values() if (suite.name in options.suite if options.suite else not suite.is_by_hand)]
     try:
         if options.cluster:
             chosen = [suite for suite in chosen if suite.name in matrix.CLIENTS]
@@ -125,7 +125,7 @@ def _options() -> argparse.Namespace:
     parser.add_argument("--broker", choices=["kafka", "weir", "both", "compared"], default="both",
                         help="compared: Weir, and Kafka only for the suites that need its answers (default %(default)s)")
     parser.add_argument("--suite", action="append", choices=list(suites.SUITES), metavar="SUITE",
-                        help="one of " + ", ".join(suites.SUITES) + "; may be repeated; default all")
+                        help="one of " + ", ".join(suites.SUITES) + "; may be repeated; default all but flink and spark")
     parser.add_argument("--check", action="append", default=[], metavar="TEXT",
                         help="only checks whose name contains this; may be repeated")
     parser.add_argument("--records", type=int, default=100_000,

@@ -25,13 +25,26 @@ COMMON = {
     "offsets.topic.num.partitions": "4",
 }
 
+# The same for transactions, and for groups of KIP-848, whose timers are the broker's. A session has to outlast the election of a
+# coordinator, and the search for it.
+CLIENTS = COMMON | {
+    "auto.create.topics.enable": "false",
+    "transaction.state.log.replication.factor": "1",
+    "transaction.state.log.min.isr": "1",
+    "transaction.state.log.num.partitions": "4",
+    "transaction.abort.timed.out.transaction.cleanup.interval.ms": "500",
+    "group.consumer.heartbeat.interval.ms": "500",
+    "group.consumer.min.heartbeat.interval.ms": "500",
+    "group.consumer.session.timeout.ms": "12000",
+    "group.consumer.min.session.timeout.ms": "12000",
+}
+
 # What a suite may count on besides.
 PROFILES = {
     # Nothing comes into being by accident.
-    "matrix": COMMON | {"auto.create.topics.enable": "false"},
+    "matrix": CLIENTS,
     # The log cleaner does not wait long, nor does retention.
-    "compaction": COMMON | {
-        "auto.create.topics.enable": "false",
+    "compaction": CLIENTS | {
         "log.cleaner.backoff.ms": "300",
         "log.retention.check.interval.ms": "500",
     },
@@ -71,7 +84,7 @@ PROFILES = {
         "max.incremental.fetch.session.cache.slots": "0",
     },
     # It restarts while it is used.
-    "restart": COMMON | {"auto.create.topics.enable": "false"},
+    "restart": CLIENTS,
 }
 
 

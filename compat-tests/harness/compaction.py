@@ -10,7 +10,7 @@ PREFIX = "compaction-"
 # Base offset, length, leader epoch, magic, CRC, attributes, last offset delta, base and largest timestamp, producer id,
 # its epoch, base sequence, records.
 HEADER = struct.Struct(">qiibIhiqqqhii")
-DELETE_HORIZON = 0x40
+TRANSACTIONAL, CONTROL, DELETE_HORIZON = 0x10, 0x20, 0x40
 
 
 def check_dump(broker: Broker) -> str:
@@ -54,9 +54,10 @@ def _batches(directory: Path) -> list[str]:
         while at + HEADER.size <= len(content):
             (base, length, _, _, _, attributes, last, _, newest, producer, _, sequence, count) = HEADER.unpack_from(
                 content, at)
-            time = "" if "append_time" in topic else f" newest {newest}"
+            time = "" if "append_time" in topic or attributes & CONTROL else f" newest {newest}"
             lines.append(f"{topic} {segment.stem} {base}..{base + last} count {count} codec {attributes & 7}"
                          f" horizon {bool(attributes & DELETE_HORIZON)} idempotent {producer >= 0}"
+                         f" transactional {bool(attributes & TRANSACTIONAL)} marker {bool(attributes & CONTROL)}"
                          f" sequence {sequence}{time}")
             at += 12 + length
     return lines

@@ -30,16 +30,18 @@ SOUND = re.compile(r"|".join([
     r"offset: \d+ position: \d+",
     r"timestamp: -?\d+ offset: \d+",
     r"producerId: \d+ producerEpoch: \d+ coordinatorEpoch: -?\d+ currentTxnFirstOffset: (None|OptionalLong\S*|\d+) "
-    r"lastTimestamp: -?\d+ .*",
+    r"lastTimestamp: -?\d+( .*)?",
     # The tool takes -1 for the offset before each segment's first, and complains of the gap.
     r"Non-consecutive offsets in \S+",
     r"  -1 is followed by \d+",
-    r"version: \d+ producerId: \d+ firstOffset: \d+ lastOffset: \d+ lastStableOffset: \d+",
 ]) + r"|$")
 # Where the cleaner has left one.
 GAP = re.compile(r"  -?\d+ is followed by \d+")
-# What --offsets-decoder adds for a record of the group coordinator that is in one of Kafka's schemas.
-GROUP_RECORD = re.compile(r' key: \{"type":"\d+","data":\{.* payload: (\{"version":"\d+","data":\{|<DELETE>)')
+# What the decoders add for a coordinator's record that is in one of Kafka's schemas.
+STATE_RECORD = re.compile(r' key: \{"type":"\d+","data":\{.* payload: (\{"version":"\d+","data":\{|<DELETE>)')
+STATE_TOPIC = re.compile(r"/(__consumer_offsets|__transaction_state)-\d+/")
+MARKER = re.compile(r" endTxnMarker: (COMMIT|ABORT) coordinatorEpoch: \d+$")
+ABORTED = re.compile(r"version: \d+ producerId: \d+ firstOffset: \d+ lastOffset: \d+ lastStableOffset: \d+")
 
 
 @dataclass
@@ -50,6 +52,8 @@ class Report:
     batches: int = 0
     records: int = 0
     codecs: Counter = field(default_factory=Counter)
+    # Markers by their kind, entries of .txnindex, and records by the coordinator's topic.
+    notable: Counter = field(default_factory=Counter)
     problems: dict[str, list[str]] = field(default_factory=dict)
     is_compacted: bool = False
 
@@ -61,7 +65,8 @@ class Report:
     def summary(self) -> str:
         files = ", ".join(f"{count} {suffix}" for suffix, count in sorted(self.files.items()))
         codecs = ", ".join(f"{count} {codec}" for codec, count in sorted(self.codecs.items()))
-        return f"{files}; {self.batches} batches ({codecs}), {self.records} records"
+        notable = "".join(f", {count} {what}" for what, count in sorted(self.notable.items()))
+        return f"{files}; {self.batches} batches ({codecs}), {self.records} records{notable}"
 
 
 def find(roots: list[Path]) -> list[Path]:
@@ -109,8 +114,14 @@ def _judge(output, report: Report) -> None:
             expected_offset, expected_position = None, 0
         elif RECORD.match(text):
             report.records += 1
-            if "/__consumer_offsets-" in file and not GROUP_RECORD.search(text):
-                report.add_problem(file, text)
+            if marker := MARKER.search(text):
+                report.notable[marker[1]] += 1
+            elif topic := STATE_TOPIC.search(file):
+                report.notable[topic[1]] += 1
+                if not STATE_RECORD.search(text):
+                    report.add_problem(file, text)
+        elif ABORTED.fullmatch(text):
+            report.notable["aborted ranges"] += 1
         elif match := BATCH.match(text):
             base, last, count, position, size = (int(group) for group in match.groups()[:5])
             report.batches += 1

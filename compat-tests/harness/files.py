@@ -16,6 +16,7 @@ TOPIC = "transplant"
 PARTITIONS = 3
 CHECKPOINT = "leader-epoch-checkpoint"
 CLEAN_SHUTDOWN = ".kafka_cleanshutdown"
+OF_TRANSACTIONS = ("COMMIT", "ABORT", "aborted ranges", "__transaction_state", "__consumer_offsets")
 
 
 def write(broker: Broker) -> str:
@@ -32,7 +33,7 @@ def check_dump(broker: Broker) -> str:
         shown = [f"{Path(file).parent.name}/{Path(file).name}: {problem}"
                  for file, problems in report.problems.items() for problem in problems[:3]]
         raise AssertionError(f"{len(report.problems)} files with problems:\n" + "\n".join(shown[:10]))
-    if not report.batches or len(report.codecs) < 5:
+    if len(report.codecs) < 5 or not all(report.notable[what] for what in OF_TRANSACTIONS):
         raise AssertionError(f"too little was written: {report.summary()}")
     return report.summary()
 
@@ -70,7 +71,7 @@ def check_planted(broker: Broker) -> str:
 
 
 def check_transplant(broker: Broker) -> str:
-    """A fresh Apache Kafka with these files serves every record, and finds the same by time.
+    """A fresh Apache Kafka with these files serves every record at both isolation levels, and finds the same by time.
 
     First it is made to rebuild indexes and producer state, then it gets the files again and trusts them.
     """

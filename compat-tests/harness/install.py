@@ -19,10 +19,11 @@ DEPENDENCY_PLUGIN = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy
 def libs() -> None:
     """Apache Kafka's jars: broker, clients and tools."""
     pom = paths.SOURCES / "kafka" / "pom.xml"
-    when_changed("libs", [pom], lambda: _copy_jars(pom, paths.LIBS))
+    when_changed("libs", [pom], lambda: copy_jars(pom, paths.LIBS))
 
 
-def _copy_jars(pom: Path, target: Path, *options: str) -> None:
+def copy_jars(pom: Path, target: Path, *options: str) -> None:
+    """What the pom depends on, in one folder."""
     shutil.rmtree(target, ignore_errors=True)
     run([java.binary("mvn"), "-q", "-B", "-f", str(pom), *options, DEPENDENCY_PLUGIN, f"-DoutputDirectory={target}"],
         paths.TARGET / f"{target.parent.name}-maven.log", f"fetching the jars of {pom.parent.name} with Maven")
@@ -32,26 +33,27 @@ def classes() -> None:
     """The Java side of the suites, with the newest kafka-clients."""
     libs()
     pom = paths.SOURCES / "kafka" / "pom.xml"
-    _compile("classes", ["src", "4.3"], pom, paths.LIBS, paths.CLASSES)
+    compile_java("classes", ["src", "4.3"], pom, paths.LIBS, paths.CLASSES)
 
 
 def old_classes(version: str) -> None:
     """The same for an older kafka-clients, whose own jars it gets."""
     pom = paths.SOURCES / "java" / "pom.xml"
     libs = paths.old_libs(version)
-    when_changed(f"java-{version}-libs", [pom], lambda: _copy_jars(pom, libs, f"-Dkafka.version={version}"))
-    _compile(f"java-{version}", ["src", paths.OLD_CLIENTS[version]], pom, libs, paths.old_classes(version))
+    when_changed(f"java-{version}-libs", [pom], lambda: copy_jars(pom, libs, f"-Dkafka.version={version}"))
+    compile_java(f"java-{version}", ["src", paths.OLD_CLIENTS[version]], pom, libs, paths.old_classes(version))
 
 
-def _compile(name: str, folders: list[str], pom: Path, libs: Path, target: Path) -> None:
+def compile_java(name: str, folders: list[str], pom: Path, libs: Path, target: Path) -> None:
+    """The sources in these folders of java/, against those jars."""
     sources = sorted(path for folder in folders for path in (paths.SOURCES / "java" / folder).rglob("*.java"))
 
     def compile_all() -> None:
         shutil.rmtree(target, ignore_errors=True)
         target.mkdir(parents=True)
         # What old versions have is deprecated in newer ones, and the other way round.
-        run([java.binary("javac"), *(f"-J{flag}" for flag in java.SHORT_LIVED), "-Xlint:all,-try,-path,-deprecation",
-             "-Werror", "-d", str(target), "-cp", f"{libs}/*", *map(str, sources)], paths.TARGET / "javac.log",
+        run([java.binary("javac"), *(f"-J{flag}" for flag in java.SHORT_LIVED), "-Xlint:all,-try,-path,-deprecation,-removal",
+             "-Werror", "-proc:none", "-d", str(target), "-cp", f"{libs}/*", *map(str, sources)], paths.TARGET / "javac.log",
             "compiling the Java suites")
 
     when_changed(name, [pom, *sources], compile_all)

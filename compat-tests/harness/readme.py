@@ -6,8 +6,8 @@ from .results import Results
 BEGIN = "<!-- clients: written by compat-tests/run.py --readme -->"
 END = "<!-- end of clients -->"
 
-# Checks whose names begin like this stand in one column.
-AREAS = ("produce", "consume", "seek", "commit", "group", "admin", "error", "restart")
+# Checks whose names begin like this stand in one column; those of KIP-848 in one of their own.
+AREAS = ("produce", "consume", "seek", "commit", "group", "KIP-848", "transaction", "admin", "error", "restart")
 
 
 def table(results: Results) -> str:
@@ -15,15 +15,21 @@ def table(results: Results) -> str:
     cells = results.cells()
     clients, others = [], []
     for suite in suites.SUITES.values():
+        if suite.is_by_hand:
+            continue
         own = [(check, good) for (name, check), good in cells.items() if name == suite.name]
         row = f"| {suite.client} | {suite.version()} | "
-        areas = [[good for check, good in own if check.split(".")[0] == area] for area in AREAS]
+        areas = [[good for check, good in own if _area(check) == area] for area in AREAS]
         if suite.profile and any(areas):
             clients.append(row + " | ".join(map(_cell, areas)) + " |")
         else:
             others.append(row + _cell([good for _, good in own]) + " |")
     return "\n".join(["| client | version | " + " | ".join(AREAS) + " |", "|---" * (len(AREAS) + 2) + "|", *clients, "",
                       "| tool | version | checks |", "|---|---|---|", *others])
+
+
+def _area(check: str) -> str:
+    return "KIP-848" if check.startswith("group.consumer") else check.split(".")[0]
 
 
 def _cell(passed: list[bool]) -> str:

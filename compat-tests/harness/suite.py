@@ -115,6 +115,8 @@ class Suite:
     restarts: bool = True
     # Whether its run on Apache Kafka is part of what is checked of Weir. Of other suites it only proves the checks.
     is_compared: bool = False
+    # Whether it runs only when it is named.
+    is_by_hand: bool = False
     # What is done with the broker before its suites run, by the thread that started it: it may restart it.
     before: Callable[[Run, brokers.Broker], None] | None = None
     # What is done once the broker has stopped, with the files it left.

@@ -8,7 +8,8 @@ import shutil
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
-from . import brokers, cluster, compaction, files, go, install, java, javascript, mirror, paths, process, programs, redis_clients, tables
+from . import (brokers, cluster, compaction, engines, files, go, install, java, javascript, mirror, paths, process, programs,
+               redis_clients, tables)
 from .control import Control
 from .suite import RESTART, Run, Suite
 
@@ -113,6 +114,10 @@ SUITES = {suite.name: suite for suite in [
           lambda bootstrap: java.ours("streams", bootstrap), profile=None),
     Suite("connect", "Kafka Connect, file source and sink", install.kafka_version, install.classes,
           lambda bootstrap: java.ours("connect", bootstrap), profile=None),
+    Suite("streams-eos", "Kafka Streams, `exactly_once_v2`", install.kafka_version, install.classes,
+          lambda bootstrap: java.ours("streams-eos", bootstrap), profile=None),
+    Suite("connect-eos", "Kafka Connect, an exactly-once source", install.kafka_version, install.classes,
+          lambda bootstrap: java.ours("connect-eos", bootstrap), profile=None),
     Suite("weir", "Weir's own tools", lambda: "this tree", install.libs,
           lambda bootstrap: [sys.executable, "-B", str(paths.SOURCES / "python" / "weir_tools" / "main.py"), bootstrap,
                              str(brokers.Weir.binary)],
@@ -124,6 +129,7 @@ SUITES = {suite.name: suite for suite in [
           restarts=False, is_compared=True),
     Suite("compaction", "The log cleaner", install.kafka_version, _prepare_python_and_java, body=_compaction,
           after=_check_compaction, profile="compaction", restarts=False, is_compared=True),
+    *engines.SUITES,
     *redis_clients.SUITES,
     *tables.SUITES,
     *cluster.SUITES,

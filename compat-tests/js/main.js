@@ -12,6 +12,7 @@ import { registerGroups } from './kafkajs/groups.js'
 import { runMember } from './kafkajs/member.js'
 import { registerProduce } from './kafkajs/produce.js'
 import { registerRestart } from './kafkajs/restart.js'
+import { registerTransactions } from './kafkajs/transactions.js'
 
 // Checks that run at once. Most of their time is waiting.
 const PARALLEL = 6
@@ -31,6 +32,7 @@ if (command === 'member') {
   } else {
     // The slowest first, as they wait most.
     registerGroups(checks, cluster)
+    registerTransactions(checks, cluster)
     registerProduce(checks, cluster, VOLUME)
     registerConsume(checks, cluster)
     registerCommit(checks, cluster)

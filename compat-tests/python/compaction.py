@@ -14,6 +14,7 @@ from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 from common.checks import PATIENCE_SECONDS, Checks, equal, eventually, true
 from common.cluster import Cluster, text_of
 from common.lines import offset_of
+from common.transactions import LONG_TIMEOUT_MS
 
 # Of every record; the last of a phase is later by more than segment.ms, so that all before it is in closed segments.
 START_MS = 1_700_000_000_000
@@ -25,6 +26,11 @@ KEYS = 400
 BATCHES = 250
 HELD = {"min.cleanable.dirty.ratio": "1.0"}
 FREE = {"min.cleanable.dirty.ratio": "0.0001"}
+TRANSACTIONS = 20
+# Markers have the broker's time, so where there are some, segments roll by size alone.
+BY_SIZE = {"segment.ms": str(2**62)}
+# Two such values do not fit into a segment.
+LARGE = 600_000
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 
 
@@ -40,6 +46,9 @@ def register(checks: Checks, cluster: Cluster, folder: Path) -> None:
     checks.add("compaction.compact_and_delete", lambda: _compact_and_delete(cluster, folder))
     checks.add("compaction.max_compaction_lag", lambda: _max_lag(cluster, folder))
     checks.add("compaction.min_compaction_lag", lambda: _min_lag(cluster, folder))
+    for name, retention in (("transactions_long_lived_markers", DAY_MS), ("transactions_short_lived_markers", 1)):
+        checks.add(f"compaction.{name}", lambda name=name, retention=retention: _transactions(cluster, folder, name, retention))
+    checks.add("compaction.transaction_open", lambda: _open_transaction(cluster, folder))
 
 
 def _clean(cluster: Cluster, folder: Path, name: str, configs: dict, phases: int) -> str:
@@ -120,6 +129,35 @@ def _min_lag(cluster: Cluster, folder: Path) -> str:
     return _note(cluster, folder, "min_compaction_lag", topic, True)
 
 
+def _transactions(cluster: Cluster, folder: Path, name: str, retention_ms: int) -> str:
+    """Aborted records go and displace nothing. A marker gets its horizon once its records are gone, and goes in a later round."""
+    topic = _topic(cluster, name, BY_SIZE | {"cleanup.policy": "compact", "delete.retention.ms": str(retention_ms)})
+    writer = TransactionWriter(cluster, topic, name)
+    for _ in range(3):
+        _set(cluster, topic, HELD)
+        writer.write_transactions(TRANSACTIONS)
+        end = writer.roll()
+        _set(cluster, topic, FREE)
+        _await_clean(cluster, topic, end)
+    equal(_read(cluster, topic), _read(cluster, topic, "read_committed"), "committed records")
+    return _note(cluster, folder, name, topic, True)
+
+
+def _open_transaction(cluster: Cluster, folder: Path) -> str:
+    """Nothing is cleaned from an open transaction's first record on, until it ends."""
+    topic = _topic(cluster, "transaction_open", BY_SIZE | {"cleanup.policy": "compact"})
+    writer = TransactionWriter(cluster, topic, "transaction_open")
+    writer.add(0)
+    writer.write(BATCHES // 10)
+    end = writer.roll()
+    _set(cluster, topic, FREE)
+    _stays_whole(cluster, topic, 0, end)
+    writer.end(0, commits=False)
+    _await_clean(cluster, topic, end)
+    equal(_read(cluster, topic), _read(cluster, topic, "read_committed"), "committed records")
+    return _note(cluster, folder, "transaction_open", topic, True)
+
+
 def _stays_whole(cluster: Cluster, topic: str, begin: int, end: int) -> None:
     """No offset of these goes while the cleaner looks at the log several times."""
     time.sleep(LOOKS_SECONDS)
@@ -169,9 +207,9 @@ def _await_clean(cluster: Cluster, topic: str, end: int) -> None:
     eventually(f"{topic} is clean below {end}", is_clean, PATIENCE_SECONDS)
 
 
-def _read(cluster: Cluster, topic: str) -> list[str]:
+def _read(cluster: Cluster, topic: str, isolation: str = "read_uncommitted") -> list[str]:
     """What is left, up to the end; how many records that are nobody knows."""
-    consumer = cluster.consumer(enable_partition_eof=True)
+    consumer = cluster.consumer(enable_partition_eof=True, isolation_level=isolation)
     lines: list[str] = []
     end = time.monotonic() + PATIENCE_SECONDS
     try:
@@ -257,3 +295,51 @@ class Writer:
     @staticmethod
     def _flush(producer) -> None:
         equal(0, producer.flush(PATIENCE_SECONDS), "records without an answer")
+
+
+class TransactionWriter(Writer):
+    """Also writes transactions of three producers, among each other. Each marker is awaited, so that it has the same offset on
+    every broker."""
+
+    def __init__(self, cluster: Cluster, topic: str, seed: str):
+        super().__init__(cluster, topic, seed)
+        self._cluster = cluster
+        self._open: set[int] = set()
+        self._transactors = [cluster.producer(linger_ms=60_000, compression_type=codec, transactional_id=f"{topic}-{codec}",
+                                              transaction_timeout_ms=LONG_TIMEOUT_MS) for codec in CODECS[:3]]
+        for producer in self._transactors:
+            producer.init_transactions(PATIENCE_SECONDS)
+
+    def write_transactions(self, count: int) -> None:
+        """Ends so many, of which a third abort, and then those that are still open."""
+        while count or self._open:
+            which = self._random.randrange(len(self._transactors))
+            if which in self._open and (not count or self._random.random() < 0.6):
+                self.end(which, commits=self._random.random() < 0.67)
+                count = max(0, count - 1)
+            elif count:
+                self.add(which)
+
+    def add(self, which: int) -> None:
+        """A batch in that producer's transaction. Some are so small that later ones displace them whole."""
+        producer = self._transactors[which]
+        if which not in self._open:
+            producer.begin_transaction()
+            self._open.add(which)
+        for _ in range(self._random.choice((1, 2, 60))):
+            self._record(producer)
+        self._flush(producer)
+
+    def end(self, which: int, commits: bool) -> None:
+        producer = self._transactors[which]
+        (producer.commit_transaction if commits else producer.abort_transaction)(PATIENCE_SECONDS)
+        self._open.remove(which)
+        self._offset += 1
+        eventually("the marker is written", lambda: self._cluster.count(self._topic) == self._offset)
+
+    def roll(self) -> int:
+        """Two large records, of which the second begins a segment; its offset."""
+        for _ in range(2):
+            self._produce(self._producers[0], b"roll", bytes(LARGE), [])
+            self._flush(self._producers[0])
+        return self._offset - 1

@@ -33,9 +33,9 @@ def main(command: str, bootstrap: str, *rest: str) -> None:
 def _register(client: str, checks: Checks, bootstrap: str) -> None:
     """The slowest checks first, as they wait most."""
     if client == "confluent":
-        from confluent import admin, commit, consume, errors, groups, metrics, produce, restart
+        from confluent import admin, commit, consume, consumer_groups, errors, groups, metrics, produce, restart, transactions
 
-        modules = [groups, produce, consume, commit, admin, errors, metrics, restart]
+        modules = [groups, consumer_groups, transactions, produce, consume, commit, admin, errors, metrics, restart]
         subject = Cluster(bootstrap, "python")
     elif client == "kcat":
         from kcat import consume, errors, groups, produce, restart
@@ -43,10 +43,10 @@ def _register(client: str, checks: Checks, bootstrap: str) -> None:
         modules = [groups, produce, consume, errors, restart]
         subject = Cluster(bootstrap, "kcat")
     else:
-        from pure import admin, commit, consume, errors, groups, produce, restart
+        from pure import admin, commit, consume, errors, groups, produce, restart, transactions
         from pure.base import Bench
 
-        modules = [groups, produce, consume, commit, admin, errors, restart]
+        modules = [groups, transactions, produce, consume, commit, admin, errors, restart]
         subject = Bench(_pure(client, bootstrap), Cluster(bootstrap, client))
     for module in modules:
         module.register(checks, subject)

@@ -52,6 +52,8 @@ type Features struct {
 	Idempotence   bool
 	Cooperative   bool
 	StaticMembers bool
+	// ConsumerProtocol: it has groups of KIP-848.
+	ConsumerProtocol bool
 	// EmptyIsNull: its usual reader gives an empty key or value as null.
 	EmptyIsNull     bool
 	NoDeleteRecords bool
@@ -106,11 +108,16 @@ type Reader interface {
 	Close()
 }
 
+// ByBroker is the strategy of members that speak the protocol of KIP-848.
+const ByBroker = "broker"
+
 // GroupOptions are those of a group's member. They travel to members in processes of their own.
 type GroupOptions struct {
 	Group, Topic string
-	// Strategy is "range", the default, or "cooperative-sticky".
+	// Strategy is "range", the default, "cooperative-sticky", or ByBroker.
 	Strategy string
+	// Regex: Topic is a regular expression.
+	Regex bool
 	// Instance is the name of a static member, empty for a dynamic one.
 	Instance string
 	ClientID string

@@ -16,7 +16,12 @@ const (
 	FencedInstanceID         int16 = 82
 	GroupSubscribedToTopic   int16 = 86
 	InvalidRecord            int16 = 87
+	UnreleasedInstanceID     int16 = 111
 )
+
+// Fenced are the errors of a producer whose transaction was ended for it: INVALID_PRODUCER_EPOCH, INVALID_TXN_STATE and
+// PRODUCER_FENCED.
+var Fenced = []int16{47, 48, 90}
 
 // LeadMoves are the errors while a lead is on its way to another broker: LEADER_NOT_AVAILABLE, NOT_LEADER_OR_FOLLOWER,
 // COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR, FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH and

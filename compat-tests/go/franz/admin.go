@@ -1,6 +1,7 @@
 package franz
 
 import (
+	"context"
 	"errors"
 	"net"
 	"strconv"
@@ -185,6 +186,11 @@ func (c *Client) DescribeGroup(group string) (client.Group, error) {
 		return client.Group{}, err
 	}
 	found := answers[group]
+	if errors.Is(found.Err, kerr.GroupIDNotFound) {
+		if described, isThere := c.describeConsumerGroup(ctx, group); isThere {
+			return described, nil
+		}
+	}
 	described := client.Group{State: found.State, Strategy: found.Protocol}
 	for _, each := range found.Members {
 		count := 0
@@ -215,4 +221,12 @@ func (c *Client) DeleteOffset(group, topic string, partition int32) error {
 	wanted.Add(topic, partition)
 	answers, err := c.admin.DeleteOffsets(ctx, group, wanted)
 	return errors.Join(err, answers.Error())
+}
+
+// describeConsumerGroup describes a group of KIP-848, which the call for classic ones does not find.
+func (c *Client) describeConsumerGroup(ctx context.Context, group string) (client.Group, bool) {
+	answers, err := c.admin.DescribeConsumerGroups(ctx, group)
+	found := answers[group]
+	return client.Group{State: found.State, Strategy: client.ByBroker, Members: make([]client.GroupMember, len(found.Members))},
+		err == nil && found.Err == nil
 }

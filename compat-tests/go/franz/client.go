@@ -52,7 +52,8 @@ func (c *Client) Bootstrap() string { return c.bootstrap }
 
 // Features is client.Client's.
 func (c *Client) Features() client.Features {
-	return client.Features{Idempotence: true, Cooperative: true, StaticMembers: true, OldAlterConfigs: true}
+	return client.Features{Idempotence: true, Cooperative: true, StaticMembers: true, ConsumerProtocol: true,
+		OldAlterConfigs: true}
 }
 
 // Code is client.Client's.

@@ -20,7 +20,7 @@ func (c *Client) groupOptions(options client.GroupOptions) []kgo.Opt {
 		reset = kgo.NewOffset().AtEnd()
 	}
 	strategy := kgo.RangeBalancer()
-	if options.Strategy == "cooperative-sticky" {
+	if options.Strategy == "cooperative-sticky" || options.Strategy == client.ByBroker {
 		strategy = kgo.CooperativeStickyBalancer()
 	}
 	settings := append(common(c.bootstrap),
@@ -28,6 +28,12 @@ func (c *Client) groupOptions(options client.GroupOptions) []kgo.Opt {
 		kgo.ConsumeTopics(options.Topic),
 		kgo.Balancers(strategy), kgo.ConsumeResetOffset(reset), kgo.FetchMaxWait(100*time.Millisecond),
 		kgo.HeartbeatInterval(500*time.Millisecond))
+	if options.Strategy == client.ByBroker {
+		settings = append(settings, kgo.ServerSideBalancer())
+	}
+	if options.Regex {
+		settings = append(settings, kgo.ConsumeRegex(), kgo.MetadataMaxAge(time.Second))
+	}
 	if options.Session > 0 {
 		settings = append(settings, kgo.SessionTimeout(options.Session))
 	}

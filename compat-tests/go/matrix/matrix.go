@@ -46,6 +46,8 @@ func (c *Cluster) AwaitBroker() error {
 // Register adds the checks, the slowest first, as they wait most; volume is how many records one of them moves.
 func Register(all *checks.Checks, cluster *Cluster, volume int) {
 	cluster.registerGroup(all)
+	cluster.registerConsumerGroup(all)
+	cluster.registerTransactions(all)
 	cluster.registerVolume(all, volume)
 	cluster.registerProduce(all)
 	cluster.registerConsume(all)

@@ -59,6 +59,18 @@ class Group:
 
 
 @dataclass(frozen=True)
+class Transaction:
+    """A transactional id."""
+
+    name: str
+
+    def lead(self, asked: Broker) -> Lead:
+        """As this broker sees it."""
+        answer = _ask(asked, "FindCoordinator", 3, {"Key": self.name, "KeyType": 1})
+        return Lead(NOBODY if answer["ErrorCode"] else answer["NodeId"], f"transaction coordinator of {self.name}")
+
+
+@dataclass(frozen=True)
 class Controller:
     """The cluster's metadata. The controller that Metadata names may be any broker, so the quorum is asked."""
 
@@ -69,7 +81,7 @@ class Controller:
         return Lead(next(found, NOBODY), "leader of the metadata")
 
 
-Led = Partition | Group | Controller
+Led = Partition | Group | Transaction | Controller
 
 
 @functools.cache

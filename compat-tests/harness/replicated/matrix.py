@@ -26,6 +26,8 @@ FIRSTS = ("java", "python", "franz-go")
 
 SETTINGS = PROFILES["matrix"] | {
     "offsets.topic.replication.factor": "3",
+    "transaction.state.log.replication.factor": "3",
+    "transaction.state.log.min.isr": "2",
     "default.replication.factor": "3",
     "min.insync.replicas": "2",
     # The lead moves by kills alone.
@@ -55,7 +57,7 @@ def _steady(suite: Suite, run: Run) -> None:
     assert suite.command
     name = f"{suite.name}+steady"
     with _folder(run, suite.name) as folder, Cluster(run.kind, folder, SETTINGS) as cluster:
-        _await_groups(cluster)
+        _await_coordinators(cluster)
         run.program(name, suite.command(cluster.bootstrap()))
         run.check(name, "cluster.in_sync", lambda: leaders.await_whole(cluster), always=True)
 
@@ -69,15 +71,16 @@ def _kills(suite: Suite, agenda: Agenda, number: int, run: Run) -> None:
             with Relay(cluster) as relay, cluster, ThreadPoolExecutor(1) as healer:
                 for node in NODES:
                     relay.open(node)
-                _await_groups(cluster)
+                _await_coordinators(cluster)
                 lane = Lane(agenda, cluster, relay, healer)
                 run.program_in_turns(f"{suite.name}+kills", suite.command(cluster.bootstrap()), f"{folder.name}.log", lane)
         if not lane.is_spoiled or programs.ending.is_set():
             return
 
 
-def _await_groups(cluster: Cluster) -> None:
-    """Has the topic of the groups made, which Apache Kafka cannot while a broker is dead."""
+def _await_coordinators(cluster: Cluster) -> None:
+    """Has the topics of groups and transactions made, which Apache Kafka cannot while a broker is dead."""
+    leaders.await_leader(cluster, leaders.Transaction("any"))
     leaders.await_leader(cluster, leaders.Group("any"))
     leaders.await_whole(cluster)
 

@@ -7,10 +7,11 @@ from typing import Any, Iterator
 
 from differential.schema import Message
 
-from .leaders import Controller, Group, Led, Partition
+from .leaders import Controller, Group, Led, Partition, Transaction
 
 OF_PARTITIONS = {"Produce", "Fetch", "ListOffsets", "DeleteRecords"}
-OF_GROUPS = {"SyncGroup", "OffsetCommit", "OffsetFetch", "DescribeGroups", "DeleteGroups"}
+OF_GROUPS = {"SyncGroup", "OffsetCommit", "OffsetFetch", "DescribeGroups", "DeleteGroups", "ConsumerGroupHeartbeat", "TxnOffsetCommit"}
+OF_TRANSACTIONS = {"InitProducerId", "EndTxn"}
 # Sent a second time these are refused, on Apache Kafka too.
 ONCE_ONLY = {"CreateTopics", "DeleteTopics", "CreatePartitions"}
 
@@ -65,7 +66,19 @@ MOMENTS = {
     # A member of these that loses its coordinator joins anew, which must not fall into a round of records.
     **{f"{suite} {check}": _at("SyncGroup") for suite in ("kafkajs", "sarama", "kafka-go")
        for check in ("group.*", "admin.groups", "error.group_not_empty")},
+    "* group.consumer_regex": _at("ConsumerGroupHeartbeat", nth=2),
     "* group.*": _at("OffsetCommit", nth=2),
+    # These give up a transaction whose coordinator dies. They lose a partition's leader while they read.
+    **{f"{suite} transaction.*": _at("Fetch", after="EndTxn") for suite in ("kafkajs", "kafka-python")},
+    # The decision is taken, and its markers may not be written yet.
+    "* transaction.commit_abort": _at("EndTxn"),
+    # librdkafka may wait for ever if it sends offsets while the group has no coordinator.
+    **{f"{suite} transaction.copy": _at("EndTxn", nth=4) for suite in ("python", "rust")},
+    # The next leader has to know of the open transaction, the next coordinator of the offsets that wait.
+    "* transaction.open": _at("Produce", nth=3),
+    "* transaction.copy": _at("TxnOffsetCommit", nth=2),
+    # The second producer's, while the first has a transaction open.
+    "* transaction.*": _at("InitProducerId", after="Produce"),
     "* admin.create_topics": _at("CreateTopics"),
     "* admin.delete_topics": _at("DeleteTopics"),
     "* admin.create_partitions": _at("CreatePartitions"),
@@ -115,6 +128,9 @@ def led(api: str, request: Message, answer: Message) -> Led | None:
             return None
         group = request.get("GroupId") or (request.get("Groups") or request["GroupsNames"])[0]
         return Group(group if isinstance(group, str) else group["GroupId"])
+    if api in OF_TRANSACTIONS:
+        is_served = request["TransactionalId"] and answer["ErrorCode"] not in NOT_LEADING
+        return Transaction(request["TransactionalId"]) if is_served else None
     return Controller()
 
 

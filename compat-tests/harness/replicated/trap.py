@@ -79,7 +79,7 @@ class Trap:
             return None
         lead = led.lead(self._cluster.brokers[node])
         if not isinstance(led, Controller):
-            # Only its leader answers so for a partition or a group, whatever the metadata says yet.
+            # Only its leader answers so for a partition, a group or a transaction, whatever the metadata says yet.
             lead = Lead(node, lead.role)
         if lead.node == NOBODY:
             return None

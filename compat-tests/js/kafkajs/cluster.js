@@ -218,7 +218,7 @@ export class Cluster {
 
 // When kafkajs sends again, it silently leaves out partitions whose new leader has already answered for others of the
 // same call. So each partition gets a call of its own.
-async function sendByPartition(producer, request) {
+export async function sendByPartition(producer, request) {
   const placeOf = ({ partition, key }, index) => partition ?? key?.toString() ?? `any ${index}`
   const answers = []
   for (const place of new Set(request.messages.map(placeOf))) {

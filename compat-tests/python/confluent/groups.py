@@ -13,7 +13,7 @@ def register(checks: Checks, cluster: Cluster) -> None:
     checks.add("group.static", lambda: _static(cluster))
 
 
-def _makers(cluster: Cluster, configs: dict):
+def makers(cluster: Cluster, configs: dict):
     """How members are made, on a thread and in a process of their own."""
     return (lambda group, topic: LocalMember(cluster.bootstrap, group, topic, configs),
             lambda group, topic: ChildMember("confluent", cluster.bootstrap, group, topic, configs))
@@ -21,7 +21,7 @@ def _makers(cluster: Cluster, configs: dict):
 
 def _range(cluster: Cluster) -> str:
     """Eager: at each change everybody gives up everything."""
-    local, child = _makers(cluster, {"partition.assignment.strategy": "range"})
+    local, child = makers(cluster, {"partition.assignment.strategy": "range"})
     with Scene(cluster, "group-range") as scene:
         scene.join("a", local)
         scene.expect_round(scene.settle())
@@ -40,7 +40,7 @@ def _range(cluster: Cluster) -> str:
 
 def _cooperative(cluster: Cluster) -> str:
     """Cooperative: only what moves is given up."""
-    local, child = _makers(cluster, {"partition.assignment.strategy": "cooperative-sticky"})
+    local, child = makers(cluster, {"partition.assignment.strategy": "cooperative-sticky"})
     with Scene(cluster, "group-cooperative") as scene:
         scene.join("a", local)
         scene.expect_round(scene.settle())
@@ -64,7 +64,7 @@ def _static(cluster: Cluster) -> str:
     """A static member that comes back within its session disturbs nobody; a second one with its name drives it out."""
 
     def named(name: str, kind: int):
-        return _makers(cluster, {"partition.assignment.strategy": "range", "group.instance.id": name,
+        return makers(cluster, {"partition.assignment.strategy": "range", "group.instance.id": name,
                                  "session.timeout.ms": 12_000})[kind]
 
     with Scene(cluster, "group-static") as scene:

@@ -13,9 +13,11 @@ class LocalMember(ThreadMember):
 
     def __init__(self, bootstrap: str, group: str, topic: str, configs: dict):
         super().__init__()
+        # In a group of KIP-848 these are the broker's to say.
+        timers = {} if configs.get("group.protocol") == "consumer" else {"session.timeout.ms": SESSION_MS,
+                                                                         "heartbeat.interval.ms": 500}
         self._consumer = PersistentConsumer({"bootstrap.servers": bootstrap, "group.id": group, "enable.auto.commit": False,
-                                             "auto.offset.reset": "earliest", "session.timeout.ms": SESSION_MS,
-                                             "heartbeat.interval.ms": 500} | configs)
+                                             "auto.offset.reset": "earliest"} | timers | configs)
         self._consumer.subscribe([topic], on_revoke=self._on_revoke)
         self._thread.start()
 

@@ -3,6 +3,7 @@
 import asyncio
 import threading
 from concurrent.futures import CancelledError
+from contextlib import suppress
 
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, ConsumerRebalanceListener, TopicPartition
 from aiokafka.admin import AIOKafkaAdminClient, NewPartitions, NewTopic
@@ -59,7 +60,7 @@ class Client:
 
     def consumer(self, **settings) -> "Consumer":
         defaults = {"bootstrap_servers": self.bootstrap, "enable_auto_commit": False, "auto_offset_reset": "none"}
-        return Consumer(_wait(_make(AIOKafkaConsumer, defaults | settings)))
+        return Consumer(_wait(_make(AIOKafkaConsumer, defaults | settings)), settings.get("group_id"))
 
     def admin(self) -> "Admin":
         return Admin(_wait(_make(AIOKafkaAdminClient, {"bootstrap_servers": self.bootstrap})))
@@ -86,8 +87,22 @@ class Producer:
         found = _wait(done())
         return (found.partition, found.offset, found.timestamp) if found else (None, -1, None)
 
+    def begin(self) -> None:
+        _wait(self._raw.begin_transaction())
+
+    def send_offset(self, member: "Consumer", part, offset: int) -> None:
+        _wait(self._raw.send_offsets_to_transaction({TopicPartition(*part): offset}, member.group))
+
+    def end(self, commits: bool) -> None:
+        _wait(self._raw.commit_transaction() if commits else self._raw.abort_transaction())
+
     def close(self) -> None:
         _wait(self._raw.stop())
+
+    def drop(self) -> None:
+        """Closes one that may be fenced."""
+        with suppress(KafkaError):
+            self.close()
 
 
 class _Listener(ConsumerRebalanceListener):
@@ -104,8 +119,9 @@ class _Listener(ConsumerRebalanceListener):
 class Consumer:
     """Reads records. Partitions are pairs of a topic and a number."""
 
-    def __init__(self, raw: AIOKafkaConsumer):
+    def __init__(self, raw: AIOKafkaConsumer, group: str | None):
         self._raw = raw
+        self.group = group
 
     def _call(self, method, *arguments):
         async def called():

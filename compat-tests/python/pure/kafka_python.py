@@ -37,7 +37,10 @@ class Client:
         return {"bootstrap_servers": self.bootstrap, "reconnect_backoff_max_ms": 1000}
 
     def producer(self, **settings) -> "Producer":
-        return Producer(KafkaProducer(**self._common() | {"enable_idempotence": False} | settings))
+        raw = KafkaProducer(**self._common() | {"enable_idempotence": False} | settings)
+        if "transactional_id" in settings:
+            raw.init_transactions()
+        return Producer(raw)
 
     def consumer(self, **settings) -> "Consumer":
         defaults = {"enable_auto_commit": False, "auto_offset_reset": "none", "allow_auto_create_topics": False}
@@ -64,9 +67,22 @@ class Producer:
         found = sent.get(timeout=PATIENCE_SECONDS)
         return found.partition, found.offset, found.timestamp
 
+    def begin(self) -> None:
+        self._raw.begin_transaction()
+
+    def send_offset(self, member: "Consumer", part, offset: int) -> None:
+        self._raw.send_offsets_to_transaction(_commits({part: (offset, "")}), member.group_metadata())
+
+    def end(self, commits: bool) -> None:
+        self._raw.commit_transaction() if commits else self._raw.abort_transaction()
+
     def close(self) -> None:
         self._raw.flush(timeout=PATIENCE_SECONDS)
         self._raw.close()
+
+    def drop(self) -> None:
+        """Closes one that may be fenced."""
+        self._raw.close(timeout=0)
 
 
 class _Listener(ConsumerRebalanceListener):
@@ -91,6 +107,9 @@ class Consumer:
 
     def subscribe(self, topic: str, on_revoked=lambda numbers: None) -> None:
         self._raw.subscribe([topic], listener=_Listener(on_revoked))
+
+    def group_metadata(self):
+        return self._raw.group_metadata()
 
     def assignment(self) -> set[int]:
         return {part.partition for part in self._raw.assignment()}

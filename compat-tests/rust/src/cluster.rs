@@ -272,7 +272,7 @@ pub struct Answer {
 
 /// The answers to records, in the order in which they were sent.
 #[derive(Clone, Default)]
-struct Answers(Arc<Mutex<BTreeMap<usize, Result<Answer, KafkaError>>>>);
+pub struct Answers(Arc<Mutex<BTreeMap<usize, Result<Answer, KafkaError>>>>);
 
 impl ClientContext for Answers {}
 
@@ -331,6 +331,11 @@ impl Sender {
         let answers = self.answers.0.lock().map_err(|_| "the answers are lost")?;
         equal(self.sent, answers.len(), "answers")?;
         Ok(answers.values().cloned().collect())
+    }
+
+    /// The library's producer, for its calls about transactions.
+    pub fn library(&self) -> &ThreadedProducer<Answers> {
+        &self.raw
     }
 
     pub fn close(self) -> Result<Vec<Result<Answer, KafkaError>>, Problem> {

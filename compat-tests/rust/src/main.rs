@@ -6,6 +6,7 @@ mod checks;
 mod cluster;
 mod commit;
 mod consume;
+mod consumer_groups;
 mod errors;
 mod groups;
 mod known;
@@ -15,6 +16,7 @@ mod produce;
 mod record;
 mod restart;
 mod scene;
+mod transactions;
 
 use std::sync::Arc;
 
@@ -40,6 +42,8 @@ fn main() {
     let mut checks = Checks::default();
     // The slowest first, as they wait most.
     groups::register(&mut checks, &cluster);
+    consumer_groups::register(&mut checks, &cluster);
+    transactions::register(&mut checks, &cluster);
     produce::register(&mut checks, &cluster);
     consume::register(&mut checks, &cluster);
     commit::register(&mut checks, &cluster);

@@ -18,6 +18,9 @@ use crate::cluster::config;
 use crate::persistent::{again, next};
 use crate::record::Record;
 
+/// The setting of a member that speaks the protocol of KIP-848.
+pub const CONSUMER_PROTOCOL: (&str, &str) = ("group.protocol", "consumer");
+
 /// What a member has and did.
 #[derive(Default)]
 struct State {
@@ -96,9 +99,8 @@ fn numbers(parts: &TopicPartitionList) -> BTreeSet<i32> {
 
 impl LocalMember {
     pub fn start(bootstrap: &str, topic: &str, settings: &[(String, String)]) -> Result<Self, Problem> {
-        let defaults = [
-            ("enable.auto.commit", "false"),
-            ("auto.offset.reset", "earliest"),
+        let mut defaults = vec![("enable.auto.commit", "false"), ("auto.offset.reset", "earliest")];
+        let timers = [
             // A session has to outlast the election of a coordinator, and the search for it.
             ("session.timeout.ms", if with_kills() { "12000" } else { "6000" }),
             ("heartbeat.interval.ms", "500"),
@@ -107,6 +109,10 @@ impl LocalMember {
             .iter()
             .map(|(name, value)| (name.as_str(), value.as_str()))
             .collect();
+        // In a group of KIP-848 they are the broker's to say.
+        if !own.contains(&CONSUMER_PROTOCOL) {
+            defaults.extend(timers);
+        }
         let state = Shared::default();
         let consumer: BaseConsumer<Watch> =
             config(bootstrap, &[&defaults[..], &own].concat()).create_with_context(Watch(Arc::clone(&state)))?;
@@ -119,7 +125,8 @@ impl LocalMember {
                 while running.load(Ordering::Relaxed) {
                     if let Err(error) = step(&consumer, &state, &mut committed) {
                         if let Ok(mut state) = state.lock() {
-                            state.failure = Some(error.to_string());
+                            let reason = consumer.client().fatal_error().map(|(_, reason)| reason);
+                            state.failure = Some(format!("{error} {}", reason.unwrap_or_default()));
                         }
                         return;
                     }

@@ -23,6 +23,8 @@ pub type Described = (String, String, Vec<(String, String)>);
 pub struct Scene<'a> {
     pub group: String,
     pub topic: String,
+    /// Whether the group is to be one of KIP-848 now. The library describes classic groups only, and does not find it then.
+    pub is_consumer_group: bool,
     cluster: &'a Cluster,
     members: BTreeMap<String, Member>,
     produced: i64,
@@ -34,13 +36,15 @@ impl<'a> Scene<'a> {
         Ok(Self {
             group: cluster.name(what),
             topic,
+            is_consumer_group: false,
             cluster,
             members: BTreeMap::new(),
             produced: 0,
         })
     }
 
-    fn settings(&self, own: Settings<'_>) -> Vec<(String, String)> {
+    /// These settings, and the group's name.
+    pub fn settings(&self, own: Settings<'_>) -> Vec<(String, String)> {
         let group = [("group.id", self.group.as_str())];
         let all = group.iter().chain(own);
         all.map(|(name, value)| (name.to_string(), value.to_string())).collect()
@@ -82,8 +86,11 @@ impl<'a> Scene<'a> {
     }
 
     fn is_stable(&self) -> Result<bool, Problem> {
-        Ok(matches!(self.describe()?, Some((state, _, members))
-            if state == "Stable" && members.len() == self.members.len()))
+        let classic = self.describe()?.filter(|(state, ..)| state != "Dead");
+        if self.is_consumer_group {
+            return Ok(classic.is_none());
+        }
+        Ok(classic.is_some_and(|(state, _, members)| state == "Stable" && members.len() == self.members.len()))
     }
 
     fn is_shared(&self) -> Result<bool, Problem> {

@@ -4,12 +4,14 @@ import java.util.Collection;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.regex.Pattern;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.ConsumerGroupDescription;
 import org.apache.kafka.clients.admin.ConsumerGroupListing;
 import org.apache.kafka.clients.admin.ListConsumerGroupsOptions;
 import org.apache.kafka.clients.admin.OffsetSpec;
 import org.apache.kafka.clients.admin.TopicDescription;
+import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.common.ConsumerGroupState;
 import org.apache.kafka.common.TopicCollection;
 import org.apache.kafka.common.Uuid;
@@ -21,6 +23,9 @@ final class Client {
 
     /** The look-up by largest timestamp, or nothing. */
     static final List<OffsetSpec> MAX_TIMESTAMP = List.of(OffsetSpec.maxTimestamp());
+
+    /** Whether it has group.protocol=consumer. */
+    static final boolean HAS_CONSUMER_PROTOCOL = true;
 
     private Client() {}
 
@@ -60,6 +65,17 @@ final class Client {
     static String listedState(Admin admin, String group) throws Exception {
         ConsumerGroupListing found = list(admin, group, new ListConsumerGroupsOptions());
         return found == null ? null : found.state().orElseThrow().name();
+    }
+
+    /** The type with which a group is listed, in capitals, null if it is not. */
+    static String listedType(Admin admin, String group) throws Exception {
+        ConsumerGroupListing found = list(admin, group, new ListConsumerGroupsOptions());
+        return found == null ? null : found.type().orElseThrow().name();
+    }
+
+    /** Subscribes to a regular expression. This version matches it by itself. */
+    static void subscribe(KafkaConsumer<?, ?> consumer, String regex) {
+        consumer.subscribe(Pattern.compile(regex));
     }
 
     /** Whether a group is among those that are listed as empty. */

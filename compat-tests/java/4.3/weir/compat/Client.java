@@ -12,6 +12,8 @@ import org.apache.kafka.clients.admin.GroupListing;
 import org.apache.kafka.clients.admin.ListGroupsOptions;
 import org.apache.kafka.clients.admin.OffsetSpec;
 import org.apache.kafka.clients.admin.TopicDescription;
+import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.SubscriptionPattern;
 import org.apache.kafka.common.GroupState;
 import org.apache.kafka.common.GroupType;
 import org.apache.kafka.common.TopicCollection;
@@ -25,6 +27,9 @@ final class Client {
 
     /** The look-up by largest timestamp, or nothing. */
     static final List<OffsetSpec> MAX_TIMESTAMP = List.of(OffsetSpec.maxTimestamp());
+
+    /** Whether it has group.protocol=consumer. */
+    static final boolean HAS_CONSUMER_PROTOCOL = true;
 
     private Client() {}
 
@@ -40,6 +45,9 @@ final class Client {
             case "tools" -> tools(bootstrap, rest);
             case "streams" -> only(bootstrap, rest, (cluster, checks) -> new WordCountCheck(cluster).register(checks));
             case "connect" -> only(bootstrap, rest, (cluster, checks) -> new ConnectCheck(cluster).register(checks));
+            case "streams-eos" -> only(bootstrap, rest, (cluster, checks) -> new StreamsOnceCheck(cluster).register(checks));
+            case "count-words" -> StreamsOnceCheck.application(bootstrap, rest);
+            case "connect-eos" -> only(bootstrap, rest, (cluster, checks) -> new ConnectOnceCheck(cluster).register(checks));
             case "write-files" -> files(bootstrap, transplant -> {
                 transplant.write(rest.get(0));
                 transplant.read(rest.get(0), Path.of(rest.get(1)));
@@ -129,6 +137,17 @@ final class Client {
             Expect.equal("consumer", found.protocol(), "listed protocol");
         }
         return found.groupState().orElseThrow().name();
+    }
+
+    /** The type with which a group is listed, in capitals, null if it is not. */
+    static String listedType(Admin admin, String group) throws Exception {
+        GroupListing found = list(admin, group, new ListGroupsOptions());
+        return found == null ? null : found.type().orElseThrow().name();
+    }
+
+    /** Subscribes to a regular expression. The broker matches it. */
+    static void subscribe(KafkaConsumer<?, ?> consumer, String regex) {
+        consumer.subscribe(new SubscriptionPattern(regex));
     }
 
     /** Whether a group is among those that are listed as empty. */

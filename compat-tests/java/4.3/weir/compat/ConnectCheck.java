@@ -38,8 +38,7 @@ final class ConnectCheck {
         Path source = folder.resolve("source.txt");
         Path sink = folder.resolve("sink.txt");
         Files.createFile(source);
-        Process process = start(folder, topic, source, sink);
-        try {
+        try (Child process = start(folder, topic, source, sink)) {
             copy(process, source, sink, "at first");
             for (String command : List.of("restart", "kill")) {
                 // These are on their way while the broker goes.
@@ -52,15 +51,11 @@ final class ConnectCheck {
             return written.size() + " lines, " + (log.size() - written.size()) + " in the topic again, "
                     + (Files.readAllLines(sink).size() - log.size()) + " in the file again";
         } finally {
-            process.destroyForcibly().waitFor();
-            for (Path path : Files.list(folder).toList()) {
-                Files.delete(path);
-            }
-            Files.delete(folder);
+            Child.remove(folder);
         }
     }
 
-    private Process start(Path folder, String topic, Path source, Path sink) throws IOException {
+    private Child start(Path folder, String topic, Path source, Path sink) throws IOException {
         Map<String, String> worker = new TreeMap<>();
         worker.put("bootstrap.servers", cluster.bootstrap);
         worker.put("key.converter", StringConverter.class.getName());
@@ -76,25 +71,16 @@ final class ConnectCheck {
         // The name of a sink is also its group's.
         Map<String, String> to = Map.of("name", cluster.name("sink"), "tasks.max", "1", "topics", topic,
                 "connector.class", FileStreamSinkConnector.class.getName(), "file", sink.toString());
-        return new ProcessBuilder(Path.of(System.getProperty("java.home"), "bin", "java").toString(),
-                "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx256m",
-                "-Dlog4j2.configurationFile=" + System.getProperty("log4j2.configurationFile"),
-                "-cp", System.getProperty("java.class.path"), ConnectStandalone.class.getName(),
-                write(folder.resolve("worker.properties"), worker), write(folder.resolve("source.properties"), from),
-                write(folder.resolve("sink.properties"), to))
-                .redirectOutput(ProcessBuilder.Redirect.DISCARD).redirectError(ProcessBuilder.Redirect.INHERIT).start();
-    }
-
-    private static String write(Path file, Map<String, String> properties) throws IOException {
-        return Files.write(file, properties.entrySet().stream().map(p -> p.getKey() + "=" + p.getValue()).toList())
-                .toString();
+        return Child.start(ConnectStandalone.class, Child.properties(folder.resolve("worker.properties"), worker),
+                Child.properties(folder.resolve("source.properties"), from),
+                Child.properties(folder.resolve("sink.properties"), to));
     }
 
     /** Appends lines to the source and waits until all that were ever written are in the sink, in order. */
-    private void copy(Process process, Path source, Path sink, String what) throws Exception {
+    private void copy(Child process, Path source, Path sink, String what) throws Exception {
         append(source);
         Expect.eventually("all lines are copied " + what, () -> {
-            Expect.that(process.isAlive(), "Connect ended");
+            process.expectAlive();
             return Files.exists(sink) && new LinkedHashSet<>(Files.readAllLines(sink)).size() >= written.size();
         });
         Expect.equal(written, List.copyOf(new LinkedHashSet<>(Files.readAllLines(sink))), "lines " + what);

@@ -7,6 +7,7 @@ import java.io.PrintStream;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.util.Map;
 import org.apache.kafka.common.utils.Exit;
 import org.apache.kafka.tools.DumpLogSegments;
 
@@ -18,6 +19,10 @@ import org.apache.kafka.tools.DumpLogSegments;
 final class DumpFiles {
     /** Begins the lines that this class adds. */
     private static final String MARK = "===";
+
+    /** By topic. */
+    private static final Map<String, String> DECODERS = Map.of("__consumer_offsets", "--offsets-decoder",
+            "__transaction_state", "--transaction-log-decoder");
 
     private DumpFiles() {}
 
@@ -37,12 +42,12 @@ final class DumpFiles {
     }
 
     private static void dump(String file, PrintStream out) {
-        boolean offsets = file.endsWith(".log") && Path.of(file).getParent().getFileName().toString()
-                .startsWith("__consumer_offsets-");
+        String folder = Path.of(file).getParent().getFileName().toString();
+        String decoder = file.endsWith(".log") ? DECODERS.get(folder.replaceFirst("-\\d+$", "")) : null;
         out.println(MARK + " file " + file);
         try {
-            if (offsets) {
-                DumpLogSegments.main(new String[] {"--deep-iteration", "--offsets-decoder", "--files", file});
+            if (decoder != null) {
+                DumpLogSegments.main(new String[] {"--deep-iteration", decoder, "--files", file});
             } else {
                 DumpLogSegments.main(new String[] {"--deep-iteration", "--files", file});
             }

@@ -30,8 +30,8 @@ final class ToolClusterScenes {
     void register() {
         suite.scene("broker_api_versions", this::apiVersions);
         suite.scene("cluster", this::cluster);
-        suite.scene("features", this::features);
-        suite.scene("features_change", this::featuresChange);
+        suite.brokerScene("features", this::features);
+        suite.brokerScene("features_change", this::featuresChange);
         suite.scene("metadata_quorum", this::quorum);
         suite.scene("log_dirs", this::logDirs);
         suite.scene("dump_log", this::dumpLog);

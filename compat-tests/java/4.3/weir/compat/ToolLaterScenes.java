@@ -5,7 +5,6 @@ import static weir.compat.Tool.DELEGATION_TOKENS;
 import static weir.compat.Tool.SHARE_GROUPS;
 import static weir.compat.Tool.STREAMS_GROUPS;
 import static weir.compat.Tool.STREAMS_RESET;
-import static weir.compat.Tool.TRANSACTIONS;
 
 /** Tools of features that a broker may not offer: what they say then is to be clear, not a hang or a crash. */
 final class ToolLaterScenes {
@@ -18,34 +17,11 @@ final class ToolLaterScenes {
     }
 
     void register() {
-        suite.scene("transactions_producers", this::producers);
-        suite.scene("transactions_list", this::transactions);
         suite.scene("share_groups", this::shareGroups);
         suite.scene("streams_groups", this::streamsGroups);
         suite.scene("streams_application_reset", this::streamsReset);
         suite.scene("acls", this::acls);
         suite.scene("delegation_tokens", this::tokens);
-    }
-
-    private void producers(ToolScene scene) throws Exception {
-        String topic = cluster.topic("x-producers", 1);
-        scene.run(TRANSACTIONS, "describe-producers", "--topic", topic, "--partition", "0").says("ProducerId");
-        RoundTrip.check(cluster, topic, java.util.Map.of("enable.idempotence", true), Samples.records(topic, 1, 1, 1));
-        scene.run(TRANSACTIONS, "describe-producers", "--topic", topic, "--partition", "0").mask("^\\d+ ", "<id> ")
-                .says("<id> 0");
-        scene.run(TRANSACTIONS, "describe-producers", "--topic", topic, "--partition", "0", "--broker-id", "1")
-                .mask("^\\d+ ", "<id> ").says("<id> 0");
-        scene.run(TRANSACTIONS, "--command-config", scene.impatient(), "describe-producers", "--topic", topic,
-                "--partition", "7").says("Failed to describe producers");
-        scene.run(TRANSACTIONS, "--command-config", scene.impatient(), "describe-producers", "--topic", "no-such-topic",
-                "--partition", "0").says("Failed to describe producers");
-        scene.run(TRANSACTIONS, "find-hanging", "--topic", topic, "--partition", "0").says("Topic Partition|^$");
-        scene.run(TRANSACTIONS, "find-hanging", "--broker-id", "1", "--topic", topic).says("Topic Partition|^$");
-    }
-
-    private void transactions(ToolScene scene) throws Exception {
-        scene.run(TRANSACTIONS, "list").says("TransactionalId Coordinator");
-        scene.run(TRANSACTIONS, "describe", "--transactional-id", "none").says("xception|rror|not");
     }
 
     private void shareGroups(ToolScene scene) throws Exception {

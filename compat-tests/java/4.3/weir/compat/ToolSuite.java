@@ -1,10 +1,7 @@
 package weir.compat;
 
-import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
-import java.util.Comparator;
-import java.util.stream.Stream;
 
 /** What the scenes of all tools share: the broker, its folder of partitions, and the book of answers. */
 final class ToolSuite {
@@ -37,7 +34,7 @@ final class ToolSuite {
                 body.run(scene);
                 return book.settle(name, scene);
             } finally {
-                remove(files);
+                Child.remove(files);
             }
         });
     }
@@ -55,6 +52,7 @@ final class ToolSuite {
     void register() {
         // The slowest first.
         new ToolGroupScenes(this).register();
+        new ToolTransactionScenes(this).register();
         new ToolClientScenes(this).register();
         new ToolTopicScenes(this).register();
         new ToolConfigScenes(this).register();
@@ -62,13 +60,5 @@ final class ToolSuite {
         new ToolClusterScenes(this).register();
         new ToolPlacementScenes(this).register();
         new ToolLaterScenes(this).register();
-    }
-
-    private static void remove(Path folder) throws IOException {
-        try (Stream<Path> all = Files.walk(folder)) {
-            for (Path path : all.sorted(Comparator.reverseOrder()).toList()) {
-                Files.delete(path);
-            }
-        }
     }
 }

@@ -10,9 +10,13 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Random;
+import java.util.stream.IntStream;
+import java.util.stream.Stream;
 import org.apache.kafka.clients.admin.NewTopic;
+import org.apache.kafka.clients.consumer.ConsumerGroupMetadata;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.consumer.OffsetAndTimestamp;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
@@ -28,10 +32,16 @@ final class Transplant {
     /** The timestamps of the first partitions begin here. */
     private static final long START = 1_700_000_000_000L;
 
+    /** The plain ones, and those of one long transaction and of 14 short ones. */
+    private static final int COMMITTED_RECORDS = 12_000 + 10 * 400 + 14 * 300;
+
     /** Look-ups by time for each partition. */
     private static final int LOOK_UPS = 50;
 
+    private static final Map<String, String> COMMITTED = Map.of("isolation.level", "read_committed");
+
     private final Cluster cluster;
+    private int number = 0;
 
     Transplant(Cluster cluster) {
         this.cluster = cluster;
@@ -43,11 +53,10 @@ final class Transplant {
         cluster.awaitPartitions(topic, PARTITIONS);
     }
 
-    /** Every codec, idempotent and plain producers, nulls, headers, old timestamps, several segments. */
+    /** Every codec, idempotent and plain producers, nulls, headers, old timestamps, several segments; transactions. */
     void write(String topic) throws Exception {
         create(topic);
         Random random = new Random(17);
-        int number = 0;
         for (String codec : List.of("none", "gzip", "snappy", "lz4", "zstd")) {
             for (boolean idempotent : new boolean[] {true, false}) {
                 Map<String, Object> configs = Map.of("compression.type", codec, "enable.idempotence", idempotent,
@@ -59,6 +68,52 @@ final class Transplant {
                 }
             }
         }
+        writeTransactions(topic, random);
+    }
+
+    /** Short ones that commit or abort, inside two that span segments; one with offsets; the last stays open. */
+    private void writeTransactions(String topic, Random random) throws Exception {
+        try (Transactor outer = new Transactor(cluster, topic + "-outer");
+                Transactor inner = new Transactor(cluster, topic + "-inner", Map.of("compression.type", "lz4"))) {
+            for (boolean outerCommits : new boolean[] {false, true}) {
+                for (int round = 0; round < 10; round++) {
+                    outer.send(next(topic, 400, random));
+                    inner.send(next(topic, 300, random));
+                    if (round % 3 == 1) {
+                        inner.abort();
+                    } else {
+                        inner.commit();
+                    }
+                }
+                outer.producer.sendOffsetsToTransaction(Map.of(new TopicPartition(topic, 0), new OffsetAndMetadata(7)),
+                        groupMetadata(topic));
+                if (outerCommits) {
+                    outer.commit();
+                } else {
+                    outer.abort();
+                }
+            }
+            // Markers are written after the answer. Nothing lies behind the open one, so its time-out would change nothing.
+            Expect.eventually("all markers are written", () -> stableEnd(topic) == cluster.count(topic));
+            inner.send(next(topic, 30, random));
+        }
+    }
+
+    private ConsumerGroupMetadata groupMetadata(String group) {
+        try (KafkaConsumer<byte[], byte[]> consumer = cluster.consumer(Map.of("group.id", group))) {
+            return consumer.groupMetadata();
+        }
+    }
+
+    private long stableEnd(String topic) {
+        try (KafkaConsumer<byte[], byte[]> consumer = cluster.consumer(COMMITTED)) {
+            return consumer.endOffsets(IntStream.range(0, PARTITIONS).mapToObj(number -> new TopicPartition(topic, number))
+                    .toList()).values().stream().mapToLong(end -> end).sum();
+        }
+    }
+
+    private List<ProducerRecord<byte[], byte[]>> next(String topic, int count, Random random) {
+        return Stream.generate(() -> record(topic, number++, random)).limit(count).toList();
     }
 
     private static ProducerRecord<byte[], byte[]> record(String topic, int number, Random random) {
@@ -74,12 +129,15 @@ final class Transplant {
         return record;
     }
 
-    /** Writes each record as a line to a file, with its kind of timestamp, and what look-ups by time find. */
+    /** Writes each record as a line to a file, with its kind of timestamp; then the committed ones, and what look-ups by time find. */
     void read(String topic, Path file) throws IOException {
         List<String> lines = new ArrayList<>();
         for (ConsumerRecord<byte[], byte[]> record : cluster.readAll(topic, Map.of())) {
             lines.add(Lines.got(record) + " " + record.timestampType());
         }
+        int all = lines.size();
+        cluster.readAll(topic, COMMITTED).forEach(record -> lines.add("committed " + Lines.got(record)));
+        int committed = lines.size() - all;
         try (KafkaConsumer<byte[], byte[]> consumer = cluster.consumer(Map.of())) {
             for (int partition = 0; partition < PARTITIONS; partition++) {
                 TopicPartition where = new TopicPartition(topic, partition);
@@ -91,7 +149,9 @@ final class Transplant {
                 }
             }
         }
+        Expect.equal(COMMITTED_RECORDS, committed, "committed records");
         Files.write(file, lines);
-        System.out.println(lines.size() + " lines " + Lines.digest(lines).substring(0, 12));
+        System.out.println(committed + " of " + all + " records committed, " + lines.size() + " lines "
+                + Lines.digest(lines).substring(0, 12));
     }
 }

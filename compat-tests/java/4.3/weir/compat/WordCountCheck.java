@@ -72,12 +72,12 @@ final class WordCountCheck {
                 Expect.that(streams.state() == KafkaStreams.State.RUNNING, "the state is " + streams.state());
             }
             expectTopics(application);
-            remove(state);
+            Child.remove(state);
             try (KafkaStreams anew = start(application, input, output, state)) {
                 count(producer, consumer, input, "anew from the changelog");
             }
         } finally {
-            remove(state);
+            Child.remove(state);
         }
         long more = counted.values().stream().mapToLong(Long::longValue).sum()
                 - sent.values().stream().mapToLong(Long::longValue).sum();
@@ -143,16 +143,5 @@ final class WordCountCheck {
         ConfigResource resource = new ConfigResource(ConfigResource.Type.TOPIC, changelog);
         Expect.equal("compact", cluster.admin.describeConfigs(List.of(resource)).all().get().get(resource)
                 .get("cleanup.policy").value(), "policy of the changelog");
-    }
-
-    private static void remove(Path folder) throws Exception {
-        if (!Files.exists(folder)) {
-            return;
-        }
-        try (var paths = Files.walk(folder)) {
-            for (Path path : paths.sorted(java.util.Comparator.reverseOrder()).toList()) {
-                Files.deleteIfExists(path);
-            }
-        }
     }
 }

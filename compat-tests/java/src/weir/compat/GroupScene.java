@@ -54,6 +54,10 @@ final class GroupScene implements AutoCloseable {
     private Map<String, Object> with(Map<String, ?> extra) {
         Map<String, Object> all = new HashMap<>(configs);
         all.putAll(extra);
+        if ("consumer".equals(all.get("group.protocol"))) {
+            // These are the broker's to say.
+            all.keySet().removeAll(List.of("session.timeout.ms", "heartbeat.interval.ms"));
+        }
         return all;
     }
 
@@ -72,8 +76,8 @@ final class GroupScene implements AutoCloseable {
     /** Waits until the group is stable and the members share all partitions evenly, each with one owner. */
     Map<String, Set<Integer>> settle() throws Exception {
         Expect.eventually("settled: " + group + " of " + members.keySet(), () -> {
-            // There is no group before the first member has asked to join.
-            if (!exists() || !isStable(describe()) || !isShared()) {
+            // There is no group before the first member has asked to join, and one that changes its type is not described.
+            if (!isShared() || !exists() || !isStable(describe())) {
                 return false;
             }
             Thread.sleep(300);
@@ -89,7 +93,7 @@ final class GroupScene implements AutoCloseable {
     }
 
     private boolean exists() throws Exception {
-        return Client.listedState(cluster.admin, group) != null;
+        return Client.listedType(cluster.admin, group) != null;
     }
 
     private boolean isStable(ConsumerGroupDescription description) {

@@ -17,6 +17,9 @@ import java.util.List;
  *                                    partitions, the folder of both brokers' answers, the file of what may differ
  * streams BOOTSTRAP [FILTER]…        Kafka Streams
  * connect BOOTSTRAP [FILTER]…        Kafka Connect
+ * streams-eos BOOTSTRAP [FILTER]…    Kafka Streams, exactly once
+ * count-words BOOTSTRAP ARGUMENT…    its application, which is killed
+ * connect-eos BOOTSTRAP [FILTER]…    Kafka Connect, exactly once
  * write-files BOOTSTRAP TOPIC DUMP   fills a topic and dumps what can be read of it
  * create-topic BOOTSTRAP TOPIC       makes an empty one of the same shape
  * read-files BOOTSTRAP TOPIC DUMP    dumps what can be read of it
@@ -45,6 +48,10 @@ public final class Main {
             Checks checks = new Checks(out);
             // The slowest first, as they wait most.
             new GroupChecks(cluster).register(checks);
+            if (Client.HAS_CONSUMER_PROTOCOL) {
+                new ConsumerGroupChecks(cluster).register(checks);
+            }
+            new TransactionChecks(cluster).register(checks);
             new ProduceChecks(cluster).register(checks);
             new ConsumeChecks(cluster).register(checks);
             new CommitChecks(cluster).register(checks);
