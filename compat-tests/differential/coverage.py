@@ -16,7 +16,7 @@ _REASONS = {
     "between brokers and controllers": (11, 77, 94, 98, 99, 101, 102, 104, 107, 119, 125, 126, 127),
     "Kafka no longer answers it": (4, 18, 28, 43, 46, 59),
     "needs security": (29, 30, 31, 33, 34, 53, 54, 58, 61, 62, 63, 64, 65, 66, 67, 93),
-    "needs transactions": (48, 49, 50, 51, 52, 88, 90, 105, 120),
+    "passes by itself while a transaction's markers are written": (51,),
     "needs share groups": (121, 122, 123, 124, 133),
     "needs streams groups": (130, 131, 132),
     "needs quotas on changes of topics": (89,),

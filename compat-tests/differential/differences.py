@@ -55,8 +55,6 @@ def _unserved(reason: str, apis: dict[int, str]) -> list[Accepted]:
 
 
 ACCEPTED: list[Accepted] = [
-    *_unserved("transactions come later", {
-        24: "AddPartitionsToTxn", 25: "AddOffsetsToTxn", 26: "EndTxn", 27: "WriteTxnMarkers", 28: "TxnOffsetCommit"}),
     *_unserved("security comes later", {51: "AlterUserScramCredentials"}),
     *_unserved("quotas come later", {49: "AlterClientQuotas"}),
     *_unserved("share groups come later", {
@@ -131,6 +129,12 @@ ACCEPTED: list[Accepted] = [
              kafka="", weir="(text)"),
     Accepted("Groups", "group_members.rebalance_timeouts[*]", "SyncGroup", "*",
              "with a rebalance timeout of 0 it is a race whether the member comes in time"),
+    Accepted("Transactions", "transaction.stale_init", "DescribeTransactions", "TransactionStates[].*",
+             "in Weir a fenced producer that asks for a new epoch does not abort its successor's transaction"),
+    *[Accepted("Transactions", "*", api, field, "of checks that it sends to the coordinator together, Kafka answers all as if they were "
+               "of the first one's version", kafka=kafka, weir=weir, sometimes=True)
+      for api, field in (("Produce", "Responses[].PartitionResponses[].ErrorCode"), ("TxnOffsetCommit", "Topics[].Partitions[].ErrorCode"))
+      for kafka, weir in ((48, 120), (120, 48))],
     Accepted("Frames", "frame.not_utf8[*]", "FindCoordinator", "(outcome)",
              "Weir takes a string that is not UTF-8 for a malformed request; Kafka replaces its bytes with U+FFFD", kafka="answer", weir="closed"),
     Accepted("Frames", "frame.client_id[bytes]", "DescribeCluster", "(outcome)",

@@ -32,9 +32,12 @@ TEXTS = {"ErrorMessage", "BatchIndexErrorMessage", "Documentation"}
 EPOCHS = {"LeaderEpoch", "PartitionLeaderEpoch", "Epoch"}
 AGED_EPOCHS = EPOCHS | {"CommittedLeaderEpoch"}
 
+# A transaction coordinator's epoch is its broker's own; one that a sequence gives is at least this.
+GIVEN_COORDINATOR_EPOCHS = 100
+
 # Wall-clock times. A value from before the run was sent by the sequence and is compared.
 CLOCKS = {"LogAppendTimeMs", "Timestamp", "BaseTimestamp", "MaxTimestamp", "LastTimestamp", "LastCaughtUpTimestamp",
-          "LastFetchTimestamp"}
+          "LastFetchTimestamp", "TransactionStartTimeMs"}
 RUN_MS = 86_400_000
 
 # API and field of lists that have no order.
@@ -48,6 +51,8 @@ UNORDERED = {("JoinGroup", "Members"), ("DescribeGroups", "Members"), ("Describe
              ("OffsetFetch", "Partitions"), ("CreateTopics", "Topics"), ("DeleteTopics", "Responses"), ("CreatePartitions", "Results"),
              ("IncrementalAlterConfigs", "Responses"), ("AlterConfigs", "Responses"), ("DescribeConfigs", "Results"),
              ("DeleteGroups", "Results"), ("AlterReplicaLogDirs", "Partitions"), ("DescribeUserScramCredentials", "Results"),
+             ("ListTransactions", "TransactionStates"), ("DescribeTransactions", "Topics"), ("DescribeTransactions", "Partitions"),
+             ("AddPartitionsToTxn", "ResultsByPartition"), ("WriteTxnMarkers", "Partitions"), ("TxnOffsetCommit", "Partitions"),
              ("ListTransactions", "UnknownStateFilters"), ("GetTelemetrySubscriptions", "RequestedMetrics"),
              ("ConsumerGroupHeartbeat", "TopicPartitions"), ("ConsumerGroupHeartbeat", "Partitions"),
              *(("ConsumerGroupDescribe", field) for field in ("Groups", "Members", "SubscribedTopicNames", "TopicPartitions", "Partitions"))}
@@ -64,7 +69,7 @@ OWN_CONFIGS = {"advertised.listeners", "listeners", "log.dir", "log.dirs", "cont
 # Loggers are named after a broker's own code, but for the root.
 BROKER_LOGGER = 8
 
-_NAMES = ("Name", "GroupId", "TopicName", "Topic", "ResourceName")
+_NAMES = ("Name", "GroupId", "TopicName", "Topic", "ResourceName", "TransactionalId")
 
 
 @dataclass(frozen=True)
@@ -135,6 +140,8 @@ class _Masks:
             return "(text)" if value else value
         if (api, key) in OWN_OF:
             return "(own)" if value > 0 else value
+        if key == "CoordinatorEpoch" and 0 <= value < GIVEN_COORDINATOR_EPOCHS:
+            return "(own)"
         if key in AGED_EPOCHS and value in self._run.epochs:
             return f"(epoch {self._run.epochs.index(value)})"
         if key in EPOCHS and isinstance(value, int) and value >= 0:
@@ -194,6 +201,9 @@ class _Masks:
         fields = dict(fields)
         if fields.get("Attributes", 0) & batch.LOG_APPEND_TIME or fields.get("ProducerId", -1) >= 0:
             fields["Crc"] = "(own)"
+        if fields.get("Attributes", 0) & batch.CONTROL and isinstance(fields["Records"], list):
+            # A marker's value ends with the coordinator's epoch.
+            fields |= {"Payload": "(own)", "Records": [each | {"Value": each["Value"][:-4]} for each in fields["Records"]]}
         if self._run.recompressed:
             fields |= {"Crc": "(own)", "Payload": "(own)", "BatchLength": "(own)"}
         return fields

@@ -68,6 +68,9 @@ def _clean_up(t: Talk, state: State) -> None:
             t.ask("LeaveGroup", bodies.leave(group.name, group.member, group.instance))
     t.ask("DeleteGroups", {"GroupsNames": [group.name for group in state.groups]})
     t.ask("DeleteTopics", {"Topics": [{"Name": topic.topic.name} for topic in state.topics], "TimeoutMs": 30_000})
+    if state.transactions:
+        t.ask("DeleteGroups", {"GroupsNames": [state.transactions.group]})
+        t.ask("DeleteTopics", {"Topics": [{"Name": state.transactions.topic.name}], "TimeoutMs": 30_000})
 
 
 @dataclass

@@ -9,6 +9,7 @@ from .batch import BASE_TIMESTAMP
 from .bodies import Topic
 from .schema import Message
 from .talk import Talk
+from .transactional import Transactional
 
 T = TypeVar("T")
 
@@ -89,6 +90,15 @@ class Group:
 
 
 @dataclass
+class Transactions:
+    """Transactional producers, and where they write."""
+
+    producers: list[Transactional]
+    topic: Topic
+    group: str
+
+
+@dataclass
 class State:
     """The pool of one block."""
 
@@ -98,6 +108,7 @@ class State:
     groups: list[Group]
     producers: list[Producer] = field(default_factory=list)
     sessions: list[Session] = field(default_factory=list)
+    transactions: Transactions | None = None
     extra: int = 0
 
     def version(self, api: str) -> int:

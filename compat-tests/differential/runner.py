@@ -26,8 +26,9 @@ from .talk import Talk, Target
 WORKERS = 10
 # The settings of brokers that sequences run on.
 PROFILES = ("differential", "limits")
-# Enough names to meet every partition of the topic of groups.
+# Enough names to meet every partition of the topic of groups, and of that of transactions.
 WARM_GROUPS = 64
+NO_SUCH_ID = 105
 
 
 @dataclass
@@ -83,13 +84,16 @@ def instances(filters: list[str], versions: dict[str, tuple[int, int]], profile:
 
 
 def target(kind: str, bootstrap: str, schemas: Schemas, recording: Recording) -> Target:
-    """A broker that is asked what the recording's was (or will be) asked, ready: its topic of groups is there."""
+    """A broker that is asked what the recording's was (or will be) asked, ready: its internal topics are there."""
     host, port = bootstrap.rsplit(":", 1)
     aim = Target(kind, (host, int(port)), schemas, recording.versions, recording.token, recording.now)
     talk = Talk(aim, Instance(next(iter(ALL.values())), None))
     try:
-        talk.ask_until(lambda answer: answer["Coordinators"][0]["ErrorCode"] == 0, "FindCoordinator",
-                       {"KeyType": 0, "CoordinatorKeys": ["warm"]}, talk.versions("FindCoordinator")[1])
+        for kind_of_key in (0, 1):
+            talk.ask_until(lambda answer: answer["Coordinators"][0]["ErrorCode"] == 0, "FindCoordinator",
+                           {"KeyType": kind_of_key, "CoordinatorKeys": ["warm"]}, talk.versions("FindCoordinator")[1])
+        talk.ask_until(lambda answer: all(each["ErrorCode"] == NO_SUCH_ID for each in answer["TransactionStates"]),
+                       "DescribeTransactions", {"TransactionalIds": [f"warm-{index}" for index in range(WARM_GROUPS)]})
         for index in range(WARM_GROUPS):
             talk.coordinator(f"{aim.token}warm-{index}")
         talk.producer()

@@ -287,17 +287,27 @@ impl Cluster {
 
     /// A connection to the broker that coordinates a group.
     pub async fn coordinator(&self, group: &str) -> Result<Arc<Connection>, ClientError> {
+        self.coordinator_of((0, group), COORDINATOR_OF).await
+    }
+
+    /// The same for a transactional id.
+    pub async fn transaction_coordinator(&self, id: &str) -> Result<Arc<Connection>, ClientError> {
+        self.coordinator_of((1, id), "the coordinator of transactional id ")
+            .await
+    }
+
+    async fn coordinator_of(&self, (key_type, key): (i8, &str), called: &str) -> Result<Arc<Connection>, ClientError> {
         // Which cluster this is has to be known before any broker is taken for one of its own.
         if self.state.lock().await.told_by.is_empty() {
             self.metadata(Some(&[]), false).await?;
         }
         let connection = self.any().await?;
         let request = match connection.version::<FindCoordinatorRequest>()? {
-            4.. => FindCoordinatorRequest::default().with_coordinator_keys(vec![text(group)]),
-            _ => FindCoordinatorRequest::default().with_key(text(group)),
+            4.. => FindCoordinatorRequest::default().with_coordinator_keys(vec![text(key)]),
+            _ => FindCoordinatorRequest::default().with_key(text(key)),
         };
-        let answer = connection.call(&request).await?;
-        let subject = || format!("{COORDINATOR_OF}{group}");
+        let answer = connection.call(&request.with_key_type(key_type)).await?;
+        let subject = || format!("{called}{key}");
         let said = |message: &Option<StrBytes>| message.as_ref().map(|message| message.to_string());
         check(answer.error_code, said(&answer.error_message).as_deref(), subject)?;
         let (id, host, port) = match answer.coordinators.first() {
@@ -306,7 +316,7 @@ impl Cluster {
                 (found.node_id.0, &found.host, found.port)
             }
             None if !answer.host.is_empty() => (answer.node_id.0, &answer.host, answer.port),
-            None => return Err(lacks(connection.peer(), group)),
+            None => return Err(lacks(connection.peer(), key)),
         };
         let port = u16::try_from(port).map_err(|_| lacks(connection.peer(), "a port of the coordinator"))?;
         let address = HostPort {

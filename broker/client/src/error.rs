@@ -58,12 +58,17 @@ impl ErrorCode {
     pub const FENCED_LEADER_EPOCH: Self = Self(74);
     /// The broker's leader epoch is behind.
     pub const UNKNOWN_LEADER_EPOCH: Self = Self(75);
+    /// The last transaction of that id is still being ended.
+    pub const CONCURRENT_TRANSACTIONS: Self = Self(51);
+    /// A transactional id that there is not.
+    pub const TRANSACTIONAL_ID_NOT_FOUND: Self = Self(105);
     /// The request broke a quota; nothing was done.
     pub const THROTTLING_QUOTA_EXCEEDED: Self = Self(89);
 
     /// Whether Kafka says that the same may be asked again.
     pub fn is_retriable(self) -> bool {
-        ResponseError::try_from_code(self.0).is_some_and(|error| error.is_retriable())
+        self == Self::CONCURRENT_TRANSACTIONS
+            || ResponseError::try_from_code(self.0).is_some_and(|error| error.is_retriable())
     }
 
     /// Whether nothing was done because another broker has to be asked, or this one a little later.
@@ -75,6 +80,7 @@ impl ErrorCode {
             Self::COORDINATOR_NOT_AVAILABLE,
             Self::NOT_COORDINATOR,
             Self::NOT_CONTROLLER,
+            Self::CONCURRENT_TRANSACTIONS,
             Self::FENCED_LEADER_EPOCH,
             Self::UNKNOWN_LEADER_EPOCH,
             Self::THROTTLING_QUOTA_EXCEEDED,

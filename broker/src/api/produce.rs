@@ -68,9 +68,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     };
     let transactional = match (front, body.transactional_id) {
         (Ok(Front::Plain), _) => Ok(None),
-        (Ok(Front::Transactional), Some(id)) => {
-            Transactional::of(context, id, &work.topics, version).map_err(|error| (error, None))
-        }
+        (Ok(Front::Transactional), Some(id)) => Transactional::of(context, id, &work.topics, version),
         (Ok(Front::Transactional), None) => Err((ResponseError::TransactionalIdAuthorizationFailed, None)),
         (Err(error), _) => Err((errors::of_batch(&error), Some(error.to_string()))),
     };

@@ -38,6 +38,7 @@ mod serve;
 mod signals;
 mod time;
 mod topic;
+mod transaction;
 mod variables;
 
 #[cfg(test)]
@@ -68,6 +69,7 @@ pub use produce::ProduceArgs;
 pub use profile::ProfileArgs;
 pub use serve::{LoadError, LogFormat, ServeArgs, host_name};
 pub use topic::TopicArgs;
+pub use transaction::TransactionArgs;
 
 /// Said at the end of every help.
 const EXIT_STATUS: &str = "Exit status: 0 where it was done, 1 where it failed, 2 where the command line is wrong.";
@@ -95,6 +97,9 @@ pub enum Command {
     /// List, describe, reset and delete consumer groups
     #[command(after_help = EXIT_STATUS)]
     Group(GroupArgs),
+    /// List and describe transactions, find those that hang, and abort them
+    #[command(after_help = EXIT_STATUS)]
+    Transaction(TransactionArgs),
     /// Send records from standard input
     #[command(after_help = EXIT_STATUS)]
     Produce(ProduceArgs),
@@ -167,6 +172,7 @@ pub fn run(command: &Command) -> Result<(), ToolError> {
         Command::Serve(_) => Ok(()),
         Command::Topic(args) => topic::run(args),
         Command::Group(args) => group::run(args),
+        Command::Transaction(args) => transaction::run(args),
         Command::Produce(args) => produce::run(args),
         Command::Consume(args) => consume::run(args),
         Command::Kv(args) => kv::run(args),

@@ -238,6 +238,7 @@ fn ephemeral_defaults() -> impl Iterator<Item = Assignment> {
         ("weir.admin.listen", "127.0.0.1:0"),
         ("group.initial.rebalance.delay.ms", "0"),
         ("offsets.topic.num.partitions", "1"),
+        ("transaction.state.log.num.partitions", "1"),
         ("weir.scrub.bytes.per.second", "0"),
     ];
     defaults.into_iter().map(|(name, value)| Assignment {

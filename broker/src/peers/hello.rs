@@ -18,7 +18,7 @@ use uuid::Uuid;
 /// What a greeting begins with.
 const MAGIC: &[u8; 8] = b"WEIRPEER";
 /// The protocol between nodes, which all speak.
-const VERSION: u8 = 3;
+const VERSION: u8 = 4;
 /// So long a greeting may take.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// Bytes of a greeting before the cluster's id.

@@ -23,4 +23,5 @@ mod shared;
 mod starter;
 mod table_settings;
 mod tables;
+mod transactions;
 mod unique;

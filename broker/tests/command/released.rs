@@ -36,6 +36,27 @@ fn data_of_each_release_opens_whole() {
     }
 }
 
+#[test]
+fn older_data_keeps_its_features_until_they_are_raised() {
+    let release = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/command/released/67af193");
+    let weir = opened(&release, "stopped");
+    let level = |name: &str| {
+        let features = weir.json(&["cluster"])["features"].as_array().cloned().unwrap();
+        features
+            .iter()
+            .find(|it| it["name"] == name)
+            .map(|it| it["level"].clone())
+    };
+    assert_eq!(weir.json(&["cluster", "upgrade", "--dry-run"])["features"][1]["to"], 2);
+    assert_eq!((level("transaction.version"), level("group.version")), (None, None));
+    weir.ok(&["cluster", "upgrade"], "");
+    assert_eq!(
+        (level("transaction.version"), level("group.version")),
+        (Some(json!(2)), Some(json!(1)))
+    );
+    assert_eq!(weir.ok(&["cluster", "upgrade"], ""), "there is nothing to raise\n");
+}
+
 fn unpacked(file: &PathBuf) -> Vec<u8> {
     zstd::decode_all(std::fs::File::open(file).unwrap()).unwrap()
 }

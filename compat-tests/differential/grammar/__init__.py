@@ -4,7 +4,7 @@ Arguments are mostly right and drawn from what is there. Nothing here depends on
 later is waited for, nothing expires, and no two requests are under way at once but where one waits for the other.
 """
 
-from . import cluster, groups, offsets, records, topics
+from . import cluster, groups, offsets, records, topics, transactions
 from .steps import STEPS
 
-__all__ = ["STEPS", "cluster", "groups", "offsets", "records", "topics"]
+__all__ = ["STEPS", "cluster", "groups", "offsets", "records", "topics", "transactions"]

@@ -1,4 +1,4 @@
-"""What a broker without authorizer, SASL, tokens and transactions says about them; and about moves in its one directory."""
+"""What a broker without authorizer, SASL and tokens says about them; and about moves in its one directory."""
 
 from ..sequence import sequence
 from ..talk import Talk
@@ -65,22 +65,6 @@ def describe_tokens(t: Talk, owners: list[dict] | None) -> None:
     "all": None, "none": [], "one": ["a"], "twice": ["b", "a", "b"], "empty": [""]})
 def describe_scram(t: Talk, users: list[str] | None) -> None:
     t.send("DescribeUserScramCredentials", {"Users": users if users is None else [{"Name": user} for user in users]})
-
-
-@sequence("transactions.list", api="ListTransactions", cases={
-    "all": {}, "state": {"StateFilters": ["Ongoing"]}, "unknown_state": {"StateFilters": ["Ongoing", "ongoing", "Sleeping"]},
-    "every_state": {"StateFilters": ["Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort",
-                                     "Dead", "PrepareEpochFence"]},
-    "pattern": {"TransactionalIdPattern": "a.*"}, "bad_pattern": {"TransactionalIdPattern": "("},
-    "empty_pattern": {"TransactionalIdPattern": ""}, "producer": {"ProducerIdFilters": [7]}, "duration": {"DurationFilter": 10**6}})
-def list_transactions(t: Talk, chosen: dict) -> None:
-    t.send("ListTransactions", {"StateFilters": [], "ProducerIdFilters": []} | chosen)
-
-
-@sequence("transactions.describe", api="DescribeTransactions", cases={"one": ["a"], "twice": ["a", "a"], "empty": [""], "none": []})
-def describe_transactions(t: Talk, ids: list[str]) -> None:
-    """Where nobody has begun one, there is no coordinator."""
-    t.send("DescribeTransactions", {"TransactionalIds": ids})
 
 
 @sequence("move_log_dirs.own", api="AlterReplicaLogDirs", cases={

@@ -1,11 +1,13 @@
-//! The cluster as a whole: Metadata, and what ApiVersions tells.
+//! The cluster as a whole: Metadata, what ApiVersions tells, and UpdateFeatures.
 
-use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, DescribeClusterRequest};
+use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
+use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, DescribeClusterRequest, UpdateFeaturesRequest};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::cluster::{Cluster, Effect, Node};
 use crate::connection::api_name;
 use crate::error::{ClientError, check};
+use crate::text;
 
 /// A cluster and who is in it.
 #[derive(Debug, Clone)]
@@ -18,6 +20,8 @@ pub struct ClusterInfo {
     pub nodes: Vec<Node>,
     /// What the cluster has switched on.
     pub features: Vec<Feature>,
+    /// The highest levels that the first broker could serve.
+    pub supported: Vec<Feature>,
     /// What the first broker serves.
     pub apis: Vec<ApiRange>,
 }
@@ -45,6 +49,30 @@ pub struct ApiRange {
 }
 
 impl Cluster {
+    /// Raises features to these levels: all of them, or none.
+    pub async fn raise_features(&self, features: &[Feature]) -> Result<(), ClientError> {
+        let update = |feature: &Feature| {
+            FeatureUpdateKey::default()
+                .with_feature(text(&feature.name))
+                .with_max_version_level(feature.level)
+        };
+        let request = UpdateFeaturesRequest::default()
+            .with_timeout_ms(self.timeout_ms())
+            .with_feature_updates(features.iter().map(update).collect());
+        self.retry(Effect::None, async || {
+            let answer = self.controller().await?.call(&request).await?;
+            check(answer.error_code, answer.error_message.as_deref(), || {
+                "the cluster's features".to_owned()
+            })?;
+            answer.results.iter().try_for_each(|result| {
+                check(result.error_code, result.error_message.as_deref(), || {
+                    format!("feature {}", &*result.feature)
+                })
+            })
+        })
+        .await
+    }
+
     /// Describes the cluster.
     pub async fn describe(&self) -> Result<ClusterInfo, ClientError> {
         let metadata = self
@@ -74,6 +102,10 @@ impl Cluster {
             name: feature.name.to_string(),
             level: feature.max_version_level,
         });
+        let supported = answer.supported_features.iter().map(|feature| Feature {
+            name: feature.name.to_string(),
+            level: feature.max_version,
+        });
         let apis = answer.api_keys.iter().map(|api| ApiRange {
             key: api.api_key,
             name: api_name(api.api_key),
@@ -87,6 +119,7 @@ impl Cluster {
             controller,
             nodes: self.nodes().await,
             features,
+            supported: supported.collect(),
             apis: apis.collect(),
         })
     }

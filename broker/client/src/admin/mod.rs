@@ -7,6 +7,7 @@ mod groups;
 mod log_dirs;
 mod offsets;
 mod topics;
+mod transactions;
 
 pub use brokers::SURVIVOR_TAG;
 pub use cluster_info::{ApiRange, ClusterInfo, Feature};
@@ -15,3 +16,4 @@ pub use groups::{Committed, GroupDescription, GroupMember, ListedGroup};
 pub use log_dirs::{Disks, LogDir, NODE_TAG};
 pub use offsets::{OffsetSpec, TopicPartition};
 pub use topics::{CreatedTopic, NewTopic, Partition, Topic};
+pub use transactions::{ListedTransaction, OpenTransaction, TransactionDescription};

@@ -216,7 +216,7 @@ fn topics_of<'a>(asked: &[&'a (TopicPartition, OffsetSpec)]) -> Vec<&'a str> {
     topics
 }
 
-fn no_leader(partition: &TopicPartition) -> ClientError {
+pub(super) fn no_leader(partition: &TopicPartition) -> ClientError {
     ClientError::NoLeader {
         subject: format!("{}-{}", partition.0, partition.1),
     }

@@ -81,18 +81,21 @@ fn lists_what_is_served_at_every_version() {
                 .iter()
                 .any(|api| (api.api_key, api.min_version, api.max_version) == (18, 0, 4))
         );
-        let levels = |version: i16| {
-            if version >= 3 {
-                vec![("metadata.version", 30)]
-            } else {
-                vec![]
-            }
+        let all = vec![
+            ("group.version", 1),
+            ("metadata.version", 30),
+            ("transaction.version", 2),
+        ];
+        let expected = match version {
+            4 => (all.clone(), all),
+            3 => (vec![("metadata.version", 30)], all),
+            _ => (vec![], vec![]),
         };
         let supported = response.supported_features.iter();
         let supported: Vec<_> = supported.map(|it| (it.name.as_str(), it.max_version)).collect();
         let finalized = response.finalized_features.iter();
         let finalized: Vec<_> = finalized.map(|it| (it.name.as_str(), it.max_version_level)).collect();
-        assert_eq!((supported, finalized), (levels(version), levels(version)));
+        assert_eq!((supported, finalized), expected);
         assert!(bytes.is_empty());
         assert_eq!(
             connection.software.get().map(|software| &*software.version),

@@ -90,7 +90,9 @@ async fn one_who_goes_away_keeps_nobody_waiting() {
 async fn refusals() {
     let node = TestNode::start(&[]);
     for (request, error) in [
-        (init(Some("t")), 53),
+        // Nobody has looked for its coordinator, so there is none.
+        (init(Some("t")), 16),
+        (init(Some("t")).with_transaction_timeout_ms(0), 50),
         (init(Some("")), 42),
         (init(None).with_producer_id(ProducerId(3)), 42),
         (init(None).with_producer_epoch(3), 42),
@@ -99,7 +101,6 @@ async fn refusals() {
         let got = (response.error_code, response.producer_id.0, response.producer_epoch);
         assert_eq!(got, (error, -1, -1));
     }
-    assert_eq!(node.call(0, &init(Some("t"))).await.error_code, 53);
     node.disk.fail_next(Fault::SyncDataError, Path::new("/data"), 1_000_000);
     assert_eq!(node.call(5, &init(None)).await.error_code, 56);
     node.disk.clear_faults();

@@ -45,7 +45,7 @@ impl Transactional {
         transactional_id: StrBytes,
         topics: &[ProduceTopic],
         version: i16,
-    ) -> Result<Option<Self>, ResponseError> {
+    ) -> Result<Option<Self>, (ResponseError, Option<String>)> {
         let locator = context.node.locator();
         let (mut first, mut partitions) = (None, Vec::new());
         for topic in topics {
@@ -55,7 +55,8 @@ impl Transactional {
                     continue;
                 };
                 if *first.get_or_insert(producer) != producer {
-                    return Err(ResponseError::InvalidProducerIdMapping);
+                    let message = "The transactional batches of a request have to be of one producer id and epoch.";
+                    return Err((ResponseError::InvalidProducerIdMapping, Some(message.to_owned())));
                 }
                 let here = locator.find(key, produced.index).here();
                 partitions.extend(here.filter(|it| !is_internal_topic(&it.topic)).cloned());

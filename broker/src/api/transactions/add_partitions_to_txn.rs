@@ -12,14 +12,13 @@ use kafka_protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
 };
 use kafka_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
-use kafka_protocol::protocol::StrBytes;
 
 use super::{ask, code_of};
 use crate::api::Context;
 use crate::api::answer_budget::check_names;
 use crate::api::group_answer::{detached, encode};
 use crate::connection::{Outcome, Request};
-use crate::transaction::{Ask, Partitions, Producer, by_topic};
+use crate::transaction::{Ask, Partitions, Producer};
 use node::metadata::image::Image;
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, is_internal_topic};
 
@@ -79,17 +78,14 @@ fn add(
         partitions.extend(topic.partitions.iter().map(|index| (name.clone(), *index)));
     }
     let image = context.node.image().clone();
-    let is_sound = by_topic(&partitions).into_iter().all(|(topic, indexes)| {
-        indexes
-            .into_iter()
-            .all(|index| fault(&image, topic, index, version).is_none())
-    });
+    let is_sound = partitions
+        .iter()
+        .all(|(topic, index)| fault(&image, topic, *index, version).is_none());
     let producer = Producer {
         id: transaction.producer_id.0,
         epoch: transaction.producer_epoch,
     };
     let asked = is_sound.then(|| {
-        let partitions = partitions.clone();
         let question = match transaction.verify_only {
             true => Ask::Verify { producer, partitions },
             false => Ask::Add {
@@ -112,15 +108,16 @@ fn add(
             }
             (None, result) => code_of(result, version >= FENCED_VERSION),
         };
-        let topics = by_topic(&partitions).into_iter().map(|(topic, indexes)| {
-            let results = indexes.into_iter().map(|index| {
+        let topics = transaction.topics.into_iter().map(|topic| {
+            let name = topic.name.as_str().into();
+            let results = topic.partitions.into_iter().map(|index| {
                 AddPartitionsToTxnPartitionResult::default()
                     .with_partition_index(index)
-                    .with_partition_error_code(code(topic, index))
+                    .with_partition_error_code(code(&name, index))
             });
             AddPartitionsToTxnTopicResult::default()
-                .with_name(StrBytes::from_string(topic.to_string()).into())
                 .with_results_by_partition(results.collect())
+                .with_name(topic.name)
         });
         AddPartitionsToTxnResult::default()
             .with_transactional_id(transaction.transactional_id)

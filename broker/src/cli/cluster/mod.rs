@@ -7,6 +7,7 @@ mod ready;
 mod recover;
 mod replace;
 pub(super) mod status;
+mod upgrade;
 
 use clap::{Args, Subcommand};
 use serde::Serialize;
@@ -52,6 +53,8 @@ enum ClusterCommand {
     /// Records that only the lost replicas had are gone, and their offsets are given again. Without --accept-loss it only says what
     /// it would do. Where the cluster has no controller any more, begin with --data-dir.
     Recover(recover::RecoverArgs),
+    /// Switch on the newest protocols of transactions and groups, on a cluster that an earlier release has begun
+    Upgrade(upgrade::UpgradeArgs),
 }
 
 #[derive(Debug, Serialize)]
@@ -147,6 +150,7 @@ pub(super) fn run(args: &ClusterCommandArgs) -> Result<(), ToolError> {
         Some(ClusterCommand::Replace(args)) => return replace::run(args),
         Some(ClusterCommand::Drain(args)) => return drain::run(args),
         Some(ClusterCommand::Recover(args)) => return recover::run(args),
+        Some(ClusterCommand::Upgrade(args)) => return upgrade::run(args),
         None => {}
     }
     block_on(async {

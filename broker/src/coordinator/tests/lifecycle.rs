@@ -258,12 +258,9 @@ fn find_coordinator_tells_this_broker_or_why_not() {
     }
     let transactional = FindCoordinatorRequest::default().with_key(text("tx")).with_key_type(1);
     let response = rig.call(2, &transactional);
-    assert_eq!(response.error_code, ResponseError::ClusterAuthorizationFailed.code());
-    assert!(
-        response
-            .error_message
-            .unwrap()
-            .contains("Transactions are not supported")
+    assert_eq!(
+        (response.error_code, response.node_id.0),
+        (0, crate::api::test_node::NODE_ID)
     );
     let share = FindCoordinatorRequest::default()
         .with_coordinator_keys(vec![text("s")])

@@ -10,7 +10,12 @@ use node::metadata::record::{ProducerIdsRecord, Record};
 #[test]
 fn a_broker_registers_once_and_again_when_its_address_changes() {
     let mut cluster = Cluster::of(1);
-    assert_eq!(cluster.image.features().collect::<Vec<_>>(), [("metadata.version", 30)]);
+    let features = [
+        ("group.version", 1),
+        ("metadata.version", 30),
+        ("transaction.version", 2),
+    ];
+    assert_eq!(cluster.image.features().collect::<Vec<_>>(), features);
     let again = register_broker(&cluster.image, &registration(1, 9092));
     assert_eq!((again.records.len(), again.response), (0, 0));
     let moved = register_broker(&cluster.image, &registration(1, 9192));

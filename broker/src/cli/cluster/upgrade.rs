@@ -1,0 +1,71 @@
+//! `weir cluster upgrade`: switches on the protocols that a cluster with older data does not use yet.
+
+use clap::Args;
+use serde::Serialize;
+
+use crate::cli::cluster_args::{ClusterArgs, block_on};
+use crate::cli::error::ToolError;
+use crate::cli::output::{Cell, OutputArgs, Page, Report};
+use client::admin::Feature;
+use node::metadata::features::{GROUP_VERSION, TRANSACTION_VERSION};
+
+/// Those that can be set back.
+const RAISED: [&str; 2] = [GROUP_VERSION, TRANSACTION_VERSION];
+
+#[derive(Debug, Args)]
+pub(super) struct UpgradeArgs {
+    /// Only say what would be raised
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+#[derive(Debug, Serialize)]
+struct Upgraded {
+    dry_run: bool,
+    features: Vec<Raised>,
+}
+
+#[derive(Debug, Serialize)]
+struct Raised {
+    name: String,
+    from: i16,
+    to: i16,
+}
+
+impl Report for Upgraded {
+    fn draw(&self, page: &mut Page) {
+        let done = if self.dry_run { "would be raised" } else { "is raised" };
+        for Raised { name, from, to } in &self.features {
+            page.line(Cell::plain(format!("{name} {done} from {from} to {to}")));
+        }
+        if self.features.is_empty() {
+            page.line(Cell::plain("there is nothing to raise"));
+        }
+    }
+}
+
+pub(super) fn run(args: &UpgradeArgs) -> Result<(), ToolError> {
+    block_on(async {
+        let cluster = args.cluster.connect().await?;
+        let info = cluster.describe().await?;
+        let level = |name: &str| info.features.iter().find(|it| it.name == name).map_or(0, |it| it.level);
+        let is_raised = |it: &&Feature| RAISED.contains(&it.name.as_str()) && level(&it.name) < it.level;
+        let raised: Vec<Feature> = info.supported.iter().filter(is_raised).cloned().collect();
+        if !(args.dry_run || raised.is_empty()) {
+            cluster.raise_features(&raised).await?;
+        }
+        let features = raised.into_iter().map(|it| Raised {
+            from: level(&it.name),
+            to: it.level,
+            name: it.name,
+        });
+        args.output.show(&Upgraded {
+            dry_run: args.dry_run,
+            features: features.collect(),
+        })
+    })
+}
