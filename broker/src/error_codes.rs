@@ -70,6 +70,8 @@ pub(crate) fn of_log(error: &LogError) -> ResponseError {
             SequenceError::OutOfOrderSequence { .. } => ResponseError::OutOfOrderSequenceNumber,
             SequenceError::InvalidProducerEpoch { .. } => ResponseError::InvalidProducerEpoch,
             SequenceError::TransactionState { .. } => ResponseError::InvalidTxnState,
+            // All producers send again after this one, and the coordinator is asked anew.
+            SequenceError::StaleGuard { .. } => ResponseError::NotEnoughReplicas,
             SequenceError::CoordinatorFenced { .. } => ResponseError::TransactionCoordinatorFenced,
             // Retriable: an idle producer may expire, and no data of this one is in the log.
             SequenceError::TooManyProducers { .. } | SequenceError::TooManyProducersOnNode { .. } => {

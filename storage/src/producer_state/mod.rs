@@ -86,6 +86,12 @@ pub enum SequenceError {
         /// How it does not fit.
         reason: &'static str,
     },
+    /// Its coordinator has vouched for it too long ago, and has to be asked again.
+    #[error("producer {producer_id}: its transaction may have ended since its coordinator was asked")]
+    StaleGuard {
+        /// The producer.
+        producer_id: i64,
+    },
     /// A marker of a coordinator that another has followed (TRANSACTION_COORDINATOR_FENCED, 52).
     #[error("producer {producer_id}: coordinator epoch {found} is older than {last}")]
     CoordinatorFenced {

@@ -1,6 +1,6 @@
 //! What a leader checks of transactions before it appends (KIP-98, KIP-890), and what a marker ends.
 //!
-//! Invariant: a transaction begins only on a word of its coordinator that is younger than the producer's last marker here.
+//! Invariant: a transaction begins only on a word of its coordinator that is younger than any marker here that could have ended it.
 
 #[cfg(test)]
 mod tests;
@@ -93,15 +93,19 @@ impl ProducerStates {
         if admitted == Admitted::Unchecked || self.is_open(producer_id, header.producer_epoch) {
             return Ok(());
         }
-        let refused = |reason| Err(SequenceError::TransactionState { producer_id, reason });
         let Admitted::Verified(guard) = admitted else {
-            return refused("the batch is part of no transaction that is open here");
+            let reason = "the batch is part of no transaction that is open here";
+            return Err(SequenceError::TransactionState { producer_id, reason });
         };
         let known = self.get(producer_id);
-        let markers_below = known.map_or(self.markers_below, |known| known.markers_below);
-        let is_stale = guard.leader_epoch != leader_epoch || guard.log_end < markers_below;
-        if is_stale && !is_planted(Bug::GuardOutlivesMarker) {
-            return refused("its transaction may have ended since its coordinator was asked");
+        let may_have_ended = match known {
+            // Its marker would have a later epoch, and the batch be refused for that. One of the same epoch has ended the one before.
+            Some(known) if guard.bumps_epochs && known.epoch == header.producer_epoch => false,
+            Some(known) => guard.log_end < known.markers_below,
+            None => guard.log_end < self.markers_below,
+        };
+        if (guard.leader_epoch != leader_epoch || may_have_ended) && !is_planted(Bug::GuardOutlivesMarker) {
+            return Err(SequenceError::StaleGuard { producer_id });
         }
         if guard.bumps_epochs && known.is_none() && header.base_sequence != 0 && !is_coordinators(header) {
             return Err(SequenceError::OutOfOrderSequence {

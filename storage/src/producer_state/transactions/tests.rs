@@ -71,6 +71,10 @@ fn is_misfit(result: Result<SequenceCheck, SequenceError>) -> bool {
     matches!(result, Err(SequenceError::TransactionState { .. }))
 }
 
+fn is_stale(result: Result<SequenceCheck, SequenceError>) -> bool {
+    matches!(result, Err(SequenceError::StaleGuard { .. }))
+}
+
 #[test]
 fn a_marker_is_kafkas_control_batch() {
     let batch = marker(2, 0x0102);
@@ -108,7 +112,7 @@ fn refuses_after_marker(between: impl Fn(&mut ProducerStates)) -> bool {
     let guard = leader.guard(0);
     leader.append(&marker(0, 0), Admitted::IfOpen).unwrap();
     between(&mut leader.states);
-    is_misfit(leader.append(&records(0, 0), Admitted::Verified(guard))) && leader.begin(0, 0).is_ok()
+    is_stale(leader.append(&records(0, 0), Admitted::Verified(guard))) && leader.begin(0, 0).is_ok()
 }
 
 #[test]
@@ -122,11 +126,27 @@ fn a_word_counts_for_nothing_after_a_marker_or_another_leader() {
     }));
     let (leader, batch) = (Leader::new(10), records(0, 0));
     let admitted = Admitted::Verified(leader.guard(0));
-    assert!(is_misfit(leader.states.admit(
+    assert!(is_stale(leader.states.admit(
         (&batch.header, &batch.bytes),
         admitted,
         LEADER + 1
     )));
+}
+
+/// A producer of version 2 is told its next epoch before the markers are written, and sends at once.
+#[test]
+fn the_marker_of_the_transaction_before_leaves_a_word_of_version_2_in_force() {
+    let mut leader = Leader::new(10);
+    leader.begin(0, 0).unwrap();
+    let next = Admitted::Verified(leader.guard(1).bumping_epochs());
+    leader.append(&marker(1, 0), Admitted::InLaterEpoch).unwrap();
+    leader.append(&records(1, 0), next).unwrap();
+    let next = Admitted::Verified(leader.guard(2).bumping_epochs());
+    for epoch in [2, 3] {
+        leader.append(&marker(epoch, 0), Admitted::InLaterEpoch).unwrap();
+    }
+    let late = leader.append(&records(2, 0), next);
+    assert!(matches!(late, Err(SequenceError::InvalidProducerEpoch { .. })));
 }
 
 #[cfg(feature = "planted-bugs")]
