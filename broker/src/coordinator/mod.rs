@@ -10,6 +10,7 @@
 //!   leave theirs to it.
 //! - No lock of a coordinator is held while something is appended, for the append may move the watermark and so come
 //!   back here.
+//! - A shard hears that an append was refused before its next effect is polled, so that it can take back what rests on that.
 //! - A coordinator answers requests only after all that its log has committed was loaded.
 //!
 //! Nothing here waits or runs by itself, but for [`Coordinators::run_timers`], which tokio's broker runs in a task; the

@@ -181,9 +181,10 @@ impl Shard {
                 self.runtime.respond(token, Response::OffsetCommit(response));
             }
             Waiter::OffsetFetch { token, request } => {
-                let response = match result {
-                    Ok(()) => self.fetch_offsets(&request, true),
-                    Err(error) => offset_fetch::error_answer(&request, fetch_error(error)),
+                let response = match result.map_err(fetch_error) {
+                    Err(error) if error.is_retriable() => offset_fetch::error_answer(&request, error),
+                    // Why another's commit was refused is nothing to who asks.
+                    _ => self.fetch_offsets(&request, true),
                 };
                 self.runtime.respond(token, Response::OffsetFetch(response));
             }

@@ -3,7 +3,7 @@
 //! Deviations from Kafka, which its clients cannot tell from a retry of their own:
 //! - InitProducerId aborts what is open and is answered afterwards, not with CONCURRENT_TRANSACTIONS.
 //! - One that names an epoch which is over is fenced at once, and leaves its successor's transaction alone.
-//! - The coordinator's own aborts are those of version 2 at any `transaction.version`: a producer can go on after a time-out.
+//! - The coordinator's own aborts are those of version 2 at any `transaction.version`: after a time-out a producer may ask for its next epoch.
 
 use kafka_protocol::ResponseError;
 

@@ -12,6 +12,9 @@ const ENTRY_BYTES: usize = 400;
 /// The same for a partition beside its topic's name.
 const PARTITION_BYTES: usize = 48;
 
+/// Until markers were ordered so often in vain, requests wait for them.
+const PATIENT_TRIES: u32 = 3;
+
 /// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Entry {
@@ -21,8 +24,9 @@ pub(super) struct Entry {
     pub(super) waiting: VecDeque<Waiting>,
     /// When the coordinator acts by itself: aborts what is open, orders markers, or forgets the id. On the monotonic clock.
     pub(super) due_ms: u64,
-    /// While it is prepared: the partitions that may lack their marker, and how often they were ordered in vain.
+    /// While it is prepared: the partitions that may lack their marker.
     pub(super) unmarked: Partitions,
+    /// How often the coordinator has acted in vain in this state.
     pub(super) tries: u32,
     /// A producer id that was ordered for it.
     pub(super) new_id: Option<i64>,
@@ -79,18 +83,24 @@ impl Entry {
     /// `left` says how long a state lasts yet, of: since when on the wall clock, how long in all, and how long after a load.
     fn begin_state(&mut self, config: &TransactionConfig, now: Now, left: impl FnOnce(i64, u64, u64) -> u64) {
         let Some(stored) = &self.stored else { return };
+        self.tries = 0;
         let left_ms = match stored.status {
             Status::Ongoing => {
                 let timeout_ms = u64::try_from(stored.timeout_ms).unwrap_or(0);
                 left(stored.started_ms, timeout_ms, config.grace_ms)
             }
             Status::PrepareCommit | Status::PrepareAbort => {
-                (self.unmarked, self.tries) = (stored.partitions.clone(), 0);
+                self.unmarked = stored.partitions.clone();
                 0
             }
             _ => left(stored.updated_ms, config.id_expiration_ms, config.grace_ms),
         };
         self.due_ms = now.monotonic_ms.saturating_add(left_ms);
+    }
+
+    /// Whether its markers will take a while: who would wait for them holds a connection between brokers meanwhile.
+    pub(super) fn is_stuck(&self) -> bool {
+        self.tries >= PATIENT_TRIES
     }
 
     /// When it is to be looked at next.

@@ -105,7 +105,9 @@ impl Shard {
             self.entries.insert(id.into(), Entry::default());
         }
         self.change(id, now, |entry, runtime| match entry.waiting.len() {
-            MAX_WAITING.. => runtime.refuse(token, ResponseError::ConcurrentTransactions),
+            waiting if waiting >= MAX_WAITING || entry.is_stuck() => {
+                runtime.refuse(token, ResponseError::ConcurrentTransactions)
+            }
             _ => entry.waiting.push_back(Waiting {
                 token,
                 ask,
@@ -222,7 +224,9 @@ impl Runtime {
                 return is_due;
             }
             (Some(stored), _) if stored.status == Status::Ongoing && is_due => {
-                tracing::info!(transactional_id = &**id, "a transaction has timed out");
+                if std::mem::replace(&mut entry.tries, 1) == 0 {
+                    tracing::info!(transactional_id = &**id, "a transaction has timed out");
+                }
                 let step = decide::abort(stored, given);
                 self.take_step(id, entry, step);
             }

@@ -58,6 +58,8 @@ fn a_marker_is_ordered_until_it_is_written_and_who_waits_is_told_to_ask_again() 
         rig.pass(320);
     }
     assert_eq!(rig.markers, [(producer, false, 0)]);
+    let later = rig.ask(add(producer, &[2], false));
+    assert_eq!(rig.reply(later), Some(Err(ConcurrentTransactions)));
     assert_eq!(
         (rig.status(), rig.reply(next)),
         (Status::PrepareAbort, Some(Err(ConcurrentTransactions)))

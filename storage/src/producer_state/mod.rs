@@ -28,6 +28,9 @@ use room::Share;
 /// Batches of each producer that are kept to recognise repeats; a Java client has at most this many in flight.
 pub const BATCHES_KEPT: usize = 5;
 
+/// So long a producer is remembered at least after the end of its transaction. Its coordinator refuses what it sends late.
+const ENDED_KEPT_MS: i64 = 60_000;
+
 /// Sequences go round: one that lies further back than this cannot be told from one that lies ahead.
 const MOST_FORGOTTEN: i32 = 1 << 30;
 
@@ -242,6 +245,8 @@ pub struct ProducerStates {
     share: Share,
     /// No producer's last timestamp is below this: spares `expire` the walk where nothing can have expired.
     oldest_timestamp: i64,
+    /// The same of those whose transaction has ended.
+    oldest_ended: i64,
     /// What an entry's field of this name says, of all producers that have no entry.
     markers_below: i64,
 }
@@ -254,6 +259,8 @@ impl ProducerStates {
             max_producers,
             share: Share::of(ProducerRoom::default()),
             oldest_timestamp: i64::MAX,
+            // Not known before the first walk.
+            oldest_ended: i64::MIN,
             markers_below: 0,
         }
     }
@@ -374,6 +381,13 @@ impl ProducerStates {
             return;
         }
         if !self.producers.contains_key(&header.producer_id) {
+            // No marker is refused, so it takes no room that is not there: it has ended nothing.
+            if header.attributes.is_control()
+                && (self.producers.len() >= self.max_producers || self.share.room().is_full())
+            {
+                self.markers_below = header.next_offset();
+                return;
+            }
             self.share.set(self.producers.len() + 1);
         }
         let entry = self
@@ -393,6 +407,7 @@ impl ProducerStates {
         if header.attributes.is_control() {
             entry.transaction_first_offset = None;
             entry.markers_below = header.next_offset();
+            self.oldest_ended = self.oldest_ended.min(append_timestamp);
             return;
         }
         if header.attributes.is_transactional() {
@@ -437,25 +452,36 @@ impl ProducerStates {
     }
 
     /// Forgets the producers without open transaction whose last batch was appended `expiration_ms` or longer before
-    /// `now_ms` (`producer.id.expiration.ms`), and answers how many. Walks only when one can have expired.
+    /// `now_ms` (`producer.id.expiration.ms`), and answers how many. Where room is short, those whose transaction has ended go
+    /// after [`ENDED_KEPT_MS`]: some programs take a new id for each transaction. Walks only when one can have expired.
     pub fn expire(&mut self, now_ms: i64, expiration_ms: i64) -> usize {
-        if (0..expiration_ms).contains(&now_ms.saturating_sub(self.oldest_timestamp)) {
+        let is_crowded = |count: usize, most: usize| count >= most - most / 4;
+        let room = self.share.room();
+        let is_short = is_crowded(self.producers.len(), self.max_producers) || is_crowded(room.used(), room.max());
+        let is_young = |since: i64, kept_ms: i64| (0..kept_ms).contains(&now_ms.saturating_sub(since));
+        let may_have_ended = self.oldest_ended != i64::MAX && !is_young(self.oldest_ended, ENDED_KEPT_MS);
+        if is_young(self.oldest_timestamp, expiration_ms) && !(is_short && may_have_ended) {
             return 0;
         }
         let before = self.producers.len();
-        let mut oldest = i64::MAX;
+        let (mut oldest, mut oldest_ended) = (i64::MAX, i64::MAX);
         self.producers.retain(|_, entry| {
             // The clock was set back since: it counts from now on, and not once the clock has caught up.
             entry.last_timestamp = entry.last_timestamp.min(now_ms);
-            let expired = entry.transaction_first_offset.is_none()
-                && now_ms.saturating_sub(entry.last_timestamp) >= expiration_ms;
+            let is_idle = entry.transaction_first_offset.is_none();
+            let has_ended = is_idle && entry.coordinator_epoch >= 0;
+            let makes_room = is_short && has_ended && !is_young(entry.last_timestamp, ENDED_KEPT_MS);
+            let expired = makes_room || (is_idle && !is_young(entry.last_timestamp, expiration_ms));
+            if has_ended && !expired {
+                oldest_ended = oldest_ended.min(entry.last_timestamp);
+            }
             match expired {
                 true => self.markers_below = self.markers_below.max(entry.markers_below),
                 false => oldest = oldest.min(entry.last_timestamp),
             }
             !expired
         });
-        self.oldest_timestamp = oldest;
+        (self.oldest_timestamp, self.oldest_ended) = (oldest, oldest_ended);
         self.share.set(self.producers.len());
         before - self.producers.len()
     }

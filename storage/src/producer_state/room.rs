@@ -1,7 +1,7 @@
 //! How many producers the logs of a node remember together.
 //!
 //! Invariant: every producer of every [`ProducerStates`](super::ProducerStates) in the room counts, from when it is noted
-//! until it is forgotten. What is in a log is always noted, room or not: only new producers are refused.
+//! until it is forgotten. Records in a log are always noted, room or not: only new producers are refused.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -169,6 +169,30 @@ async fn batches_that_wait_for_the_coordinator_keep_their_order() {
 }
 
 #[tokio::test]
+async fn the_next_transaction_may_overtake_the_markers_of_the_last() {
+    let scene = Scene::new(&[], &[]).await;
+    let first = scene.init(ID).await.unwrap();
+    scene.produce(12, first, 0).await;
+    let scene = scene.after_power_cut().await;
+    let second = scene.end(first, true).await;
+    let markers = async {
+        tokio::task::yield_now().await;
+        scene.let_markers_go();
+    };
+    // On a machine that is too busy for the markers, a producer is told to send again.
+    let produced = async {
+        loop {
+            match scene.produce(12, second, 0).await {
+                (code, _) if code == ResponseError::NotEnoughReplicas.code() => {}
+                answer => return answer,
+            }
+        }
+    };
+    assert_eq!(tokio::join!(produced, markers).0, (0, 2));
+    assert_eq!(scene.visible(), (2, 3));
+}
+
+#[tokio::test]
 async fn a_partition_that_was_not_added_is_refused_unless_nothing_is_verified() {
     let scene = Scene::new(&[], &[]).await;
     let producer = scene.init(ID).await.unwrap();

@@ -10,3 +10,4 @@ mod static_members;
 mod sync;
 
 use super::*;
+mod transactions;

@@ -201,3 +201,26 @@ fn a_coordinators_batches_have_no_sequence() {
     let again = ProducerStates::decode_snapshot(&leader.states.encode_snapshot(), 10).unwrap();
     assert_eq!(again.open_since(ID), Some(0));
 }
+
+#[test]
+fn a_producer_whose_transaction_has_ended_makes_room_where_that_is_short() {
+    const DAY_MS: i64 = 86_400_000;
+    for (most, forgotten) in [(1, 1), (10, 0)] {
+        let mut leader = Leader::new(most);
+        leader.begin(0, 0).unwrap();
+        assert_eq!(leader.states.expire(60_000, DAY_MS), 0, "it is open");
+        leader.append(&marker(0, 0), Admitted::IfOpen).unwrap();
+        assert_eq!(leader.states.expire(59_999, DAY_MS), 0);
+        assert_eq!(leader.states.expire(60_000, DAY_MS), forgotten);
+    }
+}
+
+#[test]
+fn a_marker_takes_no_room_that_is_not_there_and_voids_a_word_all_the_same() {
+    let mut leader = Leader::new(0);
+    let word = Admitted::Verified(leader.guard(0));
+    leader.append(&marker(0, 0), Admitted::IfOpen).unwrap();
+    assert!(leader.states.is_empty());
+    leader.states.set_max(1);
+    assert!(is_stale(leader.append(&records(0, 0), word)));
+}
