@@ -1,11 +1,12 @@
 """Builds Weir and the load generator, and fetches what else a run needs."""
 
+import os
 import shutil
 import subprocess
 from pathlib import Path
 
 from . import paths
-from harness import install, java
+from harness import go, install, java
 from harness.process import Failure, run
 
 
@@ -22,6 +23,8 @@ def prepare(must_build: bool, servers: set[str], kinds: set[str]) -> None:
         install.libs()
     if "rdkafka" in kinds:
         rdkafka()
+    if kinds & {"copy", "commit_latency", "large_group"}:
+        go_load()
 
 
 def _build(packages: list[str]) -> None:
@@ -29,6 +32,15 @@ def _build(packages: list[str]) -> None:
     build = ["cargo", "build", "--locked", "--release", *packages]
     if subprocess.run(build, cwd=paths.PROJECT, stdin=subprocess.DEVNULL).returncode != 0:
         raise Failure(f"this failed: {' '.join(build)}")
+
+
+def go_load() -> None:
+    """It is built in the module of the compat tests' Go clients, whose versions it shares."""
+    if not shutil.which("go"):
+        raise Failure("go is not installed; the loads of transactions and groups need it")
+    sources = sorted(map(str, (paths.BENCH / "go").glob("*.go")))
+    run(["go", "build", "-trimpath", "-o", str(paths.GO_LOAD), *sources], paths.LOGS / "go.log", "building the loads in Go",
+        cwd=go.SOURCES, env=os.environ | {"CGO_ENABLED": "0"})
 
 
 def rdkafka() -> None:

@@ -1,9 +1,11 @@
 """Commands of `weir-bench`: each prints one line of JSON, or a sentence about what went wrong."""
 
 import json
+import os
 import select
 import subprocess
 import time
+from pathlib import Path
 
 from . import paths
 from .cluster import is_running, members, pids
@@ -16,10 +18,11 @@ PATIENCE_SECONDS = 300
 class Load:
     """A command that runs beside others; `with` ends it whatever happens."""
 
-    def __init__(self, *arguments: object):
-        self.name = f"weir-bench {arguments[0]}"
+    def __init__(self, *arguments: object, program: Path | None = None):
+        program = program or paths.LOAD
+        self.name = f"{program.name} {arguments[0]}"
         self._log = paths.LOGS / "weir-bench.log"
-        self._process = start([str(paths.LOAD), *map(str, arguments)], self._log, stdout=subprocess.PIPE,
+        self._process = start([str(program), *map(str, arguments)], self._log, stdout=subprocess.PIPE,
                               stderr=subprocess.PIPE, text=True)
 
     def __enter__(self):
@@ -36,10 +39,20 @@ class Load:
 
     def line(self, seconds: float) -> dict:
         """Waits for a line that it prints while it goes on."""
-        if not select.select([self._process.stdout], [], [], seconds)[0]:
-            raise Failure(f"{self.name} said nothing for {seconds:.0f} s")
-        line = self._process.stdout.readline()
-        return json.loads(line) if line else self.answer(seconds)
+        line = b""
+        # Byte by byte: select knows nothing of a next line that a buffer has.
+        while not line.endswith(b"\n"):
+            if not select.select([self._process.stdout], [], [], seconds)[0]:
+                raise Failure(f"{self.name} said nothing for {seconds:.0f} s")
+            if not (byte := os.read(self._process.stdout.fileno(), 1)):
+                return self.answer(seconds)
+            line += byte
+        return json.loads(line)
+
+    def wait(self) -> None:
+        """Waits for the end of one that has said everything."""
+        if self._process.wait() != 0:
+            self.answer()
 
     def ended(self) -> bool:
         return self._process.poll() is not None

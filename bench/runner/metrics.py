@@ -15,6 +15,7 @@ METRICS = {
     "mb_per_s": Metric("MB/s", 0, True),
     "requests_per_s": Metric("requests/s", 0, True),
     "records_per_s": Metric("records/s", 0, True),
+    "transactions_per_s": Metric("transactions/s", 0, True),
     "p50_ms": Metric("p50 ms", 3),
     "p99_ms": Metric("p99 ms", 3),
     "p999_ms": Metric("p99.9 ms", 3),
@@ -43,12 +44,17 @@ METRICS = {
     "least_held_percent": Metric("least held %", 0, True),
     "copied_mb_per_s": Metric("copied MB/s", 0, True),
     "kills": Metric("kills", 0),
+    "cpu_us_per_transaction": Metric("CPU µs/transaction", 1),
+    "join_ms": Metric("all join ms", 0),
+    "join_cpu_ms": Metric("all join CPU ms", 0),
+    "leave_ms": Metric("one leaves ms", 0),
+    "leave_cpu_ms": Metric("one leaves CPU ms", 0),
 }
 
 
 def of(load: dict) -> dict[str, float]:
     """The metrics of one measurement; those that it does not have are missing."""
-    found = _rates(load) | _latencies(load) | _resources(load) | _special(load) | _replicated(load)
+    found = _rates(load) | _latencies(load) | _resources(load) | _special(load) | _replicated(load) | _coordinators(load)
     return {name: value for name, value in found.items() if value is not None}
 
 
@@ -111,6 +117,19 @@ def _replicated(load: dict) -> dict:
         found["kills"] = len(outages)
         for name, percent in (("p50_ms", 50), ("p99_ms", 99), ("max_ms", 100)):
             found[name] = outages[math.ceil(len(outages) * percent / 100) - 1]
+    return found
+
+
+def _coordinators(load: dict) -> dict:
+    def cpu(stretch: dict) -> float:
+        return stretch["broker"]["user"] + stretch["broker"]["system"]
+
+    found = {}
+    if count := load.get("transactions"):
+        found |= {"transactions_per_s": count / load["seconds"], "cpu_us_per_transaction": cpu(load) / count * 1e6}
+    for name in ("join", "leave"):
+        if name in load:
+            found |= {f"{name}_ms": 1000 * load[name]["seconds"], f"{name}_cpu_ms": 1000 * cpu(load[name])}
     return found
 
 

@@ -20,6 +20,8 @@ CLUSTER_REPORT = BENCH / "CLUSTER.md"
 CHARTS = BENCH / "charts"
 PROFILE = BENCH / "PROFILE.md"
 LOAD = PROJECT / "target" / "release" / "weir-bench"
+# The loads of transactions and groups.
+GO_LOAD = TARGET / "go-load"
 RDKAFKA = TARGET / "librdkafka"
 
 # Starting brokers and installing Kafka's jars is the compat tests' business.

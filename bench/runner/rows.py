@@ -130,6 +130,18 @@ def _full_rate_on_disk(_: str) -> tuple[Target, ...]:
             at_least("records_per_s", 0.9, KAFKA, unless=at_the_limit))
 
 
+def _transactions(servers: tuple[str, ...], probes: tuple[str, ...] = ()) -> tuple[Row, ...]:
+    """Copy loops, and from begin to commit as a consumer sees it; a tail needs more samples than a mean."""
+    common = {"rate": "transactions_per_s", "cpu": "cpu_us_per_transaction", "probes": probes}
+    return (*(Row(f"copy-{loops}", "copy", servers, partitions=loops, targets=(at_least("transactions_per_s", 2, KAFKA),),
+                  extra_seconds=4, **common) for loops in (1, 8)),
+            Row("begin-to-commit", "commit_latency", servers, times=4,
+                targets=(at_most("p50_ms", 1 / 2, KAFKA), at_most("p99_ms", 1 / 2, KAFKA)), **common))
+
+
+GROUP_TARGETS = tuple(at_most(f"{what}_{metric}", factor, KAFKA) for what in ("join", "leave")
+                      for metric, factor in (("ms", 1 / 2), ("cpu_ms", 1 / 3)))
+
 END_TO_END = {"record_bytes": 1000, "rate": 1000, "acks": "all"}
 
 GROUPS = (
@@ -157,6 +169,7 @@ GROUPS = (
     Group("connections", "More and more connections, one request of one record of 1 KB in flight on each", "tmpfs",
           _growth_connections()),
     Group("partitions", "More and more partitions, batches of 16 KB", "tmpfs", _growth_partitions()),
+    Group("transactions", "Transactions, in memory", "tmpfs", _transactions(BROKERS)),
 
     Group("start", "From exec to the first answers to acks=all on 100 random partitions", "disk", _start(),
           ("ready_ms", "first_ms", "memory_mb")),
@@ -164,6 +177,10 @@ GROUPS = (
     Group("recovery", "Ready after SIGKILL under load", "disk", (
         Row("10gb", "recovery", BROKERS, {"bytes": 10 * 10**9}, max_rounds=2, extra_seconds=90, times=0,
             targets=(at_most("ready_ms", plus=500),)),), ("ready_ms", "log_gb")),
+    Group("consumer-group", "A group of KIP-848: 1,000 members over 10,000 partitions", "disk", (
+        Row("1000", "large_group", BROKERS, {"members": 1000}, 10_000, GROUP_TARGETS, max_rounds=2, extra_seconds=80, times=0),),
+          tuple(target.metric for target in GROUP_TARGETS)),
+    Group("disk-transactions", "Transactions, on the disk", "disk", _transactions(NO_FLOOR, ("fsync",))),
     Group("disk-produce", "Produce, native load, on the disk, acks=all", "disk", (
         # As many in flight as Kafka's producers have at most, so that a sync has something beside it.
         Row("1m", "produce", ALL, SHAPES["1m"] | {"in_flight": 5, "acks": "all"}, 4,

@@ -42,7 +42,8 @@ def line(row: Row, result: Result) -> str:
         return f"{start} failed: {result.error.splitlines()[0]}"
     found = metrics.of(result.load)
     names = [row.rate, "p50_ms", "p99_ms", row.cpu, "client_cores", "ready_ms", "memory_mb", "kb_per_connection",
-             "idle_cpu_percent", "p99_over_alone", "p99_over_harmless", "cleaned_mb_per_core_s", "copied_mb_per_s"]
+             "idle_cpu_percent", "p99_over_alone", "p99_over_harmless", "cleaned_mb_per_core_s", "copied_mb_per_s",
+             "join_ms", "leave_ms"]
     shown = [f"{metrics.show(name, found[name])} {METRICS[name].title}" for name in names if name in found]
     if found.get("errors"):
         shown.append(f"{found['errors']:.0f} ERRORS")
@@ -68,4 +69,4 @@ def _cell(summary: Summary, id_: str, server: str, row: Row, column: str) -> str
 
 def _unit(name: str) -> str:
     return {"mb_per_s": "MB/s", "requests_per_s": "req/s", "records_per_s": "rec/s", "cpu_us": "µs/req",
-            "cpu_s_per_gb": "s/GB"}[name]
+            "cpu_s_per_gb": "s/GB", "transactions_per_s": "txn/s", "cpu_us_per_transaction": "µs/txn"}[name]

@@ -3,7 +3,7 @@
 the JSON of `weir-bench`'s loads where it is a load, else other figures under names that `metrics.py` knows.
 """
 
-from . import cold, compaction, native, noise, rdkafka, recovery, replicated, start, tools
+from . import cold, compaction, coordinators, native, noise, rdkafka, recovery, replicated, start, tools
 
 KINDS = {
     "produce": native.produce,
@@ -19,6 +19,9 @@ KINDS = {
     "cold": cold.cold,
     "compaction": compaction.compaction,
     "noise": noise.noise,
+    "copy": coordinators.copy,
+    "commit_latency": coordinators.commit_latency,
+    "large_group": coordinators.large_group,
     "replicated_produce": replicated.produce,
     "tenth": replicated.tenth,
     "catch_up": replicated.catch_up,
@@ -27,4 +30,4 @@ KINDS = {
 }
 
 # These start servers of their own; none of the arena's is needed.
-OWN_SERVERS = {"start", "memory", "recovery"}
+OWN_SERVERS = {"start", "memory", "recovery", "large_group"}
