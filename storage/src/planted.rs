@@ -46,6 +46,34 @@ pub enum Bug {
     AbortedRecordMapped,
     /// The cleaner drops a marker whose transaction still has records.
     MarkerDroppedEarly,
+    /// An EndTxn of version 2 that comes late ends its producer's next transaction (KAFKA-17754).
+    LateEndHitsNext,
+    /// A commit that comes after the coordinator's abort is answered like a repeat.
+    AbortTakenForRepeat,
+    /// A coordinator takes a transaction that it loads as decided for one that has its markers.
+    MarkersNotResumed,
+    /// A marker that was ordered counts as written.
+    FailedMarkerCounts,
+    /// The markers of a producer id's last transaction name the id that follows it.
+    MarkersNameNextId,
+    /// A producer's successor gets the same epoch.
+    SuccessorSharesEpoch,
+    /// A producer's successor begins while its transaction is open.
+    SuccessorLeavesOpen,
+    /// Partitions that are added take the place of those that the transaction had.
+    AddForgetsPartitions,
+    /// A coordinator vouches for partitions that are not in the transaction.
+    UnlistedVouchedFor,
+    /// A transaction that times out leaves its producer the epoch.
+    TimeOutKeepsEpoch,
+    /// An open transaction that is loaded never times out.
+    LoadedNeverTimesOut,
+    /// The offsets of an aborted transaction count.
+    AbortedOffsetsCount,
+    /// A checkpoint lacks the offsets that are pending.
+    PendingNotInCheckpoint,
+    /// Who asks for stable offsets is answered though some are pending.
+    PendingTakenForStable,
     /// A partition that the disk refuses to open counts as damaged.
     RefusalTakenForDamage,
     /// Who waits for a batch is told once the watermark has passed its offset, whoever's batch stands there.

@@ -1,25 +1,36 @@
-//! Several nodes, from many seeds: `WEIR_CLUSTER_SEEDS`, `WEIR_CLUSTER_SEED` (see `weir_tests::seeds`).
+//! Several nodes, from many seeds: `WEIR_CLUSTER_SEEDS`, `WEIR_CLUSTER_SEED` (see `weir_tests::seeds`). The runs with transactions
+//! have `WEIR_TRANSACTIONS_…`, and those with a plot `WEIR_PLOTS_…`.
 
-use weir_tests::cluster::{Options, run};
+use weir_tests::cluster::{FIRST_WITH_PLOT, FIRST_WITH_TRANSACTIONS, Options, run, run_from};
 use weir_tests::seeds::keep_invariants;
 
 /// Seeds when nobody says how many.
 const SEEDS: u64 = 500;
+const SEEDS_WITH_TRANSACTIONS: u64 = 60;
+const SEEDS_WITH_PLOT: u64 = 15;
 
 #[test]
 fn every_seed_keeps_the_invariants() {
-    keep_invariants("WEIR_CLUSTER", SEEDS, |seed, is_verbose| {
-        let options = Options {
-            is_verbose,
-            ..Options::of(seed)
-        };
-        run(seed, options)
-    });
+    keep_invariants("WEIR_CLUSTER", SEEDS, run_from(0));
+}
+
+#[test]
+fn every_seed_with_transactions_keeps_the_invariants() {
+    keep_invariants(
+        "WEIR_TRANSACTIONS",
+        SEEDS_WITH_TRANSACTIONS,
+        run_from(FIRST_WITH_TRANSACTIONS),
+    );
+}
+
+#[test]
+fn every_plot_keeps_the_invariants() {
+    keep_invariants("WEIR_PLOTS", SEEDS_WITH_PLOT, run_from(FIRST_WITH_PLOT));
 }
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
-    for seed in [3, 4] {
+    for seed in [3, 4, FIRST_WITH_TRANSACTIONS + 1] {
         let traces = [(); 2].map(|()| run(seed, Options::of(seed)).expect("a sound run").trace);
         assert_eq!(traces[0], traces[1], "seed {seed}");
     }

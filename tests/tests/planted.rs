@@ -1,12 +1,13 @@
 //! Each bug that is planted here is caught by one of the seeds that stand beside it, in the simulation of a node or in that of a cluster.
 //! Those of a group's promises have tests of their own, in `consensus/src/replica/tests/cluster`.
-//! `WEIR_SIM_SEED` and `WEIR_CLUSTER_SEED` show what happens in one.
+//! `WEIR_SIM_SEED`, `WEIR_CLUSTER_SEED`, `WEIR_TRANSACTIONS_SEED` and `WEIR_PLOTS_SEED` show what happens in one.
 
 use std::ops::Range;
 
 use storage::planted::Bug;
+use weir_tests::cluster::{FIRST_WITH_PLOT, FIRST_WITH_TRANSACTIONS, Plot, run_from};
 use weir_tests::seeds::catch;
-use weir_tests::{cluster, simulation};
+use weir_tests::simulation;
 
 fn in_a_node(bug: Bug, seeds: Range<u64>) {
     catch(bug, seeds, "WEIR_SIM", |seed, is_verbose| {
@@ -21,18 +22,19 @@ fn in_a_node(bug: Bug, seeds: Range<u64>) {
 /// Any change of the nodes changes what a seed does. Where this one does not catch the bug any more another is looked for, and printed:
 /// put it in its place.
 fn in_a_cluster(bug: Bug, seed: u64) {
-    catch(
-        bug,
-        [seed].into_iter().chain(0..10_000),
-        "WEIR_CLUSTER",
-        |seed, is_verbose| {
-            let options = cluster::Options {
-                is_verbose,
-                ..cluster::Options::of(seed)
-            };
-            cluster::run(seed, options)
-        },
-    );
+    catch(bug, [seed].into_iter().chain(0..1_000), "WEIR_CLUSTER", run_from(0));
+}
+
+/// The same, of the runs with transactions.
+fn with_transactions(bug: Bug, seed: u64) {
+    let seeds = [seed].into_iter().chain(0..500);
+    catch(bug, seeds, "WEIR_TRANSACTIONS", run_from(FIRST_WITH_TRANSACTIONS));
+}
+
+/// For those that chance would need hundreds of seeds for.
+fn in_a_plot(bug: Bug, plot: Plot) {
+    let seeds = (plot as u64..).step_by(Plot::ALL.len()).take(20);
+    catch(bug, seeds, "WEIR_PLOTS", run_from(FIRST_WITH_PLOT));
 }
 
 macro_rules! caught {
@@ -68,25 +70,50 @@ caught! {
     ack_before_sync_in_a_cluster: AckBeforeSync in 0,
     offset_commit_answered_early_in_a_cluster: OffsetCommitAnsweredEarly in 0,
     deletion_kept_to_itself: DeletionKeptToItself in 0,
-    deeds_not_noted: DeedsNotNoted in 2,
+    deeds_not_noted: DeedsNotNoted in 3,
     leader_outside_its_members: LeaderOutsideItsMembers in 1,
     target_drops_members: TargetDropsMembers in 1,
-    move_by_old_metadata: MoveByOldMetadata in 9471,
     install_before_sync: InstallBeforeSync in 3,
     decided_on_lost_records: DecidedOnLostRecords in 3,
     loss_forgotten: LossForgotten in 42,
-    leader_not_told_of_loss: LeaderNotToldOfLoss in 27,
+    leader_not_told_of_loss: LeaderNotToldOfLoss in 21,
     successor_keeps_log: SuccessorKeepsLog in 11,
     dedupe_lost_at_failover: DedupeLostAtFailover in 0,
-    deposed_coordinator_answers: DeposedCoordinatorAnswers in 100,
-    vote_before_sync: VoteBeforeSync in 166,
     install_drops_vote: InstallDropsVote in 0,
     no_commit_beside_entries: NoCommitBesideEntries in 8,
     commit_taken_back: CommitTakenBack in 27,
     member_id_reused: MemberIdReused in 2,
     waiter_by_offset: WaiterByOffset in 28,
-    id_block_by_offset: IdBlockByOffset in 476,
     partial_install: PartialInstall in 3,
     empty_disk_votes: EmptyDiskVotes in 4,
-    settled_without_confirmation: SettledWithoutConfirmation in 301,
+}
+
+caught! {
+    with_transactions:
+    late_end_hits_next: LateEndHitsNext in 1,
+    abort_taken_for_repeat: AbortTakenForRepeat in 1,
+    markers_not_resumed: MarkersNotResumed in 1,
+    failed_marker_counts: FailedMarkerCounts in 2,
+    markers_name_next_id: MarkersNameNextId in 0,
+    successor_shares_epoch: SuccessorSharesEpoch in 0,
+    successor_leaves_open: SuccessorLeavesOpen in 1,
+    add_forgets_partitions: AddForgetsPartitions in 0,
+    unlisted_vouched_for: UnlistedVouchedFor in 10,
+    time_out_keeps_epoch: TimeOutKeepsEpoch in 0,
+    loaded_never_times_out: LoadedNeverTimesOut in 0,
+    aborted_offsets_count: AbortedOffsetsCount in 0,
+    pending_not_in_checkpoint: PendingNotInCheckpoint in 9,
+    pending_taken_for_stable: PendingTakenForStable in 2,
+    guard_outlives_marker: GuardOutlivesMarker in 0,
+    aborted_record_mapped: AbortedRecordMapped in 1,
+    marker_dropped_early: MarkerDroppedEarly in 11,
+}
+
+caught! {
+    in_a_plot:
+    move_by_old_metadata: MoveByOldMetadata in Plot::CancelledMove,
+    settled_without_confirmation: SettledWithoutConfirmation in Plot::UnheardMove,
+    id_block_by_offset: IdBlockByOffset in Plot::LonelyController,
+    deposed_coordinator_answers: DeposedCoordinatorAnswers in Plot::SleepingCoordinator,
+    vote_before_sync: VoteBeforeSync in Plot::VoteInTheDark,
 }

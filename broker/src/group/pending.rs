@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
+use storage::planted::{Bug, is_planted};
 use storage::record_batch::Marker;
 
 use super::appends::{Change, InTransaction, Waiter};
@@ -32,6 +33,7 @@ impl PendingOffsets {
     /// Whether a transaction may yet change this partition's offset.
     pub(crate) fn has(&self, topic: &str, partition: i32) -> bool {
         self.0.values().any(|offsets| offsets.get(topic, partition).is_some())
+            && !is_planted(Bug::PendingTakenForStable)
     }
 
     /// The partitions of which that is so.
@@ -48,7 +50,7 @@ impl PendingOffsets {
     }
 
     pub(super) fn put_into(&self, group_id: &str, checkpoint: &mut checkpoint::Writer) {
-        for (producer_id, offsets) in &self.0 {
+        for (producer_id, offsets) in self.0.iter().filter(|_| !is_planted(Bug::PendingNotInCheckpoint)) {
             for (topic, partition, offset) in offsets.iter() {
                 let key = records::offset_key(group_id, topic, partition);
                 let key = [&PENDING_KEY[..], &producer_id.to_be_bytes(), &key].concat();
@@ -113,7 +115,9 @@ impl Shard {
                 continue;
             };
             let ended = group.pending.0.remove(&marker.producer_id);
-            let committed = ended.filter(|_| marker.commits).unwrap_or_default();
+            let committed = ended
+                .filter(|_| marker.commits || is_planted(Bug::AbortedOffsetsCount))
+                .unwrap_or_default();
             for (topic, partition, offset) in committed.iter() {
                 let before = group.offsets.get(topic, partition);
                 if before.is_none_or(|before| before.record_offset < offset.record_offset) {

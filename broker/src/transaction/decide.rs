@@ -6,6 +6,7 @@
 //! - The coordinator's own aborts are those of version 2 at any `transaction.version`: after a time-out a producer may ask for its next epoch.
 
 use kafka_protocol::ResponseError;
+use storage::planted::{Bug, is_planted};
 
 use super::state::{Partitions, Producer, Status, Transaction};
 
@@ -105,12 +106,15 @@ pub(super) fn decide(known: Option<&Transaction>, ask: &Ask, given: Given) -> St
                 bumps_epoch,
             },
         ) => check(stored, *producer).map_or_else(refuse, |()| add(stored, partitions, *bumps_epoch, given)),
-        (Some(stored), Ask::Verify { producer, partitions }) => {
-            Step::Answer(check(stored, *producer).map(|()| Granted {
+        (Some(stored), Ask::Verify { producer, partitions }) => Step::Answer(check(stored, *producer).map(|()| {
+            Granted {
                 producer: *producer,
-                unlisted: partitions.difference(&stored.partitions).cloned().collect(),
-            }))
-        }
+                unlisted: (partitions.difference(&stored.partitions))
+                    .filter(|_| !is_planted(Bug::UnlistedVouchedFor))
+                    .cloned()
+                    .collect(),
+            }
+        })),
         (
             Some(stored),
             &Ask::End {
@@ -127,6 +131,9 @@ pub(super) fn decide(known: Option<&Transaction>, ask: &Ask, given: Given) -> St
 
 /// The coordinator's own end of an open transaction: its producer is fenced.
 pub(super) fn abort(open: &Transaction, given: Given) -> Step {
+    if is_planted(Bug::TimeOutKeepsEpoch) {
+        return Step::AbortFirst(prepare(open, false, given));
+    }
     prepare_with_epoch(open, false, given).map_or(Step::NeedsId, Step::AbortFirst)
 }
 
@@ -149,7 +156,8 @@ fn init(stored: &Transaction, known: Option<Producer>, timeout_ms: i32, given: G
         // It has missed an answer.
         Some(known) if Some(known) == stored.previous && !is_open => empty(current),
         Some(known) if known != current => refuse(ResponseError::ProducerFenced),
-        _ if is_open => abort(stored, given),
+        _ if is_open && !is_planted(Bug::SuccessorLeavesOpen) => abort(stored, given),
+        _ if is_planted(Bug::SuccessorSharesEpoch) => empty(current),
         _ if current.is_exhausted() => with_new_id(known, timeout_ms, given),
         _ => empty(current.bumped()),
     }
@@ -175,7 +183,10 @@ fn add(stored: &Transaction, partitions: &Partitions, bumps_epoch: bool, given: 
         // Who adds has heard of its epoch.
         previous: None,
         status: Status::Ongoing,
-        partitions: stored.partitions.union(partitions).cloned().collect(),
+        partitions: match is_planted(Bug::AddForgetsPartitions) {
+            true => partitions.clone(),
+            false => stored.partitions.union(partitions).cloned().collect(),
+        },
         started_ms: if is_open { stored.started_ms } else { given.now_ms },
         updated_ms: given.now_ms,
         bumps_epoch,
@@ -195,12 +206,13 @@ fn end_in_epoch(stored: &Transaction, commits: bool, given: Given) -> Step {
 fn end_with_epoch(stored: &Transaction, producer: Producer, commits: bool, given: Given) -> Step {
     let is_complete = matches!(stored.status, Status::CompleteCommit | Status::CompleteAbort);
     if is_complete && (stored.previous == Some(producer) || is_before(producer, stored.producer)) {
-        return match (stored.status == Status::CompleteCommit) == commits {
+        return match (stored.status == Status::CompleteCommit) == commits || is_planted(Bug::AbortTakenForRepeat) {
             true => Step::Answer(Ok(stored.producer.into())),
             false => refuse(ResponseError::InvalidTxnState),
         };
     }
-    match check(stored, producer) {
+    let is_let_in = is_planted(Bug::LateEndHitsNext) && is_before(producer, stored.producer);
+    match check(stored, if is_let_in { stored.producer } else { producer }) {
         Err(error) => refuse(error),
         // An abort takes an epoch even where nothing is open: a batch may be on its way.
         Ok(()) if commits && stored.status != Status::Ongoing => refuse(ResponseError::InvalidTxnState),

@@ -2,6 +2,8 @@
 
 use std::collections::VecDeque;
 
+use storage::planted::{Bug, is_planted};
+
 use super::TransactionConfig;
 use super::decide::Ask;
 use super::state::{Partitions, Status, Transaction};
@@ -78,6 +80,12 @@ impl Entry {
             let passed_ms = u64::try_from(now.wall_ms.saturating_sub(since_ms)).unwrap_or(0);
             whole_ms.saturating_sub(passed_ms).max(least_ms.min(whole_ms))
         });
+        if is_planted(Bug::MarkersNotResumed) {
+            self.unmarked.clear();
+        }
+        if is_planted(Bug::LoadedNeverTimesOut) && self.status() == Some(Status::Ongoing) {
+            self.due_ms = u64::MAX;
+        }
     }
 
     /// `left` says how long a state lasts yet, of: since when on the wall clock, how long in all, and how long after a load.

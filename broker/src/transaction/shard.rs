@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
+use storage::planted::{Bug, is_planted};
 
 use super::decide::{self, Ask, Given, Granted, Step};
 use super::entry::{Busy, Entry, Waiting};
@@ -121,7 +122,9 @@ impl Shard {
         self.change(id, now, |entry, _| {
             assert!(matches!(entry.busy, Some(Busy::Marking)), "no markers were ordered");
             entry.busy = None;
-            entry.unmarked.retain(|partition| !written.contains(partition));
+            entry
+                .unmarked
+                .retain(|partition| !written.contains(partition) && !is_planted(Bug::FailedMarkerCounts));
             if !entry.unmarked.is_empty() {
                 let pause_ms = FIRST_PAUSE_MS << entry.tries.min(16);
                 entry.due_ms = now.monotonic_ms.saturating_add(pause_ms.min(LONGEST_PAUSE_MS));
@@ -266,7 +269,10 @@ impl Runtime {
         }
         self.orders.push_back(Order::Markers {
             id: id.clone(),
-            producer: decided.producer,
+            producer: match is_planted(Bug::MarkersNameNextId) {
+                true => decided.successor(),
+                false => decided.producer,
+            },
             commits: decided.status == Status::PrepareCommit,
             bumps_epoch: decided.bumps_epoch,
             partitions: entry.unmarked.clone(),

@@ -229,7 +229,8 @@ impl World {
 
     /// Gives some partition to other nodes.
     pub(super) fn reassign(&mut self) {
-        let (topic, partitions) = TOPICS[self.random.below(TOPICS.len() as u64) as usize];
+        let topics = self.options.topics();
+        let (topic, partitions) = topics[self.random.below(topics.len() as u64) as usize];
         let index = self.random.below(partitions as u64) as i32;
         // Where a disk may lose something, no partition rests on that one.
         // Nor does what is cached: a power cut of one node is to lose nothing.
@@ -305,7 +306,7 @@ pub(super) fn partitions_of(image: &Image) -> impl Iterator<Item = (&str, i32, &
 /// What topics are made of.
 impl World {
     fn new_topics(&self) -> Vec<Record> {
-        let topics = TOPICS.into_iter().zip(100u128..);
+        let topics = self.options.topics().into_iter().zip(100u128..);
         let topics =
             topics.flat_map(|((topic, partitions), id)| self.new_topic(topic, Uuid::from_u128(id), partitions));
         topics.collect()

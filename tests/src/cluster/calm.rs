@@ -10,6 +10,7 @@ use storage::journal::GroupId;
 use super::admin::{PASSING, partitions_of};
 use super::fragile::{FRAGILE, Fragile};
 use super::member::Member;
+use super::transactions::Transactions;
 use super::world::World;
 use crate::simulation::Broken;
 
@@ -59,6 +60,7 @@ impl World {
             self.member_mut(id).heal_disk();
         }
         self.producers.clear();
+        self.close_transactions()?;
         self.wait_until("not equal", |world| world.are_equal())
     }
 
@@ -66,14 +68,23 @@ impl World {
     fn go_on(&mut self, what: &str) -> Result<(), Broken> {
         let before: Vec<u64> = self.producers.iter().map(|producer| producer.acknowledged).collect();
         let commits = self.groups.acknowledged;
+        let ended = |world: &World| {
+            world
+                .transactions
+                .as_ref()
+                .map(Transactions::commits)
+                .unwrap_or_default()
+        };
+        let ended_before = ended(self);
         self.wait_until(what, |world| {
             let mut producers = world.producers.iter().zip(&before);
             world.groups.acknowledged >= commits + GOES_ON
+                && ended(world).iter().zip(&ended_before).all(|(now, before)| now > before)
                 && producers.all(|(producer, before)| producer.acknowledged >= before + GOES_ON)
         })
     }
 
-    fn wait_until(&mut self, what: &str, is_so: impl Fn(&World) -> bool) -> Result<(), Broken> {
+    pub(super) fn wait_until(&mut self, what: &str, is_so: impl Fn(&World) -> bool) -> Result<(), Broken> {
         let deadline = self.now + CALM_MS;
         while !is_so(self) {
             if self.now >= deadline {

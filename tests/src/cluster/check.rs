@@ -24,8 +24,8 @@ struct Seen {
     end: i64,
     crc: u32,
     epoch: i32,
-    /// Its producer, if that is idempotent, and its first sequence number.
-    producer: Option<(i64, i32)>,
+    /// Its producer, if that numbers its batches, with its epoch and the first sequence number.
+    producer: Option<(i64, i16, i32)>,
 }
 
 impl From<&BatchHeader> for Seen {
@@ -34,9 +34,11 @@ impl From<&BatchHeader> for Seen {
             end: header.next_offset(),
             crc: header.crc,
             epoch: header.leader_epoch,
-            producer: header
-                .has_producer()
-                .then_some((header.producer_id, header.base_sequence)),
+            producer: (header.has_producer() && header.base_sequence >= 0).then_some((
+                header.producer_id,
+                header.producer_epoch,
+                header.base_sequence,
+            )),
         }
     }
 }

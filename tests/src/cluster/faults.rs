@@ -15,6 +15,9 @@ use crate::simulation::Random;
 impl World {
     /// The next fault.
     pub(super) fn fault(&mut self) {
+        if self.options.has_transactions && self.random.percent(20) {
+            return self.strike_coordinators();
+        }
         let count = self.members.len() as u64;
         let id = 1 + self.random.below(count) as i32;
         let other = 1 + (id + self.random.below(count - 1) as i32) % count as i32;

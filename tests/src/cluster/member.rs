@@ -164,7 +164,7 @@ impl Member {
         let settings = CoordinatorSettings {
             groups,
             max_groups: 1_000,
-            transactions: Default::default(),
+            transactions: super::transactions::config(),
             limits: Arc::default(),
         };
         let life = (u128::from(self.life) << 72) | ((self.id as u128) << 64);

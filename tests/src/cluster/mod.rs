@@ -6,6 +6,8 @@
 //!
 //! Checked all along: one leader in a term; what one node shows as committed at an offset, all do; what was acknowledged stays,
 //! once; no producer id is given twice. When the faults are over, all take batches again, and become equal.
+//!
+//! [`transactions`] have runs of their own, with the same faults. In those of [`plots`] the faults follow a plan.
 
 mod admin;
 mod answers;
@@ -19,13 +21,16 @@ mod link;
 mod member;
 mod network;
 mod offsets;
+mod plots;
 mod producer;
 mod promises;
+mod transactions;
 mod world;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::simulation::{Broken, Report, Violation};
+pub use plots::Plot;
 use world::World;
 
 /// What a run is.
@@ -37,22 +42,47 @@ pub struct Options {
     pub replicas: usize,
     /// Whether replicas move from node to node all the time.
     pub moves: bool,
+    /// Whether the clients are those of transactions.
+    pub has_transactions: bool,
+    /// What goes wrong, where that is not left to chance.
+    pub plot: Option<Plot>,
     /// Simulated milliseconds with faults.
     pub faulty_ms: u64,
     /// Whether every event is printed to standard error.
     pub is_verbose: bool,
 }
 
+/// The seeds from this one on are runs with transactions.
+pub const FIRST_WITH_TRANSACTIONS: u64 = 1_000_000_000;
+/// Those from this one on play the plots, in turn.
+pub const FIRST_WITH_PLOT: u64 = 2_000_000_000;
+
 impl Options {
     /// What is run of a seed where nobody says: three nodes, four between which replicas move, or five that all have everything.
     pub fn of(seed: u64) -> Self {
+        if let Some(turn) = seed.checked_sub(FIRST_WITH_PLOT) {
+            return Options {
+                nodes: 4,
+                plot: Some(Plot::ALL[turn as usize % Plot::ALL.len()]),
+                ..Options::default()
+            };
+        }
         let moves = !seed.is_multiple_of(2);
         let replicas = if seed % 10 == 8 { 5 } else { 3 };
         Options {
             nodes: if moves { 4 } else { replicas as i32 },
             replicas,
             moves,
+            has_transactions: seed >= FIRST_WITH_TRANSACTIONS,
             ..Options::default()
+        }
+    }
+
+    /// The topics that stay, and how many partitions each has.
+    fn topics(&self) -> [(&'static str, i32); 4] {
+        match self.has_transactions {
+            true => transactions::TOPICS,
+            false => admin::TOPICS,
         }
     }
 }
@@ -63,9 +93,22 @@ impl Default for Options {
             nodes: 3,
             replicas: 3,
             moves: false,
+            has_transactions: false,
+            plot: None,
             faulty_ms: 8_000,
             is_verbose: false,
         }
+    }
+}
+
+/// What [`seeds`](crate::seeds) wants: runs a seed that is counted from `first`, and prints what happens if told to.
+pub fn run_from(first: u64) -> impl Fn(u64, bool) -> Result<Report, Violation> {
+    move |place, is_verbose| {
+        let options = Options {
+            is_verbose,
+            ..Options::of(first + place)
+        };
+        run(first + place, options)
     }
 }
 

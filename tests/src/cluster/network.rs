@@ -58,6 +58,7 @@ impl World {
         }
         let Parcel { from, to, bytes, .. } = parcel;
         let mut frames: Vec<_> = frames(bytes).collect();
+        frames.retain(|frame| !matches!(frame, Frame::Raft(group, _) if self.unheard.contains(&(to, *group))));
         for frame in &mut frames {
             if let Frame::Raft(group, message) = frame {
                 self.promises.hear(*group, message);
@@ -126,6 +127,7 @@ impl World {
 
     /// All can reach each other again. What was swallowed came late, in order, or is lost with its connection.
     pub(super) fn heal_network(&mut self) {
+        self.unheard.clear();
         let pairs: Vec<_> = self.links.keys().copied().collect();
         for pair in pairs {
             let link = self.link(pair);

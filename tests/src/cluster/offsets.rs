@@ -173,7 +173,7 @@ impl World {
     }
 }
 
-fn commit(group: &str, offset: i64) -> OffsetCommitRequest {
+pub(super) fn commit(group: &str, offset: i64) -> OffsetCommitRequest {
     let partition = OffsetCommitRequestPartition::default()
         .with_partition_index(0)
         .with_committed_offset(offset)
@@ -187,7 +187,7 @@ fn commit(group: &str, offset: i64) -> OffsetCommitRequest {
         .with_topics(vec![topic])
 }
 
-fn question(group: &str) -> OffsetFetchRequestGroup {
+pub(super) fn question(group: &str) -> OffsetFetchRequestGroup {
     let topics = OffsetFetchRequestTopics::default()
         .with_name(topic())
         .with_partition_indexes(vec![0]);

@@ -38,6 +38,11 @@ impl Promises {
         }
     }
 
+    /// A number that grows with each vote that is told.
+    pub(super) fn votes_told(&self) -> u64 {
+        self.votes.values().map(|(term, _)| term).sum()
+    }
+
     /// Whether the node has other metadata than at the last look, and so may have other replicas.
     pub(super) fn see_image(&mut self, node: &Node) -> bool {
         let offset = node.image().offset();

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use node::{Partition, TroubleKind};
+use storage::journal::GroupId;
 
 use super::Options;
 use super::admin::{Deletion, PASSING, TOPICS};
@@ -15,6 +16,7 @@ use super::member::Member;
 use super::offsets::Groups;
 use super::producer::Producer;
 use super::promises::Promises;
+use super::transactions::Transactions;
 use crate::simulation::{Broken, Random, Report, Trace};
 
 const SOUND: &str = "a replica fails only where its disk does";
@@ -43,6 +45,8 @@ pub(super) enum Event {
     Offsets,
     /// A node goes on after a pause: somebody asks before it has heard of anything.
     Awake(i32),
+    /// The clients of transactions go on, and what brokers do for them.
+    Transact,
 }
 
 /// Everything.
@@ -50,9 +54,12 @@ pub(super) struct World {
     pub(super) options: Options,
     pub(super) members: Vec<Member>,
     pub(super) links: BTreeMap<(i32, i32), Link>,
+    /// Nodes, each with a group whose messages to it are lost.
+    pub(super) unheard: BTreeSet<(i32, GroupId)>,
     pub(super) producers: Vec<Producer>,
     pub(super) answers: Answers,
     pub(super) groups: Groups,
+    pub(super) transactions: Option<Transactions>,
     pub(super) history: History,
     pub(super) promises: Promises,
     pub(super) random: Random,
@@ -89,6 +96,10 @@ impl World {
             }
         }
         producers.push(Producer::new(2_000, PASSING, 0));
+        if options.has_transactions {
+            // Its batches lie between theirs.
+            producers.truncate(1);
+        }
         let weak = random
             .percent(40)
             .then(|| random.between(1, options.nodes as u64) as i32);
@@ -101,9 +112,11 @@ impl World {
             options,
             members: (1..=options.nodes).map(|id| Member::new(id, &mut random)).collect(),
             links: BTreeMap::new(),
+            unheard: BTreeSet::new(),
             producers,
             answers: Answers::default(),
             groups: Groups::default(),
+            transactions: options.has_transactions.then(|| Transactions::new(random.next())),
             history: History::default(),
             promises: Promises::default(),
             random,
@@ -135,13 +148,21 @@ impl World {
         world.at(1, Event::Connect);
         world.at(1, Event::Administer);
         world.at(1, Event::Offsets);
-        world.at(1_500, Event::RenewTopic);
-        world.at(1_500, Event::DeleteRecords);
+        match options.has_transactions {
+            true => world.at(0, Event::Transact),
+            false => world.at(1_500, Event::RenewTopic),
+        }
+        // What is deleted cannot be missed.
+        if !options.has_transactions || world.random.percent(25) {
+            world.at(1_500, Event::DeleteRecords);
+        }
         if options.moves {
             world.at(2_000, Event::Reassign);
         }
-        let first_fault = world.random.between(500, 3_000);
-        world.at(first_fault, Event::Fault);
+        if options.plot.is_none() {
+            let first_fault = world.random.between(500, 3_000);
+            world.at(first_fault, Event::Fault);
+        }
         world
     }
 
@@ -188,8 +209,12 @@ impl World {
 
     /// Faults for a while, then calm.
     pub(super) fn live(&mut self) -> Result<(), Broken> {
-        self.run_until(self.options.faulty_ms)?;
+        match self.options.plot {
+            Some(plot) => self.play(plot)?,
+            None => self.run_until(self.options.faulty_ms)?,
+        }
         self.calm()?;
+        self.audit_transactions()?;
         for (id, partition) in self.sound_replicas() {
             self.history.check_whole(id, &partition)?;
         }
@@ -247,7 +272,9 @@ impl World {
                 Ok(())
             }
             Event::Fault => {
-                let next = self.random.between(20, 900);
+                // A transaction needs several leaders at once.
+                let longest = if self.options.has_transactions { 1_600 } else { 900 };
+                let next = self.random.between(20, longest);
                 self.at(self.now + next, Event::Fault);
                 if self.is_faulty {
                     self.fault();
@@ -306,6 +333,7 @@ impl World {
                 self.at(self.now + next, Event::DeleteRecords);
                 Ok(())
             }
+            Event::Transact => self.transact(),
             Event::Awake(id) => self.ask_for_offsets(Some(id)),
             Event::Offsets => {
                 let next = self.random.between(1, 40);
