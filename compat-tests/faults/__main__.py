@@ -23,11 +23,13 @@ def campaign(options: argparse.Namespace, size: int) -> None:
     """One cluster, from its founding to the verdict."""
     directory, seed, seconds = options.out.resolve() / f"{size}-brokers", options.seed, options.seconds
     kinds = [kind for kind in options.only if kind not in options.without]
-    print(f"faults: --nodes {size} --seed {seed} --seconds {seconds:.0f}; logs and histories are in {directory}", flush=True)
+    has_transactions = options.transactions is not None and size in (options.transactions or options.nodes)
+    print(f"faults: --nodes {size} --seed {seed} --seconds {seconds:.0f}{' --transactions' * has_transactions}; "
+          f"logs and histories are in {directory}", flush=True)
     shutil.rmtree(directory, ignore_errors=True)
     directory.mkdir(parents=True)
     begun = time.monotonic()
-    scene = Scene(directory, size)
+    scene = Scene(directory, size, has_transactions)
     random = Random(f"{seed} {size}")
     faults = Faults(scene, random, awaits_clients=not options.brief)
     passed = False
@@ -44,7 +46,7 @@ def campaign(options: argparse.Namespace, size: int) -> None:
         scene.close(keep_data=not passed)
         print(f"{size} brokers, seed {seed}, {time.monotonic() - begun:.0f} s: {'no anomaly' if passed else 'FAILED'}")
         print("  faults:", ", ".join(f"{kind} {count}" for kind, count in sorted(faults.counts.items())))
-        print("  events:", ", ".join(f"{kind} {scene.checker.counts[kind]}" for kind in Kind), flush=True)
+        print("  events:", ", ".join(f"{kind} {scene.checker.counts[kind]}" for kind in Kind if scene.checker.counts[kind]), flush=True)
 
 
 def _in_own_process(options: argparse.Namespace, size: int) -> None:
@@ -60,6 +62,8 @@ def main() -> int:
     parser.add_argument("--seconds", type=float, default=120,
                         help="of faults; each cluster gets every kind once, however long that takes (120)")
     parser.add_argument("--nodes", type=int, nargs="+", choices=(3, 5), default=[3, 5], help="sizes of clusters, run side by side (3 5)")
+    parser.add_argument("--transactions", type=int, nargs="*", choices=(3, 5), metavar="NODES",
+                        help="clients use transactions: on clusters of these sizes, or on all")
     parser.add_argument("--seed", type=int, default=secrets.randbits(32), help="chooses the faults (a random one)")
     parser.add_argument("--only", nargs="+", choices=KINDS, default=list(KINDS), metavar="KIND", help=f"of {', '.join(KINDS)}")
     parser.add_argument("--without", nargs="+", choices=KINDS, default=[], metavar="KIND", help="all kinds but these")

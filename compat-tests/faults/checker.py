@@ -1,34 +1,19 @@
 """Finds what must not be in a history. Pure.
 
-The events of one group come in their order; between groups any order will do. The topics are not compacted and have no
-transactions, so their offsets have no gaps.
+The events of one group come in their order; between groups any order will do. The topics are not compacted, so their
+offsets have gaps only where there are transactions: for markers, and for what was aborted.
 """
 
+from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Iterator
-from typing import NamedTuple
 
+from .anomaly import Anomaly, Place
 from .history import Event, Kind
+from .transactions import Transactions
 
 # A commit that took so long may have been sent twice, and the first request may still arrive. Below the clients' timeouts.
 SLOW_COMMIT_MS = 2_000
-
-
-class Anomaly(NamedTuple):
-    """A rule that was broken, and where."""
-
-    name: str
-    detail: str
-
-
-class Place(NamedTuple):
-    """Where a record is."""
-
-    partition: str
-    offset: int
-
-    def __str__(self) -> str:
-        return f"{self.partition}@{self.offset}"
 
 
 class Checker:
@@ -51,16 +36,26 @@ class Checker:
         self._committed: dict[tuple[str, str], int] = {}
         # Commits that may take effect at any later time, by group, with when they began.
         self._in_doubt: dict[tuple[str, Place], int] = {}
+        self._transactions = Transactions()
+        # Who has passed over offsets in a transaction: from where, up to which.
+        self._gaps: list[tuple[str, Place, int]] = []
 
     def take(self, event: Event) -> None:
         """The next event."""
         self.counts[event.kind] += 1
         place = Place(event.partition, event.offset)
+        before = self._transactions.of(event.who)
+        self._transactions.take(event)
         match event.kind:
+            case Kind.BEGIN if before and before.outcome != Kind.ENDED:
+                self._due = {reader: due for reader, due in self._due.items() if reader[0] != event.who}
+            case Kind.ENDED if before:
+                self._acknowledged.update(before.sent)
             case Kind.SEND:
                 self._sent_to[event.text] = event.partition
             case Kind.ACKNOWLEDGED:
-                self._acknowledged.add(event.text)
+                if not before:
+                    self._acknowledged.add(event.text)
                 if event.offset >= 0:
                     self._locate(event.text, place)
             case Kind.FAILED:
@@ -80,13 +75,14 @@ class Checker:
                     self._in_doubt.pop((event.group, place), None)
 
     def unseen(self, group: str) -> set[str]:
-        """What a group has yet to read: all that was acknowledged, or shown to anybody."""
-        return self._acknowledged.union(*self._read_by.values()) - self._read_by[group]
+        """What a group has yet to read: all that was acknowledged, or shown to anybody, with the rest of its transaction."""
+        return self._acknowledged.union(*self._read_by.values(), self._transactions.torn()) - self._read_by[group]
 
     def verdict(self, groups: list[str]) -> list[Anomaly]:
         """All anomalies of a history that has ended, in which these groups were to read everything."""
         read: set[str] = set().union(*self._read_by.values())
-        return [*self.found, *self._wrongly_read(read), *self._missing(read, groups), *self._reordered()]
+        return [*self.found, *self._wrongly_read(read), *self._missing(read, groups), *self._reordered(), *self._skipped(read),
+                *self._transactions.verdict(self._place_of)]
 
     def _locate(self, value: str, place: Place) -> None:
         if (other := self._value_at.setdefault(place, value)) != value:
@@ -102,9 +98,18 @@ class Checker:
             floor = self._floor.get(reader, 0)
             if poll.offset < floor and (poll.group, place) not in self._in_doubt:
                 self.found.append(Anomaly("lost-commit", f"{poll.who} began at {place}, and {floor} was committed"))
+        elif poll.offset > due and self._transactions.of(poll.who):
+            self._gaps.append((poll.who, Place(poll.partition, due), poll.offset))
         elif poll.offset != due:
             name = "poll-skip" if poll.offset > due else "nonmonotonic-poll"
             self.found.append(Anomaly(name, f"{poll.who} read {place} after {due - 1}"))
+
+    def _skipped(self, read: set[str]) -> Iterator[Anomaly]:
+        places = sorted(self._place_of[value] for value in read)
+        for who, start, end in self._gaps:
+            # What it read behind the gap is among them.
+            if (first := places[bisect_left(places, start)]).offset < end:
+                yield Anomaly("poll-skip", f"{who} passed over {first}, and read {end}")
 
     def _wrongly_read(self, read: set[str]) -> Iterator[Anomaly]:
         for value in sorted(read):
@@ -125,7 +130,7 @@ class Checker:
                 lost.add(value)
                 yield Anomaly("lost-write", f"{value} was acknowledged at {place}")
         for group in groups:
-            for value in sorted(self.unseen(group) - lost):
+            for value in sorted(self.unseen(group) - lost - self._transactions.torn()):
                 yield Anomaly("unseen", f"{group} has not read {value} at {self._place_of.get(value)}")
 
     def _reordered(self) -> Iterator[Anomaly]:

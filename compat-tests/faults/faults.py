@@ -55,7 +55,7 @@ class Faults:
         senders, receivers = self._random.sample([few, others], 2)
         self._note("one-way partition", f"from {senders} to {receivers}")
         self._scene.network.cut(senders, receivers, only_dialled=True)
-        self._hold(len(few))
+        self._hold(len(few), may_part_leaders=True)
         self._scene.network.heal()
 
     def bridge(self) -> None:
@@ -64,7 +64,7 @@ class Faults:
         left, right = others[::2], others[1::2]
         self._note("bridged partition", f"between {left} and {right}")
         self._separate(left, right)
-        self._hold(len(left))
+        self._hold(len(left), may_part_leaders=True)
         self._scene.network.heal()
 
     def full_disk(self) -> None:
@@ -141,10 +141,13 @@ class Faults:
             node.send(SIGCONT)
         self._scene.start_nodes()
 
-    def _hold(self, without: int) -> None:
-        """A fault of a minority lasts a while, and then until clients have got around it."""
+    def _hold(self, without: int, may_part_leaders: bool = False) -> None:
+        """A fault of a minority lasts a while, and then until clients have got around it.
+
+        Transactions cannot where two nodes that both go on leading do not reach each other: one may be their coordinator.
+        """
         self._scene.watch(self._random.choice(HOLD_SECONDS))
-        if not self._awaits_clients:
+        if not self._awaits_clients or (may_part_leaders and self._scene.has_transactions):
             return
         # The groups' offsets have three replicas.
         if without == 1:

@@ -23,6 +23,13 @@ class Kind(StrEnum):
     # The offset is about to be committed, and was.
     COMMIT = "commit"
     COMMITTED = "committed"
+    # A transaction begins. Up to its end, what this client sends and polls is part of it, and an answer tells an offset only.
+    BEGIN = "begin"
+    # It is about to be committed. One that never says so is aborted.
+    ENDING = "ending"
+    # It is known to be committed, or aborted. After an abort its consumer begins where its group has committed.
+    ENDED = "ended"
+    ABORTED = "aborted"
     # The library has given a failure to the program.
     ERROR = "error"
 
@@ -32,6 +39,7 @@ class Event(NamedTuple):
 
     ms: int
     # A producer is `GROUP.LIFE`, where each process is another life; its consumers are `GROUP.LIFE.NUMBER`.
+    # With transactions each consumer has a producer of its own name.
     who: str
     kind: Kind
     partition: str

@@ -2,6 +2,7 @@
 
 import os
 import subprocess
+from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -12,6 +13,7 @@ from .history import Event, Kind, Tail
 
 FAMILIES = ("java", "librdkafka", "franz-go")
 SOURCES = Path(__file__).resolve().parent / "clients"
+JAVA, GO = sorted(SOURCES.glob("*.java")), sorted(SOURCES.glob("*.go"))
 BUILT = paths.TARGET / "fault-clients"
 # Of each process.
 CONSUMERS = 2
@@ -26,12 +28,12 @@ def prepare() -> None:
         BUILT.mkdir(exist_ok=True)
         log = BUILT / "build.log"
         run([java.binary("javac"), *(f"-J{flag}" for flag in java.SHORT_LIVED), "-Xlint:all,-path", "-Werror", "-proc:none",
-             "-d", str(BUILT), "-cp", f"{paths.LIBS}/*", str(SOURCES / "Client.java")], log, "compiling the Java client")
+             "-d", str(BUILT), "-cp", f"{paths.LIBS}/*", *map(str, JAVA)], log, "compiling the Java client")
         # In the module of the other Go clients, whose versions it shares.
-        run(["go", "build", "-trimpath", "-o", str(BUILT / "franz"), str(SOURCES / "franz.go")], log, "building the Go client",
+        run(["go", "build", "-trimpath", "-o", str(BUILT / "franz"), *map(str, GO)], log, "building the Go client",
             cwd=go.SOURCES, env=os.environ | {"CGO_ENABLED": "0"})
 
-    install.when_changed("fault-clients", [SOURCES / "Client.java", SOURCES / "franz.go", go.SOURCES / "go.sum"], build)
+    install.when_changed("fault-clients", [*JAVA, *GO, go.SOURCES / "go.sum"], build)
 
 
 def _program(family: str) -> list[str]:
@@ -44,16 +46,22 @@ def _program(family: str) -> list[str]:
 
 
 class Client:
-    """A process with a producer, which sends `rate` records a second, and all consumers of a group."""
+    """A process with a producer, which sends `rate` records a second, and all consumers of a group.
 
-    def __init__(self, family: str, group: str, life: int, directory: Path, bootstrap: str, partitions: list[str], rate: int):
+    With transactions each consumer has a producer, and they share the rate.
+    """
+
+    def __init__(self, family: str, group: str, life: int, directory: Path, bootstrap: str, partitions: list[str], rate: int,
+                 has_transactions: bool):
         self.family, self.group, self.life = family, group, life
         self.name = f"{group}.{life}"
-        self.is_flushed = False
+        self._has_transactions = has_transactions
+        self._producers = CONSUMERS if has_transactions else 1
         self._log = directory / f"{self.name}.log"
         history = self._log.with_suffix(".history")
         with open(history, "wb") as output:
-            command = [*_program(family), bootstrap, self.name, str(rate), str(CONSUMERS), *partitions]
+            mode = "transactions" if has_transactions else "plain"
+            command = [*_program(family), mode, bootstrap, self.name, str(rate), str(CONSUMERS), *partitions]
             self._process = start(command, self._log, stdout=output, stdin=subprocess.PIPE)
         self._tail = Tail(history)
         # Since the mark: the values sent, where one of them was acknowledged and read, and who has committed.
@@ -61,6 +69,13 @@ class Client:
         self._written: set[str] = set()
         self._read: set[str] = set()
         self._committers: set[str] = set()
+        # By producer: where its open transaction has written such values.
+        self._open: defaultdict[str, set[str]] = defaultdict(set)
+
+    @property
+    def is_flushed(self) -> bool:
+        """Whether all its producers have ended."""
+        return self._producers == 0
 
     def news(self) -> Iterator[Event]:
         """What it has said since the last call."""
@@ -69,18 +84,23 @@ class Client:
                 case Kind.SEND:
                     self._sent.add(event.text)
                 case Kind.ACKNOWLEDGED if event.text in self._sent:
-                    self._written.add(event.partition)
+                    (self._open[event.who] if self._has_transactions else self._written).add(event.partition)
+                case Kind.BEGIN:
+                    self._open[event.who].clear()
+                case Kind.ENDED:
+                    self._written |= self._open[event.who]
+                    self._committers.add(event.who)
                 case Kind.POLL if event.text in self._sent:
                     self._read.add(event.partition)
                 case Kind.COMMITTED:
                     self._committers.add(event.who)
                 case Kind.FLUSHED:
-                    self.is_flushed = True
+                    self._producers -= 1
             yield event
 
     def mark(self) -> None:
         """Only what it does from here on counts as progress."""
-        for progress in (self._sent, self._written, self._read, self._committers):
+        for progress in (self._sent, self._written, self._read, self._committers, *self._open.values()):
             progress.clear()
 
     def unwritten(self, partitions: list[str]) -> list[str]:

@@ -17,9 +17,12 @@ SETTINGS = {
     "auto.create.topics.enable": "false",
     "group.initial.rebalance.delay.ms": "500",
     "offsets.topic.num.partitions": "4",
+    "transaction.state.log.num.partitions": "4",
+    "transaction.abort.timed.out.transaction.cleanup.interval.ms": "1000",
     # Segments roll and are cleaned, and a node that is back soon leads again.
     "log.segment.bytes": "1048576",
     "offsets.topic.segment.bytes": "1048576",
+    "transaction.state.log.segment.bytes": "1048576",
     "leader.imbalance.check.interval.seconds": "2",
 }
 ANSWER_SECONDS = 10

@@ -9,7 +9,8 @@ from pathlib import Path
 
 from harness.process import Failure
 
-from .checker import Anomaly, Checker
+from .anomaly import Anomaly
+from .checker import Checker
 from .history import Event, Kind
 from .load import FAMILIES, Client
 from .machines import Network
@@ -28,8 +29,9 @@ SHOWN = 10
 class Scene:
     """Brokers with two topics: `three` has three replicas, `all` one on each node."""
 
-    def __init__(self, directory: Path, size: int):
+    def __init__(self, directory: Path, size: int, has_transactions: bool):
         self.directory = directory
+        self.has_transactions = has_transactions
         self.numbers = list(range(1, size + 1))
         self.network = Network(directory, self.numbers)
         secret = directory / "secret"
@@ -93,6 +95,9 @@ class Scene:
 
     def await_writes(self, without: int = 0) -> None:
         """Until each producer has written something new to each partition that can spare so many nodes."""
+        if self.has_transactions and without > 1:
+            # A transaction spans partitions with three replicas, and its state has no more.
+            return
         partitions = [it for it, replicas in self._replicas.items() if replicas > 2 * without]
         self._await_progress("producers go on", lambda client: client.unwritten(partitions))
 
@@ -135,7 +140,8 @@ class Scene:
 
     def _start_client(self, family: str, group: str, life: int, rate: int) -> None:
         bootstrap = ",".join(node.listens for node in self.nodes.values())
-        self._clients[group] = Client(family, group, life, self.directory, bootstrap, self._partitions, rate)
+        self._clients[group] = Client(family, group, life, self.directory, bootstrap, self._partitions, rate,
+                                      self.has_transactions)
 
     def _take(self, client: Client) -> None:
         for event in client.news():

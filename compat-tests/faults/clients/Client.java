@@ -17,23 +17,25 @@ import org.apache.kafka.common.errors.ProducerFencedException;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
-/** A producer and a group's consumers with kafka-clients: {@code BOOTSTRAP NAME RATE CONSUMERS PARTITION...}. See ../README.md. */
+/** A producer and a group's consumers with kafka-clients: {@code MODE BOOTSTRAP NAME RATE CONSUMERS PARTITION...}. See ../README.md. */
 public record Client(String bootstrap, String name, List<String> partitions) {
-    private static final String BALLAST = "x".repeat(500);
-    private static volatile boolean ends;
+    static final String BALLAST = "x".repeat(500);
+    static volatile boolean ends;
 
     public static void main(String[] arguments) throws IOException {
         Thread.setDefaultUncaughtExceptionHandler((thread, problem) -> {
             problem.printStackTrace();
             Runtime.getRuntime().halt(1);
         });
-        var client = new Client(arguments[0], arguments[1], List.of(arguments).subList(4, arguments.length));
-        for (int member = 0; member < Integer.parseInt(arguments[3]); member++) {
+        var client = new Client(arguments[1], arguments[2], List.of(arguments).subList(5, arguments.length));
+        boolean hasTransactions = arguments[0].equals("transactions");
+        int rate = Integer.parseInt(arguments[3]);
+        int members = Integer.parseInt(arguments[4]);
+        for (int member = 0; member < members; member++) {
             String who = client.name + "." + member;
-            new Thread(() -> client.consume(who)).start();
+            new Thread(hasTransactions ? new Worker(client, member, rate / members) : () -> client.consume(who)).start();
         }
-        int rate = Integer.parseInt(arguments[2]);
-        if (rate > 0) {
+        if (rate > 0 && !hasTransactions) {
             new Thread(() -> client.produce(rate)).start();
         }
         System.in.readAllBytes();
@@ -68,12 +70,21 @@ public record Client(String bootstrap, String name, List<String> partitions) {
         }
     }
 
-    private void consume(String who) {
-        var settings = settings(Map.of("group.id", name.split("\\.")[0], "enable.auto.commit", false,
+    String group() {
+        return name.split("\\.")[0];
+    }
+
+    KafkaConsumer<String, String> consumer(String isolation, ConsumerRebalanceListener listener) {
+        var settings = settings(Map.of("group.id", group(), "enable.auto.commit", false, "isolation.level", isolation,
                 "auto.offset.reset", "earliest", "session.timeout.ms", 10_000, "heartbeat.interval.ms", 1000,
                 "max.poll.interval.ms", 30_000, "max.poll.records", 10_000));
         var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer());
-        consumer.subscribe(partitions.stream().map(it -> it.split("-")[0]).distinct().toList(), new Assignments(who));
+        consumer.subscribe(partitions.stream().map(it -> it.split("-")[0]).distinct().toList(), listener);
+        return consumer;
+    }
+
+    private void consume(String who) {
+        var consumer = consumer("read_uncommitted", new Assignments(who));
         while (true) {
             try {
                 var records = consumer.poll(Duration.ofSeconds(1));
@@ -102,18 +113,18 @@ public record Client(String bootstrap, String name, List<String> partitions) {
         }
     }
 
-    private Map<String, Object> settings(Map<String, Object> own) {
+    Map<String, Object> settings(Map<String, Object> own) {
         var settings = new HashMap<>(own);
         settings.putAll(Map.of("bootstrap.servers", bootstrap, "request.timeout.ms", 4000, "metadata.max.age.ms", 5000));
         return settings;
     }
 
-    private static void say(String who, String kind, Object partition, long offset, Object text) {
+    static void say(String who, String kind, Object partition, long offset, Object text) {
         String line = System.currentTimeMillis() + " " + who + " " + kind + " " + partition + " " + offset + " " + text;
         System.out.println(line.replace('\n', ' '));
     }
 
-    private static void sleep(long ms) {
+    static void sleep(long ms) {
         try {
             Thread.sleep(ms);
         } catch (InterruptedException interrupted) {

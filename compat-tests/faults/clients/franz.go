@@ -1,4 +1,4 @@
-// A producer and a group's consumers with franz-go: BOOTSTRAP NAME RATE CONSUMERS PARTITION…. See ../README.md.
+// A producer and a group's consumers with franz-go: MODE BOOTSTRAP NAME RATE CONSUMERS PARTITION…. See ../README.md.
 package main
 
 import (
@@ -18,26 +18,33 @@ import (
 )
 
 var (
-	bootstrap, name, partitions = os.Args[1], os.Args[2], os.Args[5:]
+	bootstrap, name, partitions = os.Args[2], os.Args[3], os.Args[6:]
 	ballast                     = make([]byte, 500)
+	ends                        atomic.Bool
 )
 
 func main() {
-	for member := range must(strconv.Atoi(os.Args[4])) {
-		go consume(fmt.Sprintf("%s.%d", name, member))
+	hasTransactions, rate, members := os.Args[1] == "transactions", must(strconv.Atoi(os.Args[4])), must(strconv.Atoi(os.Args[5]))
+	for member := range members {
+		if hasTransactions {
+			go (&worker{who: fmt.Sprintf("%s.%d", name, member), rate: rate / members}).run(fmt.Sprintf("%s.%d", group(), member))
+		} else {
+			go consume(fmt.Sprintf("%s.%d", name, member))
+		}
 	}
-	if rate := must(strconv.Atoi(os.Args[3])); rate > 0 {
-		produce(rate)
+	if rate > 0 && !hasTransactions {
+		go produce(rate)
 	}
+	must(io.ReadAll(os.Stdin))
+	ends.Store(true)
 	select {}
 }
 
+func group() string {
+	return strings.Split(name, ".")[0]
+}
+
 func produce(rate int) {
-	var ends atomic.Bool
-	go func() {
-		must(io.ReadAll(os.Stdin))
-		ends.Store(true)
-	}()
 	// Left to itself it would go on under a new epoch where a broker has lost records.
 	client := connect(name, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProduceRequestTimeout(2*time.Second),
 		kgo.StopProducerOnDataLossDetected())
@@ -68,7 +75,8 @@ func answered(record *kgo.Record, err error) {
 	}
 }
 
-func consume(who string) {
+// member has the settings of a consumer.
+func member(who string) []kgo.Opt {
 	var topics []string
 	for _, partition := range partitions {
 		topics = append(topics, strings.Split(partition, "-")[0])
@@ -81,9 +89,13 @@ func consume(who string) {
 		}
 	}
 	// No assignment comes between a poll and its lines.
-	client := connect(who, kgo.ConsumerGroup(strings.Split(name, ".")[0]), kgo.ConsumeTopics(topics...),
+	return []kgo.Opt{kgo.ConsumerGroup(group()), kgo.ConsumeTopics(topics...),
 		kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(), kgo.OnPartitionsAssigned(assigned),
-		kgo.SessionTimeout(10*time.Second), kgo.HeartbeatInterval(time.Second), kgo.FetchMaxWait(500*time.Millisecond))
+		kgo.SessionTimeout(10 * time.Second), kgo.HeartbeatInterval(time.Second), kgo.FetchMaxWait(500 * time.Millisecond)}
+}
+
+func consume(who string) {
+	client := connect(who, member(who)...)
 	for {
 		fetches := client.PollFetches(context.Background())
 		fetches.EachError(func(_ string, _ int32, err error) { say(who, "error", "-", -1, err.Error()) })
@@ -110,10 +122,14 @@ func consume(who string) {
 }
 
 func connect(who string, own ...kgo.Opt) *kgo.Client {
+	return must(kgo.NewClient(settings(who, own...)...))
+}
+
+func settings(who string, own ...kgo.Opt) []kgo.Opt {
 	prefix := func() string { return time.Now().UTC().Format("15:04:05.000 ") + who + " " }
-	return must(kgo.NewClient(append(own, kgo.SeedBrokers(strings.Split(bootstrap, ",")...),
+	return append(own, kgo.SeedBrokers(strings.Split(bootstrap, ",")...),
 		kgo.RequestTimeoutOverhead(3*time.Second), kgo.MetadataMinAge(250*time.Millisecond), kgo.MetadataMaxAge(5*time.Second),
-		kgo.WithLogger(kgo.BasicLogger(os.Stderr, kgo.LogLevelInfo, prefix)))...))
+		kgo.WithLogger(kgo.BasicLogger(os.Stderr, kgo.LogLevelInfo, prefix)))
 }
 
 func named(topic string, index int32) string {
