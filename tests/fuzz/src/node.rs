@@ -17,10 +17,11 @@ pub(crate) const DATA_DIR: &str = "/data";
 const START_MS: i64 = 1_700_000_000_000;
 const NODE_ID: i32 = 1;
 
-const PROPERTIES: [(&str, &str); 8] = [
+const PROPERTIES: [(&str, &str); 9] = [
     ("node.id", "1"),
     ("num.partitions", "2"),
     ("offsets.topic.num.partitions", "1"),
+    ("transaction.state.log.num.partitions", "1"),
     ("group.initial.rebalance.delay.ms", "0"),
     ("max.incremental.fetch.session.cache.slots", "20"),
     ("weir.max.partitions", "100"),

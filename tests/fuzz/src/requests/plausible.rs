@@ -289,7 +289,7 @@ impl<'w, 'c, 'a> Plausible<'w, 'c, 'a> {
             batch.push(time, key.as_deref(), value.as_deref(), headers);
         }
         match self.choices.below(40) {
-            0 => batch = batch.transactional(),
+            0 | 3..=8 => batch = batch.transactional(),
             1 => batch = batch.control(),
             2 => batch = batch.log_append_time(5),
             _ => {}

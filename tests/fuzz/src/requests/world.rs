@@ -76,7 +76,11 @@ pub(crate) struct World {
 impl World {
     /// A node as an input begins it: its disk may be small.
     pub(super) fn new(input: &[u8]) -> Self {
-        let world = Self::with_topics(&TOPICS);
+        let mut world = Self::with_topics(&TOPICS);
+        // FindCoordinator 1 for a transactional id, and InitProducerId 0 with a time-out of a minute.
+        let id = b"\0\x03tx0";
+        world.ask(ApiKey::FindCoordinator, 1, [&id[..], &[1]].concat());
+        world.ask(ApiKey::InitProducerId, 0, [&id[..], &60_000_i32.to_be_bytes()].concat());
         if Choices::new(input).percent(20) {
             world.disk.set_capacity(Some(SMALL_DISK));
         }
@@ -98,6 +102,7 @@ impl World {
         let live = Arc::new(LiveConfig::new(context.config.clone()));
         node.set_observer(Arc::new(Observers::new(vec![live, context.coordinators.clone()])));
         node::register(&node, &config);
+        runtime.spawn(context.carry_out_orders());
         let mut world = World {
             runtime: Rc::new(runtime),
             clock,
@@ -345,6 +350,8 @@ impl World {
     /// Lets everything go on that can at this moment.
     async fn work(&mut self) {
         loop {
+            // The tasks that write markers, and those of batches that wait for a coordinator.
+            tokio::task::yield_now().await;
             let mut has_moved = false;
             while self.node.go_on() {
                 has_moved = true;
