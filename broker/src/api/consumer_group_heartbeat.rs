@@ -7,6 +7,7 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use node::metadata::features::GROUP_VERSION;
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::Context;
 use super::group_answer::{detached, encode, respond};
@@ -66,7 +67,10 @@ fn ask(
     let mut lookup = None;
     let handle = |shard: &mut Shard, token, now: Now| {
         shard.consumer_group_heartbeat(token, checked, now);
-        lookup = shard.take_lookup(&body.group_id, now);
+        // Where too many wait, a later heartbeat begins it.
+        if let Ok(place) = Arc::clone(&context.lookup_places).try_acquire_owned() {
+            lookup = shard.take_lookup(&body.group_id, now).map(|lookup| (lookup, place));
+        }
     };
     let answer = match body.member_epoch {
         0 => coordinator.call_for(&body.group_id, handle),
@@ -78,8 +82,11 @@ fn ask(
     answer
 }
 
-/// No group has more than one of these.
-async fn look_up(context: Arc<Context>, coordinator: Arc<Coordinator>, lookup: Lookup) {
+async fn look_up(
+    context: Arc<Context>,
+    coordinator: Arc<Coordinator>,
+    (lookup, _place): (Lookup, OwnedSemaphorePermit),
+) {
     let _turn = context.lookup_turns.acquire().await;
     // It fails only when the broker stops.
     let _ = tokio::task::spawn_blocking(move || coordinator.look_up(lookup)).await;

@@ -196,6 +196,8 @@ pub struct Context {
     telemetry_turns: Semaphore,
     /// So many groups' regular expressions are matched against the topics at a time.
     lookup_turns: Semaphore,
+    /// So many wait for that, or have their turn.
+    lookup_places: Arc<Semaphore>,
     heavy_batches: Arc<HeavyBatches>,
 }
 
@@ -218,6 +220,7 @@ impl Context {
             telemetry: Arc::new(ClientTelemetry::new(limits.clone())),
             telemetry_turns: Semaphore::new(1),
             lookup_turns: Semaphore::new(2),
+            lookup_places: Arc::new(Semaphore::new(64)),
             limits,
             loggers: Loggers::default(),
             cluster: None,

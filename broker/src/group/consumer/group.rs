@@ -289,7 +289,7 @@ impl ConsumerGroup {
         if let Some(member) = self.members.get_mut(member_id) {
             let keeps_instance = member.profile.instance_id == profile.instance_id;
             let mut before = std::mem::replace(&mut member.profile, profile);
-            member.recharge();
+            member.recharge(&self.id);
             before.instance_id.take_if(|_| keeps_instance);
             self.forget(member_id, &before);
             self.changed.insert(Part::Member(Arc::clone(member_id)));
@@ -304,7 +304,7 @@ impl ConsumerGroup {
             new_until_ms: 0,
             charge: self.memory.charge(),
         };
-        member.recharge();
+        member.recharge(&self.id);
         self.members.insert(Arc::clone(member_id), member);
         self.changed.extend(parts_of_member(member_id));
     }
@@ -312,7 +312,7 @@ impl ConsumerGroup {
     pub(super) fn set_target(&mut self, member_id: &str, target: Vec<TopicPartition>) {
         if let Some(member) = self.members.get_mut(member_id) {
             member.target = target;
-            member.recharge();
+            member.recharge(&self.id);
             self.changed.insert(Part::Target(Arc::clone(&member.id)));
         }
     }
@@ -328,7 +328,7 @@ impl ConsumerGroup {
             }
         }
         member.current = current;
-        member.recharge();
+        member.recharge(&self.id);
         self.changed.insert(Part::Current(Arc::clone(&member.id)));
     }
 

@@ -94,11 +94,13 @@ impl Member {
     }
 
     /// Counts anew what the member holds, after it has changed.
-    pub(super) fn recharge(&mut self) {
+    pub(super) fn recharge(&mut self, group_id: &str) {
         let held = self.current.assigned.0.len() + self.current.revoking.0.len();
         // A target counts as held from the start: no member is refused what it was promised.
         let partitions = self.target.len().max(held) * PARTITION_BYTES;
-        self.charge.set(self.profile.bytes(&self.id) + partitions);
+        // Each of its three records has the group's id in its key, in appends and checkpoints.
+        let keys = 3 * group_id.len();
+        self.charge.set(self.profile.bytes(&self.id) + partitions + keys);
     }
 }
 

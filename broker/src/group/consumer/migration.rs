@@ -24,6 +24,11 @@ use crate::group::records::Part;
 use crate::group::runtime::Runtime;
 use crate::group::topics::{by_id, by_name, metadata_hash};
 
+/// A group whose turn takes a larger batch stays as it is: were that refused, the member that has left would be back.
+const MAX_DOWNGRADE_BYTES: usize = 1_000_000;
+/// What a member's tombstone takes beside the group's id, with a usual member id.
+const TOMBSTONE_BYTES: usize = 128;
+
 /// The consumer group that a classic one would turn into.
 ///
 /// # Errors
@@ -68,12 +73,17 @@ fn take_over(
         .and_then(|protocol| read_subscription(&protocol.metadata))
         .ok_or("a member's subscription cannot be read")?;
     let mut held = Vec::new();
-    if !member.assignment.is_empty() {
+    let mut target = Vec::new();
+    if member.assignment.is_empty() && classic.state() != classic::State::Stable {
+        // A rebalance that was begun anew has dropped the assignments, and a cooperative member reads on.
+        held = by_id(&subscription.owned, image);
+    } else if !member.assignment.is_empty() {
         let assignment = read_assignment(&member.assignment).ok_or("a member's assignment cannot be read")?;
         if assignment.has_user_data {
             return Err("its assignor gives members data of its own, which would be lost");
         }
         held = by_id(&assignment.partitions, image);
+        target.clone_from(&held);
     }
     let profile = Profile {
         instance_id: member.instance_id.clone(),
@@ -97,7 +107,7 @@ fn take_over(
         revoking: Held::default(),
     };
     group.set_profile(&member.id, profile);
-    group.set_target(&member.id, held);
+    group.set_target(&member.id, target);
     group.set_current(&member.id, current);
     Ok(())
 }
@@ -131,7 +141,11 @@ pub(super) fn downgrade(group: &mut Group, has_lost_members: bool, image: &Image
     // Whoever loads a group without a leader has it rebalance.
     stored.leader.take_if(|_| needs_rebalance);
     let mut records: Vec<_> = group.parts().into_iter().map(|part| (part, None)).collect();
-    records.push((Part::Classic, Some(stored.encode())));
+    let stored = stored.encode();
+    if stored.len() + records.len() * (group.id.len() + TOMBSTONE_BYTES) > MAX_DOWNGRADE_BYTES {
+        return false;
+    }
+    records.push((Part::Classic, Some(stored)));
     tracing::info!(
         group = &*group.id,
         members = classic.size(),

@@ -251,6 +251,21 @@ fn two_turns_in_a_row_give_nothing_away_that_is_still_read() {
 }
 
 #[test]
+fn an_upgrade_in_a_rebalance_gives_nothing_away_that_a_cooperative_member_reads() {
+    let mut rig = Rig::new();
+    // Version 1, with all four partitions of `t` as owned.
+    let mut says = subscription(&["t"]);
+    says[1] = 1;
+    says.extend([0, 0, 0, 1, 0, 1, b't']);
+    says.extend([4_i32, 0, 1, 2, 3].map(i32::to_be_bytes).concat());
+    rig.harness
+        .send_join(3, &Harness::join_request("", None, &[("cooperative-sticky", &says)]));
+    assert_ne!(rig.harness.state(), "Stable");
+    let joined = rig.send(&joining("new", &["t"]));
+    assert_eq!((joined.error_code, told(&joined)), (0, Some(Vec::new())));
+}
+
+#[test]
 fn an_upgrade_does_not_end_a_rebalance() {
     let mut rig = Rig::new();
     rig.send(&joining("a", &["t"]));
