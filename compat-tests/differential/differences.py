@@ -131,6 +131,9 @@ ACCEPTED: list[Accepted] = [
              "with a rebalance timeout of 0 it is a race whether the member comes in time"),
     Accepted("Transactions", "transaction.stale_init", "DescribeTransactions", "TransactionStates[].*",
              "in Weir a fenced producer that asks for a new epoch does not abort its successor's transaction"),
+    *[Accepted("Transactions", f"transaction_states.end[{state}]", "EndTxn", "*",
+               "Weir fences a producer of version 2 that an older client has followed; Kafka takes its request for a repeat")
+      for state in ("committed", "aborted")],
     *[Accepted("Transactions", "*", api, field, "of checks that it sends to the coordinator together, Kafka answers all as if they were "
                "of the first one's version", kafka=kafka, weir=weir, sometimes=True)
       for api, field in (("Produce", "Responses[].PartitionResponses[].ErrorCode"), ("TxnOffsetCommit", "Topics[].Partitions[].ErrorCode"))

@@ -3,6 +3,7 @@
 //! Deviations from Kafka, which its clients cannot tell from a retry of their own:
 //! - InitProducerId aborts what is open and is answered afterwards, not with CONCURRENT_TRANSACTIONS.
 //! - One that names an epoch which is over is fenced at once, and leaves its successor's transaction alone.
+//! - An end of version 2 is no repeat of one that took no epoch: its sender is fenced, and does not learn its successor's epoch.
 //! - The coordinator's own aborts are those of version 2 at any `transaction.version`: after a time-out a producer may ask for its next epoch.
 
 use kafka_protocol::ResponseError;

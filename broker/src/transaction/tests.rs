@@ -98,6 +98,15 @@ fn a_new_producer_aborts_what_is_open_and_the_old_one_cannot_return() {
 }
 
 #[test]
+fn an_idle_zombie_does_not_learn_the_epoch_of_an_older_client() {
+    let mut rig = Rig::new();
+    let (zombie, successor) = (rig.call(init(None)).unwrap(), rig.call(init(None)).unwrap());
+    rig.call(add(successor, &[0], false)).unwrap();
+    rig.call(end(successor, false, false)).unwrap();
+    assert_eq!(rig.call(end(zombie, false, true)), Err(ProducerFenced));
+}
+
+#[test]
 fn a_transaction_times_out_from_its_beginning_and_its_producer_can_go_on() {
     let (mut rig, producer) = with_open_transaction(false);
     rig.pass(TIMEOUT_MS - 1);
