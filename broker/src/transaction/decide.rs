@@ -206,7 +206,9 @@ fn end_in_epoch(stored: &Transaction, commits: bool, given: Given) -> Step {
 
 fn end_with_epoch(stored: &Transaction, producer: Producer, commits: bool, given: Given) -> Step {
     let is_complete = matches!(stored.status, Status::CompleteCommit | Status::CompleteAbort);
-    if is_complete && (stored.previous == Some(producer) || is_before(producer, stored.producer)) {
+    if is_complete
+        && (stored.previous == Some(producer) || (stored.bumps_epoch && is_before(producer, stored.producer)))
+    {
         return match (stored.status == Status::CompleteCommit) == commits || is_planted(Bug::AbortTakenForRepeat) {
             true => Step::Answer(Ok(stored.producer.into())),
             false => refuse(ResponseError::InvalidTxnState),
