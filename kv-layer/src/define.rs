@@ -187,7 +187,13 @@ impl Definer {
             };
             Decision { records, response }
         });
-        let proposal = proposal.map_err(crate::table::unavailable)?;
+        let proposal = proposal.map_err(|error| match error {
+            // The lead of the metadata is just beginning, or being handed over.
+            node::MetadataError::Append(consensus::AppendError::NotReady) if node.meta().place.is_some() => {
+                Error::Elsewhere(error.to_string())
+            }
+            error => crate::table::unavailable(error),
+        })?;
         proposal.response.map_err(|refusal| Error::Invalid {
             field: None,
             reason: refusal.message,

@@ -191,7 +191,7 @@ impl Cluster {
                 }
                 Some((node, tables)) if node.is_controller() => match tables.change_here(topic, change).await {
                     Ok(had_it) => break (*node.applied().borrow(), had_it),
-                    Err(error) if node.is_controller() => return Err(error),
+                    Err(error) if node.is_controller() && !matches!(error, Error::Elsewhere(_)) => return Err(error),
                     Err(_) => {}
                 },
                 _ => {
