@@ -134,6 +134,8 @@ ACCEPTED: list[Accepted] = [
     *[Accepted("Transactions", f"transaction_states.end[{state}]", "EndTxn", "*",
                "Weir fences a producer of version 2 that an older client has followed; Kafka takes its request for a repeat")
       for state in ("committed", "aborted")],
+    Accepted("Transactions", "random.*", "Fetch", "Responses[].Partitions[].AbortedTransactions[]",
+             "Kafka also names aborted transactions that begin behind the records which it returns", weir=ABSENT, sometimes=True),
     *[Accepted("Transactions", "*", api, field, "of checks that it sends to the coordinator together, Kafka answers all as if they were "
                "of the first one's version", kafka=kafka, weir=weir, sometimes=True)
       for api, field in (("Produce", "Responses[].PartitionResponses[].ErrorCode"), ("TxnOffsetCommit", "Topics[].Partitions[].ErrorCode"))
