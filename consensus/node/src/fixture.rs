@@ -75,6 +75,11 @@ impl TestNode {
         }
     }
 
+    /// The same, and no follower is told anything any more.
+    pub(crate) fn stop_threads(&mut self) {
+        self.threads = None;
+    }
+
     /// Creates a topic, and waits until it takes batches.
     pub(crate) async fn create_topic(&self, topic: &str, partitions: i32, configs: &[(&str, &str)]) {
         let topic_id = Uuid::from_u128((self.node.image().offset() + 1_001) as u128);

@@ -86,7 +86,7 @@ fn it_says_that_its_lead_is_over() {
 #[test]
 fn a_proposal_is_decided_though_what_is_committed_cannot_be_read() {
     let mut node = TestNode::start();
-    node.stop_flusher();
+    node.stop_threads();
     let topic = Record::Topic(TopicRecord {
         name: "t".to_owned(),
         topic_id: uuid::Uuid::max(),
