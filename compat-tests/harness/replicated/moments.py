@@ -67,6 +67,8 @@ MOMENTS = {
     **{f"{suite} {check}": _at("SyncGroup") for suite in ("kafkajs", "sarama", "kafka-go")
        for check in ("group.*", "admin.groups", "error.group_not_empty")},
     "* group.consumer_regex": _at("ConsumerGroupHeartbeat", nth=2),
+    # A static member that closes while its coordinator is dead cannot leave, and its id stays taken until its session ends.
+    "* group.consumer_static": _at("Fetch"),
     "* group.*": _at("OffsetCommit", nth=2),
     # These give up a transaction whose coordinator dies. They lose a partition's leader while they read.
     **{f"{suite} transaction.*": _at("Fetch", after="EndTxn") for suite in ("kafkajs", "kafka-python")},
