@@ -82,7 +82,7 @@ def _prepare_python_and_java() -> None:
 def _compaction(run: Run, broker: brokers.Broker) -> None:
     folder = run.directory.parent / "compaction" / run.kind
     folder.mkdir(parents=True, exist_ok=True)
-    run.program("compaction", [*_python("compaction")(broker.bootstrap), str(folder)])
+    run.program("compaction", ["env", f"PYTHONPATH={paths.SOURCES}", *_python("compaction")(broker.bootstrap), str(folder)])
 
 
 def _check_compaction(run: Run, broker: brokers.Broker) -> None:

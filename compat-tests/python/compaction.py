@@ -4,7 +4,6 @@ The topics' cleaners are held back while they are written to, so that each phase
 roll at the same records, by size and by the records' own time.
 """
 
-import random
 import time
 from pathlib import Path
 
@@ -14,24 +13,18 @@ from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 from common.checks import PATIENCE_SECONDS, Checks, equal, eventually, true
 from common.cluster import Cluster, text_of
 from common.lines import offset_of
-from common.transactions import LONG_TIMEOUT_MS
+from keyed_batches import SEGMENT_MS, START_MS, TransactionWriter, Writer
 
-# Of every record; the last of a phase is later by more than segment.ms, so that all before it is in closed segments.
-START_MS = 1_700_000_000_000
-SEGMENT_MS = 3_600_000
 DAY_MS = 24 * 3_600_000
 # Several times `log.cleaner.backoff.ms`.
 LOOKS_SECONDS = 2
-KEYS = 400
 BATCHES = 250
+ROLL_MS = 100
 HELD = {"min.cleanable.dirty.ratio": "1.0"}
-FREE = {"min.cleanable.dirty.ratio": "0.0001"}
+FREE = {"min.cleanable.dirty.ratio": "0.001"}
 TRANSACTIONS = 20
 # Markers have the broker's time, so where there are some, segments roll by size alone.
 BY_SIZE = {"segment.ms": str(2**62)}
-# Two such values do not fit into a segment.
-LARGE = 600_000
-CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 
 
 def register(checks: Checks, cluster: Cluster, folder: Path) -> None:
@@ -39,7 +32,7 @@ def register(checks: Checks, cluster: Cluster, folder: Path) -> None:
             # Tombstones outlive the check; they go in the round after the one that met them; several segments become one.
             ("long_lived_tombstones", {"delete.retention.ms": "86400000"}, 2),
             ("short_lived_tombstones", {"delete.retention.ms": "1"}, 3),
-            ("log_append_time", {"message.timestamp.type": "LogAppendTime", "segment.ms": "1000"}, 1)):
+            ("log_append_time", {"message.timestamp.type": "LogAppendTime"}, 1)):
         checks.add(f"compaction.{name}", lambda name=name, configs=configs, phases=phases: _clean(
             cluster, folder, name, configs, phases))
     checks.add("compaction.records_without_key", lambda: _without_keys(cluster, folder))
@@ -59,8 +52,9 @@ def _clean(cluster: Cluster, folder: Path, name: str, configs: dict, phases: int
         _set(cluster, topic, HELD)
         writer.write(BATCHES)
         if not has_own_time:
-            # The segment rolls by the broker's clock.
-            time.sleep(1.5)
+            # The segment rolls by the broker's clock: now, and not while it is written.
+            _set(cluster, topic, {"segment.ms": str(ROLL_MS)})
+            time.sleep(2 * ROLL_MS / 1000)
         end = writer.roll()
         _set(cluster, topic, FREE)
         # The horizon of what the round before has met.
@@ -191,10 +185,22 @@ def _topic(cluster: Cluster, name: str, configs: dict) -> str:
 
 
 def _set(cluster: Cluster, topic: str, configs: dict) -> None:
+    """Returns when the settings act. Kafka shows a change a little before that, but acts on it before it shows the next."""
+    _show(cluster, topic, configs)
+    _show(cluster, topic, {"flush.ms": str(time.time_ns())})
+
+
+def _show(cluster: Cluster, topic: str, configs: dict) -> None:
     entries = [ConfigEntry(name, value, incremental_operation=AlterConfigOpType.SET)
                for name, value in configs.items()]
     resource = ConfigResource(ResourceType.TOPIC, topic, incremental_configs=entries)
     cluster.admin.incremental_alter_configs([resource])[resource].result()
+
+    def is_shown() -> bool:
+        found = cluster.admin.describe_configs([resource])[resource].result()
+        return all(found[name].value == value for name, value in configs.items())
+
+    eventually(f"{topic} has {configs}", is_shown)
 
 
 def _await_clean(cluster: Cluster, topic: str, end: int) -> None:
@@ -241,105 +247,3 @@ def _note(cluster: Cluster, folder: Path, name: str, topic: str, has_own_time: b
         equal(len(found), len(lines), "records left")
     tombstones = sum(" v- " in text for text in lines)
     return f"{len(lines)} records left, {tombstones} of them tombstones, compared with {len(others)} other"
-
-
-class Writer:
-    """Writes batches whose bounds do not depend on time: each is flushed."""
-
-    def __init__(self, cluster: Cluster, topic: str, seed: str):
-        self._topic = topic
-        self._random = random.Random(seed)
-        self._now = START_MS
-        self._offset = 0
-        self.keyless = 0.0
-        self._producers = [
-            cluster.producer(linger_ms=60_000, compression_type=codec, enable_idempotence=idempotent, acks="all")
-            for codec in CODECS for idempotent in (False, True)]
-
-    def write(self, batches: int) -> None:
-        for _ in range(batches):
-            producer = self._random.choice(self._producers)
-            for _ in range(self._random.randrange(1, 60)):
-                self._record(producer)
-            self._flush(producer)
-
-    def roll(self) -> int:
-        """A record that begins a new segment; its offset."""
-        self._now += 2 * SEGMENT_MS
-        offset = self._offset
-        self._produce(self._producers[0], b"roll", b"", [])
-        self._flush(self._producers[0])
-        return offset
-
-    def before_roll(self) -> int:
-        """A time that lies between the last roll and what was before."""
-        return self._now - SEGMENT_MS
-
-    def _record(self, producer) -> None:
-        draw = self._random
-        self._now += draw.randrange(0, 20)
-        key = None if draw.random() < self.keyless else b"key-%d" % draw.randrange(KEYS)
-        value = None if key and draw.random() < 0.2 else draw.randbytes(draw.randrange(0, 40)) * draw.randrange(1, 45)
-        headers = [("n", b"%d" % draw.randrange(9)), ("null", None)] if draw.random() < 0.3 else []
-        self._produce(producer, key, value, headers)
-
-    def _produce(self, producer, key, value, headers) -> None:
-        producer.produce(self._topic, value, key, 0, timestamp=self._now - self._random.randrange(0, 500),
-                         headers=headers, on_delivery=self._delivered)
-        self._offset += 1
-
-    @staticmethod
-    def _delivered(error, _message) -> None:
-        true(error is None, f"a record was refused: {error}")
-
-    @staticmethod
-    def _flush(producer) -> None:
-        equal(0, producer.flush(PATIENCE_SECONDS), "records without an answer")
-
-
-class TransactionWriter(Writer):
-    """Also writes transactions of three producers, among each other. Each marker is awaited, so that it has the same offset on
-    every broker."""
-
-    def __init__(self, cluster: Cluster, topic: str, seed: str):
-        super().__init__(cluster, topic, seed)
-        self._cluster = cluster
-        self._open: set[int] = set()
-        self._transactors = [cluster.producer(linger_ms=60_000, compression_type=codec, transactional_id=f"{topic}-{codec}",
-                                              transaction_timeout_ms=LONG_TIMEOUT_MS) for codec in CODECS[:3]]
-        for producer in self._transactors:
-            producer.init_transactions(PATIENCE_SECONDS)
-
-    def write_transactions(self, count: int) -> None:
-        """Ends so many, of which a third abort, and then those that are still open."""
-        while count or self._open:
-            which = self._random.randrange(len(self._transactors))
-            if which in self._open and (not count or self._random.random() < 0.6):
-                self.end(which, commits=self._random.random() < 0.67)
-                count = max(0, count - 1)
-            elif count:
-                self.add(which)
-
-    def add(self, which: int) -> None:
-        """A batch in that producer's transaction. Some are so small that later ones displace them whole."""
-        producer = self._transactors[which]
-        if which not in self._open:
-            producer.begin_transaction()
-            self._open.add(which)
-        for _ in range(self._random.choice((1, 2, 60))):
-            self._record(producer)
-        self._flush(producer)
-
-    def end(self, which: int, commits: bool) -> None:
-        producer = self._transactors[which]
-        (producer.commit_transaction if commits else producer.abort_transaction)(PATIENCE_SECONDS)
-        self._open.remove(which)
-        self._offset += 1
-        eventually("the marker is written", lambda: self._cluster.count(self._topic) == self._offset)
-
-    def roll(self) -> int:
-        """Two large records, of which the second begins a segment; its offset."""
-        for _ in range(2):
-            self._produce(self._producers[0], b"roll", bytes(LARGE), [])
-            self._flush(self._producers[0])
-        return self._offset - 1
