@@ -74,6 +74,18 @@ pub enum Bug {
     PendingNotInCheckpoint,
     /// Who asks for stable offsets is answered though some are pending.
     PendingTakenForStable,
+    /// A member of a consumer group gets a partition of its target that another still holds.
+    HeldPartitionGiven,
+    /// Its next heartbeat counts as its word that it has given up partitions, whatever that says.
+    RevocationTakenForDone,
+    /// A member is told of a change of its group before that is committed.
+    MemberToldEarly,
+    /// A member commits with an earlier epoch for a partition that it has not held since then.
+    StaleEpochCommits,
+    /// A member that is loaded has no session until its next heartbeat.
+    LoadedMemberNeverExpires,
+    /// A checkpoint lacks the groups that the coordinator assigns for.
+    MembersNotInCheckpoint,
     /// A partition that the disk refuses to open counts as damaged.
     RefusalTakenForDamage,
     /// Who waits for a batch is told once the watermark has passed its offset, whoever's batch stands there.

@@ -1,11 +1,13 @@
 //! Each bug that is planted here is caught by one of the seeds that stand beside it, in the simulation of a node or in that of a cluster.
 //! Those of a group's promises have tests of their own, in `consensus/src/replica/tests/cluster`.
-//! `WEIR_SIM_SEED`, `WEIR_CLUSTER_SEED`, `WEIR_TRANSACTIONS_SEED` and `WEIR_PLOTS_SEED` show what happens in one.
+//! `WEIR_SIM_SEED`, `WEIR_CLUSTER_SEED`, `WEIR_TRANSACTIONS_SEED`, `WEIR_GROUPS_SEED` and `WEIR_PLOTS_SEED` show what happens in one.
 
 use std::ops::Range;
 
-use storage::planted::Bug;
-use weir_tests::cluster::{FIRST_WITH_PLOT, FIRST_WITH_TRANSACTIONS, Plot, run_from};
+use storage::planted::{Bug, is_planted};
+use weir_tests::cluster::{
+    FIRST_WITH_GROUPS, FIRST_WITH_PLOT, FIRST_WITH_TRANSACTIONS, Plot, SEEDS_WITH_GROUPS, run_from,
+};
 use weir_tests::seeds::catch;
 use weir_tests::simulation;
 
@@ -29,6 +31,18 @@ fn in_a_cluster(bug: Bug, seed: u64) {
 fn with_transactions(bug: Bug, seed: u64) {
     let seeds = [seed].into_iter().chain(0..500);
     catch(bug, seeds, "WEIR_TRANSACTIONS", run_from(FIRST_WITH_TRANSACTIONS));
+}
+
+/// The same, of the runs with the members of groups.
+fn with_groups(bug: Bug, seed: u64) {
+    let seeds = [seed].into_iter().chain(0..200);
+    catch(bug, seeds, "WEIR_GROUPS", |seed, is_verbose| {
+        // That the first seeds pass without a bug is another test's affair.
+        match is_planted(bug) || seed >= SEEDS_WITH_GROUPS {
+            true => run_from(FIRST_WITH_GROUPS)(seed, is_verbose),
+            false => Ok(simulation::Report::default()),
+        }
+    });
 }
 
 /// For those that chance would need hundreds of seeds for.
@@ -107,6 +121,16 @@ caught! {
     guard_outlives_marker: GuardOutlivesMarker in 0,
     aborted_record_mapped: AbortedRecordMapped in 1,
     marker_dropped_early: MarkerDroppedEarly in 11,
+}
+
+caught! {
+    with_groups:
+    group_gives_held_partition: HeldPartitionGiven in 0,
+    group_takes_revocation_for_done: RevocationTakenForDone in 1,
+    group_tells_member_early: MemberToldEarly in 17,
+    group_takes_stale_commit: StaleEpochCommits in 1,
+    group_keeps_loaded_member: LoadedMemberNeverExpires in 0,
+    group_not_in_checkpoint: MembersNotInCheckpoint in 16,
 }
 
 caught! {

@@ -3,6 +3,8 @@
 
 use std::sync::Arc;
 
+use storage::planted::{Bug, is_planted};
+
 use super::shard::Shard;
 use super::{pending, records};
 use crate::machine::checkpoint::{self, CheckpointError};
@@ -15,7 +17,7 @@ impl Shard {
             if let Some(value) = &group.stored_metadata {
                 checkpoint.put(-1, &records::metadata_key(&group.id), value);
             }
-            for (part, value) in &group.stored {
+            for (part, value) in group.stored.iter().filter(|_| !is_planted(Bug::MembersNotInCheckpoint)) {
                 checkpoint.put(-1, &part.key(&group.id), value);
             }
             for (topic, partition, offset) in group.offsets.iter() {

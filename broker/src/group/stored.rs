@@ -10,6 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{HeartbeatResponse, JoinGroupResponse, LeaveGroupResponse, SyncGroupResponse};
+use storage::planted::{Bug, is_planted};
 
 use super::appends::{AppendId, Change, Completion, Waiter};
 use super::classic::{ClassicGroup, rebalance};
@@ -45,6 +46,7 @@ impl Group {
     pub(crate) fn answer_when_stored(&self, token: Token, response: Response, runtime: &mut Runtime) {
         match self.parts_append.and_then(|id| runtime.appends.get_mut(id)) {
             None => runtime.respond(token, response),
+            Some(_) if is_planted(Bug::MemberToldEarly) => runtime.respond(token, response),
             Some(append) if append.timer.is_some() => append.waiters.push(Waiter::Stored { token, response }),
             Some(_) => runtime.respond(token, unstored(response, ResponseError::RequestTimedOut)),
         }

@@ -306,7 +306,7 @@ pub(super) fn partitions_of(image: &Image) -> impl Iterator<Item = (&str, i32, &
 /// What topics are made of.
 impl World {
     fn new_topics(&self) -> Vec<Record> {
-        let topics = self.options.topics().into_iter().zip(100u128..);
+        let topics = self.options.topics().iter().copied().zip(100u128..);
         let topics =
             topics.flat_map(|((topic, partitions), id)| self.new_topic(topic, Uuid::from_u128(id), partitions));
         topics.collect()

@@ -9,6 +9,7 @@ use storage::journal::GroupId;
 
 use super::admin::{PASSING, partitions_of};
 use super::fragile::{FRAGILE, Fragile};
+use super::groups::Assigned;
 use super::member::Member;
 use super::transactions::Transactions;
 use super::world::World;
@@ -61,6 +62,7 @@ impl World {
         }
         self.producers.clear();
         self.close_transactions()?;
+        self.close_groups()?;
         self.wait_until("not equal", |world| world.are_equal())
     }
 
@@ -217,6 +219,7 @@ impl World {
 
     fn state(&self) -> String {
         let mut state = vec![format!("gone: {:?}, weak: {:?}", self.gone, self.weak)];
+        state.extend(self.assigned.as_ref().map(Assigned::state));
         if let Some(controller) = self.controller() {
             let image = controller.image();
             state.extend(partitions_of(&image).map(|known| format!("{known:?}")));

@@ -4,8 +4,10 @@
 use std::path::Path;
 
 use node::metadata::image::{Image, Partition as Assignment};
+use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use storage::disk::simulated::Fault;
 
+use super::Clients;
 use super::admin::partitions_of;
 use super::fragile::{FRAGILE, Fragile};
 use super::member::{DATA, Member};
@@ -15,7 +17,7 @@ use crate::simulation::Random;
 impl World {
     /// The next fault.
     pub(super) fn fault(&mut self) {
-        if self.options.has_transactions && self.random.percent(20) {
+        if self.options.clients != Clients::Plain && self.random.percent(20) {
             return self.strike_coordinators();
         }
         let count = self.members.len() as u64;
@@ -82,6 +84,27 @@ impl World {
             13 => self.set_clock(id),
             14 => self.damage_a_log(),
             _ => self.lose_disk(id),
+        }
+    }
+
+    /// A fault that is aimed at coordinators. They are back soon, with a checkpoint where they were stopped in order.
+    pub(super) fn strike_coordinators(&mut self) {
+        let topic = match self.random.percent(50) {
+            true if self.options.clients == Clients::Transactions => TRANSACTION_STATE_TOPIC,
+            _ => CONSUMER_OFFSETS_TOPIC,
+        };
+        let is_orderly = self.random.percent(50);
+        let struck: Vec<i32> = match is_orderly {
+            true => (1..=self.options.nodes).collect(),
+            false => self.leaders_of(topic, 0).iter().map(|(id, _)| *id).collect(),
+        };
+        for id in struck {
+            match is_orderly {
+                true => self.stop(id, "stopped in order", |member, _| member.stop()),
+                false => self.lose_power(id),
+            }
+            let after = self.random.between(1, 100);
+            self.at(self.now + after, Event::Start(id));
         }
     }
 

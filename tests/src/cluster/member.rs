@@ -159,7 +159,7 @@ impl Member {
     fn coordinators_of(&self, node: &Arc<Node>) -> Coordinators {
         let groups = GroupConfig {
             offsets_retention_ms: i64::MAX / 4,
-            ..GroupConfig::default()
+            ..super::groups::config()
         };
         let settings = CoordinatorSettings {
             groups,

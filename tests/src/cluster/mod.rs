@@ -7,7 +7,7 @@
 //! Checked all along: one leader in a term; what one node shows as committed at an offset, all do; what was acknowledged stays,
 //! once; no producer id is given twice. When the faults are over, all take batches again, and become equal.
 //!
-//! [`transactions`] have runs of their own, with the same faults. In those of [`plots`] the faults follow a plan.
+//! [`transactions`] and [`groups`] have runs of their own, with the same faults. In those of [`plots`] the faults follow a plan.
 
 mod admin;
 mod answers;
@@ -16,6 +16,7 @@ mod check;
 mod damage;
 mod faults;
 mod fragile;
+mod groups;
 mod install;
 mod link;
 mod member;
@@ -24,6 +25,8 @@ mod offsets;
 mod plots;
 mod producer;
 mod promises;
+mod serving;
+mod stage;
 mod transactions;
 mod world;
 
@@ -42,8 +45,8 @@ pub struct Options {
     pub replicas: usize,
     /// Whether replicas move from node to node all the time.
     pub moves: bool,
-    /// Whether the clients are those of transactions.
-    pub has_transactions: bool,
+    /// Who uses the cluster.
+    pub clients: Clients,
     /// What goes wrong, where that is not left to chance.
     pub plot: Option<Plot>,
     /// Simulated milliseconds with faults.
@@ -52,15 +55,30 @@ pub struct Options {
     pub is_verbose: bool,
 }
 
+/// Who uses the cluster in a run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Clients {
+    /// Producers, and groups that only commit offsets.
+    Plain,
+    /// Transactional producers, and consumers of both isolation levels.
+    Transactions,
+    /// Members of the groups that the coordinator assigns for.
+    Groups,
+}
+
 /// The seeds from this one on are runs with transactions.
 pub const FIRST_WITH_TRANSACTIONS: u64 = 1_000_000_000;
 /// Those from this one on play the plots, in turn.
 pub const FIRST_WITH_PLOT: u64 = 2_000_000_000;
+/// Those from this one on are runs with the members of groups.
+pub const FIRST_WITH_GROUPS: u64 = 3_000_000_000;
+/// So many of them are run where nobody says how many.
+pub const SEEDS_WITH_GROUPS: u64 = 12;
 
 impl Options {
     /// What is run of a seed where nobody says: three nodes, four between which replicas move, or five that all have everything.
     pub fn of(seed: u64) -> Self {
-        if let Some(turn) = seed.checked_sub(FIRST_WITH_PLOT) {
+        if let Some(turn) = seed.checked_sub(FIRST_WITH_PLOT).filter(|_| seed < FIRST_WITH_GROUPS) {
             return Options {
                 nodes: 4,
                 plot: Some(Plot::ALL[turn as usize % Plot::ALL.len()]),
@@ -73,16 +91,21 @@ impl Options {
             nodes: if moves { 4 } else { replicas as i32 },
             replicas,
             moves,
-            has_transactions: seed >= FIRST_WITH_TRANSACTIONS,
+            clients: match seed {
+                ..FIRST_WITH_TRANSACTIONS => Clients::Plain,
+                FIRST_WITH_GROUPS.. => Clients::Groups,
+                _ => Clients::Transactions,
+            },
             ..Options::default()
         }
     }
 
     /// The topics that stay, and how many partitions each has.
-    fn topics(&self) -> [(&'static str, i32); 4] {
-        match self.has_transactions {
-            true => transactions::TOPICS,
-            false => admin::TOPICS,
+    fn topics(&self) -> &'static [(&'static str, i32)] {
+        match self.clients {
+            Clients::Plain => &admin::TOPICS,
+            Clients::Transactions => &transactions::TOPICS,
+            Clients::Groups => &groups::TOPICS,
         }
     }
 }
@@ -93,7 +116,7 @@ impl Default for Options {
             nodes: 3,
             replicas: 3,
             moves: false,
-            has_transactions: false,
+            clients: Clients::Plain,
             plot: None,
             faulty_ms: 8_000,
             is_verbose: false,

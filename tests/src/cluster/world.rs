@@ -6,17 +6,18 @@ use std::sync::Arc;
 use node::{Partition, TroubleKind};
 use storage::journal::GroupId;
 
-use super::Options;
 use super::admin::{Deletion, PASSING, TOPICS};
 use super::answers::Answers;
 use super::check::History;
 use super::fragile::{FRAGILE, Fragile};
+use super::groups::Assigned;
 use super::link::{Link, Parcel};
 use super::member::Member;
 use super::offsets::Groups;
 use super::producer::Producer;
 use super::promises::Promises;
 use super::transactions::Transactions;
+use super::{Clients, Options};
 use crate::simulation::{Broken, Random, Report, Trace};
 
 const SOUND: &str = "a replica fails only where its disk does";
@@ -47,6 +48,8 @@ pub(super) enum Event {
     Awake(i32),
     /// The clients of transactions go on, and what brokers do for them.
     Transact,
+    /// The same for the members of groups.
+    Consume,
 }
 
 /// Everything.
@@ -60,6 +63,7 @@ pub(super) struct World {
     pub(super) answers: Answers,
     pub(super) groups: Groups,
     pub(super) transactions: Option<Transactions>,
+    pub(super) assigned: Option<Assigned>,
     pub(super) history: History,
     pub(super) promises: Promises,
     pub(super) random: Random,
@@ -96,9 +100,11 @@ impl World {
             }
         }
         producers.push(Producer::new(2_000, PASSING, 0));
-        if options.has_transactions {
+        match options.clients {
+            Clients::Plain => {}
             // Its batches lie between theirs.
-            producers.truncate(1);
+            Clients::Transactions => producers.truncate(1),
+            Clients::Groups => producers.clear(),
         }
         let weak = random
             .percent(40)
@@ -116,7 +122,8 @@ impl World {
             producers,
             answers: Answers::default(),
             groups: Groups::default(),
-            transactions: options.has_transactions.then(|| Transactions::new(random.next())),
+            transactions: (options.clients == Clients::Transactions).then(|| Transactions::new(random.next())),
+            assigned: (options.clients == Clients::Groups).then(|| Assigned::new(random.next())),
             history: History::default(),
             promises: Promises::default(),
             random,
@@ -148,12 +155,15 @@ impl World {
         world.at(1, Event::Connect);
         world.at(1, Event::Administer);
         world.at(1, Event::Offsets);
-        match options.has_transactions {
-            true => world.at(0, Event::Transact),
-            false => world.at(1_500, Event::RenewTopic),
+        match options.clients {
+            Clients::Transactions => world.at(0, Event::Transact),
+            Clients::Plain | Clients::Groups => world.at(1_500, Event::RenewTopic),
+        }
+        if options.clients == Clients::Groups {
+            world.at(0, Event::Consume);
         }
         // What is deleted cannot be missed.
-        if !options.has_transactions || world.random.percent(25) {
+        if options.clients == Clients::Plain || world.random.percent(25) {
             world.at(1_500, Event::DeleteRecords);
         }
         if options.moves {
@@ -272,8 +282,12 @@ impl World {
                 Ok(())
             }
             Event::Fault => {
-                // A transaction needs several leaders at once.
-                let longest = if self.options.has_transactions { 1_600 } else { 900 };
+                // A transaction needs several leaders at once, and a group some time with one.
+                let longest = if self.options.clients == Clients::Plain {
+                    900
+                } else {
+                    1_600
+                };
                 let next = self.random.between(20, longest);
                 self.at(self.now + next, Event::Fault);
                 if self.is_faulty {
@@ -295,7 +309,7 @@ impl World {
                 if self.is_faulty && self.random.percent(10) {
                     self.recover();
                 }
-                if self.is_faulty {
+                if self.is_faulty && self.options.clients != Clients::Groups {
                     self.ask_for_producer_ids();
                 }
                 self.answer_late()?;
@@ -334,9 +348,16 @@ impl World {
                 Ok(())
             }
             Event::Transact => self.transact(),
+            Event::Consume => self.consume(),
             Event::Awake(id) => self.ask_for_offsets(Some(id)),
             Event::Offsets => {
-                let next = self.random.between(1, 40);
+                // Members commit for themselves, and each batch makes a run longer.
+                let longest = if self.options.clients == Clients::Groups {
+                    200
+                } else {
+                    40
+                };
+                let next = self.random.between(1, longest);
                 self.at(self.now + next, Event::Offsets);
                 self.ask_for_offsets(None)
             }

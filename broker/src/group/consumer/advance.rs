@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 use node::metadata::image::Image;
+use storage::planted::{Bug, is_planted};
 
 use super::group::ConsumerGroup;
 use super::member::{Current, JOINING_EPOCH, Member, PARTITION_BYTES, Profile, Progress};
@@ -198,7 +199,10 @@ pub(crate) fn deadline_passed(group: &mut Group, member_id: Arc<str>, runtime: &
 /// The group was made of its records: members that have no deadlines get them.
 pub(crate) fn resume(group: &mut ConsumerGroup, runtime: &mut Runtime) {
     let of_group_ms = runtime.config.consumer.session_timeout_ms(&group.id, &runtime.image());
-    for member in group.members_mut() {
+    for member in group
+        .members_mut()
+        .filter(|_| !is_planted(Bug::LoadedMemberNeverExpires))
+    {
         let classic = member.profile.classic.as_ref();
         let timeout_ms = classic.map_or(of_group_ms, |classic| classic.session_timeout_ms);
         member.deadlines.set_once(Duty::Heartbeat, millis(timeout_ms), runtime);

@@ -3,6 +3,7 @@
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::OffsetCommitRequest;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use storage::planted::{Bug, is_planted};
 
 use super::group::ConsumerGroup;
 use super::member::Member;
@@ -33,7 +34,7 @@ pub(crate) fn check_commit(
             .assigned
             .since(partition)
             .or_else(|| current.revoking.since(partition));
-        since.is_some_and(|since| since <= epoch)
+        since.is_some_and(|since| since <= epoch) || is_planted(Bug::StaleEpochCommits)
     };
     let has_held_all = || {
         request.topics.iter().all(|topic| {

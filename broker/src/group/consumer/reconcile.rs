@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use node::metadata::image::Image;
+use storage::planted::{Bug, is_planted};
 use uuid::Uuid;
 
 use super::group::ConsumerGroup;
@@ -26,7 +27,7 @@ pub(super) fn next(
     let current = &member.current;
     let can_move = match current.progress {
         Progress::Stable => current.epoch != group.target_epoch(),
-        Progress::Revoking => !may_own(owned, &current.revoking),
+        Progress::Revoking => !may_own(owned, &current.revoking) || is_planted(Bug::RevocationTakenForDone),
         Progress::Waiting => true,
     };
     if !can_move && !has_resubscribed {
@@ -68,7 +69,7 @@ fn towards_target(
             continue;
         }
         // What the member itself has just given up is free.
-        if group.is_held(partition) && !current.revoking.contains(partition) {
+        if group.is_held(partition) && !current.revoking.contains(partition) && !is_planted(Bug::HeldPartitionGiven) {
             progress = Progress::Waiting;
         } else {
             assigned.push((partition, epoch));

@@ -1,36 +1,24 @@
 //! What `broker::api::transactions` does between sockets, coordinators and partitions, step by step the same.
 
-use std::rc::Rc;
-use std::sync::Arc;
-
-use broker::coordinator::{Coordinator, Orderer};
+use broker::coordinator::Orderer;
 use broker::group::Response;
-use broker::machine::{Enlisted, Machine};
+use broker::machine::Enlisted;
 use broker::transaction::{Ask, Order, Partitions, Shard};
-use consensus::{Append, AppendError, Fate};
 use kafka_protocol::ResponseError;
+use node::Partition;
 use node::metadata::topic_name::TRANSACTION_STATE_TOPIC;
-use node::{Commit, Partition};
-use storage::log::LogError;
-use storage::producer_state::SequenceError;
 use storage::record_batch::{Admission, Admitted, Marker, ProducedBatch};
-use tokio::sync::oneshot::{self, error::TryRecvError};
 
-use super::stage::{Host, Place, Stage};
+use super::ledger::Ledger;
 use super::wire::{Answer, Asker, Recruit, Reply, Request, offsets_place, passes};
 use crate::cluster::offsets::{commit, question};
+use crate::cluster::serving::{Broker, code_of, result_of};
+use crate::cluster::stage::Place;
 
-/// So long a broker waits for its own coordinators and partitions, and for another broker.
-const OWN_MS: u64 = 2_000;
+/// So long a broker waits for another.
 const OTHER_MS: u64 = 600;
 
-/// A node, in a task that ends with it.
-pub(super) struct Broker<'a> {
-    pub(super) stage: &'a Rc<Stage>,
-    pub(super) id: i32,
-}
-
-impl Broker<'_> {
+impl Broker<'_, Ledger> {
     pub(super) async fn serve(&self, request: Request, asker: &Asker) -> Answer {
         match request {
             Request::Coordinate(id, ask) => self.coordinate(&id, ask).await,
@@ -189,60 +177,5 @@ impl Broker<'_> {
             Reply::Granted(granted) if granted.unlisted.is_empty() => Ok(Admitted::Verified(guard)),
             _ => Err(ResponseError::TransactionAbortable),
         }
-    }
-
-    /// The offset of a batch, once it is committed.
-    async fn committed(
-        &self,
-        partition: &Arc<Partition>,
-        appended: Result<Append, AppendError>,
-    ) -> Result<i64, ResponseError> {
-        let appended = appended.map_err(code_of)?;
-        let end = appended.end();
-        // It hurries the flush.
-        drop(Commit::new(partition.clone(), end));
-        let fate = || Some(partition.fate(end)).filter(|fate| *fate != Fate::Open);
-        match (self.stage.within(OWN_MS, fate).await, appended) {
-            (Some(Fate::Committed), Append::Written(written)) => Ok(written.header.base_offset),
-            (Some(Fate::Committed), Append::Duplicate { base_offset, .. }) => Ok(base_offset),
-            _ => Err(ResponseError::NotLeaderOrFollower),
-        }
-    }
-
-    async fn confirm<M: Machine>(&self, coordinator: &Coordinator<M>) -> Result<(), ResponseError> {
-        self.received(coordinator.confirm()).await
-    }
-
-    async fn received<T>(&self, mut answer: oneshot::Receiver<T>) -> Result<T, ResponseError> {
-        let look = || match answer.try_recv() {
-            Err(TryRecvError::Empty) => None,
-            answer => Some(answer.ok()),
-        };
-        let answer = self.stage.within(OWN_MS, look).await;
-        answer.flatten().ok_or(ResponseError::NotCoordinator)
-    }
-
-    fn partition(&self, place: &Place) -> Result<Arc<Partition>, ResponseError> {
-        self.host().partition(place).ok_or(ResponseError::NotLeaderOrFollower)
-    }
-
-    fn host(&self) -> Host {
-        self.stage.host(self.id).expect("a task ends with its node")
-    }
-}
-
-fn result_of(code: i16) -> Result<(), ResponseError> {
-    ResponseError::try_from_code(code).map_or(Ok(()), Err)
-}
-
-/// As far as those who ask here tell errors apart.
-fn code_of(error: AppendError) -> ResponseError {
-    match error {
-        AppendError::Log(LogError::Sequence(SequenceError::InvalidProducerEpoch { .. })) => {
-            ResponseError::InvalidProducerEpoch
-        }
-        AppendError::Log(LogError::Sequence(SequenceError::StaleGuard { .. })) => ResponseError::NotEnoughReplicas,
-        AppendError::Log(LogError::Sequence(_)) => ResponseError::InvalidTxnState,
-        _ => ResponseError::NotLeaderOrFollower,
     }
 }

@@ -7,9 +7,10 @@ use bytes::Bytes;
 use node::{Isolation, Partition, Visible};
 use storage::record_batch::{BatchHeader, Marker, Records};
 
+use super::Stage;
 use super::ledger::{Ledger, Pass};
-use super::stage::{Place, Stage};
 use super::wire::{Reply, Request};
+use crate::cluster::stage::Place;
 use crate::simulation::Broken;
 
 const MAX_BATCH_BYTES: usize = 1 << 20;

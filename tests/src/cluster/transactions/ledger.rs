@@ -9,7 +9,7 @@ use std::rc::Rc;
 use node::Isolation;
 
 use super::COMPACTED;
-use super::stage::Place;
+use crate::cluster::stage::Place;
 use crate::simulation::Broken;
 
 const ONE_FATE: &str = "a transaction is committed or aborted, and never both";

@@ -8,24 +8,24 @@ mod brokers;
 mod consumer;
 mod ledger;
 mod producer;
-mod stage;
 mod wire;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::task::{Context, Waker};
 
 use broker::coordinator::Orders;
 use broker::transaction::{Shard, TransactionConfig};
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use node::{Isolation, Visible};
 
+use super::serving::Broker;
+use super::stage::{Host, Place, TURN_MS, Tasks};
 use super::world::{Event, World};
 use crate::simulation::Broken;
-use brokers::Broker;
-use ledger::Pass;
+use ledger::{Ledger, Pass};
 use producer::Client;
-use stage::{Host, Place, Stage, Task};
+
+type Stage = super::stage::Stage<Ledger>;
 
 const COMPACTED: &str = "compacted";
 /// The topics of such a run, and how many partitions each has.
@@ -39,8 +39,6 @@ pub(super) const TOPICS: [(&str, i32); 4] = [
 const FRESH: [(&str, bool); 2] = [("old", false), ("new", true)];
 const AGED: [(&str, bool); 2] = [("aged-old", false), ("aged-new", true)];
 const ID_EXPIRATION_MS: u64 = 1_500;
-/// Between two turns of the tasks.
-const TURN_MS: u64 = 2;
 const ISOLATIONS: [Isolation; 2] = [Isolation::Committed, Isolation::Uncommitted];
 const NOTHING_HANGS: &str = "without faults every transaction ends, in all its partitions";
 
@@ -60,14 +58,14 @@ fn data_places() -> [Place; 3] {
 /// All that a run has for them.
 pub(super) struct Transactions {
     stage: Rc<Stage>,
-    tasks: Vec<Task>,
+    tasks: Tasks,
     /// Of each node, in its present life.
     orders: BTreeMap<i32, Orders<Shard>>,
 }
 
 impl Transactions {
     pub(super) fn new(seed: u64) -> Self {
-        let stage = Stage::new(seed);
+        let stage = Stage::new(seed, Ledger::default());
         for (id, bumps_epoch) in FRESH {
             Client::start(&stage, id.into(), bumps_epoch, None, 0);
         }
@@ -80,10 +78,9 @@ impl Transactions {
                 stage.spawn(None, consumer::consume(stage.clone(), place.clone(), isolation));
             }
         }
-        let tasks = stage.spawned.take();
         Transactions {
             stage,
-            tasks,
+            tasks: Tasks::default(),
             orders: BTreeMap::new(),
         }
     }
@@ -95,7 +92,7 @@ impl Transactions {
     }
 
     /// Lets every task go on as far as it can.
-    fn turn(&mut self, hosts: Vec<Host>) {
+    fn turn(&mut self, hosts: &[Host]) {
         let stage = &self.stage;
         for host in hosts.iter().filter(|host| !host.is_paused) {
             if let Some(orders) = host.coordinators.transactions.take_orders() {
@@ -112,80 +109,20 @@ impl Transactions {
                 });
             }
         }
-        stage.hosts.replace(hosts.clone());
-        let mut context = Context::from_waker(Waker::noop());
-        self.tasks.append(&mut stage.spawned.borrow_mut());
-        self.tasks.retain_mut(|task| {
-            let home = task.home.map(|home| hosts.iter().find(|it| (it.id, it.life) == home));
-            match home {
-                Some(None) => false,
-                Some(Some(host)) if host.is_paused => true,
-                _ => task.future.as_mut().poll(&mut context).is_pending(),
-            }
-        });
-        self.tasks.append(&mut stage.spawned.borrow_mut());
-        stage.hosts.take();
+        self.tasks.turn(stage, hosts);
     }
 }
 
 impl World {
     /// See [`Event::Transact`].
     pub(super) fn transact(&mut self) -> Result<(), Broken> {
-        let Some(transactions) = &mut self.transactions else {
+        let Some(stage) = self.transactions.as_ref().map(|it| it.stage.clone()) else {
             return Ok(());
         };
-        let stage = transactions.stage.clone();
-        stage.now.set(self.now);
-        stage.is_faulty.set(self.is_faulty);
-        let closed = self.links.iter().filter(|(_, link)| !link.is_open());
-        stage.closed_ways.replace(closed.map(|(way, _)| *way).collect());
-        let hosts = self.members.iter().filter_map(|member| {
-            Some(Host {
-                id: member.id,
-                life: member.life,
-                is_paused: member.paused_until > self.now,
-                is_damaged: member.is_damaged,
-                node: member.node.clone()?,
-                coordinators: member.coordinators.clone()?,
-            })
-        });
-        transactions.turn(hosts.collect());
-        for line in stage.lines.take() {
-            self.say(|| line);
-        }
-        for outcome in stage.outcomes.take() {
-            self.report.outcome(outcome);
-        }
-        if let Some(id) = stage.to_restart.take() {
-            self.stop(id, "killed", |member, _| member.kill(false));
-            self.at(self.now + 1, Event::Start(id));
-        }
-        if stage.wants_strike.take() {
-            self.strike_coordinators();
-        }
-        self.at(self.now + TURN_MS, Event::Transact);
-        stage.broken.take().map_or(Ok(()), Err)
-    }
-
-    /// A fault that is aimed at coordinators. They are back soon, with a checkpoint where they were stopped in order.
-    pub(super) fn strike_coordinators(&mut self) {
-        let topic = match self.random.percent(50) {
-            true => TRANSACTION_STATE_TOPIC,
-            false => CONSUMER_OFFSETS_TOPIC,
-        };
-        let is_orderly = self.random.percent(50);
-        let struck: Vec<i32> = match is_orderly {
-            true => (1..=self.options.nodes).collect(),
-            false => self.leaders_of(topic, 0).iter().map(|(id, _)| *id).collect(),
-        };
-        for id in struck {
-            match is_orderly {
-                true => self.stop(id, "stopped in order", |member, _| member.stop()),
-                false => self.lose_power(id),
-            }
-            let after = self.random.between(1, 100);
-            self.at(self.now + after, Event::Start(id));
-        }
+        let hosts = self.set_stage(&stage);
+        self.transactions.as_mut().expect("just seen").turn(&hosts);
+        drop(hosts);
+        self.clear_stage(&stage, Event::Transact)
     }
 
     /// The producers go, in the middle of whatever they do. All that they leave has to end by itself.

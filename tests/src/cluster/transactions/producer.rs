@@ -9,11 +9,12 @@ use kafka_protocol::ResponseError;
 use storage::compression::Codec;
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 
+use super::Stage;
 use super::consumer::ask_for_offset;
 use super::ledger::Number;
-use super::stage::{Place, Stage};
 use super::wire::{Answer, Recruit, Reply, Request, offsets_place};
 use super::{ID_EXPIRATION_MS, data_places};
+use crate::cluster::stage::Place;
 
 /// Few, so that the cleaner has something to do.
 const KEYS: u64 = 6;

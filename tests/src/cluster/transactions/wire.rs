@@ -8,8 +8,9 @@ use kafka_protocol::ResponseError;
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use storage::record_batch::{Marker, ProducedBatch};
 
-use super::brokers::Broker;
-use super::stage::{Place, Stage};
+use super::Stage;
+use crate::cluster::serving::Broker;
+use crate::cluster::stage::Place;
 
 /// So long a client waits for one answer, and so long it asks again.
 const PATIENCE_MS: u64 = 400;
@@ -138,19 +139,5 @@ impl Stage {
                 asker.borrow_mut().get_or_insert(answer);
             }
         });
-    }
-
-    /// Whether a message arrives, between these nodes or between one and a client.
-    async fn travel(&self, way: Option<(i32, i32)>) -> bool {
-        if way.is_some_and(|way| self.closed_ways.borrow().contains(&way)) || self.mishap(1) {
-            return false;
-        }
-        let longest_ms = match () {
-            () if self.mishap(1) => 1_500,
-            () if self.mishap(8) => 100,
-            () => 2,
-        };
-        self.sleep(self.between(0, longest_ms)).await;
-        true
     }
 }

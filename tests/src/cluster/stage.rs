@@ -6,13 +6,16 @@ use std::future::poll_fn;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::Poll;
+use std::task::{Context, Poll, Waker};
 
 use broker::coordinator::Coordinators;
 use node::{Node, Partition};
 
-use super::ledger::Ledger;
+use super::world::{Event, World};
 use crate::simulation::{Broken, Random};
+
+/// Between two turns of the tasks.
+pub(super) const TURN_MS: u64 = 2;
 
 /// A topic and the index of a partition.
 pub(super) type Place = (Arc<str>, i32);
@@ -36,14 +39,41 @@ impl Host {
 }
 
 /// Something that goes on.
-pub(super) struct Task {
+struct Task {
     /// The node and its life, with which it pauses and ends; a client has none.
-    pub(super) home: Option<(i32, u64)>,
-    pub(super) future: Pin<Box<dyn Future<Output = ()>>>,
+    home: Option<(i32, u64)>,
+    future: Pin<Box<dyn Future<Output = ()>>>,
 }
 
-/// What tasks see of the world, and what they leave for it.
-pub(super) struct Stage {
+/// All that goes on. They hold their stage, so that does not hold them.
+#[derive(Default)]
+pub(super) struct Tasks(Vec<Task>);
+
+impl Tasks {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Lets every task go on as far as it can.
+    pub(super) fn turn<L>(&mut self, stage: &Stage<L>, hosts: &[Host]) {
+        stage.hosts.replace(hosts.to_vec());
+        let mut context = Context::from_waker(Waker::noop());
+        self.0.append(&mut stage.spawned.borrow_mut());
+        self.0.retain_mut(|task| {
+            let home = task.home.map(|home| hosts.iter().find(|it| (it.id, it.life) == home));
+            match home {
+                Some(None) => false,
+                Some(Some(host)) if host.is_paused => true,
+                _ => task.future.as_mut().poll(&mut context).is_pending(),
+            }
+        });
+        self.0.append(&mut stage.spawned.borrow_mut());
+        stage.hosts.take();
+    }
+}
+
+/// What tasks see of the world, and what they leave for it. They tell the ledger `L` what they do and see.
+pub(super) struct Stage<L> {
     pub(super) now: Cell<u64>,
     pub(super) is_faulty: Cell<bool>,
     /// Clients go home, whatever they are at.
@@ -51,12 +81,12 @@ pub(super) struct Stage {
     /// Only while tasks are polled: none may keep a process alive.
     pub(super) hosts: RefCell<Vec<Host>>,
     /// The ways between nodes on which nothing gets through.
-    pub(super) closed_ways: RefCell<BTreeSet<(i32, i32)>>,
-    pub(super) ledger: RefCell<Ledger>,
-    pub(super) last_producer_id: Cell<i64>,
-    pub(super) spawned: RefCell<Vec<Task>>,
-    pub(super) lines: RefCell<Vec<String>>,
-    pub(super) outcomes: RefCell<Vec<&'static str>>,
+    closed_ways: RefCell<BTreeSet<(i32, i32)>>,
+    pub(super) ledger: RefCell<L>,
+    last_producer_id: Cell<i64>,
+    spawned: RefCell<Vec<Task>>,
+    lines: RefCell<Vec<String>>,
+    outcomes: RefCell<Vec<&'static str>>,
     /// A node that is to be killed, and started again at once.
     pub(super) to_restart: Cell<Option<i32>>,
     /// It is a bad moment for coordinators to fail.
@@ -65,15 +95,15 @@ pub(super) struct Stage {
     random: RefCell<Random>,
 }
 
-impl Stage {
-    pub(super) fn new(seed: u64) -> Rc<Self> {
+impl<L> Stage<L> {
+    pub(super) fn new(seed: u64, ledger: L) -> Rc<Self> {
         Rc::new(Stage {
             now: Cell::new(0),
             is_faulty: Cell::new(true),
             is_closing: Cell::new(false),
             hosts: RefCell::default(),
             closed_ways: RefCell::default(),
-            ledger: RefCell::default(),
+            ledger: RefCell::new(ledger),
             last_producer_id: Cell::new(10_000),
             spawned: RefCell::default(),
             lines: RefCell::default(),
@@ -132,7 +162,7 @@ impl Stage {
     }
 
     /// Tells the ledger something; the run ends if that cannot be.
-    pub(super) fn check(&self, tell: impl FnOnce(&mut Ledger) -> Result<(), Broken>) {
+    pub(super) fn check(&self, tell: impl FnOnce(&mut L) -> Result<(), Broken>) {
         if let Err(broken) = tell(&mut self.ledger.borrow_mut()) {
             self.broken.set(self.broken.take().or(Some(broken)));
         }
@@ -150,5 +180,59 @@ impl Stage {
             found => Poll::Ready(found),
         })
         .await
+    }
+
+    /// Whether a message arrives, between these nodes or between one and a client.
+    pub(super) async fn travel(&self, way: Option<(i32, i32)>) -> bool {
+        if way.is_some_and(|way| self.closed_ways.borrow().contains(&way)) || self.mishap(1) {
+            return false;
+        }
+        let longest_ms = match () {
+            () if self.mishap(1) => 1_500,
+            () if self.mishap(8) => 100,
+            () => 2,
+        };
+        self.sleep(self.between(0, longest_ms)).await;
+        true
+    }
+}
+
+impl World {
+    /// Before a turn: shows the stage how things stand, and answers the nodes that are up.
+    pub(super) fn set_stage<L>(&self, stage: &Stage<L>) -> Vec<Host> {
+        stage.now.set(self.now);
+        stage.is_faulty.set(self.is_faulty);
+        let closed = self.links.iter().filter(|(_, link)| !link.is_open());
+        stage.closed_ways.replace(closed.map(|(way, _)| *way).collect());
+        let hosts = self.members.iter().filter_map(|member| {
+            Some(Host {
+                id: member.id,
+                life: member.life,
+                is_paused: member.paused_until > self.now,
+                is_damaged: member.is_damaged,
+                node: member.node.clone()?,
+                coordinators: member.coordinators.clone()?,
+            })
+        });
+        hosts.collect()
+    }
+
+    /// After a turn: does what the tasks have left, and sees to the next.
+    pub(super) fn clear_stage<L>(&mut self, stage: &Stage<L>, next: Event) -> Result<(), Broken> {
+        for line in stage.lines.take() {
+            self.say(|| line);
+        }
+        for outcome in stage.outcomes.take() {
+            self.report.outcome(outcome);
+        }
+        if let Some(id) = stage.to_restart.take() {
+            self.stop(id, "killed", |member, _| member.kill(false));
+            self.at(self.now + 1, Event::Start(id));
+        }
+        if stage.wants_strike.take() {
+            self.strike_coordinators();
+        }
+        self.at(self.now + TURN_MS, next);
+        stage.broken.take().map_or(Ok(()), Err)
     }
 }

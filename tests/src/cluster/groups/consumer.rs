@@ -1,0 +1,110 @@
+//! The words of a consumer group (KIP-848), and what `broker::api::consumer_group_heartbeat` does with them.
+
+use std::collections::BTreeMap;
+
+use broker::coordinator::{Answer, Coordinator};
+use broker::group::{CheckedHeartbeat, ConsumerConfig, Response, Shard};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
+use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
+use kafka_protocol::protocol::StrBytes;
+
+use super::protocol::{Beat, CLIENT, Protocol, Told, Wish};
+use super::{READ, REBALANCE_MS, Stage};
+use crate::cluster::admin::PASSING;
+use crate::cluster::serving::result_of;
+
+const GROUP: &str = "consumers";
+/// It matches the topics that stay.
+const REGEX: &str = "a|q.*";
+/// The manners of a wish: there are more, which name their topics and no assignor.
+const BY_REGEX: u64 = 0;
+const BY_RANGE: u64 = 1;
+
+/// See the module.
+pub(super) struct Consumer;
+
+impl Protocol for Consumer {
+    fn group(&self) -> &'static str {
+        GROUP
+    }
+
+    fn has_static_members(&self) -> bool {
+        true
+    }
+
+    fn wish(&self, stage: &Stage) -> Wish {
+        let manner = stage.between(0, 4);
+        let mut topics = READ.to_vec();
+        if manner != BY_REGEX {
+            topics.push(PASSING);
+            if stage.percent(40) {
+                topics.remove(stage.between(0, 2) as usize);
+            }
+        }
+        Wish { topics, manner }
+    }
+
+    fn hand_over(&self, coordinator: &Coordinator, beat: &Beat) -> Result<Answer, ResponseError> {
+        let request = request(beat);
+        let checked = CheckedHeartbeat::new(&request, CLIENT, &ConsumerConfig::default()).expect("it makes sense");
+        let mut lookup = None;
+        let answer = coordinator.call_for(GROUP, |shard, token, now| {
+            shard.consumer_group_heartbeat(token, &checked, now);
+            lookup = shard.take_lookup(GROUP, now);
+        });
+        if let Some(lookup) = lookup {
+            coordinator.look_up(lookup);
+        }
+        answer
+    }
+
+    fn read(&self, response: Response) -> Result<Told, ResponseError> {
+        let Response::ConsumerGroupHeartbeat(response) = response else {
+            unreachable!("a heartbeat is answered as one");
+        };
+        result_of(response.error_code)?;
+        let assigned = response.assignment.map(|assignment| {
+            let topics = assignment.topic_partitions.iter();
+            let units = topics.flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index)));
+            units.collect()
+        });
+        Ok(Told {
+            epoch: response.member_epoch,
+            interval_ms: response.heartbeat_interval_ms,
+            assigned,
+        })
+    }
+
+    fn members(&self, shard: &Shard) -> BTreeMap<String, i32> {
+        let described = shard.describe_consumer_group(&StrBytes::from_static_str(GROUP).into());
+        let members = described.members.iter();
+        members.map(|it| (it.member_id.to_string(), it.member_epoch)).collect()
+    }
+}
+
+fn request(beat: &Beat) -> ConsumerGroupHeartbeatRequest {
+    let owned = beat.owned.as_ref().map(|owned| {
+        let topic = |(id, index): &_| {
+            TopicPartitions::default()
+                .with_topic_id(*id)
+                .with_partitions(vec![*index])
+        };
+        owned.iter().map(topic).collect()
+    });
+    let request = ConsumerGroupHeartbeatRequest::default()
+        .with_group_id(StrBytes::from_static_str(GROUP).into())
+        .with_member_id(beat.member.to_string().into())
+        .with_instance_id(beat.instance.clone().map(Into::into))
+        .with_member_epoch(beat.epoch)
+        .with_topic_partitions(owned);
+    let Some(Wish { topics, manner }) = &beat.wish else {
+        return request;
+    };
+    let named = topics.iter().filter(|_| *manner != BY_REGEX);
+    request
+        .with_rebalance_timeout_ms(REBALANCE_MS as i32)
+        .with_subscribed_topic_names(Some(named.map(|name| StrBytes::from_static_str(name).into()).collect()))
+        .with_subscribed_topic_regex(Some(if *manner == BY_REGEX { REGEX } else { "" }.into()))
+        .with_server_assignor((*manner == BY_RANGE).then(|| "range".into()))
+}

@@ -1,0 +1,94 @@
+//! What the kinds of groups have in common, and what each says in its own words.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use broker::coordinator::{Answer, Coordinator};
+use broker::group::{Client, Response, Shard};
+use kafka_protocol::ResponseError;
+use uuid::Uuid;
+
+use super::roll::Sight;
+use super::{Broker, Stage};
+
+/// What is assigned: a partition, by its topic's id.
+pub(super) type Unit = (Uuid, i32);
+
+/// Who all members say that they are.
+pub(super) const CLIENT: Client<'static> = Client {
+    id: "simulated",
+    host: "/127.0.0.1",
+    api_version: 1,
+};
+
+/// What a member wants.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Wish {
+    pub(super) topics: Vec<&'static str>,
+    /// Which of its protocol's ways it takes to say so.
+    pub(super) manner: u64,
+}
+
+/// A heartbeat. What is `None` is as it was.
+#[derive(Debug, Clone)]
+pub(super) struct Beat {
+    pub(super) member: Rc<str>,
+    pub(super) instance: Option<String>,
+    pub(super) epoch: i32,
+    pub(super) wish: Option<Wish>,
+    pub(super) owned: Option<BTreeSet<Unit>>,
+}
+
+/// Its answer.
+#[derive(Debug)]
+pub(super) struct Told {
+    pub(super) epoch: i32,
+    pub(super) interval_ms: i32,
+    pub(super) assigned: Option<BTreeSet<Unit>>,
+}
+
+/// A kind of group.
+pub(super) trait Protocol {
+    /// The name of the one group of this kind.
+    fn group(&self) -> &'static str;
+    fn has_static_members(&self) -> bool;
+    fn wish(&self, stage: &Stage) -> Wish;
+    /// Does what the API's handler does, up to where that waits.
+    fn hand_over(&self, coordinator: &Coordinator, beat: &Beat) -> Result<Answer, ResponseError>;
+    fn read(&self, response: Response) -> Result<Told, ResponseError>;
+    /// The members that a coordinator describes, and their epochs.
+    fn members(&self, shard: &Shard) -> BTreeMap<String, i32>;
+}
+
+impl Broker<'_> {
+    /// Serves a heartbeat.
+    pub(super) async fn heartbeat(&self, protocol: &dyn Protocol, beat: &Beat) -> Result<(Told, Sight), ResponseError> {
+        let coordinator = self.coordinator(protocol)?;
+        let answer = protocol.hand_over(&coordinator, beat)?;
+        let sight = self.look(protocol, &coordinator)?;
+        Ok((protocol.read(self.received(answer).await?)?, sight))
+    }
+
+    pub(super) fn coordinator(&self, protocol: &dyn Protocol) -> Result<Arc<Coordinator>, ResponseError> {
+        self.host().coordinators.find(protocol.group())
+    }
+
+    /// Who is in the group now. No client sees this: it is for the checks.
+    pub(super) fn look(&self, protocol: &dyn Protocol, coordinator: &Coordinator) -> Result<Sight, ResponseError> {
+        let epoch = coordinator.partition().leader_epoch();
+        let epoch = epoch.ok_or(ResponseError::NotCoordinator)?;
+        let members = coordinator.read(|shard| protocol.members(shard))?;
+        let sight = {
+            let mut ledger = self.stage.ledger.borrow_mut();
+            Sight {
+                moment: (epoch, ledger.next_number()),
+                is_deposed: epoch < ledger.newest_epoch,
+                members,
+            }
+        };
+        let now = self.stage.now.get();
+        self.stage.check(|ledger| ledger.roll(protocol).see(&sight, now));
+        Ok(sight)
+    }
+}

@@ -1,0 +1,82 @@
+//! How a broker waits for its own coordinators and partitions, whatever it was asked.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use broker::coordinator::Coordinator;
+use broker::machine::Machine;
+use consensus::{Append, AppendError, Fate};
+use kafka_protocol::ResponseError;
+use node::{Commit, Partition};
+use storage::log::LogError;
+use storage::producer_state::SequenceError;
+use tokio::sync::oneshot::{self, error::TryRecvError};
+
+use super::stage::{Host, Place, Stage};
+
+/// So long it waits.
+const OWN_MS: u64 = 2_000;
+
+/// A node, in a task that ends with it.
+pub(super) struct Broker<'a, L> {
+    pub(super) stage: &'a Rc<Stage<L>>,
+    pub(super) id: i32,
+}
+
+impl<L> Broker<'_, L> {
+    /// The offset of a batch, once it is committed.
+    pub(super) async fn committed(
+        &self,
+        partition: &Arc<Partition>,
+        appended: Result<Append, AppendError>,
+    ) -> Result<i64, ResponseError> {
+        let appended = appended.map_err(code_of)?;
+        let end = appended.end();
+        // It hurries the flush.
+        drop(Commit::new(partition.clone(), end));
+        let fate = || Some(partition.fate(end)).filter(|fate| *fate != Fate::Open);
+        match (self.stage.within(OWN_MS, fate).await, appended) {
+            (Some(Fate::Committed), Append::Written(written)) => Ok(written.header.base_offset),
+            (Some(Fate::Committed), Append::Duplicate { base_offset, .. }) => Ok(base_offset),
+            _ => Err(ResponseError::NotLeaderOrFollower),
+        }
+    }
+
+    pub(super) async fn confirm<M: Machine>(&self, coordinator: &Coordinator<M>) -> Result<(), ResponseError> {
+        self.received(coordinator.confirm()).await
+    }
+
+    pub(super) async fn received<T>(&self, mut answer: oneshot::Receiver<T>) -> Result<T, ResponseError> {
+        let look = || match answer.try_recv() {
+            Err(TryRecvError::Empty) => None,
+            answer => Some(answer.ok()),
+        };
+        let answer = self.stage.within(OWN_MS, look).await;
+        answer.flatten().ok_or(ResponseError::NotCoordinator)
+    }
+
+    pub(super) fn partition(&self, place: &Place) -> Result<Arc<Partition>, ResponseError> {
+        self.host().partition(place).ok_or(ResponseError::NotLeaderOrFollower)
+    }
+
+    pub(super) fn host(&self) -> Host {
+        self.stage.host(self.id).expect("a task ends with its node")
+    }
+}
+
+/// An error code as a result.
+pub(super) fn result_of(code: i16) -> Result<(), ResponseError> {
+    ResponseError::try_from_code(code).map_or(Ok(()), Err)
+}
+
+/// As far as those who ask here tell errors apart.
+pub(super) fn code_of(error: AppendError) -> ResponseError {
+    match error {
+        AppendError::Log(LogError::Sequence(SequenceError::InvalidProducerEpoch { .. })) => {
+            ResponseError::InvalidProducerEpoch
+        }
+        AppendError::Log(LogError::Sequence(SequenceError::StaleGuard { .. })) => ResponseError::NotEnoughReplicas,
+        AppendError::Log(LogError::Sequence(_)) => ResponseError::InvalidTxnState,
+        _ => ResponseError::NotLeaderOrFollower,
+    }
+}
