@@ -22,6 +22,7 @@ mod pace;
 pub mod peers;
 pub mod serve;
 pub mod settings;
+pub mod share;
 pub mod telemetry;
 pub mod text_encoding;
 pub mod transaction;

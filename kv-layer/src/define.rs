@@ -104,6 +104,8 @@ impl Definer {
             offsets_topic: internal,
             transaction_topic: internal,
             transaction_topic_min_isr: 1,
+            share_topic: internal,
+            share_topic_min_isr: 1,
         };
         Definer { settings, decide }
     }

@@ -4,7 +4,8 @@
 //! `__transaction_state`. Deviation: the first request makes that topic and is answered when it takes batches, while Kafka answers
 //! COORDINATOR_NOT_AVAILABLE first and has the client ask again; only where that takes too long, or fails, is it answered so here, too.
 //!
-//! Share groups and unknown types of keys: INVALID_REQUEST, as Kafka answers where there is no share coordinator.
+//! From version 6 on a key may be that of a share group's partition, whose state is in `__share_group_state`. Unknown types of keys, and
+//! such keys that cannot be read: INVALID_REQUEST.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,9 +25,13 @@ use crate::connection::{Outcome, Request};
 use crate::controller::decide::auto_create_topics;
 use crate::coordinator::{self, Service, Shards};
 use crate::machine::Machine;
+use node::metadata::topic_name::SHARE_GROUP_STATE_TOPIC;
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
+pub(super) const SHARE: i8 = 2;
+/// The version from which on there are keys of that type.
+pub(super) const SHARES_FROM: i16 = 6;
 
 /// The version from which on there are several keys.
 const BATCHED_VERSION: i16 = 4;
@@ -59,6 +64,9 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     match body.key_type {
         GROUP => find(context, request, keys, |context| &context.coordinators.groups),
         TRANSACTION => find(context, request, keys, |context| &context.coordinators.transactions),
+        SHARE if request.header.api_version >= SHARES_FROM => {
+            find(context, request, keys, |context| &context.coordinators.shares)
+        }
         _ => refuse(
             &request,
             keys,
@@ -72,17 +80,22 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
 type Of<M> = fn(&Context) -> &Shards<M>;
 
 fn find<M: Machine>(context: &Arc<Context>, request: Request, keys: Vec<StrBytes>, of: Of<M>) -> Outcome {
-    if is_ready(context, of, &keys) {
+    let valid: Vec<StrBytes> = keys.iter().filter(|key| is_valid::<M>(key)).cloned().collect();
+    if is_ready(context, of, &valid) {
         return respond(context, of, &request, keys);
     }
     let context = Arc::clone(context);
     Outcome::later(async move {
-        let made = tokio::time::timeout(CREATE_TIMEOUT, make_ready(&context, of, &request, &keys)).await;
+        let made = tokio::time::timeout(CREATE_TIMEOUT, make_ready(&context, of, &request, &valid)).await;
         if made.is_err() {
             tracing::warn!("{} is not ready in time", M::TOPIC);
         }
         respond(&context, of, &request, keys)
     })
+}
+
+fn is_valid<M: Machine>(key: &str) -> bool {
+    M::TOPIC != SHARE_GROUP_STATE_TOPIC || crate::share::Key::parse(key).is_some()
 }
 
 /// Whether clients are sent here. So they are while the broker stops: their connections close at once, and they come back.
@@ -168,6 +181,12 @@ fn locate<M: Machine>(context: &Context, of: Of<M>, listener: &str, key: &str) -
         error: ResponseError::CoordinatorNotAvailable,
         message: format!("The coordinator is not available: {message}"),
     };
+    if !is_valid::<M>(key) {
+        return Err(Refusal {
+            error: ResponseError::InvalidRequest,
+            message: "The key of a share coordinator is GROUP:TOPIC ID:PARTITION.".to_owned(),
+        });
+    }
     let config = context.config.load();
     let image = context.node.image();
     let index = of(context).partition_of(key);

@@ -54,6 +54,7 @@ mod offset_for_leader_epoch;
 mod patience;
 mod produce;
 mod push_telemetry;
+mod share;
 mod sync_group;
 mod transactions;
 mod unregister_broker;
@@ -168,6 +169,13 @@ const HANDLERS: &[(ApiKey, Handler)] = &[
     (ApiKey::PushTelemetry, push_telemetry::handle),
     (ApiKey::ListConfigResources, list_config_resources::handle),
     (ApiKey::DescribeTopicPartitions, describe_topic_partitions::handle),
+    (ApiKey::ShareFetch, share::consume::handle),
+    (ApiKey::ShareAcknowledge, share::consume::handle),
+    (ApiKey::InitializeShareGroupState, share::coordinate::handle),
+    (ApiKey::ReadShareGroupState, share::coordinate::handle),
+    (ApiKey::WriteShareGroupState, share::coordinate::handle),
+    (ApiKey::DeleteShareGroupState, share::coordinate::handle),
+    (ApiKey::ReadShareGroupStateSummary, share::coordinate::handle),
 ];
 
 /// What handlers work on.
@@ -192,6 +200,8 @@ pub struct Context {
     /// Ends the waiting of fetches.
     patience: Patience,
     producer_ids: ProducerIds,
+    /// What share groups read here.
+    queues: share::Queues,
     /// One push of metrics is read at a time.
     telemetry_turns: Semaphore,
     /// So many groups' regular expressions are matched against the topics at a time.
@@ -215,6 +225,7 @@ impl Context {
                 config.network.max_fetch_session_partitions,
             )
             .counted_in(limits.clone()),
+            queues: share::Queues::new(&config),
             config: Arc::new(ArcSwap::new(config)),
             coordinators: Arc::new(coordinators),
             telemetry: Arc::new(ClientTelemetry::new(limits.clone())),

@@ -48,6 +48,8 @@ pub struct BrokerConfig {
     pub offsets: OffsetsConfig,
     /// Transactions.
     pub transactions: TransactionsConfig,
+    /// How share groups get their records.
+    pub shares: crate::share::ShareConfig,
     host_name: String,
 }
 
@@ -262,6 +264,7 @@ impl BrokerConfig {
                 commit_timeout_ms: unsigned(&settings, "offsets.commit.timeout.ms"),
             },
             transactions: TransactionsConfig::new(&settings),
+            shares: super::queues::read(&settings)?,
             host_name: host_name.to_owned(),
             node,
         };

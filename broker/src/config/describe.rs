@@ -163,7 +163,9 @@ pub fn describe_group(broker: &BrokerConfig, overrides: &Overrides) -> Vec<Confi
         let inherited = of_broker.map_or_else(|| property.default_value(), |name| broker.settings().value(name));
         simple_entry(property, overrides, ConfigSource::Group, inherited, said)
     };
-    properties::group_properties().map(entry).collect()
+    // Kafka 4.3 has no dead letters, so its tools are shown these properties only where they are set.
+    let is_shown = |it: &&Property| !it.name.starts_with("errors.deadletterqueue.") || overrides.contains_key(it.name);
+    properties::group_properties().filter(is_shown).map(entry).collect()
 }
 
 /// The properties of a subscription to client metrics, ordered by name.

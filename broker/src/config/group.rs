@@ -25,6 +25,7 @@ pub fn validate(broker: &Settings, overrides: &Overrides) -> Result<(), ConfigEr
             });
         };
         let value = checked_property(property, name, text, &origin)?;
+        super::queues::check_text(name, text, &origin)?;
         if let Value::Int(value) = value {
             check_bounds(broker, name, value, &origin)?;
         }

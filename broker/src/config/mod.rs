@@ -21,6 +21,7 @@ mod lone_node;
 mod node_id;
 mod outdated;
 pub mod problems;
+mod queues;
 pub mod references;
 mod warnings;
 

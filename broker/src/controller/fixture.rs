@@ -82,6 +82,8 @@ impl Cluster {
             offsets_topic: internal,
             transaction_topic: internal,
             transaction_topic_min_isr: 2,
+            share_topic: internal,
+            share_topic_min_isr: 2,
         };
         let mut cluster = Self {
             image: Image::empty("cluster"),

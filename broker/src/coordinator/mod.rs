@@ -1,7 +1,7 @@
-//! The coordinators of this node: the shell around [`crate::group`] and [`crate::transaction`].
+//! The coordinators of this node: the shell around [`crate::group`], [`crate::transaction`] and [`crate::share::state`].
 //!
-//! There is one [`Coordinator`] for each partition of `__consumer_offsets` and of `__transaction_state` that is held here. It hands
-//! requests to its shard, a [`Machine`](crate::machine::Machine), carries out the shard's effects (answers, appends), and tells the
+//! There is one [`Coordinator`] for each partition of `__consumer_offsets`, `__transaction_state` and `__share_group_state` that is held
+//! here. It hands requests to its shard, a [`Machine`](crate::machine::Machine), carries out the shard's effects (answers, appends), and tells the
 //! shard what became of its appends once the partition's high watermark has passed them. [`Shards`] finds the one of an id, and
 //! loads and closes them as topics come and go; [`Coordinators`] drives the timers and checkpoints of all.
 //!
@@ -24,6 +24,7 @@ mod metrics;
 mod partition;
 mod settings;
 mod shards;
+mod shares;
 mod transactions;
 mod watch;
 
@@ -46,7 +47,7 @@ pub use shards::{Orders, Shards};
 
 use crate::machine::Now;
 use crate::metrics::{Limit, LimitCounters};
-use crate::{group, transaction};
+use crate::{group, share, transaction};
 use metrics::Snapshot;
 use node::metadata::image::Image;
 use node::metadata::topic_name::CONSUMER_OFFSETS_TOPIC;
@@ -68,6 +69,8 @@ pub struct Coordinators {
     pub groups: Shards<group::Shard>,
     /// Those of `__transaction_state`.
     pub transactions: Shards<transaction::Shard>,
+    /// Those of `__share_group_state`.
+    pub shares: Shards<share::state::Shard>,
     /// Topics whose offsets are to be removed (once more) by the next housekeeping.
     gone: Mutex<BTreeSet<Arc<str>>>,
     next_checkpoint_ms: AtomicU64,
@@ -119,8 +122,10 @@ impl Coordinators {
         };
         let config = settings.transactions;
         let limit = (Limit::MaxTransactionMemoryBytes, config.max_memory_bytes);
+        let of_shares = (Limit::MaxShareStateBytes, settings.max_share_state_bytes);
         Self {
             node: Arc::downgrade(node),
+            shares: Shards::new(node, &shared, of_shares, share::state::Shard::default),
             transactions: Shards::new(node, &shared, limit, move || transaction::Shard::new(config)),
             groups: Shards::new(node, &shared, (Limit::MaxGroups, settings.max_groups), new_groups),
             shared,
@@ -171,9 +176,11 @@ impl Coordinators {
             self.note_gone_topics(coordinator);
         });
         self.transactions.each(Coordinator::load);
+        self.shares.each(Coordinator::load);
         if is_due(&self.next_checkpoint_ms, now_ms, CHECKPOINT_INTERVAL_MS) {
             self.groups.each(|coordinator| coordinator.checkpoint(false));
             self.transactions.each(|coordinator| coordinator.checkpoint(false));
+            self.shares.each(|coordinator| coordinator.checkpoint(false));
         }
         if is_due(&self.next_snapshot_ms, now_ms, SNAPSHOT_INTERVAL_MS) {
             self.take_snapshot();
@@ -185,6 +192,7 @@ impl Coordinators {
     pub fn stop(&self) {
         self.groups.stop();
         self.transactions.stop();
+        self.shares.stop();
     }
 
     /// Loads a log as a start does, apart from the coordinators.
@@ -200,14 +208,18 @@ impl Coordinators {
 impl TopicObserver for Coordinators {
     fn opened(&self, partition: &Arc<Partition>) {
         self.transactions.opened(partition);
+        self.shares.opened(partition);
         if let Some(coordinator) = self.groups.opened(partition) {
             self.note_gone_topics(&coordinator);
         }
     }
 
-    fn removed(&self, topic: &str, _: Uuid) {
+    fn removed(&self, topic: &str, topic_id: Uuid) {
         self.groups.removed(topic);
         self.transactions.removed(topic);
+        self.shares.removed(topic);
+        self.shares
+            .each(|coordinator| coordinator.tell(|shard, now| shard.topic_deleted(topic_id, now)));
         if topic != CONSUMER_OFFSETS_TOPIC {
             self.topic_deleted(topic);
             self.gone.lock().insert(topic.into());

@@ -16,6 +16,8 @@ pub struct CoordinatorSettings {
     pub max_groups: usize,
     /// What each shard of transactions obeys.
     pub transactions: TransactionConfig,
+    /// `weir.max.share.state.bytes`.
+    pub max_share_state_bytes: usize,
     /// Where it is counted when that is reached.
     pub limits: Arc<LimitCounters>,
 }
@@ -39,6 +41,7 @@ impl From<&BrokerConfig> for CoordinatorSettings {
             },
             max_groups: groups.max_groups,
             transactions: config.transactions.coordinator,
+            max_share_state_bytes: config.shares.max_state_bytes,
             limits: Arc::default(),
         }
     }

@@ -58,6 +58,8 @@ limits! {
     MaxGroupMemoryBytes "weir.max.group.memory.bytes"
     MaxOffsetsBytes "weir.max.offsets.bytes"
     MaxTransactionMemoryBytes "weir.max.transaction.memory.bytes"
+    MaxShareStateBytes "weir.max.share.state.bytes"
+    MaxShareSessions "group.share.max.share.sessions"
     Answer "fixed.answer"
     RequestFields "fixed.request.fields"
     HeavyBatches "fixed.heavy.batches"

@@ -27,6 +27,10 @@ pub(crate) enum Lane {
     Coordinator,
     /// Markers.
     Markers,
+    /// To a share coordinator.
+    Shares,
+    /// What a client would ask of a partition.
+    Partitions,
 }
 
 /// The connections to all other nodes.

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use crate::coordinator::{Coordinators, Service};
 use crate::metrics::{Collector, Kind, TextWriter};
-use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
+use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use node::{Node, Partition};
 use tables::Tables;
 
@@ -192,7 +192,8 @@ impl Collector for NodeCollector {
         };
         let out_of_service = damaged.len()
             + closed(CONSUMER_OFFSETS_TOPIC, self.coordinators.groups.not_serving())
-            + closed(TRANSACTION_STATE_TOPIC, self.coordinators.transactions.not_serving());
+            + closed(TRANSACTION_STATE_TOPIC, self.coordinators.transactions.not_serving())
+            + closed(SHARE_GROUP_STATE_TOPIC, self.coordinators.shares.not_serving());
         out.family(
             "weir_partitions_out_of_service",
             Kind::Gauge,

@@ -43,7 +43,9 @@ use crate::metrics::{Limit, Metrics};
 use crate::peers::{ByCluster, Cluster, ClusterError};
 use crate::settings::{LiveConfig, Observers};
 use node::config::{ConfiguredTopics, metadata_partition};
-use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC, TRANSACTION_STATE_TOPIC};
+use node::metadata::topic_name::{
+    CONSUMER_OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC, TABLE_COMMITS_TOPIC, TRANSACTION_STATE_TOPIC,
+};
 use node::{Clock, Node, NodeThreads, OpenNode, StartError, SystemClock, TopicObserver, host_limits, topic_id};
 use reachable::Place;
 use ready_line::ReadyLine;
@@ -319,9 +321,11 @@ async fn serve(
     if cluster.is_some() {
         let replicas = config.offsets.topic_replication_factor;
         let of_transactions = config.transactions.topic_replication_factor;
+        let of_shares = config.shares.topic_replication_factor;
         let grow = move |node: &Node| {
             node.grow_internal_topics(&[CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC], replicas);
             node.grow_internal_topics(&[TRANSACTION_STATE_TOPIC], of_transactions);
+            node.grow_internal_topics(&[SHARE_GROUP_STATE_TOPIC], of_shares);
         };
         tokio::spawn(now_and_then(node.clone(), GROWTH_INTERVAL, ending.subscribe(), grow));
     }

@@ -34,6 +34,12 @@ pub fn controller_settings(config: &BrokerConfig, image: &Image) -> Settings {
             segment_bytes: int(config, "transaction.state.log.segment.bytes"),
         },
         transaction_topic_min_isr: int(config, "transaction.state.log.min.isr"),
+        share_topic: InternalTopicSettings {
+            num_partitions: int(config, "share.coordinator.state.topic.num.partitions"),
+            replication_factor: short(int(config, "share.coordinator.state.topic.replication.factor")),
+            segment_bytes: int(config, "share.coordinator.state.topic.segment.bytes"),
+        },
+        share_topic_min_isr: int(config, "share.coordinator.state.topic.min.isr"),
     }
 }
 

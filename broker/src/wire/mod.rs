@@ -12,6 +12,8 @@ pub mod header;
 pub mod produce;
 pub mod request;
 pub mod response;
+pub mod share_fetch;
+pub mod share_state;
 pub mod versions;
 pub mod writer;
 

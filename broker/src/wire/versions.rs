@@ -42,7 +42,7 @@ const fn api(key: ApiKey, name: &'static str, min: i16, max: i16, flexible_from:
 
 /// How many APIs there are in [`APIS`]. A number of its own: where the length of [`APIS`] stands in a type, rustc 1.95
 /// finds a cycle when it optimises.
-pub const API_COUNT: usize = 59;
+pub const API_COUNT: usize = 66;
 
 /// Every API of this release, ordered by key.
 pub const APIS: [ApiSpec; API_COUNT] = [
@@ -127,10 +127,23 @@ pub const APIS: [ApiSpec; API_COUNT] = [
     api(ApiKey::PushTelemetry, "PushTelemetry", 0, 0, 0),
     api(ApiKey::ListConfigResources, "ListConfigResources", 0, 1, 0),
     api(ApiKey::DescribeTopicPartitions, "DescribeTopicPartitions", 0, 0, 0),
+    api(ApiKey::ShareFetch, "ShareFetch", 1, 2, 0),
+    api(ApiKey::ShareAcknowledge, "ShareAcknowledge", 1, 2, 0),
+    api(ApiKey::InitializeShareGroupState, "InitializeShareGroupState", 0, 0, 0),
+    api(ApiKey::ReadShareGroupState, "ReadShareGroupState", 0, 0, 0),
+    api(ApiKey::WriteShareGroupState, "WriteShareGroupState", 0, 1, 0),
+    api(ApiKey::DeleteShareGroupState, "DeleteShareGroupState", 0, 0, 0),
+    api(
+        ApiKey::ReadShareGroupStateSummary,
+        "ReadShareGroupStateSummary",
+        0,
+        1,
+        0,
+    ),
 ];
 
 /// One more than the largest key of [`APIS`].
-pub const KEY_SLOTS: usize = 76;
+pub const KEY_SLOTS: usize = 88;
 
 /// Position in [`APIS`] of each key, or `u8::MAX`.
 const POSITIONS: [u8; KEY_SLOTS] = {

@@ -108,6 +108,8 @@ pub(crate) fn controller_settings() -> Settings {
         offsets_topic: internal,
         transaction_topic: internal,
         transaction_topic_min_isr: 1,
+        share_topic: internal,
+        share_topic_min_isr: 1,
     }
 }
 

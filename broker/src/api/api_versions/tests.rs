@@ -84,6 +84,7 @@ fn lists_what_is_served_at_every_version() {
         let all = vec![
             ("group.version", 1),
             ("metadata.version", 30),
+            ("share.version", 1),
             ("transaction.version", 2),
         ];
         let expected = match version {

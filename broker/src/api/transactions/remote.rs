@@ -1,12 +1,13 @@
 //! Asks another node of the cluster in Kafka's own requests.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
-use crate::api::Context;
+use crate::api::{Api, Context};
 use crate::peers::Lane;
 use crate::wire::reader::Reader;
 use crate::wire::{RequestHeader, schema, versions};
@@ -33,7 +34,7 @@ impl Question {
         })
     }
 
-    pub(super) fn new(key: ApiKey, version: i16, write_body: impl FnOnce(&mut BytesMut)) -> Self {
+    pub(in crate::api) fn new(key: ApiKey, version: i16, write_body: impl FnOnce(&mut BytesMut)) -> Self {
         let header = RequestHeader {
             api: versions::by_key(key as i16).expect("nodes ask what they serve"),
             api_version: version,
@@ -52,22 +53,27 @@ impl Question {
     }
 
     /// Reads the answer's frame, without its size. `layout` is the version of the codec that has its fields.
-    pub(in crate::api) fn read<R: Decodable>(&self, mut frame: Bytes, layout: i16) -> Option<R> {
+    pub(in crate::api) fn read<R: Decodable>(&self, frame: Bytes, layout: i16) -> Option<R> {
+        R::decode(&mut self.body(frame)?, layout).ok()
+    }
+
+    /// The body of such a frame, if it has the fields of its version.
+    pub(in crate::api) fn body(&self, mut frame: Bytes) -> Option<Bytes> {
         let mut header = Reader::new(&mut frame, true);
         header.i32().and_then(|_| header.skip_tagged_fields()).ok()?;
         schema::check_response(self.key as i16, self.version, &frame).ok()?;
-        R::decode(&mut frame, layout).ok()
+        Some(frame)
     }
 }
 
 /// The node that leads a partition, as far as this one knows.
-pub(super) fn leader_of(context: &Context, topic: &str, index: i32) -> Option<i32> {
+pub(in crate::api) fn leader_of(context: &Context, topic: &str, index: i32) -> Option<i32> {
     let leader = context.node.locator().find(TopicKey::Name(topic), index).leader();
     leader.map(|leader| leader.node_id)
 }
 
 /// Asks a node as the leader of a partition. `None`: no answer came in time, or before another node took the lead.
-pub(super) async fn ask_leader(
+pub(in crate::api) async fn ask_leader(
     context: &Context,
     (node_id, lane): (i32, Lane),
     (topic, index): (&str, i32),
@@ -88,4 +94,24 @@ pub(super) async fn ask_leader(
         }
         _ = tokio::time::timeout(ANSWERED_WITHIN, deposed) => None,
     }
+}
+
+/// Asks the leader of a partition, which may be this node.
+pub(in crate::api) async fn ask_any_leader(
+    context: &Arc<Context>,
+    lane: Lane,
+    (topic, index): (&str, i32),
+    question: &Question,
+) -> Option<Bytes> {
+    match leader_of(context, topic, index)? {
+        leader if leader == context.config.load().node_id => ask_here(context, question).await,
+        leader => ask_leader(context, (leader, lane), (topic, index), question).await,
+    }
+}
+
+/// Asks this node as a client on no listener would.
+pub(in crate::api) async fn ask_here(context: &Arc<Context>, question: &Question) -> Option<Bytes> {
+    let api = Api::new(context.clone());
+    let frame = api.answer_forwarded("", "", question.frame.clone()).await.ok()?;
+    Some(frame.slice(size_of::<i32>()..))
 }

@@ -93,7 +93,7 @@ fn the_table_reports_nothing_that_kafka_does_not_but_weirs_own() {
     ];
     for (section, properties) in sections {
         for property in properties.iter().filter(|property| property.is_reported()) {
-            let own = ["weir.", "write.caching", "kv."]
+            let own = ["weir.", "write.caching", "kv.", "errors.deadletterqueue."]
                 .iter()
                 .any(|prefix| property.name.starts_with(prefix));
             assert_ne!(own, kafka.contains(&(section, property.name)), "{}", property.name);

@@ -16,11 +16,13 @@ pub struct Feature {
 
 /// From level 1 on groups may use the consumer protocol (KIP-848).
 pub const GROUP_VERSION: &str = "group.version";
+/// From level 1 on there are share groups (KIP-932).
+pub const SHARE_VERSION: &str = "share.version";
 /// At level 2 clients leave it to the brokers to add partitions to a transaction, and each transaction has an epoch of its own (KIP-890).
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 
 /// Every feature of this release, ordered by name. Level 30 is Kafka's 4.3-IV0.
-pub const SUPPORTED: [Feature; 3] = [
+pub const SUPPORTED: [Feature; 4] = [
     Feature {
         name: GROUP_VERSION,
         min: 0,
@@ -30,6 +32,11 @@ pub const SUPPORTED: [Feature; 3] = [
         name: "metadata.version",
         min: 30,
         max: 30,
+    },
+    Feature {
+        name: SHARE_VERSION,
+        min: 0,
+        max: 1,
     },
     Feature {
         name: TRANSACTION_VERSION,

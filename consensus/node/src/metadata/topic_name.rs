@@ -4,7 +4,7 @@
 pub const CONSUMER_OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// States of transactions.
 pub const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
-/// States of share groups. Nothing here writes it; it is Kafka's, and so nobody's own.
+/// Where share groups stand in their partitions.
 pub const SHARE_GROUP_STATE_TOPIC: &str = "__share_group_state";
 /// What is decided of commits over several tables, until all of it is in them.
 pub const TABLE_COMMITS_TOPIC: &str = "__table_commits";

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use crate::group::records::{ConsumerValue, GroupMetadata, Key, Part, read_key, read_offset_value};
 use crate::machine::RecordError;
+use crate::share::state::{self, Span};
 use crate::transaction::record;
 use node::metadata::record::Record as MetadataRecord;
 
@@ -14,6 +15,8 @@ pub(super) enum Schema {
     Groups,
     /// `__transaction_state`.
     Transactions,
+    /// `__share_group_state`.
+    Shares,
     /// `__cluster_metadata`.
     Metadata,
 }
@@ -24,6 +27,7 @@ impl Schema {
         match partition.rsplit_once('-') {
             Some(("__consumer_offsets", _)) => Some(Schema::Groups),
             Some(("__transaction_state", _)) => Some(Schema::Transactions),
+            Some(("__share_group_state", _)) => Some(Schema::Shares),
             Some(("__cluster_metadata", _)) => Some(Schema::Metadata),
             _ => None,
         }
@@ -36,6 +40,7 @@ impl Schema {
             Schema::Transactions => {
                 transaction(key, value).unwrap_or_else(|problem| format!("(not readable: {problem})"))
             }
+            Schema::Shares => share(key, value).unwrap_or_else(|problem| format!("(not readable: {problem})")),
             Schema::Metadata => match value.map(|value| MetadataRecord::decode(value)) {
                 None => "nothing".to_owned(),
                 Some(Ok(record)) => format!("{record:?}"),
@@ -63,6 +68,30 @@ fn transaction(key: Option<&Bytes>, value: Option<&Bytes>) -> Result<String, Rec
         stored.producer.epoch,
         partitions.collect::<String>()
     ))
+}
+
+fn share(key: Option<&Bytes>, value: Option<&Bytes>) -> Result<String, RecordError> {
+    let Some((kind, key)) = state::record::read_key(key.map_or(&[], |key| key))? else {
+        return Ok("a record of a kind that is not decoded".to_owned());
+    };
+    let Some(value) = value else {
+        return Ok(format!("share partition {key}: deleted"));
+    };
+    let stored = state::record::read_value(kind, value)?.stored;
+    let spans = stored.spans.iter().map(|span| {
+        let state = match span.state {
+            Span::ACCEPTED => "accepted",
+            Span::ARCHIVING => "waiting for dead letters",
+            Span::ARCHIVED => "archived",
+            _ => "available",
+        };
+        format!(
+            ", {}..{} {state} after {} deliveries",
+            span.first, span.last, span.deliveries
+        )
+    });
+    let (start, spans) = (stored.summary.start_offset, spans.collect::<String>());
+    Ok(format!("share partition {key}: from offset {start}{spans}"))
 }
 
 fn group(offset: i64, key: Option<&Bytes>, value: Option<&Bytes>) -> String {

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::metadata::Decision;
 use crate::metadata::image::Overrides;
-use crate::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
+use crate::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 
 /// The least `segment.bytes` that a topic can be given.
 const LEAST_SEGMENT_BYTES: i32 = 1 << 20;
@@ -112,6 +112,16 @@ fn topic(context: &Context<'_>, name: &str) -> NewTopic {
                 ("unclean.leader.election.enable", "false".to_owned()),
             ];
             internal(&settings.transaction_topic, &configs)
+        }
+        SHARE_GROUP_STATE_TOPIC => {
+            let replicas = possible(settings.share_topic.replication_factor);
+            let min_isr = settings.share_topic_min_isr.min(i32::from(replicas));
+            let configs = [
+                ("cleanup.policy", "compact".to_owned()),
+                ("compression.type", "producer".to_owned()),
+                ("min.insync.replicas", min_isr.to_string()),
+            ];
+            internal(&settings.share_topic, &configs)
         }
         _ => NewTopic {
             name: name.to_owned(),

@@ -23,6 +23,10 @@ pub struct Settings {
     pub transaction_topic: InternalTopicSettings,
     /// `transaction.state.log.min.isr`.
     pub transaction_topic_min_isr: i32,
+    /// `share.coordinator.state.topic.num.partitions`, `.replication.factor`, `.segment.bytes`.
+    pub share_topic: InternalTopicSettings,
+    /// `share.coordinator.state.topic.min.isr`.
+    pub share_topic_min_isr: i32,
 }
 
 /// How one of the broker's own topics is made.

@@ -1,0 +1,104 @@
+//! Initialize-, Read-, Write- and DeleteShareGroupState, and ReadShareGroupStateSummary: what brokers ask a share coordinator.
+//!
+//! A request without a group, or with a topic without partitions, is answered with nothing, as in Kafka.
+//!
+//! Deviation: a write never moves the start offset back, nor makes available what is settled.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use kafka_protocol::ResponseError;
+
+use crate::api::Context;
+use crate::api::answer_budget::{AnswerBudget, NO_ROOM, NO_ROOM_TEXT, check_names};
+use crate::api::group_answer::detached;
+use crate::connection::{Outcome, Request};
+use crate::share::state::{Ask, Span};
+use crate::share::{Key, Refused};
+use crate::wire::share_state::{self, Told};
+use crate::wire::{Part, Response};
+
+/// So long a record may take to be committed, or a coordinator to learn that it is one still.
+const ANSWERED_WITHIN: Duration = Duration::from_secs(5);
+
+pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
+    let header = detached(&request.header);
+    let (group, mut topics) = match share_state::decode_request(header.api.key, header.api_version, &request.body) {
+        Ok(decoded) => decoded,
+        Err(error) => return error.into(),
+    };
+    if let Err(close) = check_names(&context.limits, topics.iter().map(|(_, all)| all.len()).sum()) {
+        return close;
+    }
+    if group.is_empty() || topics.iter().any(|(_, partitions)| partitions.is_empty()) {
+        topics.clear();
+    }
+    let asked = topics.into_iter().map(|(topic_id, partitions)| {
+        let asked = partitions.into_iter().map(|(partition, question)| {
+            let key = Key {
+                group: group.clone(),
+                topic_id,
+                partition,
+            };
+            let told = ask(context, &key, question);
+            async move { (partition, told.await) }
+        });
+        let told = join_all(asked);
+        async move { (topic_id, told.await) }
+    });
+    let (told, limits) = (join_all(asked), context.limits.clone());
+    Outcome::later(async move {
+        let mut topics = told.await;
+        let (mut budget, mut failed) = (AnswerBudget::new(&limits), false);
+        for (_, told) in topics.iter_mut().flat_map(|(_, partitions)| partitions) {
+            budget.take(told.as_ref().map_or(0, |it| it.spans.len() * size_of::<Span>()));
+            if budget.is_spent() {
+                *told = Err(Refused::new(NO_ROOM, NO_ROOM_TEXT));
+            }
+            failed |= told.is_err();
+        }
+        let body = share_state::encode_response(header.api.key, header.api_version, &topics);
+        let response = Response::from_parts(&header, vec![Part::Bytes(body)]);
+        response.map(|response| response.failed(failed)).into()
+    })
+}
+
+/// Hands a request to the coordinator of a key on this node, at once; its answer comes later.
+pub(super) fn ask(context: &Context, key: &Key, ask: Ask) -> impl Future<Output = Told> + use<> {
+    let asked = (|| {
+        let coordinator = context.coordinators.shares.find(&key.to_string())?;
+        if key.partition < 0 || key.group.len() > i16::MAX as usize {
+            return Err(ResponseError::InvalidRequest);
+        }
+        let image = context.node.image();
+        let exists = image
+            .topic_by_id(key.topic_id)
+            .and_then(|topic| topic.partition(key.partition))
+            .is_some();
+        let is_stored = coordinator.read(|shard| shard.get(key).is_some())?;
+        let needs_partition = match ask {
+            Ask::Initialize { .. } | Ask::Summary => true,
+            Ask::Read { .. } | Ask::Write(_) => is_stored,
+            // What a deleted topic has left behind can go.
+            Ask::Delete => !is_stored,
+        };
+        if needs_partition && !exists {
+            return Err(ResponseError::UnknownTopicOrPartition);
+        }
+        Ok((coordinator.ask_about(key, ask)?, coordinator))
+    })();
+    let told = async move {
+        let (answer, coordinator) = asked?;
+        let reply = answer.await.map_err(|_| ResponseError::NotCoordinator)?;
+        // One that was deposed would give a leader a state without what was settled since.
+        if !reply.is_written {
+            coordinator.confirm().await.map_err(|_| ResponseError::NotCoordinator)?;
+        }
+        reply.result
+    };
+    async move {
+        let told = tokio::time::timeout(ANSWERED_WITHIN, told).await;
+        told.unwrap_or_else(|_| Err(ResponseError::CoordinatorNotAvailable.into()))
+    }
+}

@@ -1,0 +1,268 @@
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use kafka_protocol::messages::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic};
+use kafka_protocol::messages::share_fetch_response::PartitionData;
+use kafka_protocol::messages::{ApiKey, IncrementalAlterConfigsRequest, ShareFetchRequest, ShareFetchResponse};
+use storage::disk::simulated::{CrashOptions, Keep};
+use storage::record_batch::{Record, Records};
+
+use super::states;
+use crate::api::test_node::{TestNode, batch, decode, request, text};
+use crate::connection::{ConnectionInfo, Outcome};
+use crate::share::Key;
+use node::{Commit, Committed};
+
+const GROUP: &str = "workers";
+const ONE_PARTITION: [(&str, &str); 1] = [("share.coordinator.state.topic.num.partitions", "1")];
+const ACCEPT: i8 = 1;
+const RELEASE: i8 = 2;
+const REJECT: i8 = 3;
+
+struct Scene {
+    node: TestNode,
+    key: Key,
+}
+
+/// A member with its connection.
+struct Consumer {
+    id: &'static str,
+    epoch: i32,
+    connection: Option<Arc<ConnectionInfo>>,
+}
+
+fn consumer(id: &'static str) -> Consumer {
+    Consumer {
+        id,
+        epoch: 0,
+        connection: None,
+    }
+}
+
+impl Scene {
+    /// The topic `jobs` with so many records, of which the group has read none.
+    async fn new(records: usize, start_offset: i64) -> Self {
+        let node = TestNode::start(&ONE_PARTITION);
+        node.create_topic("jobs", 1, &[]).await;
+        let key = Key {
+            group: GROUP.into(),
+            topic_id: node.context.node.image().topic("jobs").unwrap().id,
+            partition: 0,
+        };
+        states::initialize(&node.context, &key, 1, start_offset).await.unwrap();
+        let scene = Scene { node, key };
+        for index in 0..records {
+            scene.produce(&format!("job {index}")).await;
+        }
+        scene
+    }
+
+    async fn produce(&self, value: &str) {
+        let node = &self.node.context.node;
+        let partition = node.topics().partition("jobs", 0).unwrap();
+        let end = node.append(&partition, &batch(value.as_bytes())).unwrap().end();
+        assert_eq!(Commit::new(partition, end).done().await, Committed::Yes);
+    }
+
+    /// The error code.
+    async fn configure(&self, name: &str, value: &str) -> i16 {
+        let config = AlterableConfig::default()
+            .with_name(text(name))
+            .with_value(Some(text(value)));
+        let resource = AlterConfigsResource::default()
+            .with_resource_type(32)
+            .with_resource_name(text(GROUP))
+            .with_configs(vec![config]);
+        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+        self.node.call(1, &request).await.responses[0].error_code
+    }
+
+    fn after_power_cut(self) -> Self {
+        let Scene { node, key } = self;
+        let disk = node.disk.clone();
+        disk.crash(CrashOptions {
+            data: Keep::Nothing,
+            names: Keep::Nothing,
+        });
+        drop(node);
+        let node = TestNode::restart(disk, &ONE_PARTITION);
+        Scene { node, key }
+    }
+
+    /// Says something of offsets from 0 on, and waits for so many records.
+    async fn ask(&self, by: &mut Consumer, verdicts: &[i8], max_records: i32, max_wait_ms: i32) -> ShareFetchResponse {
+        let said = AcknowledgementBatch::default()
+            .with_last_offset(verdicts.len() as i64 - 1)
+            .with_acknowledge_types(verdicts.to_vec());
+        let said = Vec::from_iter(Some(said).filter(|_| !verdicts.is_empty()));
+        let topic = FetchTopic::default()
+            .with_topic_id(self.key.topic_id)
+            .with_partitions(vec![FetchPartition::default().with_acknowledgement_batches(said)]);
+        let body = ShareFetchRequest::default()
+            .with_group_id(Some(text(GROUP).into()))
+            .with_member_id(Some(text(by.id)))
+            .with_share_session_epoch(by.epoch)
+            .with_min_bytes(1)
+            .with_max_wait_ms(max_wait_ms)
+            .with_max_records(max_records)
+            .with_batch_size(500)
+            .with_topics(vec![topic]);
+        let mut request = request(ApiKey::ShareFetch as i16, 1, &body);
+        request.connection = by.connection.get_or_insert(request.connection).clone();
+        by.epoch += 1;
+        match self.node.settled(request).await {
+            Outcome::Ready(response) => decode(response, 1),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// The offsets that a consumer gets next, with their deliveries.
+    async fn take(&self, by: &mut Consumer, max_records: i32) -> Vec<(i64, i16)> {
+        let answer = only(self.ask(by, &[], max_records, 60_000).await);
+        let lots = answer.acquired_records.iter();
+        let taken = lots.flat_map(|it| (it.first_offset..=it.last_offset).map(|offset| (offset, it.delivery_count)));
+        let taken: Vec<_> = taken.collect();
+        let sent = records(answer.records.unwrap()).into_iter().map(|record| record.offset);
+        assert!(sent.eq(taken.iter().map(|(offset, _)| *offset)));
+        taken
+    }
+
+    async fn say(&self, by: &mut Consumer, verdicts: &[i8]) -> i16 {
+        only(self.ask(by, verdicts, 0, 0).await).acknowledge_error_code
+    }
+
+    async fn until_start_is(&self, offset: i64) {
+        while states::summary(&self.node.context, &self.key)
+            .await
+            .unwrap()
+            .start_offset
+            != offset
+        {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    }
+}
+
+fn only(mut answer: ShareFetchResponse) -> PartitionData {
+    assert_eq!(answer.error_code, 0, "{answer:?}");
+    let partition = answer.responses.remove(0).partitions.remove(0);
+    assert_eq!(partition.error_code, 0, "{partition:?}");
+    partition
+}
+
+fn records(mut bytes: bytes::Bytes) -> Vec<Record> {
+    let mut all = Vec::new();
+    while !bytes.is_empty() {
+        let batch = Records::new(&bytes, 1 << 20).unwrap();
+        bytes = bytes.slice(batch.header().size()..);
+        all.extend(batch.map(Result::unwrap));
+    }
+    all
+}
+
+#[tokio::test]
+async fn what_was_answered_outlasts_a_power_cut_and_what_was_held_comes_again() {
+    let scene = Scene::new(6, 0).await;
+    let (mut one, mut other) = (consumer("one"), consumer("other"));
+    assert_eq!(scene.take(&mut one, 4).await, [(0, 1), (1, 1), (2, 1), (3, 1)]);
+    assert_eq!(scene.take(&mut other, 4).await, [(4, 1), (5, 1)]);
+    assert_eq!(
+        scene.say(&mut other, &[ACCEPT]).await,
+        ResponseError::InvalidRecordState.code()
+    );
+    assert_eq!(scene.say(&mut one, &[ACCEPT, RELEASE, ACCEPT, REJECT]).await, 0);
+    let scene = scene.after_power_cut();
+    let lost = scene.ask(&mut one, &[], 9, 0).await;
+    assert_eq!(lost.error_code, ResponseError::ShareSessionNotFound.code());
+    assert_eq!(scene.take(&mut consumer("one"), 9).await, [(1, 2), (4, 1), (5, 1)]);
+}
+
+#[tokio::test]
+async fn a_group_that_began_at_the_end_misses_nothing_that_came_later() {
+    let scene = Scene::new(2, -1).await;
+    assert!(
+        only(scene.ask(&mut consumer("one"), &[], 9, 0).await)
+            .acquired_records
+            .is_empty()
+    );
+    scene.until_start_is(2).await;
+    scene.produce("later").await;
+    assert_eq!(scene.after_power_cut().take(&mut consumer("one"), 9).await, [(2, 1)]);
+}
+
+#[tokio::test]
+async fn a_waiting_fetch_gets_new_records_and_those_of_a_closed_connection() {
+    let scene = Scene::new(0, 0).await;
+    let (mut one, mut other) = (consumer("one"), consumer("other"));
+    let (taken, ()) = tokio::join!(scene.take(&mut one, 9), scene.produce("first"));
+    assert_eq!(taken, [(0, 1)]);
+    let (taken, ()) = tokio::join!(scene.take(&mut other, 9), async move { drop(one) });
+    assert_eq!(taken, [(0, 2)]);
+}
+
+#[tokio::test]
+async fn a_leader_that_missed_a_reset_is_fenced_and_begins_anew() {
+    let scene = Scene::new(3, 0).await;
+    let mut one = consumer("one");
+    assert_eq!(scene.take(&mut one, 1).await, [(0, 1)]);
+    states::initialize(&scene.node.context, &scene.key, 2, 2).await.unwrap();
+    assert_eq!(
+        scene.say(&mut one, &[ACCEPT]).await,
+        ResponseError::NotLeaderOrFollower.code()
+    );
+    assert_eq!(scene.take(&mut one, 9).await, [(2, 1)]);
+}
+
+#[tokio::test]
+async fn dead_letters_wait_for_their_topic_and_say_where_from_and_why() {
+    let scene = Scene::new(3, 0).await;
+    let name = "errors.deadletterqueue.topic.name";
+    assert_eq!(
+        scene.configure(name, "__consumer_offsets").await,
+        ResponseError::InvalidConfig.code()
+    );
+    for (name, value) in [
+        (name, "dead"),
+        ("errors.deadletterqueue.copy.record.enable", "true"),
+        ("share.delivery.count.limit", "2"),
+    ] {
+        assert_eq!(scene.configure(name, value).await, 0);
+    }
+    let mut one = consumer("one");
+    scene.take(&mut one, 9).await;
+    assert_eq!(scene.say(&mut one, &[RELEASE, ACCEPT, REJECT]).await, 0);
+    assert_eq!(scene.take(&mut one, 9).await, [(0, 2)]);
+    assert_eq!(scene.say(&mut one, &[RELEASE]).await, 0);
+    let scene = scene.after_power_cut();
+    scene.node.create_topic("dead", 1, &[]).await;
+    scene.ask(&mut consumer("one"), &[], 9, 0).await;
+    scene.until_start_is(3).await;
+    let dead = scene.node.context.node.topics().partition("dead", 0).unwrap();
+    let slice = dead
+        .reader()
+        .read(0, dead.reader().high_watermark(), 1 << 20)
+        .unwrap()
+        .unwrap();
+    let in_words = |record: Record| {
+        let texts = record
+            .headers
+            .into_iter()
+            .filter_map(|header| header.value)
+            .chain(record.value);
+        texts
+            .map(|it| String::from_utf8_lossy(&it).into_owned())
+            .collect::<Vec<_>>()
+            .join("|")
+    };
+    let letters: Vec<_> = records(slice.read().unwrap().into())
+        .into_iter()
+        .map(in_words)
+        .collect();
+    let expected = [
+        "jobs|0|0|workers|2|Offset delivery count exceeded the threshold.|job 0",
+        "jobs|0|2|workers|1|Offset rejected by client.|job 2",
+    ];
+    assert_eq!(letters, expected);
+}

@@ -1,0 +1,32 @@
+//! What only the share coordinators need of their shell: their limit.
+
+use std::sync::atomic::Ordering;
+
+use kafka_protocol::ResponseError;
+
+use super::{Answer, Coordinator};
+use crate::share::Key;
+use crate::share::state::{Ask, Reply, Shard};
+
+impl Coordinator<Shard> {
+    /// Hands a request about a key to the shard.
+    ///
+    /// # Errors
+    /// COORDINATOR_LOAD_IN_PROGRESS, NOT_COORDINATOR. POLICY_VIOLATION for a new key at `weir.max.share.state.bytes`, and at twice as
+    /// much for a write with more spans than its key has.
+    pub fn ask_about(&self, key: &Key, ask: Ask) -> Result<Answer<Reply>, ResponseError> {
+        let (held, most) = (self.kind.weight.load(Ordering::Relaxed), self.kind.max_weight);
+        let makes_key = matches!(ask, Ask::Initialize { .. });
+        let grows = match &ask {
+            Ask::Write(write) if held / 2 >= most => Some(write.spans.len()),
+            _ => None,
+        };
+        self.call_admitted(
+            |shard| match shard.get(key) {
+                None => !makes_key || held < most,
+                Some(stored) => grows.is_none_or(|spans| spans <= stored.spans.len()),
+            },
+            |shard, token, now| shard.ask(token, key, ask, now),
+        )
+    }
+}

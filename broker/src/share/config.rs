@@ -1,0 +1,147 @@
+//! How records are delivered: what the broker sets, and what a group makes of it.
+
+use node::Isolation;
+use node::metadata::image::Overrides;
+
+/// Where a group begins in a partition that it has not read yet.
+pub const OFFSET_RESET: &str = "share.auto.offset.reset";
+/// Where a group's records go that are given up (KIP-1191).
+pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+
+/// What all share groups of a node obey; fixed while it runs.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ShareConfig {
+    /// For groups that set nothing.
+    pub rules: Rules,
+    /// `group.share.max.share.sessions`.
+    pub max_sessions: usize,
+    /// `weir.max.share.state.bytes`.
+    pub max_state_bytes: usize,
+    /// `share.coordinator.state.topic.replication.factor`.
+    pub topic_replication_factor: i16,
+}
+
+/// What is in force for one group.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Rules {
+    /// `share.record.lock.duration.ms`.
+    pub lock_ms: i32,
+    /// `share.delivery.count.limit`.
+    pub delivery_limit: i16,
+    /// `share.partition.max.record.locks`: how far deliveries go beyond the first record that is not settled.
+    pub max_locks: i64,
+    /// `share.renew.acknowledge.enable`.
+    pub may_renew: bool,
+    /// `share.isolation.level`.
+    pub isolation: Isolation,
+    /// [`OFFSET_RESET`].
+    pub offset_reset: OffsetReset,
+    /// [`DEAD_LETTER_TOPIC`].
+    pub dead_letter_topic: Option<String>,
+    /// `errors.deadletterqueue.copy.record.enable`.
+    pub copies_dead_letters: bool,
+}
+
+impl Default for Rules {
+    /// As the table of properties has it.
+    fn default() -> Self {
+        Rules {
+            lock_ms: 30_000,
+            delivery_limit: 5,
+            max_locks: 2_000,
+            may_renew: true,
+            isolation: Isolation::Uncommitted,
+            offset_reset: OffsetReset::Latest,
+            dead_letter_topic: None,
+            copies_dead_letters: false,
+        }
+    }
+}
+
+impl Rules {
+    /// These, with what a group has set. That was checked when it was set.
+    #[must_use]
+    pub fn with(&self, overrides: &Overrides) -> Self {
+        let text = |name: &str| overrides.get(name).map(|text| text.trim());
+        let number = |name: &str| text(name)?.parse::<i32>().ok();
+        let switch = |name: &str| text(name).map(|text| text.eq_ignore_ascii_case("true"));
+        let limit = number("share.delivery.count.limit").and_then(|limit| limit.try_into().ok());
+        Rules {
+            lock_ms: number("share.record.lock.duration.ms").unwrap_or(self.lock_ms),
+            delivery_limit: limit.unwrap_or(self.delivery_limit),
+            max_locks: number("share.partition.max.record.locks").map_or(self.max_locks, i64::from),
+            may_renew: switch("share.renew.acknowledge.enable").unwrap_or(self.may_renew),
+            isolation: match text("share.isolation.level") {
+                Some("read_committed") => Isolation::Committed,
+                _ => self.isolation,
+            },
+            offset_reset: text(OFFSET_RESET)
+                .and_then(OffsetReset::parse)
+                .unwrap_or(self.offset_reset),
+            dead_letter_topic: text(DEAD_LETTER_TOPIC)
+                .filter(|name| !name.is_empty())
+                .map(String::from),
+            copies_dead_letters: switch("errors.deadletterqueue.copy.record.enable") == Some(true),
+        }
+    }
+}
+
+/// Where a group begins.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OffsetReset {
+    /// With the first record that is there.
+    Earliest,
+    /// With the next one that comes.
+    Latest,
+    /// With the first that is no older than so many milliseconds.
+    Since(i64),
+}
+
+impl OffsetReset {
+    /// `earliest`, `latest`, or `by_duration:` with days, hours, minutes and seconds as ISO 8601 writes them.
+    pub fn parse(text: &str) -> Option<Self> {
+        match text {
+            "earliest" => Some(OffsetReset::Earliest),
+            "latest" => Some(OffsetReset::Latest),
+            _ => duration_ms(&text.strip_prefix("by_duration:")?.to_ascii_uppercase()).map(OffsetReset::Since),
+        }
+    }
+}
+
+fn duration_ms(text: &str) -> Option<i64> {
+    let text = text
+        .strip_prefix('P')
+        .filter(|it| !it.is_empty() && !it.ends_with('T'))?;
+    let (days, mut time) = text.split_once('T').unwrap_or((text, ""));
+    let amount = |digits: &str, unit_ms: f64| {
+        let is_plain = digits.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
+        Some(digits.parse::<f64>().ok().filter(|_| is_plain)? * unit_ms)
+    };
+    let mut sum = match days {
+        "" => 0.0,
+        days => amount(days.strip_suffix('D')?, 86_400_000.0)?,
+    };
+    for (letter, unit_ms) in [('H', 3_600_000.0), ('M', 60_000.0), ('S', 1_000.0)] {
+        if let Some((digits, rest)) = time.split_once(letter) {
+            sum += amount(digits, unit_ms)?;
+            time = rest;
+        }
+    }
+    time.is_empty().then_some(sum as i64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations_are_read_as_java_writes_them() {
+        let since = |text: &str| OffsetReset::parse(&format!("by_duration:{text}"));
+        assert_eq!(since("PT1.5S"), Some(OffsetReset::Since(1_500)));
+        assert_eq!(since("P2DT3H4M"), Some(OffsetReset::Since(183_840_000)));
+        assert_eq!(since("P1D"), Some(OffsetReset::Since(86_400_000)));
+        for wrong in ["", "P", "PT", "P1DT", "P1M", "PT-1H", "PT1S1H", "PTinfS", "1H"] {
+            assert_eq!(since(wrong), None, "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! Dead letters (KIP-1191): a record for each one that a group has given up, with headers that say where from and why.
+
+use bytes::Bytes;
+use storage::compression::Codec;
+use storage::record_batch::{BatchBuilder, BatchError, Record, Records, verify_crc};
+
+use super::queue::{Cause, Dead};
+use super::read::ReadError;
+use node::Partition;
+
+/// How letters are made.
+#[derive(Debug, Clone, Copy)]
+pub struct Form<'a> {
+    /// The group that has given up.
+    pub group: &'a str,
+    /// Whether they have the key and the value of their records.
+    pub copies: bool,
+    /// No further letter is begun in a batch of more bytes.
+    pub max_bytes: usize,
+    /// `weir.max.decompressed.batch.bytes`.
+    pub max_decompressed_bytes: usize,
+    /// Their time.
+    pub now_ms: i64,
+}
+
+/// The next letters.
+#[derive(Debug)]
+pub struct Letters {
+    /// `None` where the offsets had no records, or only markers.
+    pub batch: Option<Bytes>,
+    /// The dead below this offset need no more.
+    pub end: i64,
+}
+
+/// Makes the letters of the first of these dead, which are in order. One whose record was deleted meanwhile has headers only.
+///
+/// # Errors
+/// The log cannot be read.
+pub fn write(partition: &Partition, dead: &[Dead], form: Form<'_>) -> Result<Letters, ReadError> {
+    let mut batch = BatchBuilder::new(Codec::None);
+    let (mut records, mut read_to) = (Vec::new().into_iter().peekable(), i64::MIN);
+    let mut end = i64::MIN;
+    let offsets = dead
+        .iter()
+        .flat_map(|dead| dead.offsets.clone().map(move |offset| (offset, dead)));
+    for (offset, dead) in offsets.take(MAX_OFFSETS) {
+        if batch.size() > form.max_bytes {
+            break;
+        }
+        let is_deleted = offset < partition.start_offset();
+        if offset >= read_to && !is_deleted {
+            let (read, next) = read_batch(partition, offset, form)?;
+            (records, read_to) = (read.into_iter().peekable(), next);
+        }
+        while records.next_if(|record: &Record| record.offset < offset).is_some() {}
+        let record = records.next_if(|record| record.offset == offset);
+        if record.is_some() || is_deleted {
+            push(
+                &mut batch,
+                partition,
+                (offset, dead),
+                record.filter(|_| form.copies),
+                form,
+            );
+        }
+        end = offset + 1;
+    }
+    let batch = batch.try_build().ok();
+    Ok(Letters { batch, end })
+}
+
+/// So many offsets are looked at for one batch.
+const MAX_OFFSETS: usize = 20_000;
+
+/// The records for consumers of the first batch that ends behind an offset, and its end.
+fn read_batch(partition: &Partition, offset: i64, form: Form<'_>) -> Result<(Vec<Record>, i64), ReadError> {
+    let reader = partition.reader();
+    let Some(slice) = reader.read(offset, reader.high_watermark(), 0)? else {
+        return Ok((Vec::new(), i64::MAX));
+    };
+    let bytes = Bytes::from(slice.read()?);
+    let parse = || -> Result<_, BatchError> {
+        let records = Records::new(&bytes, form.max_decompressed_bytes)?;
+        let header = *records.header();
+        verify_crc(&bytes, &header)?;
+        let records = records.filter(|_| !header.attributes.is_control());
+        Ok((records.collect::<Result<_, _>>()?, header.next_offset()))
+    };
+    parse().map_err(|_| ReadError::Damaged(offset))
+}
+
+fn push(
+    batch: &mut BatchBuilder,
+    from: &Partition,
+    (offset, dead): (i64, &Dead),
+    copy: Option<Record>,
+    form: Form<'_>,
+) {
+    let [partition, offset, count] =
+        [from.id.partition.into(), offset, dead.deliveries.into()].map(|it: i64| it.to_string());
+    // Programs compare these words with Kafka's.
+    let why = match dead.cause {
+        Cause::Rejected => "Offset rejected by client.",
+        Cause::Exhausted => "Offset delivery count exceeded the threshold.",
+    };
+    let headers = [
+        ("__dlq.errors.topic", &*from.topic),
+        ("__dlq.errors.partition", &partition),
+        ("__dlq.errors.offset", &offset),
+        ("__dlq.errors.group", form.group),
+        ("__dlq.errors.delivery.count", &count),
+        ("__dlq.errors.message", why),
+    ];
+    let (key, value) = copy.map(|record| (record.key, record.value)).unwrap_or_default();
+    let headers = headers.map(|(name, text)| (name, Some(text.as_bytes())));
+    batch.push(form.now_ms, key.as_deref(), value.as_deref(), &headers);
+}

@@ -1,0 +1,20 @@
+//! The share coordinator: keeps for each [`Key`](super::Key) where the group stands, and what is settled beyond.
+//!
+//! One [`Shard`] has the keys that hash to one partition of `__share_group_state`. It is a pure [`Machine`](crate::machine::Machine).
+//!
+//! Invariants:
+//! - A change is answered when its record is committed. A key has one change under way; what is asked meanwhile waits in its order.
+//! - Each record is a whole snapshot, so the topic is compacted like those of the other coordinators. Kafka's updates are read.
+//! - A leader that has read a state fences all earlier ones, and a state that was initialized anew fences who read the old one.
+//! - Only a new initialization takes back what is settled: a write that comes late changes nothing of that.
+
+mod load;
+pub(crate) mod record;
+mod shard;
+mod stored;
+
+#[cfg(test)]
+mod tests;
+
+pub use shard::{Ask, Reply, Shard};
+pub use stored::{Span, Stored, Summary, UNSET};

@@ -1,0 +1,215 @@
+//! The coordinator of one partition of `__share_group_state`.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use kafka_protocol::ResponseError;
+use uuid::Uuid;
+
+use super::record::{self, Snapshot};
+use super::stored::{Span, Stored, UNSET};
+use crate::group::append_error;
+use crate::machine::{AppendId, Effect, Now, Token};
+use crate::share::{Key, Refused};
+
+/// So many spans fit into a record. A queue has at most half as many.
+const MAX_SPANS: usize = 45_000;
+/// So many requests wait for one key. Its leader has one under way.
+const MAX_WAITING: usize = 16;
+/// About what a key takes beside its group's name and its spans.
+const ENTRY_BYTES: usize = 250;
+
+/// What is asked about a key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Ask {
+    /// The group's coordinator has it begin anew.
+    Initialize {
+        /// Not below the last one.
+        state_epoch: i32,
+        /// −1: where `share.auto.offset.reset` says.
+        start_offset: i64,
+    },
+    /// A leader of the partition takes it over.
+    Read {
+        /// Its epoch.
+        leader_epoch: i32,
+    },
+    /// That leader tells what it has settled.
+    Write(Stored),
+    /// It is forgotten.
+    Delete,
+    /// Somebody looks.
+    Summary,
+}
+
+/// The answer to an [`Ask`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Reply {
+    /// The state afterwards.
+    pub result: Result<Arc<Stored>, Refused>,
+    /// Whether a record was committed for it. Else the coordinator may be none any more, and is to
+    /// [confirm](crate::coordinator::Coordinator::confirm) it.
+    pub is_written: bool,
+}
+
+/// All keys of one partition. See the [module](super).
+#[derive(Debug, Default)]
+pub struct Shard {
+    /// What is committed.
+    pub(super) states: BTreeMap<Key, Snapshot>,
+    /// The keys that have an append under way, and what was asked since. Nobody waits for what the coordinator does by itself.
+    pub(super) busy: BTreeMap<Key, VecDeque<(Option<Token>, Ask)>>,
+    pub(super) appends: BTreeMap<AppendId, Appending>,
+    last_append: u64,
+    pub(super) effects: VecDeque<Effect<Reply>>,
+    /// What the states take.
+    pub(super) bytes: usize,
+    /// The end of the committed records that they contain.
+    pub(super) applied: i64,
+}
+
+#[derive(Debug)]
+pub(super) struct Appending {
+    key: Key,
+    next: Option<Snapshot>,
+    pub(super) token: Option<Token>,
+}
+
+impl Shard {
+    /// Handles a request.
+    pub fn ask(&mut self, token: Token, key: &Key, ask: Ask, now: Now) {
+        match self.busy.get(key) {
+            Some(waiting) if waiting.len() >= MAX_WAITING => {
+                self.reply(Some(token), Err(ResponseError::CoordinatorLoadInProgress.into()), false);
+            }
+            _ => self.take(Some(token), key, ask, now),
+        }
+    }
+
+    /// Forgets what all groups have of a topic.
+    pub fn topic_deleted(&mut self, topic_id: Uuid, now: Now) {
+        let keys = self.states.keys().chain(self.busy.keys());
+        for key in keys.filter(|key| key.topic_id == topic_id).cloned().collect::<Vec<_>>() {
+            self.take(None, &key, Ask::Delete, now);
+        }
+    }
+
+    /// What is committed of a key.
+    pub fn get(&self, key: &Key) -> Option<&Arc<Stored>> {
+        self.states.get(key).map(|snapshot| &snapshot.stored)
+    }
+
+    fn take(&mut self, token: Option<Token>, key: &Key, ask: Ask, now: Now) {
+        if let Some(waiting) = self.busy.get_mut(key) {
+            return waiting.push_back((token, ask));
+        }
+        let stored = self.get(key).cloned();
+        let next = match decide(stored.as_deref(), &ask) {
+            Ok(Step::Answer) => return self.reply(token, Ok(stored.unwrap_or_default()), false),
+            Err(refused) => return self.reply(token, Err(refused), false),
+            Ok(Step::Delete) => None,
+            Ok(Step::Write(next)) => Some(Snapshot {
+                epoch: self.states.get(key).map_or(0, |last| last.epoch.wrapping_add(1)),
+                written_ms: now.wall_ms,
+                stored: Arc::new(next),
+            }),
+        };
+        self.last_append += 1;
+        let (id, key) = (AppendId(self.last_append), key.clone());
+        let records = vec![(record::key(&key), next.as_ref().map(record::value))];
+        self.effects.push_back(Effect::Append { id, records });
+        self.busy.insert(key.clone(), VecDeque::new());
+        self.appends.insert(id, Appending { key, next, token });
+    }
+
+    /// See [`Machine::appended`](crate::machine::Machine::appended).
+    pub(super) fn take_result(&mut self, id: AppendId, result: Result<i64, ResponseError>, now: Now) {
+        let Some(Appending { key, next, token }) = self.appends.remove(&id) else {
+            return;
+        };
+        let result = result.map(|offset| {
+            self.applied = self.applied.max(offset + 1);
+            self.set(&key, next);
+            self.get(&key).cloned().unwrap_or_default()
+        });
+        self.reply(token, result.map_err(|error| append_error(error).into()), true);
+        for (token, ask) in self.busy.remove(&key).expect("a key is busy while it is appended") {
+            self.take(token, &key, ask, now);
+        }
+    }
+
+    pub(super) fn set(&mut self, key: &Key, next: Option<Snapshot>) {
+        let weigh = |it: &Snapshot| ENTRY_BYTES + key.group.len() + it.stored.spans.len() * size_of::<Span>();
+        self.bytes += next.as_ref().map_or(0, weigh);
+        let before = match next {
+            Some(next) => self.states.insert(key.clone(), next),
+            None => self.states.remove(key),
+        };
+        self.bytes -= before.as_ref().map_or(0, weigh);
+    }
+
+    pub(super) fn reply(&mut self, token: Option<Token>, result: Result<Arc<Stored>, Refused>, is_written: bool) {
+        let response = Reply { result, is_written };
+        self.effects
+            .extend(token.map(|token| Effect::Respond { token, response }));
+    }
+}
+
+enum Step {
+    Answer,
+    Write(Stored),
+    Delete,
+}
+
+fn decide(stored: Option<&Stored>, ask: &Ask) -> Result<Step, Refused> {
+    let check = |claimed: i32, known: i32, error: ResponseError| match claimed != UNSET && claimed < known {
+        true => Err(Refused::new(
+            error,
+            format!("The epoch is {known} by now, not {claimed}."),
+        )),
+        false => Ok(()),
+    };
+    match (ask, stored) {
+        (Ask::Summary, _) | (Ask::Delete, None) => Ok(Step::Answer),
+        (Ask::Delete, Some(_)) => Ok(Step::Delete),
+        (
+            &Ask::Initialize {
+                state_epoch,
+                start_offset,
+            },
+            stored,
+        ) => {
+            let known = stored.map_or(UNSET, |stored| stored.summary.state_epoch);
+            check(state_epoch, known, ResponseError::FencedStateEpoch)?;
+            Ok(Step::Write(Stored::initialized(state_epoch, start_offset)))
+        }
+        (Ask::Read { .. } | Ask::Write(_), None) => Err(Refused::new(
+            ResponseError::InvalidRequest,
+            "The group has no state for this partition: a member has to subscribe to its topic first.",
+        )),
+        (&Ask::Read { leader_epoch }, Some(stored)) => {
+            let mut next = stored.clone();
+            next.summary.leader_epoch = leader_epoch;
+            match leader_epoch.cmp(&stored.summary.leader_epoch) {
+                std::cmp::Ordering::Less => Err(ResponseError::FencedLeaderEpoch.into()),
+                std::cmp::Ordering::Equal => Ok(Step::Answer),
+                std::cmp::Ordering::Greater => Ok(Step::Write(next)),
+            }
+        }
+        (Ask::Write(write), Some(stored)) => {
+            let (claimed, known) = (write.summary, stored.summary);
+            check(
+                claimed.leader_epoch,
+                known.leader_epoch,
+                ResponseError::FencedLeaderEpoch,
+            )?;
+            check(claimed.state_epoch, known.state_epoch, ResponseError::FencedStateEpoch)?;
+            let next = (write.spans.len() <= MAX_SPANS).then(|| stored.overlaid(write));
+            let next = next.filter(|next| next.spans.len() <= MAX_SPANS);
+            next.map(Step::Write).ok_or_else(|| {
+                let message = format!("A state has at most {MAX_SPANS} batches.");
+                Refused::new(ResponseError::InvalidRequest, message)
+            })
+        }
+    }
+}
