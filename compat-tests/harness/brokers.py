@@ -70,6 +70,8 @@ PROFILES = {
         "offsets.retention.check.interval.ms": "86400000",
         # Hundreds of sequences leave sessions behind; none may be put out by another's.
         "max.incremental.fetch.session.cache.slots": "100000",
+        # Kafka reads the whole file of high watermarks for each new topic, and thousands are made. So it stays small.
+        "replica.high.watermark.checkpoint.interval.ms": "86400000",
     },
     # More request sequences: little room, short lives.
     "limits": COMMON | {
