@@ -164,6 +164,7 @@ impl Member {
         let settings = CoordinatorSettings {
             groups,
             max_groups: 1_000,
+            max_share_state_bytes: 1 << 20,
             transactions: super::transactions::config(),
             limits: Arc::default(),
         };

@@ -130,6 +130,7 @@ impl World {
         let settings = CoordinatorSettings {
             groups,
             max_groups: 1_000,
+            max_share_state_bytes: 1 << 20,
             transactions: Default::default(),
             limits: Arc::default(),
         };
