@@ -180,6 +180,16 @@ pub enum Bug {
     DeletionNotListed,
     /// A saved index counts though the log has lost what it was made of.
     SavedIndexOfAnotherLog,
+    /// A share group assigns a partition whose state is only asked for.
+    ShareAssignedWithoutState,
+    /// A share group asks for a state again in the epoch in which it has asked before.
+    ShareStateAskedInSameEpoch,
+    /// A share group orders states before its record of that is committed.
+    ShareOrderBeforeRecord,
+    /// States that are made begin no epoch of their share group.
+    ShareNewStatesUnassigned,
+    /// A share group that is loaded does not go on with deleting its states.
+    ShareDeletionNotResumed,
     /// Rows that were written since an index was saved do not enter it.
     RowsSinceSavedLost,
 }

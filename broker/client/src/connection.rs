@@ -23,6 +23,7 @@ use tokio::task::JoinHandle;
 
 use super::address::in_words;
 use super::error::{ClientError, check};
+use super::reader::DecodeError;
 use super::text;
 use super::versions::{Versions, ours};
 use crate::schema;
@@ -130,6 +131,18 @@ impl Connection {
         self.decode::<R::Response>(&mut answer, R::KEY, version)
     }
 
+    /// As [`Connection::call`], at a version that the codec may lack and whose request is that of its newest. `read` gets the answer's body.
+    pub(crate) async fn call_and_read<R: Request, T>(
+        &self,
+        request: &R,
+        version: i16,
+        read: impl FnOnce(&mut Bytes) -> Result<T, DecodeError>,
+    ) -> Result<T, ClientError> {
+        let mut answer = self.exchange(request, version, Duration::ZERO).await?;
+        self.check_answer::<R::Response>(&mut answer, R::KEY, version)?;
+        read(&mut answer).map_err(|problem| self.malformed(R::KEY, version, &problem))
+    }
+
     /// Sends a request that has no answer: Produce with acks 0.
     pub async fn send<R: Request>(&self, request: &R) -> Result<(), ClientError> {
         let (frame, _) = self.frame(request, self.version::<R>()?)?;
@@ -204,7 +217,7 @@ impl Connection {
         let mut frame = BytesMut::new();
         frame.put_i32(0);
         encode_request_header_into_buffer(&mut frame, &header)
-            .and_then(|()| request.encode(&mut frame, version))
+            .and_then(|()| request.encode(&mut frame, version.min(R::VERSIONS.max)))
             .map_err(|problem| self.protocol(format!("cannot write {} v{version}: {problem}", api_name(R::KEY))))?;
         let length = i32::try_from(frame.len() - 4)
             .map_err(|_| self.protocol("a request of more than 2 GiB cannot be sent".to_owned()))?;
@@ -228,15 +241,20 @@ impl Connection {
         key: i16,
         version: i16,
     ) -> Result<T, ClientError> {
-        let malformed = |problem: &dyn std::fmt::Display| {
-            self.protocol(format!(
-                "its answer to {} v{version} is malformed: {problem}",
-                api_name(key)
-            ))
-        };
-        ResponseHeader::decode(answer, T::header_version(version)).map_err(|problem| malformed(&problem))?;
-        schema::check_response(key, version, answer).map_err(|problem| malformed(&problem))?;
-        T::decode(answer, version).map_err(|problem| malformed(&problem))
+        self.check_answer::<T>(answer, key, version)?;
+        T::decode(answer, version).map_err(|problem| self.malformed(key, version, &problem))
+    }
+
+    /// Takes the header off an answer, and looks whether the rest is what it claims.
+    fn check_answer<T: HeaderVersion>(&self, answer: &mut Bytes, key: i16, version: i16) -> Result<(), ClientError> {
+        let header = ResponseHeader::decode(answer, T::header_version(version));
+        header.map_err(|problem| self.malformed(key, version, &problem))?;
+        schema::check_response(key, version, answer).map_err(|problem| self.malformed(key, version, &problem))
+    }
+
+    fn malformed(&self, key: i16, version: i16, problem: &dyn std::fmt::Display) -> ClientError {
+        let api = api_name(key);
+        self.protocol(format!("its answer to {api} v{version} is malformed: {problem}"))
     }
 
     fn lost(&self, reason: String) -> ClientError {

@@ -1,4 +1,5 @@
 //! DeleteGroups, versions 0 to 2. Each coordinator deletes its groups; answered once their tombstones are committed.
+//! A share group goes by itself, after its states.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,6 +11,7 @@ use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse, GroupI
 use super::Context;
 use super::answer_budget::check_names;
 use super::group_answer::{detached, encode, received};
+use super::share_groups::change_offsets;
 use crate::connection::{Outcome, Request};
 use crate::coordinator::Coordinator;
 use crate::group::Response;
@@ -26,8 +28,12 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let groups: BTreeSet<GroupId> = body.groups_names.into_iter().collect();
     let mut results = Vec::with_capacity(groups.len());
     let mut of_coordinators: BTreeMap<i32, (Arc<Coordinator>, Vec<GroupId>)> = BTreeMap::new();
+    let mut share_groups = Vec::new();
     for group_id in groups {
         match context.coordinators.find(&group_id) {
+            Ok(coordinator) if coordinator.read(|shard| shard.is_share_group(&group_id)) == Ok(true) => {
+                share_groups.push((coordinator, group_id));
+            }
             Ok(coordinator) => {
                 let of_coordinator = of_coordinators.entry(coordinator.index());
                 of_coordinator
@@ -45,8 +51,16 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let answers: Vec<_> = of_coordinators.into_values().map(delete).collect();
     let header = detached(&request.header);
     Outcome::later(async move {
+        let mut outcomes = Vec::new();
         for (groups, answer) in answers {
-            match received(answer).await {
+            outcomes.push((groups, received(answer).await));
+        }
+        for (coordinator, group_id) in share_groups {
+            let outcome = change_offsets::delete_group(coordinator, &group_id).await;
+            outcomes.push((vec![group_id], outcome));
+        }
+        for (groups, outcome) in outcomes {
+            match outcome {
                 Ok(Response::DeleteGroups(deleted)) => results.extend(deleted),
                 Ok(other) => unreachable!("a DeleteGroups is not answered by {other:?}"),
                 Err(error) => results.extend(groups.into_iter().map(|group_id| result(group_id, error))),

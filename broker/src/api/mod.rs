@@ -55,6 +55,7 @@ mod patience;
 mod produce;
 mod push_telemetry;
 mod share;
+mod share_groups;
 mod sync_group;
 mod transactions;
 mod unregister_broker;
@@ -169,6 +170,8 @@ const HANDLERS: &[(ApiKey, Handler)] = &[
     (ApiKey::PushTelemetry, push_telemetry::handle),
     (ApiKey::ListConfigResources, list_config_resources::handle),
     (ApiKey::DescribeTopicPartitions, describe_topic_partitions::handle),
+    (ApiKey::ShareGroupHeartbeat, share_groups::heartbeat::handle),
+    (ApiKey::ShareGroupDescribe, share_groups::describe::handle),
     (ApiKey::ShareFetch, share::consume::handle),
     (ApiKey::ShareAcknowledge, share::consume::handle),
     (ApiKey::InitializeShareGroupState, share::coordinate::handle),
@@ -176,6 +179,12 @@ const HANDLERS: &[(ApiKey, Handler)] = &[
     (ApiKey::WriteShareGroupState, share::coordinate::handle),
     (ApiKey::DeleteShareGroupState, share::coordinate::handle),
     (ApiKey::ReadShareGroupStateSummary, share::coordinate::handle),
+    (
+        ApiKey::DescribeShareGroupOffsets,
+        share_groups::describe_offsets::handle,
+    ),
+    (ApiKey::AlterShareGroupOffsets, share_groups::change_offsets::alter),
+    (ApiKey::DeleteShareGroupOffsets, share_groups::change_offsets::delete),
 ];
 
 /// What handlers work on.

@@ -12,7 +12,7 @@ use super::settings::{Origin, Settings};
 use super::topic::{TopicConfig, TopicKind};
 use super::{ConfigError, InvalidValue};
 use super::{NodeConfig, hidden, lone_node, node_id};
-use crate::group::ConsumerConfig;
+use crate::group::{ConsumerConfig, ShareGroupConfig};
 use crate::transaction::TransactionConfig;
 use node::metadata::image::Overrides;
 
@@ -142,6 +142,8 @@ pub struct GroupsConfig {
     pub max_session_timeout_ms: i32,
     pub initial_rebalance_delay_ms: i32,
     pub max_size: usize,
+    /// `group.share.*`, as far as they are about members.
+    pub share: ShareGroupConfig,
     /// `group.consumer.*`.
     pub consumer: ConsumerConfig,
     /// `weir.max.groups`.
@@ -246,6 +248,7 @@ impl BrokerConfig {
                 max_session_timeout_ms: settings.int("group.max.session.timeout.ms"),
                 initial_rebalance_delay_ms: settings.int("group.initial.rebalance.delay.ms"),
                 max_size: settings.count("group.max.size"),
+                share: super::share_members::read(&settings, node_id)?,
                 consumer: super::consumer_groups::read(&settings, node_id)?,
                 max_groups: settings.count("weir.max.groups"),
                 max_member_metadata_bytes: settings.count("weir.max.member.metadata.bytes"),

@@ -6,13 +6,7 @@ use crate::group::{Assignor, Bounded, ConsumerConfig};
 
 /// What the broker of this id has for consumer groups.
 pub(super) fn read(settings: &Settings, node_id: i32) -> Result<ConsumerConfig, ConfigError> {
-    let session_timeout = bounded(settings, "session.timeout.ms")?;
-    let heartbeat_interval = bounded(settings, "heartbeat.interval.ms")?;
-    if heartbeat_interval.default_ms >= session_timeout.default_ms {
-        let name = "group.consumer.heartbeat.interval.ms";
-        let problem = format!("{name} must be below group.consumer.session.timeout.ms");
-        return Err(conflict(settings, name, problem));
-    }
+    let (session_timeout, heartbeat_interval) = session(settings, "consumer")?;
     let policy = settings.text("group.consumer.migration.policy").unwrap_or_default();
     let allows = |way: &str| policy.eq_ignore_ascii_case(way) || policy.eq_ignore_ascii_case("bidirectional");
     let protocols = settings.list("group.coordinator.rebalance.protocols");
@@ -20,7 +14,7 @@ pub(super) fn read(settings: &Settings, node_id: i32) -> Result<ConsumerConfig, 
         is_enabled: protocols.iter().any(|protocol| protocol == "consumer"),
         session_timeout,
         heartbeat_interval,
-        assignment_interval: bounded(settings, "assignment.interval.ms")?,
+        assignment_interval: bounded(settings, "consumer", "assignment.interval.ms")?,
         settling_heartbeat_interval_ms: settings.int("weir.group.settling.heartbeat.interval.ms"),
         max_size: settings.count("group.consumer.max.size"),
         assignors: assignors(settings)?,
@@ -31,8 +25,20 @@ pub(super) fn read(settings: &Settings, node_id: i32) -> Result<ConsumerConfig, 
     })
 }
 
-fn bounded(settings: &Settings, rest: &str) -> Result<Bounded, ConfigError> {
-    let [name, min, max] = ["", "min.", "max."].map(|which| format!("group.consumer.{which}{rest}"));
+/// The session timeout and the heartbeat interval of a family of groups: `consumer`, `share`.
+pub(super) fn session(settings: &Settings, family: &str) -> Result<(Bounded, Bounded), ConfigError> {
+    let timeout = bounded(settings, family, "session.timeout.ms")?;
+    let interval = bounded(settings, family, "heartbeat.interval.ms")?;
+    if interval.default_ms >= timeout.default_ms {
+        let name = format!("group.{family}.heartbeat.interval.ms");
+        let problem = format!("{name} must be below group.{family}.session.timeout.ms");
+        return Err(conflict(settings, &name, problem));
+    }
+    Ok((timeout, interval))
+}
+
+pub(super) fn bounded(settings: &Settings, family: &str, rest: &str) -> Result<Bounded, ConfigError> {
+    let [name, min, max] = ["", "min.", "max."].map(|which| format!("group.{family}.{which}{rest}"));
     let [default_ms, min_ms, max_ms] = [&name, &min, &max].map(|name| settings.int(name));
     if !(min_ms..=max_ms).contains(&default_ms) {
         let problem = format!("{name} ({default_ms}) must lie between {min} ({min_ms}) and {max} ({max_ms})");
@@ -54,7 +60,7 @@ fn assignors(settings: &Settings) -> Result<Vec<Assignor>, ConfigError> {
     settings.list(property).iter().map(find).collect()
 }
 
-fn conflict(settings: &Settings, name: &str, problem: String) -> ConfigError {
+pub(super) fn conflict(settings: &Settings, name: &str, problem: String) -> ConfigError {
     ConfigError::Conflict {
         origin: settings.origin(name),
         problem,

@@ -23,6 +23,7 @@ mod outdated;
 pub mod problems;
 mod queues;
 pub mod references;
+mod share_members;
 mod warnings;
 
 #[cfg(test)]

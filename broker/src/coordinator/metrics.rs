@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::{Coordinators, Service, transactions};
+use super::{Coordinators, Service, share_lag, transactions};
 use crate::group::{GroupMetrics, Shard};
 use crate::metrics::{Collector, Kind, TextWriter};
 
@@ -21,6 +21,7 @@ pub(super) struct Snapshot {
     offsets: Vec<Committed>,
     left_out: usize,
     transactions: transactions::Figures,
+    shares: share_lag::Figures,
 }
 
 #[derive(Debug)]
@@ -43,6 +44,9 @@ impl Snapshot {
         sum.groups.reconciling += metrics.groups.reconciling;
         sum.consumer_groups += metrics.consumer_groups;
         sum.consumer_epochs_total += metrics.consumer_epochs_total;
+        sum.share_groups.empty += metrics.share_groups.empty;
+        sum.share_groups.stable += metrics.share_groups.stable;
+        sum.share_epochs_total += metrics.share_epochs_total;
         sum.members += metrics.members;
         sum.offsets += metrics.offsets;
         sum.pending_appends += metrics.pending_appends;
@@ -70,11 +74,13 @@ impl Coordinators {
             coordinator.with_shard(|shard| snapshot.add(shard));
         }
         snapshot.transactions = transactions::Figures::of(&self.transactions);
+        snapshot.shares = share_lag::Figures::of(&self.shares, MAX_SERIES);
         self.snapshot.store(Arc::new(snapshot));
     }
 
     fn collect_offsets(&self, snapshot: &Snapshot, out: &mut TextWriter) {
         let Some(node) = self.node.upgrade() else { return };
+        snapshot.shares.write(&node, out);
         let labels = |committed: &Committed| {
             (
                 committed.group.clone(),
@@ -135,8 +141,15 @@ impl Collector for Coordinators {
             Kind::Gauge,
             "Groups by the protocol that they speak.",
         );
-        out.sample(&[("type", "classic")], sum.groups.all() - sum.consumer_groups);
+        out.sample(
+            &[("type", "classic")],
+            sum.groups.all() - sum.consumer_groups - sum.share_groups.all(),
+        );
         out.sample(&[("type", "consumer")], sum.consumer_groups);
+        out.sample(&[("type", "share")], sum.share_groups.all());
+        out.family("weir_share_groups", Kind::Gauge, "Share groups by state.");
+        out.sample(&[("state", "Empty")], sum.share_groups.empty);
+        out.sample(&[("state", "Stable")], sum.share_groups.stable);
         let not_serving = self.groups.not_serving();
         let closed = not_serving
             .iter()
@@ -186,6 +199,11 @@ impl Collector for Coordinators {
                 "weir_group_epochs_total",
                 "Epochs begun in groups of the consumer protocol: members or topics have changed.",
                 sum.consumer_epochs_total,
+            ),
+            (
+                "weir_share_group_epochs_total",
+                "Epochs begun in share groups: members, topics or states have changed.",
+                sum.share_epochs_total,
             ),
             (
                 "weir_group_offset_commits_total",

@@ -24,6 +24,7 @@ mod metrics;
 mod partition;
 mod settings;
 mod shards;
+mod share_lag;
 mod shares;
 mod transactions;
 mod watch;
@@ -222,6 +223,8 @@ impl TopicObserver for Coordinators {
             .each(|coordinator| coordinator.tell(|shard, now| shard.topic_deleted(topic_id, now)));
         if topic != CONSUMER_OFFSETS_TOPIC {
             self.topic_deleted(topic);
+            self.groups
+                .each(|coordinator| coordinator.tell(|shard, now| shard.forget_share_states(topic_id, now)));
             self.gone.lock().insert(topic.into());
         }
     }

@@ -31,6 +31,7 @@ impl From<&BrokerConfig> for CoordinatorSettings {
                 max_session_timeout_ms: groups.max_session_timeout_ms,
                 initial_rebalance_delay_ms: u64::try_from(groups.initial_rebalance_delay_ms).unwrap_or(0),
                 max_size: groups.max_size,
+                share: groups.share.clone(),
                 consumer: groups.consumer.clone(),
                 offset_metadata_max_size: offsets.metadata_max_bytes,
                 offsets_retention_ms: offsets.retention_ms,

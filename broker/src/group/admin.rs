@@ -111,6 +111,9 @@ impl Shard {
             Some(ResponseError::CoordinatorLoadInProgress)
         } else if !group.kind.is_empty() {
             Some(ResponseError::NonEmptyGroup)
+        } else if matches!(&group.kind, Kind::Share(share) if share.has_states()) {
+            // That is for `delete_share_group`.
+            Some(ResponseError::CoordinatorLoadInProgress)
         } else {
             None
         }

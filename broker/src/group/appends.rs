@@ -115,6 +115,8 @@ pub(crate) enum Waiter {
     LeaveGroup { token: Token, response: LeaveGroupResponse },
     /// Tombstones that may take several appends, by the number of their deletion.
     Deletion(u64),
+    /// No request, but the order of this share group.
+    StateOrder(Arc<str>),
     /// The end of a transaction.
     Marker(Token),
 }

@@ -3,6 +3,7 @@
 use super::consumer::ConsumerConfig;
 use super::member_memory::MemberMemory;
 use super::offset_memory::OffsetMemory;
+use super::share::ShareGroupConfig;
 
 /// Settings of a shard; each field names the Kafka property that it comes from. Times are in milliseconds.
 #[derive(Debug, Clone)]
@@ -15,6 +16,8 @@ pub struct GroupConfig {
     pub initial_rebalance_delay_ms: u64,
     /// `group.max.size`
     pub max_size: usize,
+    /// `group.share.*`, as far as they are about members.
+    pub share: ShareGroupConfig,
     /// `group.consumer.*`
     pub consumer: ConsumerConfig,
     /// `offset.metadata.max.bytes`, counted in UTF-16 units, as Kafka counts.
@@ -39,6 +42,7 @@ impl Default for GroupConfig {
             max_session_timeout_ms: 1_800_000,
             initial_rebalance_delay_ms: 3_000,
             max_size: i32::MAX as usize,
+            share: ShareGroupConfig::default(),
             consumer: ConsumerConfig::default(),
             offset_metadata_max_size: 4_096,
             offsets_retention_ms: 7 * 24 * 60 * 60 * 1_000,

@@ -4,6 +4,7 @@
 //! what was committed that long ago; in a Stable consumer group the same, of topics that no member reads. A group
 //! without members and offsets goes as well. An offset that brought its own expiry goes by that.
 //! In a group of the consumer protocol, in any state, what was committed that long ago of topics that no member reads is expired.
+//! A share group stays until it is deleted.
 
 use std::sync::Arc;
 
@@ -41,6 +42,7 @@ pub(crate) fn expire(shard: &mut Shard) {
     schedule(&mut shard.runtime);
     let now = shard.runtime.now;
     shard.follow_clock(now);
+    shard.forget_missing_topics();
     let runtime = &mut shard.runtime;
     let mut tombstones = Vec::new();
     let mut touched = Vec::new();
@@ -57,7 +59,7 @@ pub(crate) fn expire(shard: &mut Shard) {
             touched.push(Arc::clone(&group.id));
         }
         let is_awaited = matches!(&group.kind, Kind::Classic(classic) if !classic.pending_joins.is_empty());
-        if is_all && group.kind.is_empty() && !is_awaited {
+        if is_all && group.kind.is_empty() && !is_awaited && !matches!(group.kind, Kind::Share(_)) {
             tombstones.extend(group.tombstones());
             unused.push(Arc::clone(&group.id));
         }

@@ -13,6 +13,7 @@ use super::offset_memory::OffsetMemory;
 use super::offsets::Offsets;
 use super::pending::PendingOffsets;
 use super::records::GroupMetadata;
+use super::share::{SHARE, ShareGroup};
 use super::stored::Stored;
 
 /// See the module.
@@ -47,6 +48,8 @@ pub(crate) fn names_bytes(id: &str, protocol_type: &str) -> usize {
 pub(crate) enum Kind {
     /// Rebalances by JoinGroup and SyncGroup. Also simple groups, which only commit offsets.
     Classic(ClassicGroup),
+    /// Its members share partitions (KIP-932).
+    Share(ShareGroup),
     /// Is assigned by the coordinator (KIP-848).
     Consumer(ConsumerGroup),
 }
@@ -56,6 +59,7 @@ impl Kind {
     pub(crate) fn name(&self) -> &'static str {
         match self {
             Kind::Classic(_) => "classic",
+            Kind::Share(_) => SHARE,
             Kind::Consumer(_) => "consumer",
         }
     }
@@ -64,6 +68,7 @@ impl Kind {
     pub(crate) fn state_name(&self) -> &'static str {
         match self {
             Kind::Classic(classic) => classic.state().name(),
+            Kind::Share(share) => share.state_name(),
             Kind::Consumer(consumer) => consumer.state().name(),
         }
     }
@@ -72,6 +77,7 @@ impl Kind {
     pub(crate) fn protocol_type(&self) -> &str {
         match self {
             Kind::Classic(classic) => classic.protocol_type.as_deref().unwrap_or_default(),
+            Kind::Share(_) => SHARE,
             Kind::Consumer(_) => CONSUMER,
         }
     }
@@ -80,6 +86,7 @@ impl Kind {
     pub(crate) fn is_empty(&self) -> bool {
         match self {
             Kind::Classic(classic) => classic.state() == State::Empty,
+            Kind::Share(share) => share.size() == 0,
             Kind::Consumer(consumer) => consumer.size() == 0,
         }
     }
@@ -88,6 +95,7 @@ impl Kind {
     pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
         match self {
             Kind::Classic(classic) => classic.is_subscribed_to(topic),
+            Kind::Share(share) => share.is_subscribed_to(topic),
             Kind::Consumer(consumer) => consumer.is_subscribed_to(topic),
         }
     }
@@ -95,7 +103,7 @@ impl Kind {
     pub(crate) fn classic_mut(&mut self) -> Option<&mut ClassicGroup> {
         match self {
             Kind::Classic(classic) => Some(classic),
-            Kind::Consumer(_) => None,
+            Kind::Consumer(_) | Kind::Share(_) => None,
         }
     }
 }

@@ -10,9 +10,11 @@ use super::classic::{ClassicGroup, rebalance};
 use super::consumer::{self, ConsumerGroup};
 use super::expiry;
 use super::group_entry::Kind;
-use super::records::{self, ConsumerValue, GroupMetadata, Key, RecordError};
+use super::records::share_group::ShareValue;
+use super::records::{self, ConsumerValue, GroupMetadata, Key, Part, RecordError};
 use super::runtime::Now;
 use super::shard::Shard;
+use super::share::{self, ShareGroup};
 
 impl Shard {
     /// Replays one committed record of the log. Records that the state contains already (below
@@ -51,6 +53,9 @@ impl Shard {
             // The group is made of its parts when all are there: compaction leaves them in any order.
             Some(Key::Part { group, part }) => {
                 value.map(|value| ConsumerValue::decode(&part, value)).transpose()?;
+                if let (Part::Share(part), Some(value)) = (&part, value) {
+                    ShareValue::decode(part, value)?;
+                }
                 let (group, value) = (group.into(), value.map(Bytes::copy_from_slice));
                 self.apply(Change::Part { group, part, value }, offset);
             }
@@ -84,7 +89,10 @@ impl Shard {
         let runtime = &mut self.runtime;
         self.groups.retain(|_, group| !group.is_vacant(&runtime.appends));
         for group in self.groups.values_mut() {
-            if !group.stored.is_empty() {
+            if let Some(share) = ShareGroup::from_records(&group.id, &group.stored, &runtime.config) {
+                group.kind = Kind::Share(share);
+                group.weigh();
+            } else if !group.stored.is_empty() {
                 let memory = &runtime.config.member_memory;
                 group.kind = Kind::Consumer(ConsumerGroup::from_records(
                     Arc::clone(&group.id),
@@ -95,6 +103,7 @@ impl Shard {
             }
             match &mut group.kind {
                 Kind::Classic(classic) => rebalance::resume(classic, runtime, None),
+                Kind::Share(group) => share::resume(group, runtime),
                 Kind::Consumer(consumer) => consumer::resume(consumer, runtime),
             }
         }
@@ -115,6 +124,7 @@ impl Shard {
                 }
             }
         }
+        share::orders::fail_all(&mut self.runtime, error);
         super::deletion::fail_all(&mut self.runtime, error);
         for mut group in std::mem::take(&mut self.groups).into_values() {
             if let Kind::Classic(classic) = &mut group.kind {

@@ -1,12 +1,10 @@
 //! A shard of groups, as the coordinators' shell sees it.
 
-use std::convert::Infallible;
-
 use kafka_protocol::ResponseError;
 use storage::record_batch::Marker;
 
 use super::appends::Change;
-use super::{AppendId, CheckpointError, Effect, Now, RecordError, Response, Shard};
+use super::{AppendId, CheckpointError, Effect, Now, RecordError, Response, Shard, StateOrder};
 use crate::machine::Machine;
 use node::metadata::topic_name::CONSUMER_OFFSETS_TOPIC;
 
@@ -15,14 +13,14 @@ impl Machine for Shard {
     const KEEPS: &'static str = "groups";
 
     type Response = Response;
-    type Order = Infallible;
+    type Order = StateOrder;
 
     fn poll_effect(&mut self) -> Option<Effect> {
         Shard::poll_effect(self)
     }
 
     fn poll_order(&mut self) -> Option<Self::Order> {
-        None
+        self.runtime.share_orders.poll()
     }
 
     fn next_deadline(&self) -> Option<u64> {

@@ -10,6 +10,7 @@ use super::shard::Shard;
 pub(crate) struct Counters {
     /// Committed offsets, in all groups.
     pub(crate) offsets: usize,
+    pub(crate) share_epochs: u64,
     pub(crate) completed_rebalances: u64,
     pub(crate) consumer_epochs: u64,
     pub(crate) offset_commits: u64,
@@ -56,6 +57,10 @@ pub struct GroupMetrics {
     pub consumer_groups: usize,
     /// Epochs that those have begun.
     pub consumer_epochs_total: u64,
+    /// Share groups, by state. They count among `groups`.
+    pub share_groups: StateCounts,
+    /// Epochs that those have begun.
+    pub share_epochs_total: u64,
     /// Members of all groups.
     pub members: usize,
     /// Committed offsets of all groups.
@@ -83,6 +88,7 @@ impl Shard {
             pending_appends: self.runtime.appends.len(),
             completed_rebalances_total: counters.completed_rebalances,
             consumer_epochs_total: counters.consumer_epochs,
+            share_epochs_total: counters.share_epochs,
             offset_commits_total: counters.offset_commits,
             offset_expirations_total: counters.offset_expirations,
             offset_deletions_total: counters.offset_deletions,
@@ -100,6 +106,14 @@ impl Shard {
                         State::Stable => &mut states.stable,
                     };
                     (classic.size(), of_state)
+                }
+                Kind::Share(share) if share.size() == 0 => {
+                    metrics.share_groups.empty += 1;
+                    (0, &mut states.empty)
+                }
+                Kind::Share(share) => {
+                    metrics.share_groups.stable += 1;
+                    (share.size(), &mut states.stable)
                 }
                 Kind::Consumer(consumer) => {
                     metrics.consumer_groups += 1;

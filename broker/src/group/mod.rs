@@ -11,7 +11,7 @@
 //! - Every token gets exactly one response.
 //! - What a new shard learns by replaying the committed records is what this one would write into a checkpoint.
 //!
-//! Each protocol has a folder: `classic`, `consumer`. `offset_commit`, `offset_fetch`, `offset_delete` and `expiry` deal with offsets,
+//! Each protocol has a folder: `classic`, `consumer`, `share`. `offset_commit`, `offset_fetch`, `offset_delete` and `expiry` deal with offsets,
 //! `admin` with describing, listing and deleting groups. `resolve` takes the results of appends, `load` and `checkpoint`
 //! bring a shard up. Groups that the coordinator assigns for rest on `stored` (records, and what a failed append takes back),
 //! `deadlines` and `topics`.
@@ -42,6 +42,7 @@ pub(crate) mod records;
 mod resolve;
 mod runtime;
 mod shard;
+mod share;
 mod stored;
 mod timers;
 mod topics;
@@ -60,3 +61,4 @@ pub use offset_memory::OffsetMemory;
 pub use records::RecordError;
 pub use runtime::{Client, Effect, MetadataSource, Now, Response, Token, UuidSource};
 pub use shard::Shard;
+pub use share::{CheckedShareHeartbeat, ShareGroupConfig, StateChange, StateOrder};

@@ -113,6 +113,7 @@ impl Shard {
         }
         let classic = match &mut group.kind {
             Kind::Classic(classic) => classic,
+            Kind::Share(_) => return Err(ResponseError::GroupIdNotFound),
             Kind::Consumer(consumer) => {
                 return consumer::offsets::check_commit(consumer, api_version, request, is_transactional);
             }

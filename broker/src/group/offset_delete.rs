@@ -10,7 +10,7 @@ use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 use super::appends::{Appends, Change};
 use super::consumer_protocol::CONSUMER;
 use super::deletion::append_tombstones;
-use super::group_entry::Group;
+use super::group_entry::{Group, Kind};
 use super::runtime::{Now, Response, Token};
 use super::shard::Shard;
 
@@ -93,6 +93,8 @@ fn check<'a>(group: Option<&'a Group>, appends: &Appends, group_id: &str) -> Res
     let group = group.ok_or(ResponseError::GroupIdNotFound)?;
     if group.is_being_deleted(appends) {
         Err(ResponseError::CoordinatorLoadInProgress)
+    } else if let Kind::Share(_) = group.kind {
+        Err(ResponseError::GroupIdNotFound)
     } else if !group.kind.is_empty() && group.kind.protocol_type() != CONSUMER {
         Err(ResponseError::NonEmptyGroup)
     } else {

@@ -202,6 +202,7 @@ impl Shard {
                 };
                 self.runtime.respond(token, Response::LeaveGroup(response));
             }
+            Waiter::StateOrder(group) => self.order_announced(&group, result),
             Waiter::Marker(token) => self.runtime.respond(token, Response::Marker(result)),
             Waiter::Deletion(number) => deletion::part_done(&mut self.runtime, number, result.map_err(append_error)),
         }

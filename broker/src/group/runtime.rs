@@ -10,6 +10,9 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use kafka_protocol::messages::{
+    AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsResponse, ShareGroupHeartbeatResponse,
+};
+use kafka_protocol::messages::{
     ConsumerGroupHeartbeatResponse, HeartbeatResponse, JoinGroupResponse, LeaveGroupResponse, OffsetCommitResponse,
     OffsetDeleteResponse, SyncGroupResponse,
 };
@@ -19,6 +22,7 @@ use uuid::Uuid;
 use super::appends::{AppendId, Appends, Change, Completion, InTransaction, Waiter};
 use super::config::GroupConfig;
 use super::metrics::Counters;
+use super::share::orders::Orders;
 use super::timers::{Timer, TimerKey, Timers};
 use node::ClockWatch;
 use node::metadata::image::Image;
@@ -62,6 +66,12 @@ pub enum Response {
     OffsetCommit(OffsetCommitResponse),
     /// To one group of an OffsetFetch.
     OffsetFetch(OffsetFetchResponseGroup),
+    /// To ShareGroupHeartbeat.
+    ShareGroupHeartbeat(ShareGroupHeartbeatResponse),
+    /// To AlterShareGroupOffsets.
+    AlterShareGroupOffsets(AlterShareGroupOffsetsResponse),
+    /// To DeleteShareGroupOffsets.
+    DeleteShareGroupOffsets(DeleteShareGroupOffsetsResponse),
     /// To OffsetDelete.
     OffsetDelete(OffsetDeleteResponse),
     /// To those groups of a DeleteGroups that this shard was asked to delete.
@@ -78,6 +88,7 @@ pub(crate) struct Runtime {
     pub(crate) timers: Timers,
     pub(crate) appends: Appends,
     pub(crate) effects: VecDeque<Effect>,
+    pub(crate) share_orders: Orders,
     pub(crate) counters: Counters,
     pub(crate) metadata: MetadataSource,
     uuids: UuidSource,
@@ -92,6 +103,7 @@ impl Runtime {
             timers: Timers::default(),
             appends: Appends::default(),
             effects: VecDeque::new(),
+            share_orders: Orders::default(),
             counters: Counters::default(),
             metadata: Box::new(|| None),
             uuids,

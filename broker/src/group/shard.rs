@@ -11,7 +11,7 @@ use super::config::{GroupConfig, MAX_NAME_BYTES};
 use super::group_entry::{Group, Kind};
 use super::runtime::{Effect, MetadataSource, Now, Runtime, UuidSource};
 use super::timers::Timer;
-use super::{consumer, expiry};
+use super::{consumer, expiry, share};
 
 /// All groups of one partition. See the [module](super).
 ///
@@ -73,6 +73,7 @@ impl Shard {
             Timer::Session { group, .. }
             | Timer::InitialDelay { group, .. }
             | Timer::JoinPhase { group }
+            | Timer::ShareStates { group }
             | Timer::Member { group, .. }
             | Timer::SyncPhase { group, .. } => Arc::clone(group),
             Timer::AppendTimeout(id) => return self.append_timed_out(*id),
@@ -81,6 +82,13 @@ impl Shard {
         let Some(group) = self.groups.get_mut(&group_id) else {
             return;
         };
+        if let Kind::Share(_) = group.kind {
+            return match &timer {
+                Timer::Member { member, .. } => share::deadline_passed(group, member, &mut self.runtime),
+                Timer::ShareStates { .. } => share::orders::pause_ended(group, &mut self.runtime),
+                _ => {}
+            };
+        }
         if let Timer::Member { member, .. } = timer {
             return consumer::deadline_passed(group, member, &mut self.runtime);
         }
@@ -101,7 +109,7 @@ impl Shard {
             Timer::SyncPhase { generation, .. } => {
                 rebalance::sync_phase_expired(classic, &mut self.runtime, generation);
             }
-            Timer::Member { .. } | Timer::AppendTimeout(_) | Timer::OffsetExpiry => {}
+            Timer::Member { .. } | Timer::ShareStates { .. } | Timer::AppendTimeout(_) | Timer::OffsetExpiry => {}
         }
         self.drop_if_vacant(&group_id);
     }

@@ -20,6 +20,7 @@ use super::group_entry::{Group, Kind};
 use super::records::{GroupMetadata, Part};
 use super::runtime::{Effect, Response, Runtime, Token};
 use super::shard::Shard;
+use super::share::{self, ShareGroup};
 
 /// The values of a group's records.
 pub(crate) type Stored = BTreeMap<Part, Bytes>;
@@ -27,6 +28,9 @@ pub(crate) type Stored = BTreeMap<Part, Bytes>;
 impl Group {
     /// Appends these records and what has changed in the group, as one batch.
     pub(crate) fn write(&mut self, mut records: Vec<(Part, Option<Bytes>)>, runtime: &mut Runtime) {
+        if let Kind::Share(share) = &mut self.kind {
+            records.extend(share.take_changes());
+        }
         if let Kind::Consumer(consumer) = &mut self.kind {
             records.extend(consumer.take_changes());
         }
@@ -55,6 +59,9 @@ impl Group {
     /// Every part that the log may have of the group, in the order in which they are to be removed.
     pub(crate) fn parts(&self) -> BTreeSet<Part> {
         let mut parts: BTreeSet<Part> = self.stored.keys().cloned().collect();
+        if let Kind::Share(share) = &self.kind {
+            parts.extend(share.parts());
+        }
         if let Kind::Consumer(consumer) = &self.kind {
             parts.extend(consumer.parts());
         }
@@ -70,6 +77,7 @@ impl Group {
     pub(crate) fn turn_into(&mut self, kind: Kind, error: ResponseError, runtime: &mut Runtime) {
         match &mut std::mem::replace(&mut self.kind, kind) {
             Kind::Classic(classic) => rebalance::dissolve(classic, runtime, error),
+            Kind::Share(share) => share.dissolve(runtime),
             Kind::Consumer(consumer) => consumer.dissolve(runtime),
         }
         self.weigh();
@@ -89,7 +97,12 @@ impl Group {
         }
         let memory = &runtime.config.member_memory;
         let id = Arc::clone(&self.id);
-        let kind = if !stored.is_empty() {
+        let kind = if let Some(mut share) = ShareGroup::from_records(&id, &stored, &runtime.config) {
+            if let Kind::Share(before) = &mut self.kind {
+                share.take_deadlines(before);
+            }
+            Kind::Share(share)
+        } else if !stored.is_empty() {
             let mut consumer = ConsumerGroup::from_records(id, &stored, memory);
             if let Kind::Consumer(before) = &mut self.kind {
                 consumer.take_deadlines(before);
@@ -103,6 +116,7 @@ impl Group {
         self.turn_into(kind, ResponseError::CoordinatorNotAvailable, runtime);
         match &mut self.kind {
             Kind::Classic(classic) => rebalance::resume(classic, runtime, Some("a change could not be stored")),
+            Kind::Share(group) => share::resume(group, runtime),
             Kind::Consumer(consumer) => consumer::resume(consumer, runtime),
         }
     }
@@ -148,8 +162,17 @@ pub(crate) fn unstored(response: Response, error: ResponseError) -> Response {
         Response::SyncGroup(_) => Response::SyncGroup(SyncGroupResponse::default().with_error_code(code)),
         Response::Heartbeat(_) => Response::Heartbeat(HeartbeatResponse::default().with_error_code(code)),
         Response::LeaveGroup(_) => Response::LeaveGroup(LeaveGroupResponse::default().with_error_code(code)),
+        Response::ShareGroupHeartbeat(_) => Response::ShareGroupHeartbeat(consumer::Refusal::from(error).into()),
+        Response::AlterShareGroupOffsets(_) => Response::AlterShareGroupOffsets(consumer::Refusal::from(error).into()),
+        Response::DeleteShareGroupOffsets(_) => {
+            Response::DeleteShareGroupOffsets(consumer::Refusal::from(error).into())
+        }
+        Response::DeleteGroups(mut results) => {
+            results.iter_mut().for_each(|result| result.error_code = code);
+            Response::DeleteGroups(results)
+        }
         Response::ConsumerGroupHeartbeat(_) => Response::ConsumerGroupHeartbeat(consumer::Refusal::from(error).into()),
-        other => unreachable!("{other:?} is no answer to a member"),
+        other => unreachable!("{other:?} does not wait for a group's records"),
     }
 }
 

@@ -32,6 +32,8 @@ pub(crate) enum Timer {
     SyncPhase { group: Arc<str>, generation: i32 },
     /// A member of a consumer group may have missed one of its deadlines.
     Member { group: Arc<str>, member: Arc<str> },
+    /// A share group may ask again for the states that it lacks.
+    ShareStates { group: Arc<str> },
     /// The answers that wait for this append have waited long enough.
     AppendTimeout(AppendId),
     /// Time to look for expired offsets and groups.

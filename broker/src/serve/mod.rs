@@ -276,6 +276,7 @@ async fn serve(
     metrics.register(context.telemetry.clone());
     tokio::spawn(coordinators.clone().run_timers());
     tokio::spawn(context.carry_out_orders());
+    tokio::spawn(context.carry_out_share_orders());
     // Before anybody else writes to them.
     let recovering = tables.clone();
     let _ = tokio::task::spawn_blocking(move || tables::block_on(recovering.recover())).await;

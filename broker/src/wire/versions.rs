@@ -42,7 +42,7 @@ const fn api(key: ApiKey, name: &'static str, min: i16, max: i16, flexible_from:
 
 /// How many APIs there are in [`APIS`]. A number of its own: where the length of [`APIS`] stands in a type, rustc 1.95
 /// finds a cycle when it optimises.
-pub const API_COUNT: usize = 66;
+pub const API_COUNT: usize = 71;
 
 /// Every API of this release, ordered by key.
 pub const APIS: [ApiSpec; API_COUNT] = [
@@ -127,6 +127,8 @@ pub const APIS: [ApiSpec; API_COUNT] = [
     api(ApiKey::PushTelemetry, "PushTelemetry", 0, 0, 0),
     api(ApiKey::ListConfigResources, "ListConfigResources", 0, 1, 0),
     api(ApiKey::DescribeTopicPartitions, "DescribeTopicPartitions", 0, 0, 0),
+    api(ApiKey::ShareGroupHeartbeat, "ShareGroupHeartbeat", 1, 1, 0),
+    api(ApiKey::ShareGroupDescribe, "ShareGroupDescribe", 1, 1, 0),
     api(ApiKey::ShareFetch, "ShareFetch", 1, 2, 0),
     api(ApiKey::ShareAcknowledge, "ShareAcknowledge", 1, 2, 0),
     api(ApiKey::InitializeShareGroupState, "InitializeShareGroupState", 0, 0, 0),
@@ -140,10 +142,13 @@ pub const APIS: [ApiSpec; API_COUNT] = [
         1,
         0,
     ),
+    api(ApiKey::DescribeShareGroupOffsets, "DescribeShareGroupOffsets", 0, 1, 0),
+    api(ApiKey::AlterShareGroupOffsets, "AlterShareGroupOffsets", 0, 0, 0),
+    api(ApiKey::DeleteShareGroupOffsets, "DeleteShareGroupOffsets", 0, 0, 0),
 ];
 
 /// One more than the largest key of [`APIS`].
-pub const KEY_SLOTS: usize = 88;
+pub const KEY_SLOTS: usize = 93;
 
 /// Position in [`APIS`] of each key, or `u8::MAX`.
 const POSITIONS: [u8; KEY_SLOTS] = {

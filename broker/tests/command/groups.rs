@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 use client::{Cluster, Options};
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{
-    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, GroupId, UpdateFeaturesRequest,
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, GroupId, ShareGroupHeartbeatRequest,
+    ShareGroupHeartbeatResponse, UpdateFeaturesRequest,
 };
 use kafka_protocol::protocol::{Request, StrBytes};
 use serde_json::{Value, json};
@@ -172,4 +173,87 @@ fn at_group_version_0_there_are_classic_groups_only() {
     assert_eq!(call(&weir, &request).error_code, 0);
     assert_eq!(heartbeat(&weir, 0).error_code, 35);
     assert_eq!(weir.json(&["group", "describe", "g"])[0]["kind"], "classic");
+}
+
+/// A heartbeat of a member of the share group `g` that subscribes to `t`.
+fn share_heartbeat(weir: &Weir, member: &'static str, epoch: i32) -> ShareGroupHeartbeatResponse {
+    let request = ShareGroupHeartbeatRequest::default()
+        .with_group_id(GroupId(StrBytes::from_static_str("g")))
+        .with_member_id(StrBytes::from_static_str(member))
+        .with_member_epoch(epoch)
+        .with_subscribed_topic_names(Some(vec![StrBytes::from_static_str("t").into()]));
+    call(weir, &request)
+}
+
+#[test]
+fn a_share_group_outlives_a_restart_and_is_managed_as_any() {
+    let mut weir = Weir::start();
+    weir.ok(&["topic", "create", "t"], "");
+    weir.ok(&["produce", "t"], "a\nb\nc\n");
+    weir.ok(&["config", "set", "--group", "g", "share.assignment.interval.ms=0"], "");
+    let reset = [
+        "group",
+        "reset",
+        "g",
+        "--share",
+        "--topic",
+        "t",
+        "--to-offset",
+        "1",
+        "--execute",
+    ];
+    weir.ok(&reset, "");
+    for member in ["m", "n"] {
+        assert_eq!(share_heartbeat(&weir, member, 0).error_code, 0);
+    }
+    assert_eq!(weir.stop(), Some(0));
+    let weir = Weir::open(std::mem::replace(&mut weir.data, tempfile::tempdir().unwrap()), &[]);
+
+    assert_eq!(weir.json(&["group", "list"])[0]["kind"], "share");
+    let described = || {
+        let group = &weir.json(&["group", "describe", "g"])[0];
+        let offset = &group["offsets"][0];
+        json!([group["state"], group["lag"], offset["committed"], offset["members"]])
+    };
+    assert_eq!(described(), json!(["Stable", 2, 1, ["m", "n"]]));
+    // The figures are taken every few seconds.
+    let (begin, lag) = (
+        Instant::now(),
+        r#"weir_share_group_lag{group="g",topic="t",partition="0"} 2"#,
+    );
+    while !weir.metrics().lines().any(|line| line == lag) {
+        assert!(begin.elapsed() < Duration::from_secs(60), "{}", weir.metrics());
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    let delete = ["group", "delete", "g", "--yes"];
+    assert!(weir.say(&reset).code != Some(0) && weir.say(&delete).code != Some(0));
+    let dump = log(&["dump", "--decode"], &weir.data.path().join("__consumer_offsets-1")).out;
+    let states = r#"share group "g", states: initializing {}, initialized {"t": {0}}"#;
+    assert!(dump.contains(states), "{dump}");
+
+    for member in ["m", "n"] {
+        assert_eq!(share_heartbeat(&weir, member, -1).error_code, 0);
+    }
+    weir.ok(
+        &["group", "reset", "g", "--all-topics", "--shift-by", "1", "--execute"],
+        "",
+    );
+    assert_eq!(described(), json!(["Empty", 1, 2, []]));
+    weir.ok(&delete, "");
+    assert_eq!(weir.json(&["group", "list"]), json!([]));
+    // Its states have gone with it: they would fence the first epoch of the next group.
+    weir.ok(&reset, "");
+}
+
+#[test]
+fn at_share_version_0_there_are_no_share_groups() {
+    let weir = Weir::start();
+    let downgrade = FeatureUpdateKey::default()
+        .with_feature(StrBytes::from_static_str("share.version"))
+        .with_upgrade_type(2);
+    let request = UpdateFeaturesRequest::default().with_feature_updates(vec![downgrade]);
+    assert_eq!(call(&weir, &request).error_code, 0);
+    assert_eq!(share_heartbeat(&weir, "m", 0).error_code, 35);
+    weir.ok(&["cluster", "upgrade"], "");
+    assert_ne!(share_heartbeat(&weir, "m", 0).error_code, 35);
 }

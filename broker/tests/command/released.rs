@@ -47,7 +47,8 @@ fn older_data_keeps_its_features_until_they_are_raised() {
             .find(|it| it["name"] == name)
             .map(|it| it["level"].clone())
     };
-    assert_eq!(weir.json(&["cluster", "upgrade", "--dry-run"])["features"][1]["to"], 2);
+    let planned = weir.json(&["cluster", "upgrade", "--dry-run"]);
+    assert_eq!(planned["features"].as_array().unwrap().last().unwrap()["to"], 2);
     assert_eq!((level("transaction.version"), level("group.version")), (None, None));
     weir.ok(&["cluster", "upgrade"], "");
     assert_eq!(

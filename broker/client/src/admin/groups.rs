@@ -95,6 +95,9 @@ impl Cluster {
     /// A group and its members; `GROUP_ID_NOT_FOUND` where there is none.
     pub async fn group(&self, name: &str) -> Result<GroupDescription, ClientError> {
         self.retry(Effect::None, async || {
+            if let Some(group) = self.share_group(name).await? {
+                return Ok(group);
+            }
             let connection = self.coordinator(name).await?;
             if connection.serves(ApiKey::ConsumerGroupDescribe).is_some() {
                 match self.consumer_group(name).await {

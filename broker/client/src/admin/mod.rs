@@ -6,6 +6,7 @@ mod configs;
 mod groups;
 mod log_dirs;
 mod offsets;
+mod share_groups;
 mod topics;
 mod transactions;
 
@@ -15,5 +16,6 @@ pub use configs::{ConfigChange, ConfigEntry, ConfigSource, Resource, ResourceKin
 pub use groups::{Committed, GroupDescription, GroupMember, ListedGroup};
 pub use log_dirs::{Disks, LogDir, NODE_TAG};
 pub use offsets::{OffsetSpec, TopicPartition};
+pub use share_groups::ShareOffset;
 pub use topics::{CreatedTopic, NewTopic, Partition, Topic};
 pub use transactions::{ListedTransaction, OpenTransaction, TransactionDescription};

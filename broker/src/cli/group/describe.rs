@@ -8,7 +8,7 @@ use clap_complete::ArgValueCompleter;
 use serde::Serialize;
 
 use super::list::state_cell;
-use super::with_group_hint;
+use super::{SHARE, with_group_hint};
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::complete;
 use crate::cli::error::ToolError;
@@ -54,12 +54,15 @@ struct Member {
 struct Offset {
     topic: String,
     partition: i32,
-    /// The next offset to read; absent if none was committed.
+    /// The next offset to read, or the first that a share group is not done with; absent if there is none.
     committed: Option<i64>,
     latest: Option<i64>,
     lag: Option<i64>,
-    /// The member that reads it.
+    /// The member that reads it; the first of them, where several do.
     member: Option<String>,
+    /// In a share group: all that read it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    members: Option<Vec<String>>,
     #[serde(skip_serializing_if = "String::is_empty")]
     metadata: String,
 }
@@ -108,10 +111,14 @@ impl Report for AllDescribed {
                         || Cell::dim("-"),
                         |lag| if lag == 0 { Cell::good(lag) } else { Cell::plain(lag) },
                     ),
-                    Cell::some(it.member.as_ref()),
+                    match &it.members {
+                        Some(members) if members.len() > 1 => Cell::plain(format!("{} members", members.len())),
+                        _ => Cell::some(it.member.as_ref()),
+                    },
                 ]
             };
-            let columns = ["topic", ">partition", ">committed", ">latest", ">lag", "member"];
+            let reached = if group.kind == SHARE { ">start" } else { ">committed" };
+            let columns = ["topic", ">partition", reached, ">latest", ">lag", "member"];
             page.table(&columns, group.offsets.iter().map(row).collect());
         }
     }
@@ -131,17 +138,17 @@ async fn describe(cluster: &Arc<Cluster>, name: &str, output: &OutputArgs) -> Re
         Ok(group) => group,
         Err(problem) => return Err(with_group_hint(cluster, name, problem).await),
     };
-    let committed = cluster.committed(name).await?;
-    let mut owners: BTreeMap<TopicPartition, &str> = BTreeMap::new();
+    let (committed, shared) = match group.kind {
+        SHARE => (BTreeMap::new(), cluster.share_offsets(name).await?),
+        _ => (cluster.committed(name).await?, BTreeMap::new()),
+    };
+    let mut owners: BTreeMap<TopicPartition, Vec<String>> = BTreeMap::new();
     for member in &group.members {
-        owners.extend(
-            member
-                .partitions
-                .iter()
-                .map(|partition| (partition.clone(), member.id.as_str())),
-        );
+        for partition in &member.partitions {
+            owners.entry(partition.clone()).or_default().push(member.id.clone());
+        }
     }
-    let partitions: BTreeSet<&TopicPartition> = committed.keys().chain(owners.keys()).collect();
+    let partitions: BTreeSet<&TopicPartition> = committed.keys().chain(shared.keys()).chain(owners.keys()).collect();
     // A topic that was deleted has no end, and what was committed for it may still be there.
     let there = cluster.partitions().await?;
     let asked = partitions.iter().filter(|it| there.contains(**it));
@@ -150,15 +157,23 @@ async fn describe(cluster: &Arc<Cluster>, name: &str, output: &OutputArgs) -> Re
     let offsets = partitions.iter().map(|partition| {
         let committed = committed.get(*partition);
         let latest = latest.get(*partition).copied();
+        let behind = |offset: i64| Some((latest? - offset).max(0));
+        let (reached, lag) = match shared.get(*partition) {
+            Some(it) => (it.start, it.lag),
+            None => (
+                committed.map(|it| it.offset),
+                committed.and_then(|it| behind(it.offset)),
+            ),
+        };
+        let owners = owners.get(*partition).cloned().unwrap_or_default();
         Offset {
             topic: partition.0.clone(),
             partition: partition.1,
-            committed: committed.map(|it| it.offset),
+            committed: reached,
             latest,
-            lag: committed
-                .zip(latest)
-                .map(|(committed, latest)| (latest - committed.offset).max(0)),
-            member: owners.get(*partition).map(|id| (*id).to_owned()),
+            lag,
+            member: owners.first().cloned(),
+            members: (group.kind == SHARE).then_some(owners),
             metadata: committed.map(|it| it.metadata.clone()).unwrap_or_default(),
         }
     });
@@ -209,6 +224,7 @@ mod tests {
             latest,
             lag: committed.zip(latest).map(|(committed, latest)| latest - committed),
             member: None,
+            members: None,
             metadata: String::new(),
         };
         assert_eq!(lag_of(&[]), None);

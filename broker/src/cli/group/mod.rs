@@ -11,6 +11,9 @@ use super::cluster_args::block_on;
 use super::error::{ToolError, did_you_mean};
 use client::{ClientError, Cluster, ErrorCode};
 
+/// The kind of a share group.
+const SHARE: &str = "share";
+
 /// Arguments of `weir group`.
 #[derive(Debug, Args)]
 pub struct GroupArgs {
@@ -20,7 +23,7 @@ pub struct GroupArgs {
 
 #[derive(Debug, Subcommand)]
 enum GroupCommand {
-    /// List the consumer groups
+    /// List the groups
     List(list::ListArgs),
     /// Describe groups: state, members, committed offsets and how far behind they are
     Describe(describe::DescribeArgs),

@@ -7,6 +7,7 @@ use clap::{ArgGroup, Args};
 use clap_complete::ArgValueCompleter;
 use serde::Serialize;
 
+use super::SHARE;
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::complete;
 use crate::cli::error::ToolError;
@@ -48,6 +49,9 @@ pub(super) struct ResetArgs {
     /// Behind the last record
     #[arg(long)]
     to_latest: bool,
+    /// Where there is no such group yet, make a share group
+    #[arg(long)]
+    share: bool,
     /// Do it; without this, only the plan is printed
     #[arg(long)]
     execute: bool,
@@ -127,18 +131,19 @@ impl ResetArgs {
 pub(super) async fn run(args: &ResetArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
     // A group that nobody knows begins with this reset.
-    match cluster.group(&args.group).await {
+    let is_share = match cluster.group(&args.group).await {
         Ok(group) if !group.members.is_empty() => return Err(has_members(&args.group, group.members.len())),
-        Ok(_) => {}
-        Err(problem) if problem.code() == Some(ErrorCode::GROUP_ID_NOT_FOUND) => {}
+        Ok(group) if args.share && group.kind != SHARE => {
+            return Err(ToolError::Failed(format!(
+                "{} is a {} group\n  leave out --share, or take another name",
+                args.group, group.kind
+            )));
+        }
+        Ok(group) => group.kind == SHARE,
+        Err(problem) if problem.code() == Some(ErrorCode::GROUP_ID_NOT_FOUND) => args.share,
         Err(problem) => return Err(problem.into()),
-    }
-    let committed: BTreeMap<TopicPartition, i64> = cluster
-        .committed(&args.group)
-        .await?
-        .into_iter()
-        .map(|(partition, it)| (partition, it.offset))
-        .collect();
+    };
+    let committed = reached(&cluster, &args.group, is_share).await?;
     let partitions = match args.all_topics {
         true => {
             let there = cluster.partitions().await?;
@@ -166,7 +171,7 @@ pub(super) async fn run(args: &ResetArgs) -> Result<(), ToolError> {
             .map(|((topic, partition), to)| Step {
                 topic: topic.clone(),
                 partition: *partition,
-                from: committed.get(&(topic.clone(), *partition)).copied(),
+                from: committed.get(&(topic.clone(), *partition)).copied().flatten(),
                 to: *to,
                 error: None,
             })
@@ -177,7 +182,10 @@ pub(super) async fn run(args: &ResetArgs) -> Result<(), ToolError> {
         args.output.tell("nothing was changed; add --execute to do this");
         return Ok(());
     }
-    let outcomes = cluster.commit(&args.group, &target).await?;
+    let outcomes = match is_share {
+        true => cluster.set_share_offsets(&args.group, &target).await?,
+        false => cluster.commit(&args.group, &target).await?,
+    };
     for step in &mut plan.partitions {
         step.error = match outcomes.get(&(step.topic.clone(), step.partition)) {
             Some(Ok(())) => None,
@@ -197,6 +205,20 @@ pub(super) async fn run(args: &ResetArgs) -> Result<(), ToolError> {
     }
 }
 
+/// The group's partitions, and its offsets there. A share group has none where it has not begun.
+async fn reached(
+    cluster: &Cluster,
+    group: &str,
+    is_share: bool,
+) -> Result<BTreeMap<TopicPartition, Option<i64>>, ToolError> {
+    if is_share {
+        let offsets = cluster.share_offsets(group).await?.into_iter();
+        return Ok(offsets.map(|(partition, it)| (partition, it.start)).collect());
+    }
+    let offsets = cluster.committed(group).await?.into_iter();
+    Ok(offsets.map(|(partition, it)| (partition, Some(it.offset))).collect())
+}
+
 fn has_members(group: &str, count: usize) -> ToolError {
     ToolError::Failed(format!(
         "group {group} has {count} member{}, who would go on from where they are\n  stop them first: `weir group \
@@ -209,7 +231,7 @@ async fn targets(
     cluster: &Arc<Cluster>,
     partitions: &[TopicPartition],
     goal: Goal,
-    committed: &BTreeMap<TopicPartition, i64>,
+    committed: &BTreeMap<TopicPartition, Option<i64>>,
 ) -> Result<BTreeMap<TopicPartition, i64>, ToolError> {
     let ask = async |spec| {
         let asked: Vec<_> = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
@@ -224,7 +246,7 @@ async fn targets(
     for partition in partitions {
         let offset = |of: &BTreeMap<TopicPartition, Option<i64>>| of.get(partition).copied().flatten();
         let (first, end) = (offset(&earliest).unwrap_or(0), offset(&latest).unwrap_or(0));
-        let now = committed.get(partition).copied();
+        let now = offset(committed);
         let to = target(goal, first, end, now, offset(&by_time)).ok_or_else(|| {
             ToolError::Failed(format!(
                 "there is no offset of {}-{} to shift: the group has committed none\n  set one with --to-earliest, \

@@ -88,6 +88,9 @@ impl Shard {
             );
         }
         let runtime = &mut self.runtime;
+        if let Kind::Share(_) = group.kind {
+            return refuse(runtime, token, "", ResponseError::InconsistentGroupProtocol);
+        }
         if let Kind::Consumer(consumer) = &group.kind {
             if consumer.size() > 0 {
                 return classic_members::join(group, &join, runtime);

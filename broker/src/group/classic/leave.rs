@@ -38,7 +38,10 @@ impl Shard {
         let runtime = &mut self.runtime;
         let mut append = None;
         let members: Vec<MemberResponse> = match self.groups.get_mut(group_id) {
-            None => identities
+            None
+            | Some(Group {
+                kind: Kind::Share(_), ..
+            }) => identities
                 .iter()
                 .map(|identity| answer(identity, Err(ResponseError::UnknownMemberId)))
                 .collect(),

@@ -91,7 +91,7 @@ impl ConsumerConfig {
 
 impl Bounded {
     /// What was set may be older than the bounds.
-    fn or_default(self, set_ms: Option<i32>) -> i32 {
+    pub(crate) fn or_default(self, set_ms: Option<i32>) -> i32 {
         set_ms.map_or(self.default_ms, |set_ms| set_ms.max(self.min_ms).min(self.max_ms))
     }
 }

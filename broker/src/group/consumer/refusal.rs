@@ -7,7 +7,7 @@ use kafka_protocol::protocol::StrBytes;
 /// An error code, and words for those APIs that carry some.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
-    pub(super) error: ResponseError,
+    pub(crate) error: ResponseError,
     message: Option<String>,
 }
 
@@ -18,6 +18,17 @@ impl Refusal {
             error,
             message: Some(message.into()),
         }
+    }
+
+    /// The code and the words of an answer.
+    pub(crate) fn into_wire(self) -> (i16, Option<StrBytes>) {
+        // The words quote names, and clients read no string of more than 32,767 bytes.
+        const MAX_MESSAGE_BYTES: usize = 2048;
+        let message = self.message.map(|mut message| {
+            message.truncate(message.floor_char_boundary(MAX_MESSAGE_BYTES));
+            StrBytes::from_string(message)
+        });
+        (self.error.code(), message)
     }
 }
 
@@ -35,14 +46,7 @@ impl From<Refusal> for ResponseError {
 
 impl From<Refusal> for ConsumerGroupHeartbeatResponse {
     fn from(refusal: Refusal) -> Self {
-        // The words quote names, and clients read no string of more than 32,767 bytes.
-        const MAX_MESSAGE_BYTES: usize = 2048;
-        let message = refusal.message.map(|mut message| {
-            message.truncate(message.floor_char_boundary(MAX_MESSAGE_BYTES));
-            StrBytes::from_string(message)
-        });
-        Self::default()
-            .with_error_code(refusal.error.code())
-            .with_error_message(message)
+        let (code, message) = refusal.into_wire();
+        Self::default().with_error_code(code).with_error_message(message)
     }
 }

@@ -50,7 +50,7 @@ impl ConsumerValue {
         let reader = &mut Reader::new(bytes);
         let version = reader.int16("version")?;
         Ok(Some(match part {
-            Part::Topics | Part::Classic => return Ok(None),
+            Part::Topics | Part::Classic | Part::Share(_) => return Ok(None),
             _ if version != VERSION => {
                 let record = "a consumer group's value";
                 return Err(RecordError::Version { record, version });
@@ -118,7 +118,7 @@ impl fmt::Display for ConsumerValue {
 }
 
 /// Topics by their ids, as Kafka writes those.
-fn listed(partitions: impl Iterator<Item = TopicPartition>) -> String {
+pub(super) fn listed(partitions: impl Iterator<Item = TopicPartition>) -> String {
     let topics = by_topic(partitions).into_iter();
     let topics = topics.map(|(id, partitions)| format!("{} {partitions:?}", URL_SAFE_NO_PAD.encode(id.as_bytes())));
     format!("{{{}}}", topics.collect::<Vec<_>>().join(", "))
@@ -208,29 +208,29 @@ pub(crate) fn regex_value(resolved: &Resolved) -> Bytes {
 }
 
 /// It takes no more memory than its bytes, for it is kept.
-fn value(put_fields: impl FnOnce(&mut BytesMut)) -> Bytes {
+pub(super) fn value(put_fields: impl FnOnce(&mut BytesMut)) -> Bytes {
     let mut buffer = BytesMut::with_capacity(256);
     buffer.put_i16(VERSION);
     put_fields(&mut buffer);
     Bytes::copy_from_slice(&buffer)
 }
 
-fn put_names(buffer: &mut BytesMut, names: &[Arc<str>]) {
+pub(super) fn put_names(buffer: &mut BytesMut, names: &[Arc<str>]) {
     put_compact_array(buffer, names, |buffer, name| put_compact_string(buffer, name));
 }
 
-fn read_epoch(reader: &mut Reader<'_>) -> Result<(i32, i64), RecordError> {
+pub(super) fn read_epoch(reader: &mut Reader<'_>) -> Result<(i32, i64), RecordError> {
     let epoch = reader.int32("epoch")?;
     let tagged = reader.first_tag()?.map(|mut field| field.int64("tag 0"));
     Ok((epoch, tagged.transpose()?.unwrap_or(0)))
 }
 
-fn read_name(reader: &mut Reader<'_>, field: &'static str) -> Result<Option<Arc<str>>, RecordError> {
+pub(super) fn read_name(reader: &mut Reader<'_>, field: &'static str) -> Result<Option<Arc<str>>, RecordError> {
     let text = reader.nullable_compact_string(field)?;
     text.map(|text| Ok(name(field, text)?.into())).transpose()
 }
 
-fn read_names(reader: &mut Reader<'_>) -> Result<Vec<Arc<str>>, RecordError> {
+pub(super) fn read_names(reader: &mut Reader<'_>) -> Result<Vec<Arc<str>>, RecordError> {
     let mut names = reader.compact_array("topics", |reader| Ok(read_name(reader, "topic")?.unwrap_or_default()))?;
     names.sort_unstable();
     names.dedup();
@@ -296,7 +296,7 @@ fn read_current(reader: &mut Reader<'_>) -> Result<Current, RecordError> {
 }
 
 /// Partitions without an epoch of their own, as Kafka wrote them before 4.3, get this one.
-fn read_held(reader: &mut Reader<'_>, epoch: i32) -> Result<Held, RecordError> {
+pub(super) fn read_held(reader: &mut Reader<'_>, epoch: i32) -> Result<Held, RecordError> {
     let mut entries = Vec::new();
     reader.compact_array("topics", |reader| {
         let topic = reader.uuid("topic id")?;

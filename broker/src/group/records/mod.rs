@@ -2,7 +2,7 @@
 //! (`group-coordinator/src/main/resources/common/message/*.json`).
 //!
 //! A key starts with an i16 that says what it is: 0 and 1 an offset commit, 2 a classic group's metadata, 3 to 8 and 16
-//! the parts of a consumer group. A value starts with its schema's version.
+//! the parts of a consumer group, 10 to 15 those of a share group. A value starts with its schema's version.
 //! A null value is a tombstone. Every version is read; what Kafka 4.3 writes is written.
 
 mod consumer_group;
@@ -10,6 +10,7 @@ mod group_metadata;
 mod offset_commit;
 mod part;
 mod reader;
+pub(crate) mod share_group;
 mod writer;
 
 #[cfg(test)]

@@ -9,11 +9,14 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::reader::{Reader, RecordError};
+use super::share_group::SharePart;
 use super::writer::put_string;
 
 /// Which of a group's records one is. Kafka wants tombstones in this order, and takes values in the opposite one.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Part {
+    /// One of a share group.
+    Share(SharePart),
     /// ConsumerGroupCurrentMemberAssignment: a member's epoch, and what it holds.
     Current(Arc<str>),
     /// ConsumerGroupTargetAssignmentMember: what a member is to hold.
@@ -36,6 +39,7 @@ impl Part {
     /// Its key. The names are bounded by `MAX_NAME_BYTES`.
     pub(crate) fn key(&self, group: &str) -> Bytes {
         let (kind, name) = match self {
+            Part::Share(part) => part.kind(),
             Part::Classic => (2, None),
             Part::Epoch => (3, None),
             Part::Topics => (4, None),
@@ -56,7 +60,7 @@ impl Part {
 
     /// Reads the group and the part from what follows the kind in a key; `None` where the kind is none of these.
     pub(super) fn read<'a>(kind: i16, reader: &mut Reader<'a>) -> Result<Option<(&'a str, Part)>, RecordError> {
-        if !matches!(kind, 3..=8 | 16) {
+        if !matches!(kind, 3..=8 | 10..=16) {
             return Ok(None);
         }
         let group = reader.string("group")?;
@@ -67,6 +71,7 @@ impl Part {
             6 => Part::TargetEpoch,
             7 => Part::Target(reader.string("member id")?.into()),
             8 => Part::Current(reader.string("member id")?.into()),
+            10..=15 => Part::Share(SharePart::read(kind, reader)?),
             _ => Part::Regex(reader.string("regular expression")?.into()),
         };
         Ok(Some((group, part)))

@@ -94,6 +94,11 @@ impl Shard {
         }
     }
 
+    /// Where each key stands.
+    pub fn summaries(&self) -> impl Iterator<Item = (&Key, crate::share::Summary)> {
+        self.states.iter().map(|(key, snapshot)| (key, snapshot.stored.summary))
+    }
+
     /// What is committed of a key.
     pub fn get(&self, key: &Key) -> Option<&Arc<Stored>> {
         self.states.get(key).map(|snapshot| &snapshot.stored)

@@ -103,6 +103,7 @@ impl World {
         node.set_observer(Arc::new(Observers::new(vec![live, context.coordinators.clone()])));
         node::register(&node, &config);
         runtime.spawn(context.carry_out_orders());
+        runtime.spawn(context.carry_out_share_orders());
         let mut world = World {
             runtime: Rc::new(runtime),
             clock,

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use crate::group::records::share_group::ShareValue;
 use crate::group::records::{ConsumerValue, GroupMetadata, Key, Part, read_key, read_offset_value};
 use crate::machine::RecordError;
 use crate::share::state::{self, Span};
@@ -123,6 +124,20 @@ fn group(offset: i64, key: Option<&Bytes>, value: Option<&Bytes>) -> String {
             };
             format!("offset of group {group:?} for {topic}-{partition}: {what}")
         }
+        (
+            Ok(Some(Key::Part {
+                group,
+                part: Part::Share(part),
+            })),
+            value,
+        ) => {
+            let what = match value.map(|value| ShareValue::decode(&part, value)) {
+                None => "deleted".to_owned(),
+                Some(Ok(it)) => it.to_string(),
+                Some(Err(problem)) => said(&problem),
+            };
+            format!("share group {group:?}{part}: {what}")
+        }
         (Ok(Some(Key::Part { group, part })), value) => {
             let what = match value.map(|value| ConsumerValue::decode(&part, value)) {
                 None => "deleted".to_owned(),
@@ -131,7 +146,7 @@ fn group(offset: i64, key: Option<&Bytes>, value: Option<&Bytes>) -> String {
                 Some(Err(problem)) => said(&problem),
             };
             let of = match part {
-                Part::Epoch | Part::Classic => String::new(),
+                Part::Epoch | Part::Classic | Part::Share(_) => String::new(),
                 Part::TargetEpoch => ", targets".to_owned(),
                 Part::Topics => ", topics".to_owned(),
                 Part::Member(id) => format!(", member {id:?}"),

@@ -13,16 +13,18 @@ fn a_broker_registers_once_and_again_when_its_address_changes() {
     let features = [
         ("group.version", 1),
         ("metadata.version", 30),
+        ("share.version", 1),
         ("transaction.version", 2),
     ];
     assert_eq!(cluster.image.features().collect::<Vec<_>>(), features);
     let again = register_broker(&cluster.image, &registration(1, 9092));
     assert_eq!((again.records.len(), again.response), (0, 0));
     let moved = register_broker(&cluster.image, &registration(1, 9192));
-    assert_eq!((moved.records.len(), moved.response), (1, 4));
+    let epoch = features.len() as i64 + 1;
+    assert_eq!((moved.records.len(), moved.response), (1, epoch));
     cluster.apply(moved);
     let broker = cluster.image.broker(1).unwrap();
-    assert_eq!((broker.epoch, broker.endpoint(LISTENER).unwrap().port), (4, 9192));
+    assert_eq!((broker.epoch, broker.endpoint(LISTENER).unwrap().port), (epoch, 9192));
     assert_eq!(broker.endpoint("OTHER"), None);
 }
 

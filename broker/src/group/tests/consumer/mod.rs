@@ -3,5 +3,5 @@
 
 mod clients;
 mod random;
-mod rig;
+pub(super) mod rig;
 mod stories;

@@ -14,7 +14,7 @@ use crate::group::tests::harness::{GROUP, Harness, Record, text, topic_name};
 use crate::group::topics::{TopicPartition, by_topic};
 use crate::group::*;
 
-pub(super) const CLIENT: Client<'static> = Client {
+pub(in crate::group::tests) const CLIENT: Client<'static> = Client {
     id: "app",
     host: "/127.0.0.1",
     api_version: 1,
@@ -22,19 +22,19 @@ pub(super) const CLIENT: Client<'static> = Client {
 
 /// The cluster's metadata; clones are of the same.
 #[derive(Clone)]
-pub(super) struct Topics(Arc<Mutex<Arc<Image>>>);
+pub(in crate::group::tests) struct Topics(Arc<Mutex<Arc<Image>>>);
 
 impl Topics {
-    pub(super) fn new() -> Self {
+    pub(in crate::group::tests) fn new() -> Self {
         Self(Arc::new(Mutex::new(Arc::new(Image::empty("test")))))
     }
 
-    pub(super) fn image(&self) -> Arc<Image> {
+    pub(in crate::group::tests) fn image(&self) -> Arc<Image> {
         self.0.lock().clone()
     }
 
     /// Gives a topic more partitions, and makes it if it is not there.
-    pub(super) fn grow(&self, name: &str, more: i32) -> Uuid {
+    pub(in crate::group::tests) fn grow(&self, name: &str, more: i32) -> Uuid {
         let image = self.image();
         let known = image.topic(name);
         let topic_id = known.map_or(Uuid::from_u128((image.offset() + 100) as u128), |topic| topic.id);
@@ -48,12 +48,12 @@ impl Topics {
         topic_id
     }
 
-    pub(super) fn delete(&self, name: &str) {
+    pub(in crate::group::tests) fn delete(&self, name: &str) {
         let topic_id = self.image().topic(name).map(|topic| topic.id);
         self.apply(topic_id.map(|topic_id| Metadata::RemoveTopic(RemoveTopicRecord { topic_id })));
     }
 
-    pub(super) fn configure(&self, kind: ResourceType, resource: &str, name: &str, value: &str) {
+    pub(in crate::group::tests) fn configure(&self, kind: ResourceType, resource: &str, name: &str, value: &str) {
         self.apply([Metadata::Config(ConfigRecord {
             resource_type: kind as i8,
             resource_name: resource.to_owned(),
@@ -63,7 +63,7 @@ impl Topics {
     }
 
     /// A shard that sees these topics, and has loaded this log.
-    pub(super) fn shard(&self, config: &GroupConfig, uuids: UuidSource, log: &[Record]) -> Shard {
+    pub(in crate::group::tests) fn shard(&self, config: &GroupConfig, uuids: UuidSource, log: &[Record]) -> Shard {
         let topics = self.clone();
         let mut shard = Shard::new(config.clone(), uuids).with_metadata(Box::new(move || Some(topics.image())));
         for (offset, (key, value)) in log.iter().enumerate() {

@@ -1,0 +1,169 @@
+//! ShareGroupDescribe 1, DescribeShareGroupOffsets 0–1, AlterShareGroupOffsets 0.
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::messages::alter_share_group_offsets_request::{
+    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
+use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use kafka_protocol::messages::{
+    AlterShareGroupOffsetsRequest, ApiKey, DescribeShareGroupOffsetsRequest, GroupId, ShareGroupDescribeRequest,
+};
+use kafka_protocol::protocol::StrBytes;
+
+use super::groups::{GroupDescription, GroupMember};
+use super::offsets::TopicPartition;
+use crate::cluster::{Cluster, Effect};
+use crate::error::{ClientError, ErrorCode, check, lacks};
+use crate::reader::{DecodeError, Reader};
+use crate::{text, topic_name};
+
+/// The version of DescribeShareGroupOffsets that has the lag. The codec lacks it.
+const LAG_VERSION: i16 = 1;
+
+/// How far a share group is in a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ShareOffset {
+    /// All records below are done with; `None` where delivery has not begun.
+    pub start: Option<i64>,
+    /// Records that are not done with, if the broker tells.
+    pub lag: Option<i64>,
+}
+
+/// What an answer to DescribeShareGroupOffsets says of a group.
+struct Told {
+    offsets: BTreeMap<TopicPartition, ShareOffset>,
+    error_code: i16,
+    error_message: Option<StrBytes>,
+}
+
+impl Cluster {
+    /// A share group; `None` where there is none of this name.
+    pub(super) async fn share_group(&self, name: &str) -> Result<Option<GroupDescription>, ClientError> {
+        let connection = self.coordinator(name).await?;
+        if connection
+            .serves(ApiKey::ShareGroupDescribe)
+            .is_none_or(|served| served.max < 1)
+        {
+            return Ok(None);
+        }
+        let request = ShareGroupDescribeRequest::default().with_group_ids(vec![GroupId(text(name))]);
+        let found = connection.call(&request).await?.groups.into_iter().next();
+        let found = found.ok_or_else(|| lacks(connection.peer(), name))?;
+        if [ErrorCode::GROUP_ID_NOT_FOUND, ErrorCode::UNSUPPORTED_VERSION].contains(&ErrorCode(found.error_code)) {
+            return Ok(None);
+        }
+        check(found.error_code, found.error_message.as_deref(), || {
+            format!("group {name}")
+        })?;
+        let members = found.members.iter().map(|member| {
+            let topics = member.assignment.topic_partitions.iter();
+            let partitions = topics.flat_map(|topic| {
+                let indexes = topic.partitions.iter();
+                indexes.map(|index| (topic.topic_name.to_string(), *index))
+            });
+            GroupMember {
+                id: member.member_id.to_string(),
+                instance: None,
+                client_id: member.client_id.to_string(),
+                host: member.client_host.trim_start_matches('/').to_owned(),
+                partitions: partitions.collect(),
+            }
+        });
+        Ok(Some(GroupDescription {
+            state: found.group_state.to_string(),
+            kind: "share",
+            assignor: found.assignor_name.to_string(),
+            members: members.collect(),
+        }))
+    }
+
+    /// The partitions that a share group has a state of. Of one that the broker cannot tell about nothing is known.
+    pub async fn share_offsets(&self, group: &str) -> Result<BTreeMap<TopicPartition, ShareOffset>, ClientError> {
+        self.retry(Effect::None, async || {
+            let connection = self.coordinator(group).await?;
+            let served = connection.serves(ApiKey::DescribeShareGroupOffsets);
+            let version = match served.is_some_and(|served| served.max >= LAG_VERSION) {
+                true => LAG_VERSION,
+                false => connection.version::<DescribeShareGroupOffsetsRequest>()?,
+            };
+            let asked = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(GroupId(text(group)));
+            let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![asked.with_topics(None)]);
+            let answer = connection.call_and_read(&request, version, |body| {
+                first_group(&mut Reader::new(body, true), version)
+            });
+            let found = answer.await?;
+            let found = found.ok_or_else(|| lacks(connection.peer(), group))?;
+            let subject = || format!("the offsets of group {group}");
+            check(found.error_code, found.error_message.as_deref(), subject)?;
+            Ok(found.offsets)
+        })
+        .await
+    }
+
+    /// Lets a share group without members begin anew at these offsets, and makes it if it is not there; the outcome of each partition.
+    pub async fn set_share_offsets(
+        &self,
+        group: &str,
+        offsets: &BTreeMap<TopicPartition, i64>,
+    ) -> Result<BTreeMap<TopicPartition, Result<(), ErrorCode>>, ClientError> {
+        let mut topics: BTreeMap<&str, Vec<AlterShareGroupOffsetsRequestPartition>> = BTreeMap::new();
+        for ((topic, partition), offset) in offsets {
+            let one = AlterShareGroupOffsetsRequestPartition::default().with_partition_index(*partition);
+            topics.entry(topic).or_default().push(one.with_start_offset(*offset));
+        }
+        let topic = |(name, partitions)| {
+            AlterShareGroupOffsetsRequestTopic::default()
+                .with_topic_name(topic_name(name))
+                .with_partitions(partitions)
+        };
+        let request = AlterShareGroupOffsetsRequest::default()
+            .with_group_id(GroupId(text(group)))
+            .with_topics(topics.into_iter().map(topic).collect());
+        // The same offsets again are the same.
+        self.retry(Effect::None, async || {
+            let answer = self.coordinator(group).await?.call(&request).await?;
+            let subject = || format!("group {group}");
+            check(answer.error_code, answer.error_message.as_deref(), subject)?;
+            let mut outcomes = BTreeMap::new();
+            for topic in &answer.responses {
+                for partition in &topic.partitions {
+                    let code = ErrorCode(partition.error_code);
+                    if code.is_refused_for_now() {
+                        check(partition.error_code, partition.error_message.as_deref(), subject)?;
+                    }
+                    let outcome = if code.0 == 0 { Ok(()) } else { Err(code) };
+                    outcomes.insert((topic.topic_name.to_string(), partition.partition_index), outcome);
+                }
+            }
+            Ok(outcomes)
+        })
+        .await
+    }
+}
+
+fn first_group(reader: &mut Reader<'_>, version: i16) -> Result<Option<Told>, DecodeError> {
+    let _throttle_time_ms = reader.i32()?;
+    if reader.count(1)? == 0 {
+        return Ok(None);
+    }
+    let _id = reader.string()?;
+    let mut offsets = BTreeMap::new();
+    for _ in 0..reader.count(1)? {
+        let (topic, _id) = (reader.string()?, reader.uuid()?);
+        for _ in 0..reader.count(1)? {
+            let (index, start, _leader_epoch) = (reader.i32()?, reader.i64()?, reader.i32()?);
+            let lag = if version >= LAG_VERSION { reader.i64()? } else { -1 };
+            let (error_code, _message) = (reader.i16()?, reader.nullable_string()?);
+            reader.skip_tagged_fields()?;
+            let [start, lag] = [start, lag].map(|it| Some(it).filter(|it| *it >= 0 && error_code == 0));
+            offsets.insert((topic.to_string(), index), ShareOffset { start, lag });
+        }
+        reader.skip_tagged_fields()?;
+    }
+    Ok(Some(Told {
+        offsets,
+        error_code: reader.i16()?,
+        error_message: reader.nullable_string()?,
+    }))
+}

@@ -1,0 +1,264 @@
+//! The records of a share group. All values are of version 0, and flexible.
+//!
+//! ```text
+//! Member       10  rack? · client id · client host · topics [string]
+//! Epoch        11  epoch i32 · hash of the topics i64
+//! TargetEpoch  12  epoch i32 · tag 0: when the targets were made i64
+//! Target       13  [topic id · partitions [i32]]
+//! Current      14  epoch i32 · previous epoch i32 · state i8 · [topic id · partitions [i32]]
+//! States       15  initializing, then initialized: [topic id · name · partitions [i32]] · deleting [topic id · name]
+//! ```
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use uuid::Uuid;
+
+use super::consumer_group::{listed, put_names, read_epoch, read_held, read_name, read_names, value};
+use super::reader::{Reader, RecordError};
+use super::writer::{put_compact_array, put_compact_string, put_nullable_compact_string, put_unsigned_varint};
+use crate::group::share::{Current, Listed, Profile, States};
+use crate::group::topics::{TopicPartition, by_topic};
+
+const VERSION: i16 = 0;
+const NO_TAGS: u32 = 0;
+/// The only state that a member has.
+const STABLE: u8 = 0;
+
+/// Which of a share group's records one is. Kafka wants tombstones in this order, and takes values in the opposite one.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum SharePart {
+    /// ShareGroupCurrentMemberAssignment: a member's epoch, and what it was told to read.
+    Current(Arc<str>),
+    /// ShareGroupTargetAssignmentMember: what a member is to read.
+    Target(Arc<str>),
+    /// ShareGroupTargetAssignmentMetadata: for which epoch the targets were made, and when.
+    TargetEpoch,
+    /// ShareGroupMemberMetadata: who a member is, and what it subscribes to.
+    Member(Arc<str>),
+    /// ShareGroupStatePartitionMetadata: the partitions that have a state.
+    States,
+    /// ShareGroupMetadata: the group's epoch.
+    Epoch,
+}
+
+/// What a record of a share group says.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum ShareValue {
+    Epoch { epoch: i32, metadata_hash: i64 },
+    TargetEpoch { epoch: i32, made_ms: i64 },
+    States(States),
+    Member(Profile),
+    Target(Vec<TopicPartition>),
+    Current(Current),
+}
+
+impl SharePart {
+    /// The kind of its key, and the member that this names.
+    pub(super) fn kind(&self) -> (i16, Option<&Arc<str>>) {
+        match self {
+            Self::Member(member) => (10, Some(member)),
+            Self::Epoch => (11, None),
+            Self::TargetEpoch => (12, None),
+            Self::Target(member) => (13, Some(member)),
+            Self::Current(member) => (14, Some(member)),
+            Self::States => (15, None),
+        }
+    }
+
+    /// Reads what follows the group in a key of a kind from 10 to 15.
+    pub(super) fn read(kind: i16, reader: &mut Reader<'_>) -> Result<Self, RecordError> {
+        Ok(match kind {
+            10 => Self::Member(reader.string("member id")?.into()),
+            11 => Self::Epoch,
+            12 => Self::TargetEpoch,
+            13 => Self::Target(reader.string("member id")?.into()),
+            14 => Self::Current(reader.string("member id")?.into()),
+            _ => Self::States,
+        })
+    }
+}
+
+impl fmt::Display for SharePart {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Epoch => Ok(()),
+            Self::TargetEpoch => write!(out, ", targets"),
+            Self::States => write!(out, ", states"),
+            Self::Member(id) => write!(out, ", member {id:?}"),
+            Self::Target(id) => write!(out, ", target of {id:?}"),
+            Self::Current(id) => write!(out, ", assignment of {id:?}"),
+        }
+    }
+}
+
+impl ShareValue {
+    /// Reads the value of this part.
+    ///
+    /// # Errors
+    /// The bytes are not a value of a known version.
+    pub(crate) fn decode(part: &SharePart, bytes: &[u8]) -> Result<Self, RecordError> {
+        let reader = &mut Reader::new(bytes);
+        let version = reader.int16("version")?;
+        Ok(match part {
+            _ if version != VERSION => {
+                let record = "a share group's value";
+                return Err(RecordError::Version { record, version });
+            }
+            SharePart::Epoch => Self::Epoch {
+                epoch: reader.int32("epoch")?,
+                metadata_hash: reader.int64("hash")?,
+            },
+            SharePart::TargetEpoch => {
+                let (epoch, made_ms) = read_epoch(reader)?;
+                Self::TargetEpoch { epoch, made_ms }
+            }
+            SharePart::States => Self::States(States {
+                initializing: read_listed(reader)?,
+                initialized: read_listed(reader)?,
+                deleting: read_deleting(reader)?,
+            }),
+            SharePart::Member(_) => Self::Member(Profile {
+                rack_id: read_name(reader, "rack")?,
+                client_id: read_name(reader, "client id")?.unwrap_or_default(),
+                client_host: read_name(reader, "client host")?.unwrap_or_default(),
+                topics: read_names(reader)?,
+            }),
+            SharePart::Target(_) => Self::Target(read_held(reader, 0)?.partitions().collect()),
+            SharePart::Current(_) => {
+                let (epoch, previous_epoch) = (reader.int32("member epoch")?, reader.int32("previous epoch")?);
+                reader.take("state", 1)?;
+                Self::Current(Current {
+                    epoch,
+                    previous_epoch,
+                    assigned: read_held(reader, 0)?.partitions().collect(),
+                })
+            }
+        })
+    }
+}
+
+impl fmt::Display for ShareValue {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Epoch { epoch, metadata_hash } => write!(out, "epoch {epoch}, hash of the topics {metadata_hash}"),
+            Self::TargetEpoch { epoch, made_ms } => write!(out, "epoch {epoch}, made {made_ms}"),
+            Self::States(it) => {
+                let [initializing, initialized] = [&it.initializing, &it.initialized].map(|list| {
+                    let topics = list.values().map(|listed| (&listed.name, &listed.partitions));
+                    topics.collect::<BTreeMap<_, _>>()
+                });
+                let deleting: Vec<_> = it.deleting.values().collect();
+                write!(
+                    out,
+                    "initializing {initializing:?}, initialized {initialized:?}, deleting {deleting:?}"
+                )
+            }
+            Self::Member(it) => {
+                let (id, host) = (&it.client_id, &it.client_host);
+                write!(out, "client {id:?} at {host:?}, topics {:?}", it.topics)?;
+                it.rack_id.iter().try_for_each(|rack| write!(out, ", rack {rack:?}"))
+            }
+            Self::Target(target) => out.write_str(&listed(target.iter().copied())),
+            Self::Current(it) => {
+                let assigned = listed(it.assigned.iter().copied());
+                write!(
+                    out,
+                    "epoch {} after {}, assigned {assigned}",
+                    it.epoch, it.previous_epoch
+                )
+            }
+        }
+    }
+}
+
+/// The value of [`SharePart::Epoch`]. Those of the targets are as in a consumer group.
+pub(crate) fn epoch_value(epoch: i32, metadata_hash: i64) -> Bytes {
+    value(|buffer| {
+        buffer.put_i32(epoch);
+        buffer.put_i64(metadata_hash);
+        put_unsigned_varint(buffer, NO_TAGS);
+    })
+}
+
+/// The value of [`SharePart::Member`].
+pub(crate) fn member_value(profile: &Profile) -> Bytes {
+    value(|buffer| {
+        put_nullable_compact_string(buffer, profile.rack_id.as_deref());
+        put_compact_string(buffer, &profile.client_id);
+        put_compact_string(buffer, &profile.client_host);
+        put_names(buffer, &profile.topics);
+        put_unsigned_varint(buffer, NO_TAGS);
+    })
+}
+
+/// The value of [`SharePart::Current`].
+pub(crate) fn current_value(current: &Current) -> Bytes {
+    value(|buffer| {
+        buffer.put_i32(current.epoch);
+        buffer.put_i32(current.previous_epoch);
+        buffer.put_u8(STABLE);
+        let topics = by_topic(current.assigned.iter().copied());
+        put_compact_array(buffer, &topics, |buffer, (id, partitions)| {
+            put_topic(buffer, id, None, Some(partitions));
+        });
+        put_unsigned_varint(buffer, NO_TAGS);
+    })
+}
+
+/// The value of [`SharePart::States`].
+pub(crate) fn states_value(states: &States) -> Bytes {
+    value(|buffer| {
+        for list in [&states.initializing, &states.initialized] {
+            put_compact_array(buffer, &Vec::from_iter(list), |buffer, (id, listed)| {
+                let partitions: Vec<i32> = listed.partitions.iter().copied().collect();
+                put_topic(buffer, id, Some(&listed.name), Some(&partitions));
+            });
+        }
+        put_compact_array(buffer, &Vec::from_iter(&states.deleting), |buffer, (id, name)| {
+            put_topic(buffer, id, Some(name), None);
+        });
+        put_unsigned_varint(buffer, NO_TAGS);
+    })
+}
+
+/// A topic's id, with those of the two fields that its structure has.
+fn put_topic(buffer: &mut BytesMut, id: &Uuid, name: Option<&str>, partitions: Option<&[i32]>) {
+    buffer.put_slice(id.as_bytes());
+    if let Some(name) = name {
+        put_compact_string(buffer, name);
+    }
+    if let Some(partitions) = partitions {
+        put_compact_array(buffer, partitions, |buffer, partition| buffer.put_i32(*partition));
+    }
+    put_unsigned_varint(buffer, NO_TAGS);
+}
+
+fn read_listed(reader: &mut Reader<'_>) -> Result<BTreeMap<Uuid, Listed>, RecordError> {
+    let topics = reader.compact_array("topics", |reader| {
+        let (id, name) = read_topic(reader)?;
+        let partitions = reader.compact_array("partitions", |reader| reader.int32("partition"))?;
+        reader.first_tag()?;
+        let partitions = partitions.into_iter().collect();
+        Ok((id, Listed { name, partitions }))
+    })?;
+    Ok(topics.into_iter().collect())
+}
+
+fn read_deleting(reader: &mut Reader<'_>) -> Result<BTreeMap<Uuid, Arc<str>>, RecordError> {
+    let topics = reader.compact_array("topics", |reader| {
+        let topic = read_topic(reader)?;
+        reader.first_tag()?;
+        Ok(topic)
+    })?;
+    Ok(topics.into_iter().collect())
+}
+
+fn read_topic(reader: &mut Reader<'_>) -> Result<(Uuid, Arc<str>), RecordError> {
+    Ok((
+        reader.uuid("topic id")?,
+        read_name(reader, "topic")?.unwrap_or_default(),
+    ))
+}

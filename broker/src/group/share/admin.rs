@@ -1,0 +1,206 @@
+//! AlterShareGroupOffsets 0, DeleteShareGroupOffsets 0, and DeleteGroups for a share group. Each needs a group without members.
+//!
+//! Answered when the states are changed, and the group's record of that is committed. A deletion that fails is finished later.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::alter_share_group_offsets_response::{
+    AlterShareGroupOffsetsResponsePartition as AlteredPartition, AlterShareGroupOffsetsResponseTopic as AlteredTopic,
+};
+use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
+use kafka_protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic as DeletedTopic;
+use kafka_protocol::messages::{
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsRequest,
+    DeleteShareGroupOffsetsResponse, GroupId,
+};
+use node::metadata::image::Image;
+use uuid::Uuid;
+
+use super::group::ShareGroup;
+use super::heartbeat::no_room;
+use super::orders::{self, Failures};
+use crate::group::consumer::Refusal;
+use crate::group::runtime::{Now, Response, Runtime, Token, str_bytes};
+use crate::group::shard::{Shard, are_storable};
+use crate::group::topics::TopicPartition;
+
+impl Shard {
+    /// Handles an AlterShareGroupOffsets. A group that is not there is made by it.
+    pub fn alter_share_group_offsets(&mut self, token: Token, request: &AlterShareGroupOffsetsRequest, now: Now) {
+        self.runtime.now = now;
+        let image = self.runtime.image();
+        let (offsets, response) = plan_offsets(request, &image);
+        let response = Response::AlterShareGroupOffsets(response);
+        if !self.has_group(&request.group_id) && offsets.is_empty() {
+            return self.runtime.respond(token, response);
+        }
+        let alter = |group: &mut ShareGroup, runtime: &mut Runtime| {
+            check_idle(group, runtime)?;
+            if offsets.keys().any(|(id, _)| group.states().deleting.contains_key(id)) {
+                return Err(ResponseError::CoordinatorLoadInProgress.into());
+            } else if !orders::has_room(group, &offsets, &image, runtime) {
+                return Err(no_room());
+            }
+            orders::initialize(group, offsets, Some((token, response)), &image, runtime);
+            Ok(())
+        };
+        let result = match are_storable([request.group_id.as_str()]) {
+            true => self.change_share_group(&request.group_id, true, alter),
+            false => Err(ResponseError::InvalidGroupId.into()),
+        };
+        if let Err(refusal) = result {
+            self.runtime
+                .respond(token, Response::AlterShareGroupOffsets(refusal.into()));
+        }
+    }
+
+    /// Handles a DeleteShareGroupOffsets.
+    pub fn delete_share_group_offsets(&mut self, token: Token, request: &DeleteShareGroupOffsetsRequest, now: Now) {
+        self.runtime.now = now;
+        let result = self.change_share_group(&request.group_id, false, |group, runtime| {
+            check_idle(group, runtime)?;
+            let image = runtime.image();
+            let mut doomed = BTreeSet::new();
+            let (mut answers, mut refused) = (Vec::new(), Vec::new());
+            for asked in &request.topics {
+                let answer = DeletedTopic::default().with_topic_name(str_bytes(&asked.topic_name).into());
+                match image.topic(&asked.topic_name) {
+                    Some(topic) if group.states().has_topic(topic.id) => {
+                        answers.extend(doomed.insert(topic.id).then(|| answer.with_topic_id(topic.id)));
+                    }
+                    topic => {
+                        let why = topic.map_or(NO_TOPIC, |_| "The group has no offsets of this topic.");
+                        let (code, message) = Refusal::new(ResponseError::UnknownTopicOrPartition, why).into_wire();
+                        refused.push(answer.with_error_code(code).with_error_message(message));
+                    }
+                }
+            }
+            answers.extend(refused);
+            let response = DeleteShareGroupOffsetsResponse::default().with_responses(answers);
+            let asker = (token, Response::DeleteShareGroupOffsets(response));
+            orders::delete(group, &doomed, Some(asker), &image, runtime);
+            Ok(())
+        });
+        if let Err(refusal) = result {
+            self.runtime
+                .respond(token, Response::DeleteShareGroupOffsets(refusal.into()));
+        }
+    }
+
+    /// As [`Shard::delete_groups`] for one share group, whose states go first.
+    pub fn delete_share_group(&mut self, token: Token, group_id: &GroupId, now: Now) {
+        self.runtime.now = now;
+        let answer = |error_code| {
+            let result = DeletableGroupResult::default().with_group_id(str_bytes(group_id).into());
+            Response::DeleteGroups(vec![result.with_error_code(error_code)])
+        };
+        let result = self.change_share_group(group_id, false, |group, runtime| {
+            check_idle(group, runtime)?;
+            let topics = group.states().topics().collect();
+            orders::delete(group, &topics, Some((token, answer(0))), &runtime.image(), runtime);
+            Ok(())
+        });
+        if let Err(refusal) = result {
+            self.runtime.respond(token, answer(ResponseError::from(refusal).code()));
+        }
+    }
+
+    /// An administrator's order has ended. `response` is the answer for success.
+    pub(super) fn answer_administrator(
+        &mut self,
+        group_id: &str,
+        token: Token,
+        mut response: Response,
+        failures: &Failures,
+    ) {
+        match &mut response {
+            Response::AlterShareGroupOffsets(altered) => {
+                for topic in &mut altered.responses {
+                    for it in &mut topic.partitions {
+                        if let Some(refusal) = failures.get(&(topic.topic_id, it.partition_index)) {
+                            (it.error_code, it.error_message) = refusal.clone().into_wire();
+                        }
+                    }
+                }
+            }
+            Response::DeleteShareGroupOffsets(deleted) => {
+                for topic in &mut deleted.responses {
+                    let mut of_topic = failures.range((topic.topic_id, 0)..=(topic.topic_id, i32::MAX));
+                    if let Some((_, refusal)) = of_topic.next() {
+                        (topic.error_code, topic.error_message) = refusal.clone().into_wire();
+                    }
+                }
+            }
+            Response::DeleteGroups(results) => match failures.values().next() {
+                None => return self.delete_groups(token, &[str_bytes(group_id).into()], self.runtime.now),
+                Some(refusal) => results[0].error_code = refusal.clone().into_wire().0,
+            },
+            other => unreachable!("{other:?} is no answer to an administrator"),
+        }
+        self.answer_for_share_group(group_id, token, response);
+    }
+}
+
+const NO_TOPIC: &str = "There is no such topic or partition.";
+
+impl From<Refusal> for AlterShareGroupOffsetsResponse {
+    fn from(refusal: Refusal) -> Self {
+        let (code, message) = refusal.into_wire();
+        Self::default().with_error_code(code).with_error_message(message)
+    }
+}
+
+impl From<Refusal> for DeleteShareGroupOffsetsResponse {
+    fn from(refusal: Refusal) -> Self {
+        let (code, message) = refusal.into_wire();
+        Self::default().with_error_code(code).with_error_message(message)
+    }
+}
+
+fn check_idle(group: &ShareGroup, runtime: &Runtime) -> Result<(), Refusal> {
+    if group.size() > 0 {
+        Err(Refusal::new(ResponseError::NonEmptyGroup, "The group has members."))
+    } else if runtime.share_orders.is_under_way(&group.id) {
+        let message = "Another change of the group's offsets is under way.";
+        Err(Refusal::new(ResponseError::CoordinatorLoadInProgress, message))
+    } else {
+        Ok(())
+    }
+}
+
+/// The offsets of the partitions that are there, and the answer for success. As in Kafka, unknown topics come first in it.
+fn plan_offsets(
+    request: &AlterShareGroupOffsetsRequest,
+    image: &Image,
+) -> (BTreeMap<TopicPartition, i64>, AlterShareGroupOffsetsResponse) {
+    let mut offsets = BTreeMap::new();
+    let mut answers = Vec::new();
+    for asked in &request.topics {
+        let topic = image.topic(&asked.topic_name);
+        let mut partitions = Vec::new();
+        for partition in &asked.partitions {
+            let index = partition.partition_index;
+            let (code, message) = match topic {
+                Some(topic) if topic.partition(index).is_some() => {
+                    offsets.insert((topic.id, index), partition.start_offset);
+                    (0, None)
+                }
+                Some(_) if index < 0 => Refusal::new(ResponseError::InvalidRequest, NO_TOPIC).into_wire(),
+                _ => Refusal::new(ResponseError::UnknownTopicOrPartition, NO_TOPIC).into_wire(),
+            };
+            let answer = AlteredPartition::default().with_partition_index(index);
+            partitions.push(answer.with_error_code(code).with_error_message(message));
+        }
+        if topic.is_some() || !partitions.is_empty() {
+            let answer = AlteredTopic::default().with_topic_name(str_bytes(&asked.topic_name).into());
+            let id = topic.map_or(Uuid::nil(), |topic| topic.id);
+            answers.push(answer.with_topic_id(id).with_partitions(partitions));
+        }
+    }
+    answers.sort_by_key(|topic| !topic.topic_id.is_nil());
+    (
+        offsets,
+        AlterShareGroupOffsetsResponse::default().with_responses(answers),
+    )
+}
