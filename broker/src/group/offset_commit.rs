@@ -66,7 +66,9 @@ impl Shard {
         let (changes, response) = match self.check_commit(NEWEST_VERSION, request, true) {
             Ok(()) => self.changes(request, true),
             // Producers know one error for a member that is out of date.
-            Err(ResponseError::GroupIdNotFound | ResponseError::StaleMemberEpoch) => {
+            Err(ResponseError::GroupIdNotFound | ResponseError::StaleMemberEpoch)
+                if !self.is_share_group(&request.group_id) =>
+            {
                 let error = ResponseError::IllegalGeneration;
                 (Vec::new(), error_answer(empty_answer(request), error))
             }

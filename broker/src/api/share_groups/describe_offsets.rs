@@ -118,7 +118,8 @@ async fn describe(context: &Arc<Context>, key: Key, partition: &mut Partition, w
     let Ok(summary) = states::summary(context, &key).await else {
         return;
     };
-    (partition.start_offset, partition.leader_epoch) = (summary.start_offset, summary.leader_epoch);
+    // Kafka says 0 of a state that no leader has read.
+    (partition.start_offset, partition.leader_epoch) = (summary.start_offset, summary.leader_epoch.max(0));
     if !with_lag || summary.start_offset == -1 || summary.delivery_complete_count == -1 {
         return;
     }
