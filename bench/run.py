@@ -96,7 +96,7 @@ def _options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--quick", action="store_true", help="a look in less than two minutes: few rows, one round")
     parser.add_argument("--published", action="store_true",
-                        help="the rows that RESULTS.md is published with, in about 50 minutes")
+                        help="the rows that RESULTS.md is published with, in about an hour")
     parser.add_argument("--cluster", action="store_true",
                         help="three brokers of each kind, in about 20 minutes; writes CLUSTER.md, and not RESULTS.md")
     parser.add_argument("--alone", type=Path, metavar="BINARY",

@@ -1,8 +1,9 @@
-// Loads of transactions and of groups of KIP-848, as single requests to one broker: no client library's work is measured.
+// Loads of transactions, groups of KIP-848 and share groups, as single requests to one broker: no client library's work is measured.
 //
 //	copy ADDRESS TOPIC OTHER-TOPIC LOOPS WARM-SECONDS SECONDS
 //	commit ADDRESS TOPIC WARM-SECONDS SECONDS
 //	group ADDRESS MEMBERS PARTITIONS TOPIC…
+//	share ADDRESS TOPIC MEMBERS PARTITIONS WARM-SECONDS SECONDS
 //
 // It prints lines of JSON: one when a measured stretch begins, and one with what was found when that has ended.
 package main
@@ -24,6 +25,8 @@ func main() {
 		commitLatency(rest[0], rest[1], seconds(rest[2]), seconds(rest[3]))
 	case "group":
 		largeGroup(rest[0], must(strconv.Atoi(rest[1])), must(strconv.Atoi(rest[2])), rest[3:])
+	case "share":
+		shareGroup(rest[0], rest[1], must(strconv.Atoi(rest[2])), must(strconv.Atoi(rest[3])), seconds(rest[4]), seconds(rest[5]))
 	default:
 		fail("there is no load %s", os.Args[1])
 	}

@@ -43,7 +43,9 @@ func copyLoops(address, from, to string, count int, warm, length time.Duration) 
 		}
 	}
 	repeat(loops, warm, 0)
-	measure(func() map[string]any { return found(repeat(loops, length, 0), copiedRecords, copiedBytes) })
+	measure(func() map[string]any {
+		return found("transactions", repeat(loops, length, 0), copiedRecords, copiedBytes)
+	})
 }
 
 // commitLatency: from a transaction's first request until a consumer that waits for what is committed has its record.
@@ -74,7 +76,9 @@ func commitLatency(address, topic string, warm, length time.Duration) {
 		}
 	}}
 	repeat(loops, warm, 0)
-	measure(func() map[string]any { return found(repeat(loops, length, commitPause), 1, committedBytes) })
+	measure(func() map[string]any {
+		return found("transactions", repeat(loops, length, commitPause), 1, committedBytes)
+	})
 }
 
 // repeat runs the loops side by side, and gives how long each round took.
@@ -95,12 +99,13 @@ func repeat(loops []func(), length, pause time.Duration) []time.Duration {
 	return slices.Concat(took...)
 }
 
-func found(took []time.Duration, records, bytes int) map[string]any {
+// found is what came of so many rounds, each of them one of that unit with so many records.
+func found(unit string, took []time.Duration, records, bytes int) map[string]any {
 	slices.Sort(took)
 	latency := map[string]float64{}
 	for name, share := range map[string]float64{"p50": 0.5, "p99": 0.99, "max": 1} {
 		latency[name] = took[min(len(took)-1, int(share*float64(len(took))))].Seconds() * 1000
 	}
-	return map[string]any{"transactions": len(took), "records": len(took) * records, "payload_bytes": len(took) * records * bytes,
+	return map[string]any{unit: len(took), "records": len(took) * records, "payload_bytes": len(took) * records * bytes,
 		"latency_ms": latency}
 }

@@ -23,7 +23,7 @@ def prepare(must_build: bool, servers: set[str], kinds: set[str]) -> None:
         install.libs()
     if "rdkafka" in kinds:
         rdkafka()
-    if kinds & {"copy", "commit_latency", "large_group"}:
+    if kinds & {"copy", "commit_latency", "large_group", "share_group"}:
         go_load()
 
 

@@ -139,6 +139,12 @@ def _transactions(servers: tuple[str, ...], probes: tuple[str, ...] = ()) -> tup
                 targets=(at_most("p50_ms", 1 / 2, KAFKA), at_most("p99_ms", 1 / 2, KAFKA)), **common))
 
 
+def _share_group(servers: tuple[str, ...], probes: tuple[str, ...] = ()) -> tuple[Row, ...]:
+    """Eight consumers on one partition, and on one each."""
+    return tuple(Row(f"8-on-{count}", "share_group", servers, {"members": 8}, count, (at_least("records_per_s", 2, KAFKA),), probes,
+                     rate="records_per_s", extra_seconds=5) for count in (1, 8))
+
+
 GROUP_TARGETS = tuple(at_most(f"{what}_{metric}", factor, KAFKA) for what in ("join", "leave")
                       for metric, factor in (("ms", 1 / 2), ("cpu_ms", 1 / 3)))
 
@@ -170,6 +176,7 @@ GROUPS = (
           _growth_connections()),
     Group("partitions", "More and more partitions, batches of 16 KB", "tmpfs", _growth_partitions()),
     Group("transactions", "Transactions, in memory", "tmpfs", _transactions(BROKERS)),
+    Group("share-group", "A share group, acknowledged one by one, in memory", "tmpfs", _share_group(BROKERS)),
 
     Group("start", "From exec to the first answers to acks=all on 100 random partitions", "disk", _start(),
           ("ready_ms", "first_ms", "memory_mb")),
@@ -181,6 +188,7 @@ GROUPS = (
         Row("1000", "large_group", BROKERS, {"members": 1000}, 10_000, GROUP_TARGETS, max_rounds=2, extra_seconds=80, times=0),),
           tuple(target.metric for target in GROUP_TARGETS)),
     Group("disk-transactions", "Transactions, on the disk", "disk", _transactions(NO_FLOOR, ("fsync",))),
+    Group("disk-share-group", "A share group, acknowledged one by one, on the disk", "disk", _share_group(NO_FLOOR, ("fsync",))),
     Group("disk-produce", "Produce, native load, on the disk, acks=all", "disk", (
         # As many in flight as Kafka's producers have at most, so that a sync has something beside it.
         Row("1m", "produce", ALL, SHAPES["1m"] | {"in_flight": 5, "acks": "all"}, 4,

@@ -22,6 +22,7 @@ KINDS = {
     "copy": coordinators.copy,
     "commit_latency": coordinators.commit_latency,
     "large_group": coordinators.large_group,
+    "share_group": coordinators.share_group,
     "replicated_produce": replicated.produce,
     "tenth": replicated.tenth,
     "catch_up": replicated.catch_up,

@@ -1,4 +1,4 @@
-"""Transactions, and a large group of KIP-848: the loads in go/."""
+"""Transactions, a large group of KIP-848, and a share group: the loads in go/."""
 
 import shutil
 import time
@@ -18,14 +18,14 @@ def copy(arena, name: str, row) -> dict:
     server = arena.server(name)
     with Topic(server, row.partitions) as source, Topic(server, row.partitions) as target:
         return _stretches(server, 1, "copy", server.listens, source.name, target.name, row.partitions,
-                          _warming(arena, name), arena.seconds * row.times)[0]
+                          _warming(arena, name, "transactions"), arena.seconds * row.times)[0]
 
 
 def commit_latency(arena, name: str, row) -> dict:
     """From a transaction's begin until a read_committed consumer has its record."""
     server = arena.server(name)
     with Topic(server, 1) as topic:
-        return _stretches(server, 1, "commit", server.listens, topic.name, _warming(arena, name), arena.seconds * row.times)[0]
+        return _stretches(server, 1, "commit", server.listens, topic.name, _warming(arena, name, "transactions"), arena.seconds * row.times)[0]
 
 
 def large_group(arena, name: str, row) -> dict:
@@ -47,10 +47,18 @@ def large_group(arena, name: str, row) -> dict:
     return {"join": join, "leave": leave}
 
 
-def _warming(arena, name: str) -> float:
-    """What warms a server when it starts has no transactions, so a JVM's first such load begins with many."""
-    is_first = ("transactions", name) not in arena.rehearsed
-    arena.rehearsed.add(("transactions", name))
+def share_group(arena, name: str, row) -> dict:
+    """Members that acknowledge each record by itself."""
+    server = arena.server(name)
+    with Topic(server, row.partitions) as topic:
+        return _stretches(server, 1, "share", server.listens, topic.name, row.load["members"], row.partitions,
+                          _warming(arena, name, "shares"), arena.seconds * row.times)[0]
+
+
+def _warming(arena, name: str, what: str) -> float:
+    """What warms a server when it starts has neither transactions nor shares, so a JVM's first such load begins with many."""
+    is_first = (what, name) not in arena.rehearsed
+    arena.rehearsed.add((what, name))
     return JVM_SECONDS if is_first and name == "kafka" and not arena.is_quick else min(1, arena.seconds / 2)
 
 
