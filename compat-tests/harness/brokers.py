@@ -25,9 +25,16 @@ COMMON = {
     "offsets.topic.num.partitions": "4",
 }
 
-# The same for transactions, and for groups of KIP-848, whose timers are the broker's. A session has to outlast the election of a
-# coordinator, and the search for it.
-CLIENTS = COMMON | {
+# A member of a share group gets its partitions with a later heartbeat.
+SHARES = {
+    "group.share.heartbeat.interval.ms": "500",
+    "group.share.min.heartbeat.interval.ms": "500",
+    "share.coordinator.state.topic.num.partitions": "4",
+}
+
+# The same for transactions, and for groups of KIP-848 and share groups, whose timers are the broker's. A session has to outlast
+# the election of a coordinator, and the search for it.
+CLIENTS = COMMON | SHARES | {
     "auto.create.topics.enable": "false",
     "transaction.state.log.replication.factor": "1",
     "transaction.state.log.min.isr": "1",
@@ -37,6 +44,14 @@ CLIENTS = COMMON | {
     "group.consumer.min.heartbeat.interval.ms": "500",
     "group.consumer.session.timeout.ms": "12000",
     "group.consumer.min.session.timeout.ms": "12000",
+    "group.share.session.timeout.ms": "12000",
+    "group.share.min.session.timeout.ms": "12000",
+    "group.share.assignment.interval.ms": "0",
+    # A lock runs out only where a check has made it short.
+    "group.share.record.lock.duration.ms": "60000",
+    "group.share.min.record.lock.duration.ms": "1000",
+    "share.coordinator.state.topic.replication.factor": "1",
+    "share.coordinator.state.topic.min.isr": "1",
 }
 
 # What a suite may count on besides.
@@ -49,7 +64,7 @@ PROFILES = {
         "log.retention.check.interval.ms": "500",
     },
     # As a new user has it.
-    "tools": COMMON | {"auto.create.topics.enable": "true"},
+    "tools": COMMON | SHARES | {"auto.create.topics.enable": "true"},
     # Request sequences: the same ids on both brokers, no waiting for more members, housekeeping every second.
     "differential": COMMON | {
         "auto.create.topics.enable": "false",

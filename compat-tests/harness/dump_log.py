@@ -38,8 +38,8 @@ SOUND = re.compile(r"|".join([
 # Where the cleaner has left one.
 GAP = re.compile(r"  -?\d+ is followed by \d+")
 # What the decoders add for a coordinator's record that is in one of Kafka's schemas.
-STATE_RECORD = re.compile(r' key: \{"type":"\d+","data":\{.* payload: (\{"version":"\d+","data":\{|<DELETE>)')
-STATE_TOPIC = re.compile(r"/(__consumer_offsets|__transaction_state)-\d+/")
+STATE_RECORD = re.compile(r' key: \{"type":"(\d+)","data":\{.* payload: (\{"version":"\d+","data":\{|<DELETE>)')
+STATE_TOPIC = re.compile(r"/(__consumer_offsets|__transaction_state|__share_group_state)-\d+/")
 MARKER = re.compile(r" endTxnMarker: (COMMIT|ABORT) coordinatorEpoch: \d+$")
 ABORTED = re.compile(r"version: \d+ producerId: \d+ firstOffset: \d+ lastOffset: \d+ lastStableOffset: \d+")
 
@@ -54,6 +54,8 @@ class Report:
     codecs: Counter = field(default_factory=Counter)
     # Markers by their kind, entries of .txnindex, and records by the coordinator's topic.
     notable: Counter = field(default_factory=Counter)
+    # The kinds of coordinators' records that were decoded: topic, and the number of the key's schema.
+    state_types: set[tuple[str, int]] = field(default_factory=set)
     problems: dict[str, list[str]] = field(default_factory=dict)
     is_compacted: bool = False
 
@@ -118,7 +120,9 @@ def _judge(output, report: Report) -> None:
                 report.notable[marker[1]] += 1
             elif topic := STATE_TOPIC.search(file):
                 report.notable[topic[1]] += 1
-                if not STATE_RECORD.search(text):
+                if state := STATE_RECORD.search(text):
+                    report.state_types.add((topic[1], int(state[1])))
+                else:
                     report.add_problem(file, text)
         elif ABORTED.fullmatch(text):
             report.notable["aborted ranges"] += 1

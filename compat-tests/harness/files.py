@@ -17,6 +17,8 @@ PARTITIONS = 3
 CHECKPOINT = "leader-epoch-checkpoint"
 CLEAN_SHUTDOWN = ".kafka_cleanshutdown"
 OF_TRANSACTIONS = ("COMMIT", "ABORT", "aborted ranges", "__transaction_state", "__consumer_offsets")
+# Members, the group, target and current assignments, partitions that have a state; snapshots of that state. Weir writes no updates.
+OF_SHARES = {("__consumer_offsets", key) for key in range(10, 16)} | {("__share_group_state", 0)}
 
 
 def write(broker: Broker) -> str:
@@ -35,6 +37,8 @@ def check_dump(broker: Broker) -> str:
         raise AssertionError(f"{len(report.problems)} files with problems:\n" + "\n".join(shown[:10]))
     if len(report.codecs) < 5 or not all(report.notable[what] for what in OF_TRANSACTIONS):
         raise AssertionError(f"too little was written: {report.summary()}")
+    if missing := OF_SHARES - report.state_types:
+        raise AssertionError(f"records of share groups are missing: {sorted(missing)}")
     return report.summary()
 
 

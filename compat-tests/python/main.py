@@ -33,9 +33,9 @@ def main(command: str, bootstrap: str, *rest: str) -> None:
 def _register(client: str, checks: Checks, bootstrap: str) -> None:
     """The slowest checks first, as they wait most."""
     if client == "confluent":
-        from confluent import admin, commit, consume, consumer_groups, errors, groups, metrics, produce, restart, transactions
+        from confluent import admin, commit, consume, consumer_groups, errors, groups, metrics, produce, restart, shares, transactions
 
-        modules = [groups, consumer_groups, transactions, produce, consume, commit, admin, errors, metrics, restart]
+        modules = [groups, consumer_groups, shares, transactions, produce, consume, commit, admin, errors, metrics, restart]
         subject = Cluster(bootstrap, "python")
     elif client == "kcat":
         from kcat import consume, errors, groups, produce, restart

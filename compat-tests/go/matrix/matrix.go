@@ -47,6 +47,7 @@ func (c *Cluster) AwaitBroker() error {
 func Register(all *checks.Checks, cluster *Cluster, volume int) {
 	cluster.registerGroup(all)
 	cluster.registerConsumerGroup(all)
+	cluster.registerShares(all)
 	cluster.registerTransactions(all)
 	cluster.registerVolume(all, volume)
 	cluster.registerProduce(all)

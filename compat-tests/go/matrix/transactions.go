@@ -156,8 +156,8 @@ func (t transactions) expect(topic string, committed bool, records []record.Reco
 }
 
 // write gives the records with the offsets that they got.
-func write(transactor client.Transactor, records []record.Record) ([]record.Record, error) {
-	for index, answer := range transactor.Send(records) {
+func write(producer client.Producer, records []record.Record) ([]record.Record, error) {
+	for index, answer := range producer.Send(records) {
 		if answer.Err != nil {
 			return nil, answer.Err
 		}

@@ -1,5 +1,6 @@
 """Asking brokers who leads, and whether all replicas are in sync."""
 
+import base64
 import functools
 import time
 from contextlib import closing
@@ -71,6 +72,21 @@ class Transaction:
 
 
 @dataclass(frozen=True)
+class ShareState:
+    """What a share group has done with a partition."""
+
+    group: str
+    topic: UUID
+    number: int
+
+    def lead(self, asked: Broker) -> Lead:
+        """As this broker sees it."""
+        key = f"{self.group}:{base64.urlsafe_b64encode(self.topic.bytes).decode().rstrip('=')}:{self.number}"
+        answer = _ask(asked, "FindCoordinator", 6, {"CoordinatorKeys": [key], "KeyType": 2})["Coordinators"][0]
+        return Lead(NOBODY if answer["ErrorCode"] else answer["NodeId"], f"share coordinator of {key}")
+
+
+@dataclass(frozen=True)
 class Controller:
     """The cluster's metadata. The controller that Metadata names may be any broker, so the quorum is asked."""
 
@@ -81,7 +97,7 @@ class Controller:
         return Lead(next(found, NOBODY), "leader of the metadata")
 
 
-Led = Partition | Group | Transaction | Controller
+Led = Partition | Group | Transaction | ShareState | Controller
 
 
 @functools.cache

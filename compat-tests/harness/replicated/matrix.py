@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Callable, Iterator
+from uuid import UUID
 
 from .. import programs
 from ..brokers import PROFILES
@@ -28,6 +29,8 @@ SETTINGS = PROFILES["matrix"] | {
     "offsets.topic.replication.factor": "3",
     "transaction.state.log.replication.factor": "3",
     "transaction.state.log.min.isr": "2",
+    "share.coordinator.state.topic.replication.factor": "3",
+    "share.coordinator.state.topic.min.isr": "2",
     "default.replication.factor": "3",
     "min.insync.replicas": "2",
     # The lead moves by kills alone.
@@ -79,9 +82,10 @@ def _kills(suite: Suite, agenda: Agenda, number: int, run: Run) -> None:
 
 
 def _await_coordinators(cluster: Cluster) -> None:
-    """Has the topics of groups and transactions made, which Apache Kafka cannot while a broker is dead."""
+    """Has the topics of all coordinators made, which Apache Kafka cannot while a broker is dead."""
     leaders.await_leader(cluster, leaders.Transaction("any"))
     leaders.await_leader(cluster, leaders.Group("any"))
+    leaders.await_leader(cluster, leaders.ShareState("any", UUID(int=2), 0))
     leaders.await_whole(cluster)
 
 

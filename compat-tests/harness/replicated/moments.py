@@ -9,7 +9,7 @@ from differential.schema import Message
 
 from .leaders import Controller, Group, Led, Partition, Transaction
 
-OF_PARTITIONS = {"Produce", "Fetch", "ListOffsets", "DeleteRecords"}
+OF_PARTITIONS = {"Produce", "Fetch", "ListOffsets", "DeleteRecords", "ShareFetch", "ShareAcknowledge"}
 OF_GROUPS = {"SyncGroup", "OffsetCommit", "OffsetFetch", "DescribeGroups", "DeleteGroups", "ConsumerGroupHeartbeat", "TxnOffsetCommit"}
 OF_TRANSACTIONS = {"InitProducerId", "EndTxn"}
 # Sent a second time these are refused, on Apache Kafka too.
@@ -24,11 +24,15 @@ PRODUCER_ID_AT = 43
 
 @dataclass(frozen=True)
 class Moment:
-    """The `nth` answer of a leader to one of these requests, counted from the first request `after`."""
+    """The `nth` answer of a leader to one of these requests, counted from the first request `after`.
+
+    With `of_share_state` it is the coordinator that keeps the share group's state of that partition who dies.
+    """
 
     apis: tuple[str, ...]
     nth: int = 1
     after: str = ""
+    of_share_state: bool = False
 
     def __str__(self) -> str:
         return f"{' or '.join(self.apis)} no. {self.nth}" + (f" after {self.after}" if self.after else "")
@@ -70,6 +74,10 @@ MOMENTS = {
     # A static member that closes while its coordinator is dead cannot leave, and its id stays taken until its session ends.
     "* group.consumer_static": _at("Fetch"),
     "* group.*": _at("OffsetCommit", nth=2),
+    # While three consumers are at work, after the first one has gone.
+    "java share.queue": _at("ShareAcknowledge", nth=6),
+    "franz-go share.queue": Moment(("ShareFetch",), nth=6, of_share_state=True),
+    "* share.queue": _at("ShareFetch", nth=6),
     # These give up a transaction whose coordinator dies. They lose a partition's leader while they read.
     **{f"{suite} transaction.*": _at("Fetch", after="EndTxn") for suite in ("kafkajs", "kafka-python")},
     # The decision is taken, and its markers may not be written yet.
@@ -139,7 +147,7 @@ def led(api: str, request: Message, answer: Message) -> Led | None:
 def _served(api: str, answer: Message) -> Iterator[Partition]:
     for topic in answer.get("Responses") or answer.get("Topics", []):
         for part in topic.get("Partitions") or topic.get("PartitionResponses", []):
-            if part["ErrorCode"] not in NOT_LEADING and (api != "Fetch" or part["Records"]):
+            if part["ErrorCode"] not in NOT_LEADING and (not api.endswith("Fetch") or part["Records"]):
                 yield Partition(topic.get("Name") or topic.get("Topic") or topic["TopicId"],
                                 part.get("PartitionIndex", part.get("Index")))
 

@@ -9,7 +9,7 @@ from proxy.messages import request_header
 
 from ..cluster import Cluster
 from . import moments
-from .leaders import NOBODY, Controller, Lead, Led, schemas
+from .leaders import NOBODY, Controller, Lead, Led, Partition, ShareState, schemas
 from .moments import Moment
 
 
@@ -77,8 +77,10 @@ class Trap:
         self._answers += 1
         if self._answers < self._moment.nth:
             return None
+        if self._moment.of_share_state and isinstance(led, Partition):
+            led = ShareState(request.body["GroupId"], led.topic, led.number)
         lead = led.lead(self._cluster.brokers[node])
-        if not isinstance(led, Controller):
+        if not isinstance(led, Controller | ShareState):
             # Only its leader answers so for a partition, a group or a transaction, whatever the metadata says yet.
             lead = Lead(node, lead.role)
         if lead.node == NOBODY:

@@ -34,7 +34,8 @@ final class Client {
     private Client() {}
 
     /** Checks that only this version can run. */
-    static void register(Cluster cluster, Checks checks) {
+    static void register(Cluster cluster, Checks checks) throws Exception {
+        new ShareChecks(cluster).register(checks);
         checks.add("produce.repeats", () -> new RepeatCheck(cluster).run());
         checks.add("error.fetch", () -> new FetchErrors(cluster).run());
     }
@@ -50,6 +51,7 @@ final class Client {
             case "connect-eos" -> only(bootstrap, rest, (cluster, checks) -> new ConnectOnceCheck(cluster).register(checks));
             case "write-files" -> files(bootstrap, transplant -> {
                 transplant.write(rest.get(0));
+                transplant.writeShares();
                 transplant.read(rest.get(0), Path.of(rest.get(1)));
             });
             case "create-topic" -> files(bootstrap, transplant -> transplant.create(rest.get(0)));

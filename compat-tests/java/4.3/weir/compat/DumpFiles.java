@@ -22,7 +22,7 @@ final class DumpFiles {
 
     /** By topic. */
     private static final Map<String, String> DECODERS = Map.of("__consumer_offsets", "--offsets-decoder",
-            "__transaction_state", "--transaction-log-decoder");
+            "__transaction_state", "--transaction-log-decoder", "__share_group_state", "--share-group-state-decoder");
 
     private DumpFiles() {}
 

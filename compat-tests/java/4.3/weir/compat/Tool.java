@@ -26,7 +26,9 @@ import org.apache.kafka.tools.TopicCommand;
 import org.apache.kafka.tools.TransactionsCommand;
 import org.apache.kafka.tools.VerifiableConsumer;
 import org.apache.kafka.tools.VerifiableProducer;
+import org.apache.kafka.tools.VerifiableShareConsumer;
 import org.apache.kafka.tools.consumer.ConsoleConsumer;
+import org.apache.kafka.tools.consumer.ConsoleShareConsumer;
 import org.apache.kafka.tools.consumer.group.ConsumerGroupCommand;
 import org.apache.kafka.tools.consumer.group.ShareGroupCommand;
 import org.apache.kafka.tools.reassign.ReassignPartitionsCommand;
@@ -41,6 +43,7 @@ enum Tool {
     CONFIGS(ConfigCommand::main, Address.FIRST),
     CONSOLE_CONSUMER(ConsoleConsumer::main, Address.FIRST),
     CONSOLE_PRODUCER(ConsoleProducer::main, Address.FIRST),
+    CONSOLE_SHARE_CONSUMER(ConsoleShareConsumer::main, Address.FIRST),
     CONSUMER_GROUPS(ConsumerGroupCommand::main, Address.FIRST),
     CONSUMER_PERF_TEST(ConsumerPerformance::main, Address.FIRST),
     DELEGATION_TOKENS(DelegationTokenCommand::main, Address.FIRST),
@@ -61,7 +64,8 @@ enum Tool {
     TOPICS(TopicCommand::main, Address.FIRST),
     TRANSACTIONS(TransactionsCommand::main, Address.FIRST),
     VERIFIABLE_CONSUMER(VerifiableConsumer::main, Address.FIRST),
-    VERIFIABLE_PRODUCER(VerifiableProducer::main, Address.FIRST);
+    VERIFIABLE_PRODUCER(VerifiableProducer::main, Address.FIRST),
+    VERIFIABLE_SHARE_CONSUMER(VerifiableShareConsumer::main, Address.FIRST);
 
     private enum Address { FIRST, LAST, NONE }
 

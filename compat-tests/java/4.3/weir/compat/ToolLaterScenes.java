@@ -2,7 +2,6 @@ package weir.compat;
 
 import static weir.compat.Tool.ACLS;
 import static weir.compat.Tool.DELEGATION_TOKENS;
-import static weir.compat.Tool.SHARE_GROUPS;
 import static weir.compat.Tool.STREAMS_GROUPS;
 import static weir.compat.Tool.STREAMS_RESET;
 
@@ -17,17 +16,10 @@ final class ToolLaterScenes {
     }
 
     void register() {
-        suite.scene("share_groups", this::shareGroups);
         suite.scene("streams_groups", this::streamsGroups);
         suite.scene("streams_application_reset", this::streamsReset);
         suite.scene("acls", this::acls);
         suite.scene("delegation_tokens", this::tokens);
-    }
-
-    private void shareGroups(ToolScene scene) throws Exception {
-        scene.run(SHARE_GROUPS, "--list").saysNothing();
-        scene.run(SHARE_GROUPS, "--describe", "--group", "none").says("xist|rror");
-        scene.run(SHARE_GROUPS, "--delete", "--group", "none").says("rror|xist");
     }
 
     private void streamsGroups(ToolScene scene) throws Exception {

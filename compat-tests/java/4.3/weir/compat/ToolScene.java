@@ -57,7 +57,7 @@ final class ToolScene {
         String[] all = tool.arguments(cluster.bootstrap, arguments);
         marker.await();
         ToolRun.Result result;
-        if (tool == Tool.CONSOLE_CONSUMER) {
+        if (tool == Tool.CONSOLE_CONSUMER || tool == Tool.CONSOLE_SHARE_CONSUMER) {
             // It counts in a static field.
             synchronized (tool) {
                 result = ToolRun.call(enough, tool.main, stdin, all);

@@ -53,6 +53,7 @@ final class ToolSuite {
         // The slowest first.
         new ToolGroupScenes(this).register();
         new ToolTransactionScenes(this).register();
+        new ToolShareScenes(this).register();
         new ToolClientScenes(this).register();
         new ToolTopicScenes(this).register();
         new ToolConfigScenes(this).register();

@@ -24,7 +24,11 @@ final class ToolTopics {
 
     /** A topic whose partitions hold ten records each, one a batch. */
     static String filled(Cluster cluster, String what, int partitions, Map<String, String> configs) throws Exception {
-        String topic = cluster.topic(what, partitions, configs);
+        return fill(cluster, cluster.topic(what, partitions, configs), partitions);
+    }
+
+    /** Writes those records to a topic, and returns its name. */
+    static String fill(Cluster cluster, String topic, int partitions) {
         try (KafkaProducer<byte[], byte[]> producer = cluster.producer(Map.of())) {
             for (int i = 0; i < RECORDS; i++) {
                 for (int partition = 0; partition < partitions; partition++) {

@@ -99,6 +99,14 @@ final class Transplant {
         }
     }
 
+    /** Has the coordinators of share groups write each kind of their records. */
+    void writeShares() throws Exception {
+        String topic = ToolTopics.fill(cluster, ShareMember.topic(cluster, "files-share", 1, Map.of()), 1);
+        try (ShareMember member = new ShareMember(cluster, topic)) {
+            member.accept(ToolTopics.RECORDS);
+        }
+    }
+
     private ConsumerGroupMetadata groupMetadata(String group) {
         try (KafkaConsumer<byte[], byte[]> consumer = cluster.consumer(Map.of("group.id", group))) {
             return consumer.groupMetadata();

@@ -36,6 +36,12 @@ final class Transactor implements AutoCloseable {
             producer.beginTransaction();
             isOpen = true;
         }
+        return sendAll(producer, records);
+    }
+
+    /** The same with any producer. */
+    static List<String> sendAll(KafkaProducer<byte[], byte[]> producer, List<ProducerRecord<byte[], byte[]>> records)
+            throws Exception {
         List<Future<RecordMetadata>> answers = records.stream().map(producer::send).toList();
         List<String> lines = new ArrayList<>();
         for (int i = 0; i < records.size(); i++) {
