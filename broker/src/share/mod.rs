@@ -73,6 +73,16 @@ impl Refused {
 
 impl From<ResponseError> for Refused {
     fn from(error: ResponseError) -> Self {
-        Refused::new(error, error.to_string())
+        let message = match error {
+            ResponseError::ShareSessionNotFound => "The member has no session here: a fetch of epoch 0 opens one.",
+            ResponseError::InvalidShareSessionEpoch => "That is not the session's next epoch.",
+            ResponseError::ShareSessionLimitReached => "This broker has no room for the session or its partitions.",
+            ResponseError::UnknownTopicId => "No topic has this id.",
+            ResponseError::UnknownTopicOrPartition => "There is no such partition.",
+            ResponseError::NotLeaderOrFollower => "This broker does not lead the partition.",
+            ResponseError::FencedLeaderEpoch => "The partition has a later leader.",
+            _ => return Refused::new(error, error.to_string()),
+        };
+        Refused::new(error, message)
     }
 }

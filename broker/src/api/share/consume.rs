@@ -134,6 +134,11 @@ fn enter(
             "With IsRenewAck, MaxWaitMs, MinBytes, MaxBytes and MaxRecords have to be 0.",
         ));
     }
+    if !(0..=RECORD_LIMIT).contains(&limits.acquire_mode) {
+        return Err(invalid(
+            "ShareAcquireMode is 0 for whole batches, or 1 for a limit of records.",
+        ));
+    }
     let opens = fetches && body.epoch == OPEN;
     if opens
         && body
@@ -186,9 +191,10 @@ impl Exchange {
         }
     }
 
-    /// A ShareFetch also names partitions only to fetch from them.
+    /// A ShareFetch also names partitions only to fetch from them. A request without any verdict is told of errors alone.
     fn acknowledge(&mut self, places: Vec<(Place, Result<Vec<Acknowledgement>, Refused>)>, fetches: bool) -> Vec<Save> {
         let now_ms = self.context.node.clock().monotonic_ms();
+        let says_nothing = places.iter().all(|(_, all)| all.as_ref().is_ok_and(Vec::is_empty));
         let mut saves = Vec::new();
         for (place, verdicts) in places {
             if fetches && verdicts.as_ref().is_ok_and(Vec::is_empty) {
@@ -208,6 +214,9 @@ impl Exchange {
                 saves.push((served, version?.ok_or_else(forgotten)??));
                 Ok(())
             });
+            if says_nothing && taken.is_ok() {
+                continue;
+            }
             let answer = self.answers.entry(place).or_default();
             answer.not_acknowledged = answer.not_acknowledged.take().or(taken.err());
         }

@@ -176,7 +176,10 @@ impl Check {
                 each(list, "* or a list of PARTITION:BROKER", is_throttled_replica)
             }
             (Check::OffsetReset, Value::Text(text)) => {
-                let known = text == "earliest" || text == "latest" || text.starts_with("by_duration:P");
+                let is_duration = |text: &str| text.starts_with(['P', 'p']);
+                let known = text == "earliest"
+                    || text == "latest"
+                    || text.strip_prefix("by_duration:").is_some_and(is_duration);
                 if known {
                     Ok(())
                 } else {
