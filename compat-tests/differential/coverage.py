@@ -17,7 +17,6 @@ _REASONS = {
     "Kafka no longer answers it": (4, 18, 28, 43, 46, 59),
     "needs security": (29, 30, 31, 33, 34, 53, 54, 58, 61, 62, 63, 64, 65, 66, 67, 93),
     "passes by itself while a transaction's markers are written": (51,),
-    "needs share groups": (121, 122, 123, 124, 133),
     "needs streams groups": (130, 131, 132),
     "needs quotas on changes of topics": (89,),
     "needs several listeners, log directories or tiered storage": (57, 72, 109),

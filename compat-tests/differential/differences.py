@@ -57,11 +57,6 @@ def _unserved(reason: str, apis: dict[int, str]) -> list[Accepted]:
 ACCEPTED: list[Accepted] = [
     *_unserved("security comes later", {51: "AlterUserScramCredentials"}),
     *_unserved("quotas come later", {49: "AlterClientQuotas"}),
-    *_unserved("share groups come later", {
-        76: "ShareGroupHeartbeat", 77: "ShareGroupDescribe", 78: "ShareFetch", 79: "ShareAcknowledge",
-        83: "InitializeShareGroupState", 84: "ReadShareGroupState", 85: "WriteShareGroupState", 86: "DeleteShareGroupState",
-        87: "ReadShareGroupStateSummary", 90: "DescribeShareGroupOffsets", 91: "AlterShareGroupOffsets",
-        92: "DeleteShareGroupOffsets"}),
     *_unserved("streams groups come later", {88: "StreamsGroupHeartbeat", 89: "StreamsGroupDescribe"}),
     *_unserved("a broker by itself has no other to unregister, and a cluster chooses its voters itself",
                {64: "UnregisterBroker", 80: "AddRaftVoter", 81: "RemoveRaftVoter"}),
@@ -129,6 +124,34 @@ ACCEPTED: list[Accepted] = [
              kafka="", weir="(text)"),
     Accepted("Groups", "group_members.rebalance_timeouts[*]", "SyncGroup", "*",
              "with a rebalance timeout of 0 it is a race whether the member comes in time"),
+    *[Accepted("Share groups", "*", api, "*ErrorMessage", SAYS_WHY, kafka=None, weir="(text)", name="error message")
+      for api in ("ShareFetch", "ShareAcknowledge")],
+    Accepted("Share groups", "share_state.coordinator", "FindCoordinator", "Coordinators[].ErrorMessage", SAYS_WHY, kafka="", weir="(text)"),
+    Accepted("Share groups", "*", "ShareGroupHeartbeat", "HeartbeatIntervalMs",
+             "Weir asks a member that waits for partitions to come back sooner (`weir.group.settling.heartbeat.interval.ms`)", weir=500),
+    Accepted("Share groups", "share_offsets.describe_nothing", "DescribeShareGroupOffsets", "Groups[].*",
+             "Kafka fails on a negative partition, a topic without partitions and an empty group id; Weir knows no offset there"),
+    Accepted("Share groups", "share_offsets.all_accepted", "DescribeShareGroupOffsets", "Groups[].Topics[].Partitions[].StartOffset",
+             "Weir stores the start offset to which an acknowledgement leads; Kafka the one before it", kafka=0, weir=3, name="start offset"),
+    Accepted("Share groups", "share_session.unknown_topic", "ShareFetch", "*",
+             "Kafka fails on a topic id that it does not know; Weir answers UNKNOWN_TOPIC_ID for its partitions"),
+    Accepted("Share groups", "share_record.odd_limits", "ShareFetch", "ErrorCode", "Kafka fails on an unknown acquire mode", kafka=-1, weir=42),
+    Accepted("Share groups", "share_start.isolation[read_committed]", "ShareFetch", "Responses[].Partitions[].Records[]*",
+             "Weir sends only batches of which something is acquired; Kafka also those between them, aborted ones too"),
+    Accepted("Share groups", "share_start.deleted_records[*]", "ShareFetch", "Responses[].Partitions[].AcquiredRecords[].FirstOffset",
+             "Weir delivers no record that was deleted; Kafka may begin with the batch in which the log starts", kafka=4, weir=5,
+             name="first offset"),
+    Accepted("Share groups", "share_record.scattered", "ShareFetch", "Responses[].Partitions[].AcquiredRecords[]",
+             "of records that come back, Weir stops at the first gap behind `MaxRecords`; Kafka goes on to the end of what it first "
+             "delivered together", weir=ABSENT, name="more records than were asked for"),
+    Accepted("Share groups", "share_session.without_state", "ShareAcknowledge", "Responses[].Partitions[].ErrorCode",
+             "the partition is there, but its leader has locked nothing in it for the group", kafka=3, weir=121),
+    Accepted("Share groups", "share_state.late_write", "ReadShareGroupState", "Results[].Partitions[].StartOffset",
+             "in Weir no write moves the start offset back", kafka=9, weir=10, name="start offset"),
+    Accepted("Share groups", "*", "ReadShareGroupStateSummary", "Results[].Partitions[].LeaderEpoch",
+             "no leader has read the state yet", kafka=0, weir=-1),
+    Accepted("Share groups", "share_state.late_read", "ReadShareGroupState", "Results[].Partitions[].*",
+             "an initialization forgets the last leader's epoch; Kafka stores none either, but goes on fencing by it until its coordinator moves"),
     Accepted("Transactions", "transaction.stale_init", "DescribeTransactions", "TransactionStates[].*",
              "in Weir a fenced producer that asks for a new epoch does not abort its successor's transaction"),
     *[Accepted("Transactions", f"transaction_states.end[{state}]", "EndTxn", "*",
@@ -223,7 +246,7 @@ def _table(entries: list[Accepted]) -> list[str]:
 
 
 # What the last part of a field's name says, for people.
-_WORDS = {"ErrorCode": "error code", "ErrorMessage": "error message", "ConfigSource": "source", "PartitionSize": "size",
+_WORDS = {"ErrorCode": "error code", "ErrorMessage": "error message", "ConfigSource": "source", "LeaderEpoch": "leader epoch", "PartitionSize": "size",
           "HeartbeatIntervalMs": "heartbeat interval", "LastTimestamp": "time of the last batch", "MinVersion": "lowest version", "LogStartOffset": "log start offset", "ReadOnly": "whether it needs a restart"}
 
 
@@ -232,7 +255,9 @@ def _what(entry: Accepted) -> str:
     parts = [part for part in entry.field.replace("]*", "]").split(".") if part not in ("*", "")]
     keyed = [part.split("[=")[1].rstrip("]") for part in entry.field.split("].") if "[=" in part]
     last = parts[-1] if parts else "*"
-    if entry.field == "(outcome)":
+    if entry.name:
+        what = entry.name
+    elif entry.field == "(outcome)":
         what = "whether it is answered"
     elif last in _WORDS:
         what = _WORDS[last]

@@ -26,7 +26,7 @@ OWN = {"Port", "ClusterId", "FinalizedFeaturesEpoch", "ReplicaDirectoryId", "Log
 OWN_OF = {("DescribeQuorum", "HighWatermark"), ("DescribeQuorum", "LogEndOffset"), ("DescribeQuorum", "LeaderEpoch")}
 
 # Messages for people: only their presence counts.
-TEXTS = {"ErrorMessage", "BatchIndexErrorMessage", "Documentation"}
+TEXTS = {"ErrorMessage", "BatchIndexErrorMessage", "AcknowledgeErrorMessage", "Documentation"}
 
 # Epochs in which a broker leads: counted from its first, which need not be 0.
 EPOCHS = {"LeaderEpoch", "PartitionLeaderEpoch", "Epoch"}
@@ -55,7 +55,12 @@ UNORDERED = {("JoinGroup", "Members"), ("DescribeGroups", "Members"), ("Describe
              ("AddPartitionsToTxn", "ResultsByPartition"), ("WriteTxnMarkers", "Partitions"), ("TxnOffsetCommit", "Partitions"),
              ("ListTransactions", "UnknownStateFilters"), ("GetTelemetrySubscriptions", "RequestedMetrics"),
              ("ConsumerGroupHeartbeat", "TopicPartitions"), ("ConsumerGroupHeartbeat", "Partitions"),
-             *(("ConsumerGroupDescribe", field) for field in ("Groups", "Members", "SubscribedTopicNames", "TopicPartitions", "Partitions"))}
+             *(("ConsumerGroupDescribe", field) for field in ("Groups", "Members", "SubscribedTopicNames", "TopicPartitions", "Partitions")),
+             *((api, field) for api in ("ShareGroupHeartbeat", "ShareGroupDescribe", "ShareFetch", "ShareAcknowledge",
+                                        "DescribeShareGroupOffsets", "AlterShareGroupOffsets", "DeleteShareGroupOffsets")
+               for field in ("Groups", "Members", "SubscribedTopicNames", "TopicPartitions", "Responses", "Topics", "Partitions")),
+             *((api, "Partitions") for api in ("InitializeShareGroupState", "ReadShareGroupState", "WriteShareGroupState",
+                                               "DeleteShareGroupState", "ReadShareGroupStateSummary"))}
 
 # API and field of lists that are compared by key: the field that is their key.
 KEYED = {("ApiVersions", "ApiKeys"): "ApiKey", ("ApiVersions", "SupportedFeatures"): "Name",
@@ -95,9 +100,36 @@ def masked(transcript: list[Exchange], run: Run) -> list[dict]:
             entry["detail"] = exchange.detail
         masks.see(exchange.request)
         if exchange.answer is not None:
-            entry["answer"] = masks.message(exchange.api, dict(exchange.answer))
+            answer = _with_news(exchange.request, exchange.answer) if exchange.api == "ShareFetch" else dict(exchange.answer)
+            entry["answer"] = masks.message(exchange.api, answer)
         entries.append(entry)
     return entries
+
+
+def _with_news(request: dict, answer: dict) -> dict:
+    """A ShareFetch's answer without the partitions that have neither records, nor an error, nor acknowledgements to answer: whether
+    Kafka names those depends on how far it has come with reading their state."""
+    acknowledged = {(topic["TopicId"], part["PartitionIndex"]) for topic in request["Topics"] for part in topic["Partitions"]
+                    if part["AcknowledgementBatches"]}
+    topics = []
+    for topic in answer["Responses"]:
+        parts = [part for part in topic["Partitions"] if part["Records"] or part["AcquiredRecords"] or part["ErrorCode"]
+                 or part["AcknowledgeErrorCode"] or (topic["TopicId"], part["PartitionIndex"]) in acknowledged]
+        if request["BatchSize"] >= request["MaxRecords"]:
+            parts = [part | {"AcquiredRecords": _joined(part["AcquiredRecords"])} for part in parts]
+        if parts:
+            topics.append(topic | {"Partitions": parts})
+    return answer | {"Responses": topics}
+
+
+def _joined(acquired: list[dict]) -> list[dict]:
+    """Where a fetch has not asked for smaller ranges, each broker cuts them as it keeps them."""
+    ranges: list[dict] = []
+    for each in acquired:
+        if ranges and (ranges[-1]["LastOffset"] + 1, ranges[-1]["DeliveryCount"]) == (each["FirstOffset"], each["DeliveryCount"]):
+            each = each | {"FirstOffset": ranges.pop()["FirstOffset"]}
+        ranges.append(each)
+    return ranges
 
 
 class _Masks:
@@ -142,6 +174,9 @@ class _Masks:
             return "(own)" if value > 0 else value
         if key == "CoordinatorEpoch" and 0 <= value < GIVEN_COORDINATOR_EPOCHS:
             return "(own)"
+        if key == "LeaderEpoch" and "Share" in api and (value == 0 or api == "ReadShareGroupStateSummary"):
+            # There 0 also stands for none; and the coordinator tells what the sequence gave it.
+            return value
         if key in AGED_EPOCHS and value in self._run.epochs:
             return f"(epoch {self._run.epochs.index(value)})"
         if key in EPOCHS and isinstance(value, int) and value >= 0:

@@ -15,7 +15,7 @@ from typing import Iterator
 
 from harness.process import die_with_parent
 
-from . import aged, masks
+from . import aged, masks, shares
 from .compare import Difference, compare
 from .connection import STOPPED, Connection, Exchange
 from .differences import ACCEPTED, Accepted
@@ -26,7 +26,7 @@ from .talk import Talk, Target
 WORKERS = 10
 # The settings of brokers that sequences run on.
 PROFILES = ("differential", "limits")
-# Enough names to meet every partition of the topic of groups, and of that of transactions.
+# Enough names to meet every partition of the topic of groups, and of those of transactions and of share groups.
 WARM_GROUPS = 64
 NO_SUCH_ID = 105
 
@@ -89,9 +89,9 @@ def target(kind: str, bootstrap: str, schemas: Schemas, recording: Recording) ->
     aim = Target(kind, (host, int(port)), schemas, recording.versions, recording.token, recording.now)
     talk = Talk(aim, Instance(next(iter(ALL.values())), None))
     try:
-        for kind_of_key in (0, 1):
+        for kind_of_key, key in enumerate(("warm", "warm", "warm:AAAAAAAAAAAAAAAAAAAABw:0")):
             talk.ask_until(lambda answer: answer["Coordinators"][0]["ErrorCode"] == 0, "FindCoordinator",
-                           {"KeyType": kind_of_key, "CoordinatorKeys": ["warm"]}, talk.versions("FindCoordinator")[1])
+                           {"KeyType": kind_of_key, "CoordinatorKeys": [key]}, talk.versions("FindCoordinator")[1])
         talk.ask_until(lambda answer: all(each["ErrorCode"] == NO_SUCH_ID for each in answer["TransactionStates"]),
                        "DescribeTransactions", {"TransactionalIds": [f"warm-{index}" for index in range(WARM_GROUPS)]})
         for index in range(WARM_GROUPS):
@@ -99,7 +99,11 @@ def target(kind: str, bootstrap: str, schemas: Schemas, recording: Recording) ->
         talk.producer()
         if "GetTelemetrySubscriptions" in recording.versions:
             talk.subscribe()
-        return replace(aim, first_epoch=talk.leader_epoch(talk.topic("warm")), epochs=aged.epochs(talk))
+        topic = talk.topic("warm")
+        for index in range(WARM_GROUPS):
+            talk.ask_until(lambda answer: answer["Results"][0]["Partitions"][0]["ErrorCode"] == 0, "ReadShareGroupStateSummary",
+                           shares.state(f"warm-{index}", topic))
+        return replace(aim, first_epoch=talk.leader_epoch(topic), epochs=aged.epochs(talk))
     finally:
         talk.close()
 

@@ -75,7 +75,12 @@ PROFILES = {
         "transaction.abort.timed.out.transaction.cleanup.interval.ms": "500",
         "share.coordinator.state.topic.replication.factor": "1",
         "share.coordinator.state.topic.min.isr": "1",
+        "share.coordinator.state.topic.num.partitions": "4",
         "group.initial.rebalance.delay.ms": "0",
+        # A share group may ask for locks and sessions that end within a sequence.
+        "group.share.min.record.lock.duration.ms": "1000",
+        "group.share.min.session.timeout.ms": "1000",
+        "group.share.min.heartbeat.interval.ms": "500",
         # Kafka takes clients' metrics only where a plug-in does.
         "metric.reporters": "weir.compat.TelemetrySink",
         "log.retention.check.interval.ms": "1000",
@@ -97,6 +102,9 @@ PROFILES = {
         "group.initial.rebalance.delay.ms": "0",
         "group.max.size": "3",
         "group.consumer.max.size": "2",
+        "group.share.max.size": "2",
+        "group.share.max.share.sessions": "2",
+        "share.coordinator.state.topic.num.partitions": "4",
         "log.retention.ms": "-1",
         "offsets.retention.check.interval.ms": "300",
         "max.incremental.fetch.session.cache.slots": "0",

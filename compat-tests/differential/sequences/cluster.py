@@ -49,6 +49,13 @@ def group_version(t: Talk, level: int) -> None:
     t.send("UpdateFeatures", _update("group.version", level, validate=True))
 
 
+@sequence("features.share_version", api="UpdateFeatures", versions=(1, 2))
+def share_version(t: Talk) -> None:
+    for level in (0, 1, 2):
+        for kind in (1, 2):
+            t.send("UpdateFeatures", _update("share.version", level, kind, validate=True))
+
+
 @sequence("features.twice", api="UpdateFeatures")
 def feature_twice(t: Talk) -> None:
     one = _update("metadata.version", 30, validate=True)
