@@ -17,7 +17,7 @@ _REASONS = {
     "Kafka no longer answers it": (4, 18, 28, 43, 46, 59),
     "needs security": (29, 30, 31, 33, 34, 53, 54, 58, 61, 62, 63, 64, 65, 66, 67, 93),
     "passes by itself while a transaction's markers are written": (51,),
-    "needs streams groups": (130, 131, 132),
+    "for changes of a topology, which Kafka 4.3 does not take": (131, 132),
     "needs quotas on changes of topics": (89,),
     "needs several listeners, log directories or tiered storage": (57, 72, 109),
     "needs a disk that fails": (56,),

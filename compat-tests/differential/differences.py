@@ -57,7 +57,6 @@ def _unserved(reason: str, apis: dict[int, str]) -> list[Accepted]:
 ACCEPTED: list[Accepted] = [
     *_unserved("security comes later", {51: "AlterUserScramCredentials"}),
     *_unserved("quotas come later", {49: "AlterClientQuotas"}),
-    *_unserved("streams groups come later", {88: "StreamsGroupHeartbeat", 89: "StreamsGroupDescribe"}),
     *_unserved("a broker by itself has no other to unregister, and a cluster chooses its voters itself",
                {64: "UnregisterBroker", 80: "AddRaftVoter", 81: "RemoveRaftVoter"}),
     Accepted("Features", "*", "ApiVersions", "SupportedFeatures[=*]", "Weir names a feature when it serves it", weir=ABSENT),
@@ -118,6 +117,15 @@ ACCEPTED: list[Accepted] = [
     Accepted("Groups", "*", "ConsumerGroupHeartbeat", "HeartbeatIntervalMs",
              "Weir asks a member that has just joined, or waits for partitions, to come back sooner "
              "(`weir.group.settling.heartbeat.interval.ms`)", weir=500),
+    Accepted("Groups", "*", "StreamsGroupHeartbeat", "HeartbeatIntervalMs",
+             "Weir asks a member that has just joined, or waits for tasks, to come back sooner", weir=500),
+    Accepted("Groups", "streams_state.others[not_ready]", "ListGroups", "Groups[]",
+             "Kafka's filter finds groups that are `NotReady` only as `not_ready`, which its own client does not send", kafka=ABSENT),
+    Accepted("Groups", "streams.epochs", "StreamsGroupHeartbeat", "*Tasks",
+             "Weir tells a member its tasks until it says that it has them: an answer may be lost", kafka=None),
+    *[Accepted("Groups", "streams.malformed_topology", "StreamsGroupHeartbeat", field,
+               "Kafka fails on a topology with a negative number, an id that stands twice, or an index beyond its list", kafka, weir)
+      for field, kafka, weir in (("ErrorCode", -1, 130), ("ErrorMessage", None, "(text)"))],
     Accepted("Groups", "consumer_state.looks[*]", "OffsetFetch", "Groups[].ErrorCode",
              "Kafka fails on a member epoch without a member id", kafka=-1, weir=25),
     Accepted("Groups", "coordinator.kind[*]", "FindCoordinator", "Coordinators[].ErrorMessage", SAYS_WHY,

@@ -26,7 +26,7 @@ OWN = {"Port", "ClusterId", "FinalizedFeaturesEpoch", "ReplicaDirectoryId", "Log
 OWN_OF = {("DescribeQuorum", "HighWatermark"), ("DescribeQuorum", "LogEndOffset"), ("DescribeQuorum", "LeaderEpoch")}
 
 # Messages for people: only their presence counts.
-TEXTS = {"ErrorMessage", "BatchIndexErrorMessage", "AcknowledgeErrorMessage", "Documentation"}
+TEXTS = {"ErrorMessage", "BatchIndexErrorMessage", "AcknowledgeErrorMessage", "Documentation", "StatusDetail"}
 
 # Epochs in which a broker leads: counted from its first, which need not be 0.
 EPOCHS = {"LeaderEpoch", "PartitionLeaderEpoch", "Epoch"}
@@ -54,6 +54,9 @@ UNORDERED = {("JoinGroup", "Members"), ("DescribeGroups", "Members"), ("Describe
              ("ListTransactions", "TransactionStates"), ("DescribeTransactions", "Topics"), ("DescribeTransactions", "Partitions"),
              ("AddPartitionsToTxn", "ResultsByPartition"), ("WriteTxnMarkers", "Partitions"), ("TxnOffsetCommit", "Partitions"),
              ("ListTransactions", "UnknownStateFilters"), ("GetTelemetrySubscriptions", "RequestedMetrics"),
+             *(("StreamsGroupHeartbeat", field) for field in ("ActiveTasks", "StandbyTasks", "PartitionsByUserEndpoint", "ActivePartitions",
+                                                              "StandbyPartitions")),
+             *(("StreamsGroupDescribe", field) for field in ("Groups", "Members", "TopicConfigs", "ClientTags")),
              ("ConsumerGroupHeartbeat", "TopicPartitions"), ("ConsumerGroupHeartbeat", "Partitions"),
              *(("ConsumerGroupDescribe", field) for field in ("Groups", "Members", "SubscribedTopicNames", "TopicPartitions", "Partitions")),
              *((api, field) for api in ("ShareGroupHeartbeat", "ShareGroupDescribe", "ShareFetch", "ShareAcknowledge",
@@ -176,6 +179,9 @@ class _Masks:
             return "(own)"
         if key == "LeaderEpoch" and "Share" in api and (value == 0 or api == "ReadShareGroupStateSummary"):
             # There 0 also stands for none; and the coordinator tells what the sequence gave it.
+            return value
+        if (api, key) == ("StreamsGroupDescribe", "Epoch"):
+            # A topology's, and no leader's.
             return value
         if key in AGED_EPOCHS and value in self._run.epochs:
             return f"(epoch {self._run.epochs.index(value)})"

@@ -52,6 +52,11 @@ CLIENTS = COMMON | SHARES | {
     "group.share.min.record.lock.duration.ms": "1000",
     "share.coordinator.state.topic.replication.factor": "1",
     "share.coordinator.state.topic.min.isr": "1",
+    "group.streams.heartbeat.interval.ms": "1000",
+    "group.streams.min.heartbeat.interval.ms": "1000",
+    "group.streams.session.timeout.ms": "12000",
+    "group.streams.min.session.timeout.ms": "12000",
+    "group.streams.initial.rebalance.delay.ms": "500",
 }
 
 # What a suite may count on besides.
@@ -105,6 +110,7 @@ PROFILES = {
         "group.share.max.size": "2",
         "group.share.max.share.sessions": "2",
         "share.coordinator.state.topic.num.partitions": "4",
+        "group.streams.max.size": "2",
         "log.retention.ms": "-1",
         "offsets.retention.check.interval.ms": "300",
         "max.incremental.fetch.session.cache.slots": "0",

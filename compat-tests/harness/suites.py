@@ -112,6 +112,8 @@ SUITES = {suite.name: suite for suite in [
     *javascript.SUITES,
     Suite("streams", "Kafka Streams", install.kafka_version, install.classes,
           lambda bootstrap: java.ours("streams", bootstrap), profile=None),
+    Suite("streams-protocol", "Kafka Streams, `group.protocol=streams`", install.kafka_version, install.classes,
+          lambda bootstrap: java.ours("streams-protocol", bootstrap), profile=None),
     Suite("connect", "Kafka Connect, file source and sink", install.kafka_version, install.classes,
           lambda bootstrap: java.ours("connect", bootstrap), profile=None),
     Suite("streams-eos", "Kafka Streams, `exactly_once_v2`", install.kafka_version, install.classes,

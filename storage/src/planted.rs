@@ -86,6 +86,16 @@ pub enum Bug {
     LoadedMemberNeverExpires,
     /// A checkpoint lacks the groups that the coordinator assigns for.
     MembersNotInCheckpoint,
+    /// A task is made active at a member while it is still so at another.
+    HeldTaskGiven,
+    /// A member that does not say which tasks it has is taken to have given them up.
+    SilenceTakenForRevocation,
+    /// A thread gets a task that another thread of its process still has.
+    TaskTwiceInProcess,
+    /// A member's earlier epoch commits for tasks that it does not have.
+    OldEpochCommitsAnyTask,
+    /// A member whose answer was lost is not told its tasks again.
+    TasksToldOnce,
     /// A partition that the disk refuses to open counts as damaged.
     RefusalTakenForDamage,
     /// Who waits for a batch is told once the watermark has passed its offset, whoever's batch stands there.

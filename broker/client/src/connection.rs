@@ -11,9 +11,7 @@ use std::time::Duration;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::api_versions_response::ApiVersionsResponse;
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, RequestHeader, ResponseHeader};
-use kafka_protocol::protocol::{
-    Decodable, HeaderVersion, Request, StrBytes, VersionRange, encode_request_header_into_buffer,
-};
+use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes, VersionRange};
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -216,7 +214,8 @@ impl Connection {
             .with_client_id(Some(self.client_id.clone()));
         let mut frame = BytesMut::new();
         frame.put_i32(0);
-        encode_request_header_into_buffer(&mut frame, &header)
+        header
+            .encode(&mut frame, R::header_version(version))
             .and_then(|()| request.encode(&mut frame, version.min(R::VERSIONS.max)))
             .map_err(|problem| self.protocol(format!("cannot write {} v{version}: {problem}", api_name(R::KEY))))?;
         let length = i32::try_from(frame.len() - 4)
@@ -334,6 +333,7 @@ fn not_kafka(begin: i32) -> String {
 pub(super) fn api_name(key: i16) -> String {
     match ApiKey::try_from(key) {
         Ok(key) => format!("{key:?}"),
+        Err(_) if key == crate::streams::STREAMS_GROUP_DESCRIBE => "StreamsGroupDescribe".to_owned(),
         Err(_) => format!("API {key}"),
     }
 }

@@ -6,7 +6,7 @@
 //!
 //! [`connection`] sends requests over one socket and matches the answers; [`cluster`] knows the brokers and asks again what
 //! may be asked again; [`admin`], [`produce`] and [`consume`] say what is asked. [`schema`] looks at each message before it is
-//! decoded: the broker does so with requests.
+//! decoded: the broker does so with requests. [`streams`] has the messages that the codec lacks.
 
 mod address;
 pub mod admin;
@@ -18,6 +18,7 @@ pub mod member;
 pub mod produce;
 pub mod reader;
 pub mod schema;
+pub mod streams;
 mod versions;
 
 #[cfg(test)]

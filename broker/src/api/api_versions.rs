@@ -54,7 +54,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let has_company = context.cluster.is_some();
     let told = served()
         .filter(|spec| asks_for_metrics || !is_for_metrics(spec))
-        .filter(|spec| has_company || spec.key != ApiKey::UnregisterBroker);
+        .filter(|spec| has_company || !spec.is(ApiKey::UnregisterBroker));
     response.api_keys = told.map(entry).collect();
     if header.api_version >= FEATURES_VERSION {
         add_features(&context.node.image(), header.api_version, &mut response);
@@ -64,7 +64,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
 
 /// What clients use only to push their metrics. Kafka, too, names it only where somebody takes them.
 fn is_for_metrics(spec: &ApiSpec) -> bool {
-    matches!(spec.key, ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry)
+    spec.is(ApiKey::GetTelemetrySubscriptions) || spec.is(ApiKey::PushTelemetry)
 }
 
 /// From this version on features are told.
@@ -91,7 +91,7 @@ fn add_features(image: &Image, version: i16, response: &mut ApiVersionsResponse)
 
 fn entry(spec: &ApiSpec) -> ApiVersion {
     let mut entry = ApiVersion::default();
-    entry.api_key = spec.key as i16;
+    entry.api_key = spec.key;
     entry.min_version = spec.advertised_min;
     entry.max_version = spec.max;
     entry

@@ -47,9 +47,10 @@ impl Context {
 
 /// Whether this request is for the controller, which is elsewhere.
 pub(super) fn is_for_other(context: &Context, request: &Request) -> bool {
-    if context.controlled_by_other().is_none() || !OF_CONTROLLER.contains(&request.header.api.key) {
+    let of_controller = |_| OF_CONTROLLER.iter().find(|key| request.header.api.is(**key));
+    let Some(key) = context.controlled_by_other().and_then(of_controller) else {
         return false;
-    }
+    };
     let is_of_loggers = || {
         let body = request.decode::<IncrementalAlterConfigsRequest>();
         body.is_ok_and(|body| {
@@ -58,7 +59,7 @@ pub(super) fn is_for_other(context: &Context, request: &Request) -> bool {
                 .any(|resource| resource.resource_type == BROKER_LOGGER)
         })
     };
-    match request.header.api.key {
+    match key {
         ApiKey::IncrementalAlterConfigs => !is_of_loggers(),
         // One with a transactional id is for its coordinator.
         ApiKey::InitProducerId => {

@@ -56,6 +56,7 @@ mod produce;
 mod push_telemetry;
 mod share;
 mod share_groups;
+mod streams;
 mod sync_group;
 mod transactions;
 mod unregister_broker;
@@ -73,6 +74,7 @@ mod whole_node;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use client::streams::{STREAMS_GROUP_DESCRIBE, STREAMS_GROUP_HEARTBEAT};
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::Encodable;
 use tokio::sync::Semaphore;
@@ -187,6 +189,12 @@ const HANDLERS: &[(ApiKey, Handler)] = &[
     (ApiKey::DeleteShareGroupOffsets, share_groups::change_offsets::delete),
 ];
 
+/// Those whose keys the codec does not know.
+const NUMBERED_HANDLERS: &[(i16, Handler)] = &[
+    (STREAMS_GROUP_HEARTBEAT, streams::heartbeat::handle),
+    (STREAMS_GROUP_DESCRIBE, streams::describe::handle),
+];
+
 /// What handlers work on.
 #[derive(Debug)]
 pub struct Context {
@@ -217,6 +225,8 @@ pub struct Context {
     lookup_turns: Semaphore,
     /// So many wait for that, or have their turn.
     lookup_places: Arc<Semaphore>,
+    /// So many streams groups have their internal topics made at a time.
+    creation_places: Arc<Semaphore>,
     heavy_batches: Arc<HeavyBatches>,
 }
 
@@ -241,6 +251,7 @@ impl Context {
             telemetry_turns: Semaphore::new(1),
             lookup_turns: Semaphore::new(2),
             lookup_places: Arc::new(Semaphore::new(64)),
+            creation_places: Arc::new(Semaphore::new(16)),
             limits,
             loggers: Loggers::default(),
             cluster: None,
@@ -281,8 +292,8 @@ impl Api {
     /// The dispatcher, over what its handlers work on.
     pub fn new(context: Arc<Context>) -> Self {
         let mut handlers = [None; KEY_SLOTS];
-        for (key, handler) in HANDLERS {
-            handlers[*key as usize] = Some(*handler);
+        for (key, handler) in self::handlers() {
+            handlers[key as usize] = Some(handler);
         }
         Self { context, handlers }
     }
@@ -321,10 +332,14 @@ fn answer(request: &Request, body: &impl Encodable, failed: bool) -> Outcome {
         .into()
 }
 
+fn handlers() -> impl Iterator<Item = (i16, Handler)> {
+    let named = HANDLERS.iter().map(|(key, handler)| (*key as i16, *handler));
+    named.chain(NUMBERED_HANDLERS.iter().copied())
+}
+
 /// The APIs that have a handler, ordered by key.
 fn served() -> impl Iterator<Item = &'static ApiSpec> {
-    APIS.iter()
-        .filter(|spec| HANDLERS.iter().any(|(key, _)| *key == spec.key))
+    APIS.iter().filter(|spec| handlers().any(|(key, _)| key == spec.key))
 }
 
 #[cfg(test)]
@@ -334,7 +349,7 @@ mod tests {
 
     #[test]
     fn every_handler_is_in_the_table_of_versions_once() {
-        assert!(HANDLERS.iter().all(|(key, _)| versions::by_key(*key as i16).is_some()));
-        assert_eq!(served().count(), HANDLERS.len());
+        assert!(handlers().all(|(key, _)| versions::by_key(key).is_some()));
+        assert_eq!(served().count(), handlers().count());
     }
 }

@@ -226,7 +226,7 @@ pub(crate) fn request(key: i16, version: i16, body: &impl Encodable) -> Request 
         .with_correlation_id(77);
     let mut frame = BytesMut::new();
     header
-        .encode(&mut frame, api.key.request_header_version(version))
+        .encode(&mut frame, 1 + i16::from(api.is_flexible(version)))
         .unwrap();
     body.encode(&mut frame, version).unwrap();
     let mut frame = frame.freeze();

@@ -39,11 +39,11 @@ pub(super) fn describe<R>(context: &Context, request: &Request, describe: impl F
             .map(|(leader, _)| leader),
     };
     // Any broker passes admin requests on, and waits for an election. librdkafka asks no more once it is told of nobody.
-    let controller = match request.header.api.key {
-        ApiKey::Metadata => controller
+    let controller = match request.header.api.is(ApiKey::Metadata) {
+        true => controller
             .filter(|id| image.broker(*id).is_some_and(|it| !it.fenced))
             .or(Some(config.node_id)),
-        _ => controller,
+        false => controller,
     };
     describe(&View {
         image: &image,

@@ -12,7 +12,7 @@ use super::settings::{Origin, Settings};
 use super::topic::{TopicConfig, TopicKind};
 use super::{ConfigError, InvalidValue};
 use super::{NodeConfig, hidden, lone_node, node_id};
-use crate::group::{ConsumerConfig, ShareGroupConfig};
+use crate::group::{ConsumerConfig, ShareGroupConfig, StreamsConfig};
 use crate::transaction::TransactionConfig;
 use node::metadata::image::Overrides;
 
@@ -146,6 +146,8 @@ pub struct GroupsConfig {
     pub share: ShareGroupConfig,
     /// `group.consumer.*`.
     pub consumer: ConsumerConfig,
+    /// `group.streams.*`.
+    pub streams: StreamsConfig,
     /// `weir.max.groups`.
     pub max_groups: usize,
     /// `weir.max.member.metadata.bytes`.
@@ -250,6 +252,7 @@ impl BrokerConfig {
                 max_size: settings.count("group.max.size"),
                 share: super::share_members::read(&settings, node_id)?,
                 consumer: super::consumer_groups::read(&settings, node_id)?,
+                streams: super::streams_groups::read(&settings, node_id)?,
                 max_groups: settings.count("weir.max.groups"),
                 max_member_metadata_bytes: settings.count("weir.max.member.metadata.bytes"),
                 max_offsets_bytes: settings.count("weir.max.offsets.bytes"),

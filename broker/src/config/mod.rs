@@ -24,6 +24,7 @@ pub mod problems;
 mod queues;
 pub mod references;
 mod share_members;
+mod streams_groups;
 mod warnings;
 
 #[cfg(test)]

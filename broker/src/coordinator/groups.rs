@@ -31,6 +31,11 @@ impl Coordinator {
         self.call_admitted(has_room, handle)
     }
 
+    /// See [`Shard::missing_topics_tried`].
+    pub fn missing_topics_tried(&self, group_id: &str, refusal: Option<&str>) {
+        self.tell(|shard, _| shard.missing_topics_tried(group_id, refusal));
+    }
+
     /// Runs a lookup of its shard, without the lock, and gives that the result. It may take long: not for an I/O thread.
     pub fn look_up(&self, lookup: Lookup) {
         let result = lookup.run();

@@ -47,6 +47,9 @@ impl Snapshot {
         sum.share_groups.empty += metrics.share_groups.empty;
         sum.share_groups.stable += metrics.share_groups.stable;
         sum.share_epochs_total += metrics.share_epochs_total;
+        sum.groups.not_ready += metrics.groups.not_ready;
+        sum.streams_groups += metrics.streams_groups;
+        sum.streams_epochs_total += metrics.streams_epochs_total;
         sum.members += metrics.members;
         sum.offsets += metrics.offsets;
         sum.pending_appends += metrics.pending_appends;
@@ -130,6 +133,7 @@ impl Collector for Coordinators {
             ("Empty", sum.groups.empty),
             ("PreparingRebalance", sum.groups.preparing_rebalance),
             ("CompletingRebalance", sum.groups.completing_rebalance),
+            ("NotReady", sum.groups.not_ready),
             ("Assigning", sum.groups.assigning),
             ("Reconciling", sum.groups.reconciling),
             ("Stable", sum.groups.stable),
@@ -143,10 +147,11 @@ impl Collector for Coordinators {
         );
         out.sample(
             &[("type", "classic")],
-            sum.groups.all() - sum.consumer_groups - sum.share_groups.all(),
+            sum.groups.all() - sum.consumer_groups - sum.share_groups.all() - sum.streams_groups,
         );
         out.sample(&[("type", "consumer")], sum.consumer_groups);
         out.sample(&[("type", "share")], sum.share_groups.all());
+        out.sample(&[("type", "streams")], sum.streams_groups);
         out.family("weir_share_groups", Kind::Gauge, "Share groups by state.");
         out.sample(&[("state", "Empty")], sum.share_groups.empty);
         out.sample(&[("state", "Stable")], sum.share_groups.stable);
@@ -197,8 +202,8 @@ impl Collector for Coordinators {
             ),
             (
                 "weir_group_epochs_total",
-                "Epochs begun in groups of the consumer protocol: members or topics have changed.",
-                sum.consumer_epochs_total,
+                "Epochs begun in groups that the broker assigns for: members or topics have changed.",
+                sum.consumer_epochs_total + sum.streams_epochs_total,
             ),
             (
                 "weir_share_group_epochs_total",

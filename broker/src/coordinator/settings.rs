@@ -33,6 +33,7 @@ impl From<&BrokerConfig> for CoordinatorSettings {
                 max_size: groups.max_size,
                 share: groups.share.clone(),
                 consumer: groups.consumer.clone(),
+                streams: groups.streams.clone(),
                 offset_metadata_max_size: offsets.metadata_max_bytes,
                 offsets_retention_ms: offsets.retention_ms,
                 offsets_retention_check_interval_ms: offsets.retention_check_interval_ms,

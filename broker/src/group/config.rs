@@ -4,6 +4,7 @@ use super::consumer::ConsumerConfig;
 use super::member_memory::MemberMemory;
 use super::offset_memory::OffsetMemory;
 use super::share::ShareGroupConfig;
+use super::streams::StreamsConfig;
 
 /// Settings of a shard; each field names the Kafka property that it comes from. Times are in milliseconds.
 #[derive(Debug, Clone)]
@@ -20,6 +21,8 @@ pub struct GroupConfig {
     pub share: ShareGroupConfig,
     /// `group.consumer.*`
     pub consumer: ConsumerConfig,
+    /// `group.streams.*`
+    pub streams: StreamsConfig,
     /// `offset.metadata.max.bytes`, counted in UTF-16 units, as Kafka counts.
     pub offset_metadata_max_size: usize,
     /// `offsets.retention.minutes`, in milliseconds.
@@ -44,6 +47,7 @@ impl Default for GroupConfig {
             max_size: i32::MAX as usize,
             share: ShareGroupConfig::default(),
             consumer: ConsumerConfig::default(),
+            streams: StreamsConfig::default(),
             offset_metadata_max_size: 4_096,
             offsets_retention_ms: 7 * 24 * 60 * 60 * 1_000,
             offsets_retention_check_interval_ms: 600_000,

@@ -19,7 +19,7 @@ impl Group {
         let group = Arc::clone(&self.id);
         match self.kind {
             Kind::Classic(_) => vec![Change::Metadata { group, value: None }],
-            Kind::Consumer(_) | Kind::Share(_) => {
+            _ => {
                 let parts = self.parts().into_iter();
                 parts
                     .map(|part| Change::Part {
@@ -35,7 +35,7 @@ impl Group {
     /// They are being appended, the last of them in this append.
     pub(crate) fn being_deleted(&mut self, last: Option<AppendId>, runtime: &mut Runtime) {
         self.deletion_append = last;
-        if let Kind::Consumer(_) | Kind::Share(_) = self.kind {
+        if !matches!(self.kind, Kind::Classic(_)) {
             let blank = ClassicGroup::new(Arc::clone(&self.id), runtime.now.wall_ms);
             self.turn_into(Kind::Classic(blank), ResponseError::GroupIdNotFound, runtime);
         }

@@ -3,7 +3,7 @@
 //! Expired are: in a group without members, everything, once it has been empty for the retention; in a simple group,
 //! what was committed that long ago; in a Stable consumer group the same, of topics that no member reads. A group
 //! without members and offsets goes as well. An offset that brought its own expiry goes by that.
-//! In a group of the consumer protocol, in any state, what was committed that long ago of topics that no member reads is expired.
+//! In a group of the consumer or the streams protocol, in any state, what was committed that long ago of topics that no member reads is expired.
 //! A share group stays until it is deleted.
 
 use std::sync::Arc;

@@ -15,6 +15,7 @@ use super::pending::PendingOffsets;
 use super::records::GroupMetadata;
 use super::share::{SHARE, ShareGroup};
 use super::stored::Stored;
+use super::streams::{STREAMS, StreamsGroup};
 
 /// See the module.
 #[derive(Debug)]
@@ -52,6 +53,8 @@ pub(crate) enum Kind {
     Share(ShareGroup),
     /// Is assigned by the coordinator (KIP-848).
     Consumer(ConsumerGroup),
+    /// Is an application of Kafka Streams, whose tasks the coordinator assigns (KIP-1071).
+    Streams(StreamsGroup),
 }
 
 impl Kind {
@@ -61,6 +64,7 @@ impl Kind {
             Kind::Classic(_) => "classic",
             Kind::Share(_) => SHARE,
             Kind::Consumer(_) => "consumer",
+            Kind::Streams(_) => STREAMS,
         }
     }
 
@@ -70,6 +74,7 @@ impl Kind {
             Kind::Classic(classic) => classic.state().name(),
             Kind::Share(share) => share.state_name(),
             Kind::Consumer(consumer) => consumer.state().name(),
+            Kind::Streams(streams) => streams.state().name(),
         }
     }
 
@@ -79,6 +84,7 @@ impl Kind {
             Kind::Classic(classic) => classic.protocol_type.as_deref().unwrap_or_default(),
             Kind::Share(_) => SHARE,
             Kind::Consumer(_) => CONSUMER,
+            Kind::Streams(_) => STREAMS,
         }
     }
 
@@ -88,6 +94,7 @@ impl Kind {
             Kind::Classic(classic) => classic.state() == State::Empty,
             Kind::Share(share) => share.size() == 0,
             Kind::Consumer(consumer) => consumer.size() == 0,
+            Kind::Streams(streams) => streams.size() == 0,
         }
     }
 
@@ -97,13 +104,14 @@ impl Kind {
             Kind::Classic(classic) => classic.is_subscribed_to(topic),
             Kind::Share(share) => share.is_subscribed_to(topic),
             Kind::Consumer(consumer) => consumer.is_subscribed_to(topic),
+            Kind::Streams(streams) => streams.is_subscribed_to(topic),
         }
     }
 
     pub(crate) fn classic_mut(&mut self) -> Option<&mut ClassicGroup> {
         match self {
             Kind::Classic(classic) => Some(classic),
-            Kind::Consumer(_) | Kind::Share(_) => None,
+            _ => None,
         }
     }
 }

@@ -15,6 +15,7 @@ use super::records::{self, ConsumerValue, GroupMetadata, Key, Part, RecordError}
 use super::runtime::Now;
 use super::shard::Shard;
 use super::share::{self, ShareGroup};
+use super::streams::{self, StreamsGroup};
 
 impl Shard {
     /// Replays one committed record of the log. Records that the state contains already (below
@@ -56,6 +57,9 @@ impl Shard {
                 if let (Part::Share(part), Some(value)) = (&part, value) {
                     ShareValue::decode(part, value)?;
                 }
+                if let (Part::Streams(part), Some(value)) = (&part, value) {
+                    part.read(value)?;
+                }
                 let (group, value) = (group.into(), value.map(Bytes::copy_from_slice));
                 self.apply(Change::Part { group, part, value }, offset);
             }
@@ -92,6 +96,9 @@ impl Shard {
             if let Some(share) = ShareGroup::from_records(&group.id, &group.stored, &runtime.config) {
                 group.kind = Kind::Share(share);
                 group.weigh();
+            } else if let Some(streams) = StreamsGroup::from_records(&group.id, &group.stored, &runtime.config) {
+                group.kind = Kind::Streams(streams);
+                group.weigh();
             } else if !group.stored.is_empty() {
                 let memory = &runtime.config.member_memory;
                 group.kind = Kind::Consumer(ConsumerGroup::from_records(
@@ -105,6 +112,7 @@ impl Shard {
                 Kind::Classic(classic) => rebalance::resume(classic, runtime, None),
                 Kind::Share(group) => share::resume(group, runtime),
                 Kind::Consumer(consumer) => consumer::resume(consumer, runtime),
+                Kind::Streams(streams) => streams::resume(streams, runtime),
             }
         }
         let _ = runtime.clock.jumped(now.wall_ms, now.monotonic_ms);

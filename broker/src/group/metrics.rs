@@ -4,6 +4,7 @@ use super::classic::State;
 use super::consumer;
 use super::group_entry::Kind;
 use super::shard::Shard;
+use super::streams;
 
 /// Kept up to date as things happen.
 #[derive(Debug, Default)]
@@ -13,6 +14,7 @@ pub(crate) struct Counters {
     pub(crate) share_epochs: u64,
     pub(crate) completed_rebalances: u64,
     pub(crate) consumer_epochs: u64,
+    pub(crate) streams_epochs: u64,
     pub(crate) offset_commits: u64,
     pub(crate) offset_expirations: u64,
     pub(crate) offset_deletions: u64,
@@ -28,6 +30,8 @@ pub struct StateCounts {
     pub preparing_rebalance: usize,
     /// Waiting for the leader's assignment.
     pub completing_rebalance: usize,
+    /// Waiting for the topics of their topologies.
+    pub not_ready: usize,
     /// Waiting for the coordinator's assignment.
     pub assigning: usize,
     /// Members are on the way to what they are assigned.
@@ -42,6 +46,7 @@ impl StateCounts {
         self.empty
             + self.preparing_rebalance
             + self.completing_rebalance
+            + self.not_ready
             + self.assigning
             + self.reconciling
             + self.stable
@@ -61,6 +66,10 @@ pub struct GroupMetrics {
     pub share_groups: StateCounts,
     /// Epochs that those have begun.
     pub share_epochs_total: u64,
+    /// Those that speak the streams protocol.
+    pub streams_groups: usize,
+    /// Epochs that those have begun.
+    pub streams_epochs_total: u64,
     /// Members of all groups.
     pub members: usize,
     /// Committed offsets of all groups.
@@ -89,6 +98,7 @@ impl Shard {
             completed_rebalances_total: counters.completed_rebalances,
             consumer_epochs_total: counters.consumer_epochs,
             share_epochs_total: counters.share_epochs,
+            streams_epochs_total: counters.streams_epochs,
             offset_commits_total: counters.offset_commits,
             offset_expirations_total: counters.offset_expirations,
             offset_deletions_total: counters.offset_deletions,
@@ -114,6 +124,17 @@ impl Shard {
                 Kind::Share(share) => {
                     metrics.share_groups.stable += 1;
                     (share.size(), &mut states.stable)
+                }
+                Kind::Streams(streams) => {
+                    metrics.streams_groups += 1;
+                    let of_state = match streams.state() {
+                        streams::State::Empty => &mut states.empty,
+                        streams::State::NotReady => &mut states.not_ready,
+                        streams::State::Assigning => &mut states.assigning,
+                        streams::State::Reconciling => &mut states.reconciling,
+                        streams::State::Stable => &mut states.stable,
+                    };
+                    (streams.size(), of_state)
                 }
                 Kind::Consumer(consumer) => {
                     metrics.consumer_groups += 1;

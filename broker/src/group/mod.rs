@@ -11,7 +11,7 @@
 //! - Every token gets exactly one response.
 //! - What a new shard learns by replaying the committed records is what this one would write into a checkpoint.
 //!
-//! Each protocol has a folder: `classic`, `consumer`, `share`. `offset_commit`, `offset_fetch`, `offset_delete` and `expiry` deal with offsets,
+//! Each protocol has a folder: `classic`, `consumer`, `share`, `streams`. `offset_commit`, `offset_fetch`, `offset_delete` and `expiry` deal with offsets,
 //! `admin` with describing, listing and deleting groups. `resolve` takes the results of appends, `load` and `checkpoint`
 //! bring a shard up. Groups that the coordinator assigns for rest on `stored` (records, and what a failed append takes back),
 //! `deadlines` and `topics`.
@@ -44,6 +44,7 @@ mod runtime;
 mod shard;
 mod share;
 mod stored;
+mod streams;
 mod timers;
 mod topics;
 
@@ -62,3 +63,4 @@ pub use records::RecordError;
 pub use runtime::{Client, Effect, MetadataSource, Now, Response, Token, UuidSource};
 pub use shard::Shard;
 pub use share::{CheckedShareHeartbeat, ShareGroupConfig, StateChange, StateOrder};
+pub use streams::{CheckedStreamsHeartbeat, StreamsConfig};

@@ -26,6 +26,7 @@ use super::group_entry::{Kind, names_bytes};
 use super::offsets::{CommittedOffset, topic_bytes};
 use super::runtime::{Effect, Now, Response, Runtime, Token};
 use super::shard::{Shard, are_storable};
+use super::streams;
 use crate::machine::Enlisted;
 
 /// The version from which on a missing group is said to be missing.
@@ -116,6 +117,9 @@ impl Shard {
         let classic = match &mut group.kind {
             Kind::Classic(classic) => classic,
             Kind::Share(_) => return Err(ResponseError::GroupIdNotFound),
+            Kind::Streams(streams) => {
+                return streams::offsets::check_commit(streams, api_version, request, is_transactional);
+            }
             Kind::Consumer(consumer) => {
                 return consumer::offsets::check_commit(consumer, api_version, request, is_transactional);
             }

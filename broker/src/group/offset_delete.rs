@@ -13,6 +13,7 @@ use super::deletion::append_tombstones;
 use super::group_entry::{Group, Kind};
 use super::runtime::{Now, Response, Token};
 use super::shard::Shard;
+use super::streams::STREAMS;
 
 impl Shard {
     /// Handles an OffsetDelete: topics that a member reads are refused, a group that is no consumer group must be empty.
@@ -95,7 +96,7 @@ fn check<'a>(group: Option<&'a Group>, appends: &Appends, group_id: &str) -> Res
         Err(ResponseError::CoordinatorLoadInProgress)
     } else if let Kind::Share(_) = group.kind {
         Err(ResponseError::GroupIdNotFound)
-    } else if !group.kind.is_empty() && group.kind.protocol_type() != CONSUMER {
+    } else if !group.kind.is_empty() && group.kind.protocol_type() != CONSUMER && group.kind.name() != STREAMS {
         Err(ResponseError::NonEmptyGroup)
     } else {
         Ok(group)

@@ -4,7 +4,7 @@
 //! one that came before, and a partition with an offset that is pending in a transaction is UNSTABLE_OFFSET_COMMIT.
 //! No group and no offset are no errors: offset −1.
 //!
-//! Member id and epoch (version 9) matter to consumer groups of KIP-848 only. An offset that was committed for another
+//! Member id and epoch (version 9) matter to consumer and streams groups only. An offset that was committed for another
 //! topic of the same name, by its id, is not shown.
 
 use kafka_protocol::ResponseError;
@@ -20,6 +20,7 @@ use super::group_entry::Kind;
 use super::offsets::{CommittedOffset, Partitions};
 use super::runtime::{Now, Response, Token, str_bytes};
 use super::shard::Shard;
+use super::streams;
 
 /// About the bytes of a partition, or of a topic without its name, in an answer that is sent.
 const PARTITION_BYTES: usize = 24;
@@ -31,9 +32,12 @@ impl Shard {
     pub fn offset_fetch(&mut self, token: Token, request: &OffsetFetchRequestGroup, require_stable: bool, now: Now) {
         self.runtime.now = now;
         let group = self.groups.get(&*request.group_id.0);
-        if let Some(Kind::Consumer(consumer)) = group.map(|group| &group.kind)
-            && let Err(error) = consumer::offsets::check_fetch(consumer, request)
-        {
+        let checked = match group.map(|group| &group.kind) {
+            Some(Kind::Consumer(consumer)) => consumer::offsets::check_fetch(consumer, request),
+            Some(Kind::Streams(streams)) => streams::offsets::check_fetch(streams, request),
+            _ => Ok(()),
+        };
+        if let Err(error) = checked {
             return self
                 .runtime
                 .respond(token, Response::OffsetFetch(error_answer(request, error)));

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use client::streams::StreamsGroupHeartbeatResponse;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
@@ -62,6 +63,8 @@ pub enum Response {
     LeaveGroup(LeaveGroupResponse),
     /// To ConsumerGroupHeartbeat.
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse),
+    /// To StreamsGroupHeartbeat.
+    StreamsGroupHeartbeat(StreamsGroupHeartbeatResponse),
     /// To OffsetCommit.
     OffsetCommit(OffsetCommitResponse),
     /// To one group of an OffsetFetch.

@@ -11,7 +11,7 @@ use super::config::{GroupConfig, MAX_NAME_BYTES};
 use super::group_entry::{Group, Kind};
 use super::runtime::{Effect, MetadataSource, Now, Runtime, UuidSource};
 use super::timers::Timer;
-use super::{consumer, expiry, share};
+use super::{consumer, expiry, share, streams};
 
 /// All groups of one partition. See the [module](super).
 ///
@@ -90,6 +90,7 @@ impl Shard {
             };
         }
         if let Timer::Member { member, .. } = timer {
+            streams::deadline_passed(group, &member, &mut self.runtime);
             return consumer::deadline_passed(group, member, &mut self.runtime);
         }
         let Kind::Classic(classic) = &mut group.kind else {

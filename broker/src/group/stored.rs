@@ -21,6 +21,7 @@ use super::records::{GroupMetadata, Part};
 use super::runtime::{Effect, Response, Runtime, Token};
 use super::shard::Shard;
 use super::share::{self, ShareGroup};
+use super::streams::{self, StreamsGroup};
 
 /// The values of a group's records.
 pub(crate) type Stored = BTreeMap<Part, Bytes>;
@@ -33,6 +34,9 @@ impl Group {
         }
         if let Kind::Consumer(consumer) = &mut self.kind {
             records.extend(consumer.take_changes());
+        }
+        if let Kind::Streams(streams) = &mut self.kind {
+            records.extend(streams.take_changes());
         }
         if records.is_empty() {
             return;
@@ -65,6 +69,9 @@ impl Group {
         if let Kind::Consumer(consumer) = &self.kind {
             parts.extend(consumer.parts());
         }
+        if let Kind::Streams(streams) = &self.kind {
+            parts.extend(streams.parts());
+        }
         parts
     }
 
@@ -79,6 +86,7 @@ impl Group {
             Kind::Classic(classic) => rebalance::dissolve(classic, runtime, error),
             Kind::Share(share) => share.dissolve(runtime),
             Kind::Consumer(consumer) => consumer.dissolve(runtime),
+            Kind::Streams(streams) => streams.dissolve(runtime),
         }
         self.weigh();
     }
@@ -102,6 +110,11 @@ impl Group {
                 share.take_deadlines(before);
             }
             Kind::Share(share)
+        } else if let Some(mut streams) = StreamsGroup::from_records(&id, &stored, &runtime.config) {
+            if let Kind::Streams(before) = &mut self.kind {
+                streams.go_on_from(before);
+            }
+            Kind::Streams(streams)
         } else if !stored.is_empty() {
             let mut consumer = ConsumerGroup::from_records(id, &stored, memory);
             if let Kind::Consumer(before) = &mut self.kind {
@@ -118,6 +131,7 @@ impl Group {
             Kind::Classic(classic) => rebalance::resume(classic, runtime, Some("a change could not be stored")),
             Kind::Share(group) => share::resume(group, runtime),
             Kind::Consumer(consumer) => consumer::resume(consumer, runtime),
+            Kind::Streams(streams) => streams::resume(streams, runtime),
         }
     }
 }
@@ -172,6 +186,7 @@ pub(crate) fn unstored(response: Response, error: ResponseError) -> Response {
             Response::DeleteGroups(results)
         }
         Response::ConsumerGroupHeartbeat(_) => Response::ConsumerGroupHeartbeat(consumer::Refusal::from(error).into()),
+        Response::StreamsGroupHeartbeat(_) => Response::StreamsGroupHeartbeat(consumer::Refusal::from(error).into()),
         other => unreachable!("{other:?} does not wait for a group's records"),
     }
 }

@@ -64,7 +64,7 @@ impl RequestHeader {
         }
         let (key, version, correlation_id) = (frame.get_i16(), frame.get_i16(), frame.get_i32());
         let api = versions::by_key(key).ok_or(HeaderError::UnknownApi { key, version })?;
-        if !api.serves(version) && api.key != ApiKey::ApiVersions {
+        if !api.serves(version) && !api.is(ApiKey::ApiVersions) {
             let (min, max) = (api.min, api.max);
             return Err(HeaderError::UnsupportedVersion {
                 api: api.name,
@@ -85,7 +85,7 @@ impl RequestHeader {
 
     /// Appends the header as it came.
     pub fn encode(&self, bytes: &mut BytesMut) {
-        bytes.put_i16(self.api.key as i16);
+        bytes.put_i16(self.api.key);
         bytes.put_i16(self.api_version);
         bytes.put_i32(self.correlation_id);
         match &self.client_id {
@@ -108,7 +108,7 @@ impl RequestHeader {
     /// Appends the header of the response.
     pub fn put_response_header(&self, bytes: &mut BytesMut) {
         bytes.put_i32(self.correlation_id);
-        if self.is_flexible() && self.api.key != ApiKey::ApiVersions {
+        if self.is_flexible() && !self.api.is(ApiKey::ApiVersions) {
             bytes.put_u8(0);
         }
     }

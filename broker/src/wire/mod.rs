@@ -3,7 +3,7 @@
 //! Invariant: no bytes from the network panic here, or make more memory resident than a bounded multiple of the frame
 //! that carried them. Messages are the `kafka-protocol` crate's, except where a request is on the hot path
 //! ([`produce`]), a response stands around file ranges ([`fetch_response`]) or the crate stops short of Kafka 4.3
-//! ([`codec_gaps`]). Its decoder reserves whatever element count a message claims before it reads the elements, so every
+//! ([`codec_gaps`], [`client::streams`]). Its decoder reserves whatever element count a message claims before it reads the elements, so every
 //! message that it gets has passed [`schema`].
 
 pub mod codec_gaps;

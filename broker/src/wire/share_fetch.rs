@@ -60,8 +60,8 @@ pub struct Limits {
 
 /// Decodes a request.
 pub fn decode(header: &RequestHeader, body: &Bytes) -> Result<ShareRequest, DecodeError> {
-    let (fetches, version) = (header.api.key == ApiKey::ShareFetch, header.api_version);
-    schema::check_request(header.api.key as i16, version, body, MAX_FIELDS)?;
+    let (fetches, version) = (header.api.is(ApiKey::ShareFetch), header.api_version);
+    schema::check_request(header.api.key, version, body, MAX_FIELDS)?;
     let mut body = body.clone();
     let reader = &mut Reader::new(&mut body, true);
     let mut request = ShareRequest {
@@ -163,7 +163,7 @@ pub struct Answered {
 impl ShareResponse {
     /// As the answer to the request with this header.
     pub fn into_response(mut self, header: &RequestHeader) -> Result<Response, EncodeError> {
-        let fetches = header.api.key == ApiKey::ShareFetch;
+        let fetches = header.api.is(ApiKey::ShareFetch);
         let mut failed = self.refused.is_some();
         let (mut parts, mut out) = (Vec::new(), Writer::new(BytesMut::new(), true));
         out.i32(0);

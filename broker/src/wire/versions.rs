@@ -7,13 +7,14 @@
 //! Floors are Apache Kafka 4's (KIP-896); ceilings the newest stable versions of Kafka 4.3 (schemas in
 //! `clients/src/main/resources/common/message`).
 
+use client::streams::{STREAMS_GROUP_DESCRIBE, STREAMS_GROUP_HEARTBEAT};
 use kafka_protocol::messages::ApiKey;
 
 /// One API: its key, versions, and from which version on its messages are flexible (KIP-482).
 #[derive(Debug, Clone, Copy)]
 pub struct ApiSpec {
-    /// The API key.
-    pub key: ApiKey,
+    /// The API key. A number, for the codec does not know all.
+    pub key: i16,
     /// Kafka's name for the API, as it stands in metrics.
     pub name: &'static str,
     /// Lowest version in ApiVersions responses.
@@ -30,6 +31,10 @@ pub struct ApiSpec {
 const NEVER: i16 = i16::MAX;
 
 const fn api(key: ApiKey, name: &'static str, min: i16, max: i16, flexible_from: i16) -> ApiSpec {
+    numbered(key as i16, name, min, max, flexible_from)
+}
+
+const fn numbered(key: i16, name: &'static str, min: i16, max: i16, flexible_from: i16) -> ApiSpec {
     ApiSpec {
         key,
         name,
@@ -42,7 +47,7 @@ const fn api(key: ApiKey, name: &'static str, min: i16, max: i16, flexible_from:
 
 /// How many APIs there are in [`APIS`]. A number of its own: where the length of [`APIS`] stands in a type, rustc 1.95
 /// finds a cycle when it optimises.
-pub const API_COUNT: usize = 71;
+pub const API_COUNT: usize = 73;
 
 /// Every API of this release, ordered by key.
 pub const APIS: [ApiSpec; API_COUNT] = [
@@ -142,6 +147,8 @@ pub const APIS: [ApiSpec; API_COUNT] = [
         1,
         0,
     ),
+    numbered(STREAMS_GROUP_HEARTBEAT, "StreamsGroupHeartbeat", 0, 0, 0),
+    numbered(STREAMS_GROUP_DESCRIBE, "StreamsGroupDescribe", 0, 0, 0),
     api(ApiKey::DescribeShareGroupOffsets, "DescribeShareGroupOffsets", 0, 1, 0),
     api(ApiKey::AlterShareGroupOffsets, "AlterShareGroupOffsets", 0, 0, 0),
     api(ApiKey::DeleteShareGroupOffsets, "DeleteShareGroupOffsets", 0, 0, 0),
@@ -173,6 +180,11 @@ pub fn by_key(key: i16) -> Option<&'static ApiSpec> {
 }
 
 impl ApiSpec {
+    /// Whether it is this one.
+    pub fn is(&self, key: ApiKey) -> bool {
+        self.key == key as i16
+    }
+
     /// Whether a request of this version is served.
     pub fn serves(&self, version: i16) -> bool {
         (self.min..=self.max).contains(&version)
@@ -190,10 +202,12 @@ mod tests {
 
     #[test]
     fn ordered_and_found_by_key() {
-        assert!(APIS.windows(2).all(|pair| (pair[0].key as i16) < pair[1].key as i16));
+        assert!(APIS.windows(2).all(|pair| pair[0].key < pair[1].key));
         for (i, spec) in APIS.iter().enumerate() {
-            assert_eq!(position(spec.key as i16), Some(i));
-            assert_eq!(spec.name, format!("{:?}", spec.key));
+            assert_eq!(position(spec.key), Some(i));
+            if let Ok(key) = ApiKey::try_from(spec.key) {
+                assert_eq!(spec.name, format!("{key:?}"));
+            }
         }
         assert_eq!(position(-1), None);
         assert_eq!(position(4), None);
@@ -203,14 +217,10 @@ mod tests {
     #[test]
     fn flexible_versions_agree_with_the_codec() {
         for spec in &APIS {
+            let Ok(key) = ApiKey::try_from(spec.key) else { continue };
             for version in spec.min..=spec.max {
                 let expected = if spec.is_flexible(version) { 2 } else { 1 };
-                assert_eq!(
-                    spec.key.request_header_version(version),
-                    expected,
-                    "{} {version}",
-                    spec.name
-                );
+                assert_eq!(key.request_header_version(version), expected, "{} {version}", spec.name);
             }
         }
     }
@@ -219,17 +229,16 @@ mod tests {
     #[test]
     fn every_request_that_the_codec_writes_passes() {
         for api in &APIS {
+            let Ok(key) = ApiKey::try_from(api.key) else { continue };
             for version in api.min..=api.max {
-                let Ok(request) = kafka_protocol::messages::RequestKind::decode(
-                    api.key,
-                    &mut bytes::Bytes::from(vec![0; 200]),
-                    version,
-                ) else {
+                let Ok(request) =
+                    kafka_protocol::messages::RequestKind::decode(key, &mut bytes::Bytes::from(vec![0; 200]), version)
+                else {
                     continue;
                 };
                 let mut bytes = bytes::BytesMut::new();
                 if request.encode(&mut bytes, version).is_ok() {
-                    let passed = client::schema::check_request(api.key as i16, version, &bytes, 1000);
+                    let passed = client::schema::check_request(api.key, version, &bytes, 1000);
                     assert_eq!(passed, Ok(()), "{} {version}", api.name);
                 }
             }

@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use client::{Cluster, Options};
+use client::{Cluster, Options, streams};
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, GroupId, ShareGroupHeartbeatRequest,
@@ -256,4 +256,82 @@ fn at_share_version_0_there_are_no_share_groups() {
     assert_eq!(share_heartbeat(&weir, "m", 0).error_code, 35);
     weir.ok(&["cluster", "upgrade"], "");
     assert_ne!(share_heartbeat(&weir, "m", 0).error_code, 35);
+}
+
+/// A member of an application that counts what is in `t`.
+fn streams_heartbeat(weir: &Weir, member_epoch: i32) -> streams::StreamsGroupHeartbeatResponse {
+    let subtopologies = vec![streams::Subtopology {
+        source_topics: vec!["t".into()],
+        state_changelog_topics: vec![streams::TopicInfo {
+            name: "counts".into(),
+            ..Default::default()
+        }],
+        ..Default::default()
+    }];
+    let request = streams::StreamsGroupHeartbeatRequest {
+        group_id: "g".into(),
+        member_id: "m".into(),
+        member_epoch,
+        rebalance_timeout_ms: 60_000,
+        topology: (member_epoch == 0).then_some(streams::Topology {
+            epoch: 0,
+            subtopologies,
+        }),
+        active_tasks: Some(Vec::new()),
+        standby_tasks: Some(Vec::new()),
+        warmup_tasks: Some(Vec::new()),
+        ..Default::default()
+    };
+    call(weir, &request)
+}
+
+#[test]
+fn a_streams_group_gets_its_topics_outlives_a_restart_and_is_managed_as_any() {
+    let mut weir = Weir::start();
+    weir.ok(&["topic", "create", "t", "-p", "2"], "");
+    weir.ok(&["produce", "t", "-p", "0"], "a\nb\nc\n");
+    weir.ok(
+        &["config", "set", "--group", "g", "streams.initial.rebalance.delay.ms=0"],
+        "",
+    );
+    let reset = ["group", "reset", "g", "--topic", "t", "--to-earliest", "--execute"];
+    weir.ok(&reset, "");
+    let begin = Instant::now();
+    while streams_heartbeat(&weir, 0).active_tasks.unwrap().is_empty() {
+        assert!(begin.elapsed() < Duration::from_secs(60), "no tasks are assigned");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    assert_eq!(weir.stop(), Some(0));
+    let weir = Weir::open(std::mem::replace(&mut weir.data, tempfile::tempdir().unwrap()), &[]);
+
+    assert_eq!(weir.json(&["group", "list"])[0]["kind"], "streams");
+    let group = &weir.json(&["group", "describe", "g"])[0];
+    let told = json!([
+        group["state"],
+        group["kind"],
+        group["lag"],
+        group["members"][0]["partitions"]
+    ]);
+    assert_eq!(told, json!(["Stable", "streams", 3, 2]));
+    let delete = ["group", "delete", "g", "--yes"];
+    assert!(weir.say(&reset).code != Some(0) && weir.say(&delete).code != Some(0));
+    let dump = log(&["dump", "--decode"], &weir.data.path().join("__consumer_offsets-1")).out;
+    assert!(
+        dump.contains(r#"streams group "g", target of "m": {Active "" [0, 1]}"#),
+        "{dump}"
+    );
+
+    assert_eq!(streams_heartbeat(&weir, -1).error_code, 0);
+    weir.ok(&reset, "");
+    weir.ok(&delete, "");
+    assert_eq!(weir.json(&["group", "list"]), json!([]));
+
+    let downgrade = FeatureUpdateKey::default()
+        .with_feature(StrBytes::from_static_str("streams.version"))
+        .with_upgrade_type(2);
+    call(
+        &weir,
+        &UpdateFeaturesRequest::default().with_feature_updates(vec![downgrade]),
+    );
+    assert_eq!(streams_heartbeat(&weir, 0).error_code, 35);
 }

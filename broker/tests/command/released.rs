@@ -55,6 +55,7 @@ fn older_data_keeps_its_features_until_they_are_raised() {
         (level("transaction.version"), level("group.version")),
         (Some(json!(2)), Some(json!(1)))
     );
+    assert_eq!(level("streams.version"), Some(json!(1)));
     assert_eq!(weir.ok(&["cluster", "upgrade"], ""), "there is nothing to raise\n");
 }
 

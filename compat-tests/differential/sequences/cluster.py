@@ -56,6 +56,11 @@ def share_version(t: Talk) -> None:
             t.send("UpdateFeatures", _update("share.version", level, kind, validate=True))
 
 
+@sequence("features.streams_version", api="UpdateFeatures", versions="newest", cases={"same": 1, "more": 2, "0": 0})
+def streams_version(t: Talk, level: int) -> None:
+    t.send("UpdateFeatures", _update("streams.version", level, validate=True))
+
+
 @sequence("features.twice", api="UpdateFeatures")
 def feature_twice(t: Talk) -> None:
     one = _update("metadata.version", 30, validate=True)

@@ -55,7 +55,7 @@ fn frame(choices: &mut Choices<'_>) -> Vec<u8> {
             };
             let key = match plan {
                 2 => choices.one(&EDGES) as i16,
-                _ => api.key as i16,
+                _ => api.key,
             };
             frame.extend(key.to_be_bytes());
             frame.extend(version.to_be_bytes());
@@ -157,8 +157,8 @@ fn decode(mut frame: Bytes) {
     match RequestHeader::decode(&mut frame) {
         Err(error) => assert!(!error.to_string().is_empty()),
         Ok(header) => {
-            assert!(header.api.serves(header.api_version) || header.api.key == ApiKey::ApiVersions);
-            if header.api.key == ApiKey::Produce {
+            assert!(header.api.serves(header.api_version) || header.api.is(ApiKey::ApiVersions));
+            if header.api.is(ApiKey::Produce) {
                 // What it decodes to is a part of the frame.
                 let total = frame.len();
                 if let Ok(body) = produce::decode(&frame, header.api_version) {

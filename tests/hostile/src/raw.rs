@@ -62,6 +62,11 @@ impl Raw {
         self.send(&frame(key, version, body))
     }
 
+    /// The same by its number, which the codec need not know.
+    pub fn request_by_number(&mut self, key: i16, version: i16, body: &[u8]) -> io::Result<()> {
+        self.send(&frame_by_number(key, version, body))
+    }
+
     /// Takes one answer, without its size.
     pub fn answer(&mut self) -> io::Result<Vec<u8>> {
         let mut size = [0; 4];
@@ -88,12 +93,16 @@ impl Raw {
 
 /// A request as it goes over the wire.
 pub fn frame(key: ApiKey, version: i16, body: &[u8]) -> Vec<u8> {
+    frame_by_number(key as i16, version, body)
+}
+
+fn frame_by_number(key: i16, version: i16, body: &[u8]) -> Vec<u8> {
     let mut frame = vec![0; 4];
-    frame.extend((key as i16).to_be_bytes());
+    frame.extend(key.to_be_bytes());
     frame.extend(version.to_be_bytes());
     frame.extend(7_i32.to_be_bytes());
     frame.extend((-1_i16).to_be_bytes());
-    if versions::by_key(key as i16).is_some_and(|api| api.is_flexible(version)) {
+    if versions::by_key(key).is_some_and(|api| api.is_flexible(version)) {
         put_varint(&mut frame, 0);
     }
     frame.extend_from_slice(body);

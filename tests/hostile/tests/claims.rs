@@ -24,7 +24,7 @@ fn claims_of_arrays_are_refused_without_overcommitment() {
     let mut broker = scene.start().unwrap();
     let mut count = 0;
     for api in &APIS {
-        let message = MESSAGES.request(api.key as i16).unwrap();
+        let message = MESSAGES.request(api.key).unwrap();
         for version in api.min..=api.max {
             for claim in message.claims(version, &mut Ones) {
                 let answer = ask(broker.address, api.key, version, &claim);
@@ -36,14 +36,14 @@ fn claims_of_arrays_are_refused_without_overcommitment() {
         }
     }
     say(&format!("{count} claims refused"));
-    assert!(ask(broker.address, ApiKey::ApiVersions, 0, &[]).is_some());
+    assert!(ask(broker.address, ApiKey::ApiVersions as i16, 0, &[]).is_some());
     broker.stop(&scene.options).unwrap();
 }
 
 /// The answer, unless the connection is closed.
-fn ask(address: SocketAddr, key: ApiKey, version: i16, body: &[u8]) -> Option<Vec<u8>> {
+fn ask(address: SocketAddr, key: i16, version: i16, body: &[u8]) -> Option<Vec<u8>> {
     let mut client = Raw::open(address, 1).unwrap();
-    client.request(key, version, body).unwrap();
+    client.request_by_number(key, version, body).unwrap();
     let began = Instant::now();
     let answer = client.answer_late(|| began.elapsed() < PATIENCE);
     assert!(began.elapsed() < PATIENCE, "neither answered nor refused");

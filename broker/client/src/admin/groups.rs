@@ -35,7 +35,7 @@ pub struct ListedGroup {
 pub struct GroupDescription {
     /// Its state.
     pub state: String,
-    /// `classic` or `consumer`.
+    /// `classic`, `consumer` or `streams`.
     pub kind: &'static str,
     /// How partitions are assigned.
     pub assignor: String,
@@ -106,6 +106,9 @@ impl Cluster {
                     Err(problem) if problem.code() == Some(ErrorCode::UNSUPPORTED_VERSION) => {}
                     answer => return answer,
                 }
+            }
+            if let Some(group) = self.streams_group(name).await? {
+                return Ok(group);
             }
             let request = DescribeGroupsRequest::default().with_groups(vec![GroupId(text(name))]);
             let answer = connection.call(&request).await?;

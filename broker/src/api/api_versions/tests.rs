@@ -85,6 +85,7 @@ fn lists_what_is_served_at_every_version() {
             ("group.version", 1),
             ("metadata.version", 30),
             ("share.version", 1),
+            ("streams.version", 1),
             ("transaction.version", 2),
         ];
         let expected = match version {

@@ -53,7 +53,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     }
     let deadline = Instant::now() + MAX_WAIT.min(Duration::from_millis(body.limits.max_wait_ms.max(0) as u64));
     let mut patience = context.patience.wait(request.body.len() > SMALL_FRAME);
-    let fetches = header.api.key == ApiKey::ShareFetch;
+    let fetches = header.api.is(ApiKey::ShareFetch);
     let (member, places) = match enter(context, &request.connection, &body, fetches) {
         Ok(entered) => entered,
         Err(refused) if refused.error != ResponseError::ShareSessionLimitReached => return refuse(&header, refused),

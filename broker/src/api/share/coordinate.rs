@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::ApiKey;
 
 use crate::api::Context;
 use crate::api::answer_budget::{AnswerBudget, NO_ROOM, NO_ROOM_TEXT, check_names};
@@ -24,7 +25,8 @@ const ANSWERED_WITHIN: Duration = Duration::from_secs(5);
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let header = detached(&request.header);
-    let (group, mut topics) = match share_state::decode_request(header.api.key, header.api_version, &request.body) {
+    let key = ApiKey::try_from(header.api.key).expect("the codec knows the keys of these APIs");
+    let (group, mut topics) = match share_state::decode_request(key, header.api_version, &request.body) {
         Ok(decoded) => decoded,
         Err(error) => return error.into(),
     };
@@ -58,7 +60,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
             }
             failed |= told.is_err();
         }
-        let body = share_state::encode_response(header.api.key, header.api_version, &topics);
+        let body = share_state::encode_response(key, header.api_version, &topics);
         let response = Response::from_parts(&header, vec![Part::Bytes(body)]);
         response.map(|response| response.failed(failed)).into()
     })

@@ -7,10 +7,10 @@ use crate::cli::cluster_args::{ClusterArgs, block_on};
 use crate::cli::error::ToolError;
 use crate::cli::output::{Cell, OutputArgs, Page, Report};
 use client::admin::Feature;
-use node::metadata::features::{GROUP_VERSION, SHARE_VERSION, TRANSACTION_VERSION};
+use node::metadata::features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION};
 
 /// Those that can be set back.
-const RAISED: [&str; 3] = [GROUP_VERSION, SHARE_VERSION, TRANSACTION_VERSION];
+const RAISED: [&str; 4] = [GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION];
 
 #[derive(Debug, Args)]
 pub(super) struct UpgradeArgs {

@@ -303,8 +303,8 @@ impl<S: Service> Connection<S> {
         let received_at = self.received_at;
         let (outcome, api) = match RequestHeader::decode(&mut frame) {
             Ok(header) => {
-                let api = versions::position(header.api.key as i16).unwrap_or(usize::MAX);
-                let is_large = len > LARGE_REQUEST && may_be_large(header.api.key as i16);
+                let api = versions::position(header.api.key).unwrap_or(usize::MAX);
+                let is_large = len > LARGE_REQUEST && may_be_large(header.api.key);
                 let request = Request {
                     header,
                     body: frame,

@@ -26,7 +26,7 @@ impl Shard {
         }
         let group_id: &str = &request.group_id;
         let group = self.groups.get_mut(group_id).ok_or(ResponseError::UnknownMemberId)?;
-        if let Kind::Share(_) = group.kind {
+        if let Kind::Share(_) | Kind::Streams(_) = group.kind {
             return Err(ResponseError::UnknownMemberId);
         }
         let Kind::Classic(classic) = &mut group.kind else {

@@ -88,11 +88,11 @@ impl Shard {
             );
         }
         let runtime = &mut self.runtime;
-        if let Kind::Share(_) = group.kind {
+        if matches!(&group.kind, Kind::Streams(streams) if streams.size() > 0) || matches!(group.kind, Kind::Share(_)) {
             return refuse(runtime, token, "", ResponseError::InconsistentGroupProtocol);
         }
-        if let Kind::Consumer(consumer) = &group.kind {
-            if consumer.size() > 0 {
+        if let Kind::Consumer(_) | Kind::Streams(_) = group.kind {
+            if !group.kind.is_empty() {
                 return classic_members::join(group, &join, runtime);
             } else if !join.member_id.is_empty() {
                 return refuse(runtime, token, join.member_id, ResponseError::UnknownMemberId);

@@ -40,7 +40,8 @@ impl Shard {
         let members: Vec<MemberResponse> = match self.groups.get_mut(group_id) {
             None
             | Some(Group {
-                kind: Kind::Share(_), ..
+                kind: Kind::Share(_) | Kind::Streams(_),
+                ..
             }) => identities
                 .iter()
                 .map(|identity| answer(identity, Err(ResponseError::UnknownMemberId)))

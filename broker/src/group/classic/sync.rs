@@ -36,7 +36,7 @@ impl Shard {
         };
         let classic = match &mut group.kind {
             Kind::Classic(classic) => classic,
-            Kind::Share(_) => return refuse(runtime, token, ResponseError::UnknownMemberId),
+            Kind::Share(_) | Kind::Streams(_) => return refuse(runtime, token, ResponseError::UnknownMemberId),
             Kind::Consumer(consumer) => {
                 return match classic_members::sync(consumer, request, runtime) {
                     Ok(response) => group.answer_when_stored(token, Response::SyncGroup(response), runtime),

@@ -96,10 +96,10 @@ impl Bounded {
     }
 }
 
-fn of_group(image: &Image, group: &str, name: &str) -> Option<i32> {
+pub(crate) fn of_group(image: &Image, group: &str, name: &str) -> Option<i32> {
     number(image.overrides(ResourceType::Group, group), name)
 }
 
-fn number(overrides: &Overrides, name: &str) -> Option<i32> {
+pub(crate) fn number(overrides: &Overrides, name: &str) -> Option<i32> {
     overrides.get(name)?.trim().parse().ok()
 }

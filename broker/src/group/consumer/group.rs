@@ -145,7 +145,7 @@ impl ConsumerGroup {
             Part::Target(id) => records::target_value(&self.members.get(id)?.target),
             Part::Current(id) => records::current_value(&self.members.get(id)?.current),
             Part::Regex(regex) => records::regex_value(self.subscriptions.resolved(regex)?),
-            Part::Topics | Part::Classic | Part::Share(_) => return None,
+            Part::Topics | Part::Classic | Part::Share(_) | Part::Streams(_) => return None,
         })
     }
 

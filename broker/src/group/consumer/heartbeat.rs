@@ -277,8 +277,8 @@ impl Shard {
             return Err(ResponseError::CoordinatorLoadInProgress.into());
         }
         let mut made = match known.map(|group| &group.kind) {
-            Some(Kind::Consumer(_) | Kind::Share(_)) => return self.go_on(heartbeat),
             Some(Kind::Classic(classic)) => migration::upgraded(classic, &image, config)?,
+            Some(_) => return self.go_on(heartbeat),
             None if config.offset_memory.has_room(names_bytes(group_id, CONSUMER)) => {
                 ConsumerGroup::new(group_id.into(), &config.member_memory)
             }

@@ -163,7 +163,7 @@ pub(super) fn downgrade(group: &mut Group, has_lost_members: bool, image: &Image
     true
 }
 
-/// Turns a consumer group without members into a new classic group, for a member that is about to join.
+/// Turns a consumer or streams group without members into a new classic group, for a member that is about to join.
 pub(crate) fn give_way(group: &mut Group, runtime: &mut Runtime) {
     let tombstones = group.parts().into_iter().map(|part| (part, None)).collect();
     let classic = ClassicGroup::new(Arc::clone(&group.id), runtime.now.wall_ms);

@@ -14,7 +14,7 @@
 mod advance;
 mod assignors;
 pub(super) mod classic_members;
-mod config;
+pub(super) mod config;
 mod describe;
 mod group;
 mod heartbeat;

@@ -50,7 +50,7 @@ impl ConsumerValue {
         let reader = &mut Reader::new(bytes);
         let version = reader.int16("version")?;
         Ok(Some(match part {
-            Part::Topics | Part::Classic | Part::Share(_) => return Ok(None),
+            Part::Topics | Part::Classic | Part::Share(_) | Part::Streams(_) => return Ok(None),
             _ if version != VERSION => {
                 let record = "a consumer group's value";
                 return Err(RecordError::Version { record, version });

@@ -2,7 +2,8 @@
 //! (`group-coordinator/src/main/resources/common/message/*.json`).
 //!
 //! A key starts with an i16 that says what it is: 0 and 1 an offset commit, 2 a classic group's metadata, 3 to 8 and 16
-//! the parts of a consumer group, 10 to 15 those of a share group. A value starts with its schema's version.
+//! the parts of a consumer group, 10 to 15 those of a share group, 17 and 19 to 23 those of a streams group.
+//! A value starts with its schema's version.
 //! A null value is a tombstone. Every version is read; what Kafka 4.3 writes is written.
 
 mod consumer_group;
@@ -22,7 +23,7 @@ pub(crate) use offset_commit::{offset_key, offset_value, read_offset_value};
 pub(crate) use part::Part;
 pub(crate) use reader::Reader;
 pub use reader::RecordError;
-pub(crate) use writer::put_string;
+pub(crate) use writer::{put_string, put_unsigned_varint};
 
 /// What a record is about.
 #[derive(Debug, Clone, PartialEq, Eq)]

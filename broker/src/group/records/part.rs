@@ -11,6 +11,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use super::reader::{Reader, RecordError};
 use super::share_group::SharePart;
 use super::writer::put_string;
+use crate::group::streams::records::StreamsPart;
 
 /// Which of a group's records one is. Kafka wants tombstones in this order, and takes values in the opposite one.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,6 +32,8 @@ pub(crate) enum Part {
     Topics,
     /// ConsumerGroupMetadata: the group's epoch.
     Epoch,
+    /// Those of a streams group.
+    Streams(StreamsPart),
     /// GroupMetadata, where a group turns into a classic one, or was one.
     Classic,
 }
@@ -48,6 +51,7 @@ impl Part {
             Part::Target(member) => (7, Some(member)),
             Part::Current(member) => (8, Some(member)),
             Part::Regex(regex) => (16, Some(regex)),
+            Part::Streams(part) => part.kind(),
         };
         let mut buffer = BytesMut::with_capacity(6 + group.len() + name.map_or(0, |name| name.len()));
         buffer.put_i16(kind);
@@ -60,6 +64,11 @@ impl Part {
 
     /// Reads the group and the part from what follows the kind in a key; `None` where the kind is none of these.
     pub(super) fn read<'a>(kind: i16, reader: &mut Reader<'a>) -> Result<Option<(&'a str, Part)>, RecordError> {
+        if StreamsPart::has_kind(kind) {
+            let group = reader.string("group")?;
+            let part = StreamsPart::of_kind(kind, || reader.string("member id").map(Into::into))?;
+            return Ok(Some((group, Part::Streams(part))));
+        }
         if !matches!(kind, 3..=8 | 10..=16) {
             return Ok(None);
         }

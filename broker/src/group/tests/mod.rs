@@ -8,6 +8,7 @@ mod offsets;
 mod random;
 mod share;
 mod static_members;
+mod streams;
 mod sync;
 
 use super::*;

@@ -70,11 +70,12 @@ fn what_cannot_be_answered_is_an_error() {
 fn response_headers() {
     for spec in &APIS {
         for version in spec.min..=spec.max {
-            let mut request = frame(spec.key as i16, version, b"\xff\xff\x00");
+            let mut request = frame(spec.key, version, b"\xff\xff\x00");
             let header = RequestHeader::decode(&mut request).unwrap();
             let mut bytes = BytesMut::new();
             header.put_response_header(&mut bytes);
-            let codec = spec.key.response_header_version(version);
+            let codec = kafka_protocol::messages::ApiKey::try_from(spec.key)
+                .map_or(1, |key| key.response_header_version(version));
             assert_eq!(bytes.len(), if codec == 1 { 5 } else { 4 }, "{} {version}", spec.name);
         }
     }
@@ -88,6 +89,6 @@ proptest! {
 
     #[test]
     fn never_panics_behind_a_known_key(api in 0..APIS.len(), up in 0i16..20, rest in proptest::collection::vec(any::<u8>(), 0..64)) {
-        _ = RequestHeader::decode(&mut frame(APIS[api].key as i16, up, &rest));
+        _ = RequestHeader::decode(&mut frame(APIS[api].key, up, &rest));
     }
 }

@@ -136,7 +136,7 @@ reasons! {
     ConfigProvider = "config-provider", "values are taken as they stand, references in them are not resolved";
     Coordinator = "coordinator", "the group coordinator has no such setting";
     Encryption = "encryption", "connections are not encrypted, only PLAINTEXT is spoken";
-    GroupProtocol = "group-protocol", "share groups and streams groups are not served";
+    GroupProtocol = "group-protocol", "it tunes how Kafka's own code keeps share groups";
     Logging = "logging", "logging is set by --log and --log-format";
     MetadataQuorum = "metadata-quorum", "the metadata quorum is part of the node and has no settings of its own";
     Metrics = "metrics", "metrics are read at /metrics of the admin listener";

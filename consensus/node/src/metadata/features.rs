@@ -18,11 +18,13 @@ pub struct Feature {
 pub const GROUP_VERSION: &str = "group.version";
 /// From level 1 on there are share groups (KIP-932).
 pub const SHARE_VERSION: &str = "share.version";
+/// From level 1 on groups may use the streams protocol (KIP-1071).
+pub const STREAMS_VERSION: &str = "streams.version";
 /// At level 2 clients leave it to the brokers to add partitions to a transaction, and each transaction has an epoch of its own (KIP-890).
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 
 /// Every feature of this release, ordered by name. Level 30 is Kafka's 4.3-IV0.
-pub const SUPPORTED: [Feature; 4] = [
+pub const SUPPORTED: [Feature; 5] = [
     Feature {
         name: GROUP_VERSION,
         min: 0,
@@ -35,6 +37,11 @@ pub const SUPPORTED: [Feature; 4] = [
     },
     Feature {
         name: SHARE_VERSION,
+        min: 0,
+        max: 1,
+    },
+    Feature {
+        name: STREAMS_VERSION,
         min: 0,
         max: 1,
     },

@@ -44,7 +44,7 @@ struct Counts {
 /// A request has come to its end.
 pub(super) fn count(api: &ApiSpec, version: i16, fate: impl FnOnce(&mut Fates) -> &mut u64) {
     let mut counts = COUNTS.lock();
-    *fate(counts.of.entry((api.key as i16, version)).or_default()) += 1;
+    *fate(counts.of.entry((api.key, version)).or_default()) += 1;
 }
 
 /// An input was run. Now and then the counts go to the file that `WEIR_FUZZ_COUNTS` names.
@@ -63,7 +63,7 @@ pub(super) fn executed() {
 /// What became of the requests of an API at a version.
 pub fn fates(api: &ApiSpec, version: i16) -> Fates {
     let counts = COUNTS.lock();
-    counts.of.get(&(api.key as i16, version)).copied().unwrap_or_default()
+    counts.of.get(&(api.key, version)).copied().unwrap_or_default()
 }
 
 /// All counts.

@@ -189,7 +189,7 @@ impl World {
     fn request(&mut self, choices: &mut Choices<'_>) {
         let api = &APIS[choices.below(APIS.len())];
         let version = api.min + choices.below((api.max - api.min) as usize + 1) as i16;
-        let Some(message) = MESSAGES.request(api.key as i16) else {
+        let Some(message) = MESSAGES.request(api.key) else {
             unreachable!("the test of the tables has found every API")
         };
         let now_ms = self.clock.wall_ms();
@@ -201,9 +201,9 @@ impl World {
             mutate(choices, &mut body, 4);
         }
         // Any version of ApiVersions is answered. The body is another version's, then.
-        let (version, is_damaged) = match api.key {
-            ApiKey::ApiVersions if choices.percent(5) => (choices.byte() as i16, true),
-            _ => (version, is_damaged),
+        let (version, is_damaged) = match api.is(ApiKey::ApiVersions) && choices.percent(5) {
+            true => (choices.byte() as i16, true),
+            false => (version, is_damaged),
         };
         let connection = choices.below(CONNECTIONS);
         let asked = Asked {
@@ -236,7 +236,7 @@ impl World {
     fn send(&mut self, asked: Asked, body: &[u8], connection: usize) {
         let (api, version) = (asked.api, asked.version);
         let mut frame = Vec::with_capacity(body.len() + 20);
-        frame.extend((api.key as i16).to_be_bytes());
+        frame.extend(api.key.to_be_bytes());
         frame.extend(version.to_be_bytes());
         frame.extend(asked.correlation_id.to_be_bytes());
         frame.extend([0, 4]);
@@ -276,7 +276,7 @@ impl World {
             }
             Outcome::Large(build) => self.take(asked, build()),
             Outcome::Silent => {
-                assert_eq!(api.key, ApiKey::Produce, "only a produce may go unanswered");
+                assert!(api.is(ApiKey::Produce), "only a produce may go unanswered");
                 count(api, version, |fates| &mut fates.silent);
             }
             Outcome::Close(reason) => {
@@ -314,13 +314,13 @@ impl World {
             api.name
         );
         let mut body = &bytes[8..];
-        if api.is_flexible(version) && api.key != ApiKey::ApiVersions {
+        if api.is_flexible(version) && !api.is(ApiKey::ApiVersions) {
             assert_eq!(body[0], 0, "{} {version}: tags of the header", api.name);
             body = &body[1..];
         }
         // ApiVersions at a version that is not served is answered at version 0.
         let version = if api.serves(version) { version } else { 0 };
-        let Some(message) = MESSAGES.response(api.key as i16) else {
+        let Some(message) = MESSAGES.response(api.key) else {
             unreachable!("the test of the tables has found every API")
         };
         let harvest = &mut self.harvest;
@@ -343,7 +343,7 @@ impl World {
         if let Err(problem) = read(message, version, body, learn) {
             panic!("the answer to {} {version}: {problem}\n{body:02x?}", api.name);
         }
-        if api.key == ApiKey::JoinGroup && !membership.member.is_empty() {
+        if api.is(ApiKey::JoinGroup) && !membership.member.is_empty() {
             harvest.joined(membership);
         }
     }

@@ -45,8 +45,8 @@ impl Values for Counting {
 fn every_version_that_is_served_can_be_built_and_its_answer_read() {
     for api in &APIS {
         for (what, message) in [
-            ("request", MESSAGES.request(api.key as i16)),
-            ("response", MESSAGES.response(api.key as i16)),
+            ("request", MESSAGES.request(api.key)),
+            ("response", MESSAGES.response(api.key)),
         ] {
             let message = message.unwrap_or_else(|| panic!("no {what} of {} in messages.txt", api.name));
             assert_eq!(message.name, api.name);
@@ -87,7 +87,7 @@ fn what_does_not_fit_is_refused() {
 fn the_broker_takes_a_whole_message_and_no_part_of_one() {
     use broker::wire::schema::{check_request, check_response};
     for api in &APIS {
-        let key = api.key as i16;
+        let key = api.key;
         for version in api.min..=api.max {
             let request = write(MESSAGES.request(key).unwrap(), version, &mut Counting::default());
             let response = write(MESSAGES.response(key).unwrap(), version, &mut Counting::default());

@@ -51,7 +51,7 @@ pub(super) fn everywhere(target: &Target<'_>) -> io::Result<()> {
     let Some((api, version)) = versions.clone().nth((target.number() % count) as usize) else {
         return Ok(());
     };
-    let Some(message) = MESSAGES.request(api.key as i16) else {
+    let Some(message) = MESSAGES.request(api.key) else {
         return Ok(());
     };
     let body = write(message, version, &mut Ones);
@@ -62,7 +62,7 @@ pub(super) fn everywhere(target: &Target<'_>) -> io::Result<()> {
             damaged.extend_from_slice(huge);
             damaged.extend_from_slice(body.get(at + huge.len()..).unwrap_or_default());
             let sent = client
-                .request(api.key, version, &damaged)
+                .request_by_number(api.key, version, &damaged)
                 .and_then(|()| client.answer());
             if !target.goes_on() {
                 return Ok(());

@@ -138,6 +138,20 @@ fn group(offset: i64, key: Option<&Bytes>, value: Option<&Bytes>) -> String {
             };
             format!("share group {group:?}{part}: {what}")
         }
+        (
+            Ok(Some(Key::Part {
+                group,
+                part: Part::Streams(part),
+            })),
+            value,
+        ) => {
+            let what = match value.map(|value| part.read(value)) {
+                None => "deleted".to_owned(),
+                Some(Ok(it)) => it.to_string(),
+                Some(Err(problem)) => said(&problem),
+            };
+            format!("streams group {group:?}, {part}: {what}")
+        }
         (Ok(Some(Key::Part { group, part })), value) => {
             let what = match value.map(|value| ConsumerValue::decode(&part, value)) {
                 None => "deleted".to_owned(),
@@ -146,7 +160,7 @@ fn group(offset: i64, key: Option<&Bytes>, value: Option<&Bytes>) -> String {
                 Some(Err(problem)) => said(&problem),
             };
             let of = match part {
-                Part::Epoch | Part::Classic | Part::Share(_) => String::new(),
+                Part::Epoch | Part::Classic | Part::Share(_) | Part::Streams(_) => String::new(),
                 Part::TargetEpoch => ", targets".to_owned(),
                 Part::Topics => ", topics".to_owned(),
                 Part::Member(id) => format!(", member {id:?}"),

@@ -14,6 +14,7 @@ fn a_broker_registers_once_and_again_when_its_address_changes() {
         ("group.version", 1),
         ("metadata.version", 30),
         ("share.version", 1),
+        ("streams.version", 1),
         ("transaction.version", 2),
     ];
     assert_eq!(cluster.image.features().collect::<Vec<_>>(), features);

@@ -44,7 +44,8 @@ final class Client {
     static void command(String name, String bootstrap, List<String> rest) throws Exception {
         switch (name) {
             case "tools" -> tools(bootstrap, rest);
-            case "streams" -> only(bootstrap, rest, (cluster, checks) -> new WordCountCheck(cluster).register(checks));
+            case "streams" -> only(bootstrap, rest, (cluster, checks) -> new WordCountCheck(cluster, "classic").register(checks));
+            case "streams-protocol" -> only(bootstrap, rest, (cluster, checks) -> new WordCountCheck(cluster, "streams").register(checks));
             case "connect" -> only(bootstrap, rest, (cluster, checks) -> new ConnectCheck(cluster).register(checks));
             case "streams-eos" -> only(bootstrap, rest, (cluster, checks) -> new StreamsOnceCheck(cluster).register(checks));
             case "count-words" -> StreamsOnceCheck.application(bootstrap, rest);

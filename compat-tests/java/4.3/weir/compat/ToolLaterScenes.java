@@ -2,7 +2,6 @@ package weir.compat;
 
 import static weir.compat.Tool.ACLS;
 import static weir.compat.Tool.DELEGATION_TOKENS;
-import static weir.compat.Tool.STREAMS_GROUPS;
 import static weir.compat.Tool.STREAMS_RESET;
 
 /** Tools of features that a broker may not offer: what they say then is to be clear, not a hang or a crash. */
@@ -16,16 +15,9 @@ final class ToolLaterScenes {
     }
 
     void register() {
-        suite.scene("streams_groups", this::streamsGroups);
         suite.scene("streams_application_reset", this::streamsReset);
         suite.scene("acls", this::acls);
         suite.scene("delegation_tokens", this::tokens);
-    }
-
-    private void streamsGroups(ToolScene scene) throws Exception {
-        scene.run(STREAMS_GROUPS, "--list").saysNothing();
-        scene.run(STREAMS_GROUPS, "--describe", "--group", "none").says("xist|rror");
-        scene.run(STREAMS_GROUPS, "--delete", "--group", "none").says("rror|xist");
     }
 
     private void streamsReset(ToolScene scene) throws Exception {

@@ -54,6 +54,7 @@ final class ToolSuite {
         new ToolGroupScenes(this).register();
         new ToolTransactionScenes(this).register();
         new ToolShareScenes(this).register();
+        new ToolStreamsScenes(this).register();
         new ToolClientScenes(this).register();
         new ToolTopicScenes(this).register();
         new ToolConfigScenes(this).register();

@@ -14,13 +14,17 @@ import java.util.Properties;
 import java.util.Set;
 import java.util.TreeMap;
 import java.util.TreeSet;
+import org.apache.kafka.clients.admin.AlterConfigOp;
+import org.apache.kafka.clients.admin.ConfigEntry;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.GroupState;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.serialization.Serdes;
 import org.apache.kafka.streams.KafkaStreams;
+import org.apache.kafka.streams.KeyQueryMetadata;
 import org.apache.kafka.streams.StreamsBuilder;
 import org.apache.kafka.streams.StreamsConfig;
 import org.apache.kafka.streams.Topology;
@@ -31,6 +35,9 @@ import org.apache.kafka.streams.kstream.Produced;
 /**
  * Kafka Streams counts words, at least once, through a repartition topic and a store with a changelog, while the broker
  * restarts and is killed; at the end it starts anew from the changelog alone.
+ *
+ * <p>With the streams protocol (KIP-1071) the broker makes those topics and assigns the tasks. There a second instance comes and goes
+ * as well, with standbys, and each instance knows where the other's state is.
  */
 final class WordCountCheck {
     private static final int PARTITIONS = 2;
@@ -38,22 +45,29 @@ final class WordCountCheck {
     private static final String STORE = "counts";
 
     private final Cluster cluster;
+    private final String protocol;
     private final Map<String, Long> sent = new TreeMap<>();
     private final Map<String, Long> counted = new TreeMap<>();
     private int lines = 0;
 
-    WordCountCheck(Cluster cluster) {
+    /** The protocol is `classic` or `streams`. */
+    WordCountCheck(Cluster cluster, String protocol) {
         this.cluster = cluster;
+        this.protocol = protocol;
     }
 
     void register(Checks checks) {
-        checks.add(Checks.RESTART + "word_count", this::run);
+        checks.add(Checks.RESTART + (isClassic() ? "word_count" : "streams_protocol"), this::run);
+    }
+
+    private boolean isClassic() {
+        return protocol.equals("classic");
     }
 
     private String run() throws Exception {
-        String input = cluster.topic("words", PARTITIONS);
-        String output = cluster.topic("word-counts", PARTITIONS);
-        String application = cluster.name("streams");
+        String input = cluster.topic(protocol + "-words", PARTITIONS);
+        String output = cluster.topic(protocol + "-counts", PARTITIONS);
+        String application = cluster.name(protocol + "-counter");
         Path state = Files.createTempDirectory("weir-streams");
         try (KafkaProducer<byte[], byte[]> producer = cluster.producer(Map.of("enable.idempotence", true,
                         "delivery.timeout.ms", Control.ANSWER_MS, "linger.ms", 5));
@@ -61,19 +75,26 @@ final class WordCountCheck {
             List<TopicPartition> partitions = List.of(new TopicPartition(output, 0), new TopicPartition(output, 1));
             consumer.assign(partitions);
             consumer.seekToBeginning(partitions);
-            try (KafkaStreams streams = start(application, input, output, state)) {
+            try (KafkaStreams streams = start(application, input, output, state, 1)) {
                 count(producer, consumer, input, "at first");
-                for (String command : List.of("restart", "kill")) {
+                if (!isClassic()) {
+                    try (KafkaStreams second = start(application, input, output, state.resolve("second"), 2)) {
+                        expectShared(application, streams, second);
+                        count(producer, consumer, input, "by two instances");
+                    }
+                    count(producer, consumer, input, "when the second has gone");
+                }
+                for (String command : isClassic() ? List.of("restart", "kill") : List.of("kill")) {
                     // These are on their way while the broker goes.
                     send(producer, input);
                     Control.ask(command);
                     count(producer, consumer, input, "after " + command);
                 }
-                Expect.that(streams.state() == KafkaStreams.State.RUNNING, "the state is " + streams.state());
+                Expect.awaited("it runs", streams::state, now -> now == KafkaStreams.State.RUNNING);
             }
             expectTopics(application);
             Child.remove(state);
-            try (KafkaStreams anew = start(application, input, output, state)) {
+            try (KafkaStreams anew = start(application, input, output, state, 1)) {
                 count(producer, consumer, input, "anew from the changelog");
             }
         } finally {
@@ -84,7 +105,7 @@ final class WordCountCheck {
         return lines + " lines, " + sent.size() + " words, " + more + " counted again";
     }
 
-    private KafkaStreams start(String application, String input, String output, Path state) {
+    private KafkaStreams start(String application, String input, String output, Path state, int port) {
         StreamsBuilder builder = new StreamsBuilder();
         builder.<String, String>stream(input)
                 .flatMapValues(line -> Arrays.asList(line.split(" ")))
@@ -103,11 +124,40 @@ final class WordCountCheck {
         configs.put(StreamsConfig.COMMIT_INTERVAL_MS_CONFIG, 200);
         configs.put(StreamsConfig.NUM_STREAM_THREADS_CONFIG, 2);
         configs.put("auto.offset.reset", "earliest");
-        configs.put("session.timeout.ms", 6000);
-        configs.put("heartbeat.interval.ms", 500);
+        configs.put(StreamsConfig.GROUP_PROTOCOL_CONFIG, protocol);
+        if (isClassic()) {
+            configs.put("session.timeout.ms", 6000);
+            configs.put("heartbeat.interval.ms", 500);
+        } else {
+            // A name for the instance: nothing listens or connects there.
+            configs.put(StreamsConfig.APPLICATION_SERVER_CONFIG, "localhost:" + port);
+        }
         KafkaStreams streams = new KafkaStreams(topology, configs);
         streams.start();
         return streams;
+    }
+
+    /** Each of the four threads has one active task, each store's partition a standby in the other instance, and both know that. */
+    private void expectShared(String application, KafkaStreams... instances) throws Exception {
+        cluster.admin.incrementalAlterConfigs(Map.of(new ConfigResource(ConfigResource.Type.GROUP, application), List.of(
+                new AlterConfigOp(new ConfigEntry("streams.num.standby.replicas", "1"), AlterConfigOp.OpType.SET)))).all().get();
+        Expect.awaited("the tasks are shared", () -> cluster.admin.describeStreamsGroups(List.of(application)).all().get().get(application),
+                group -> group.groupState() == GroupState.STABLE && group.members().size() == 2 * PARTITIONS
+                        && group.members().stream().allMatch(member -> member.assignment().activeTasks().size() == 1));
+        for (KafkaStreams instance : instances) {
+            Expect.awaited("an instance knows where the state is", () -> whereIsTheState(instance),
+                    where -> where != null && where.standbyHosts().size() == 1 && where.activeHost().port() > 0
+                            && !where.standbyHosts().contains(where.activeHost()));
+        }
+    }
+
+    private static KeyQueryMetadata whereIsTheState(KafkaStreams instance) {
+        try {
+            return instance.queryMetadataForKey(STORE, "weir", Serdes.String().serializer());
+        } catch (ArithmeticException noPartitions) {
+            // Kafka Streams divides by the number of partitions that it last heard are active, and none is while they move.
+            return null;
+        }
     }
 
     /** Sends lines and waits until each word was counted at least as often as it was sent. */
@@ -135,7 +185,7 @@ final class WordCountCheck {
         }
     }
 
-    /** Streams made its own topics; the changelog is compacted. */
+    /** The internal topics were made; the changelog is compacted. */
     private void expectTopics(String application) throws Exception {
         String changelog = application + "-" + STORE + "-changelog";
         Set<String> names = new TreeSet<>(cluster.admin.listTopics().names().get());

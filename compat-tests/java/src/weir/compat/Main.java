@@ -16,6 +16,7 @@ import java.util.List;
  * tools BOOTSTRAP RECORDS DATA ANSWERS DIFFERENCES [FILTER]…  those of Kafka's own tools; the broker's folder of
  *                                    partitions, the folder of both brokers' answers, the file of what may differ
  * streams BOOTSTRAP [FILTER]…        Kafka Streams
+ * streams-protocol BOOTSTRAP [FILTER]…   the same with group.protocol=streams
  * connect BOOTSTRAP [FILTER]…        Kafka Connect
  * streams-eos BOOTSTRAP [FILTER]…    Kafka Streams, exactly once
  * count-words BOOTSTRAP ARGUMENT…    its application, which is killed

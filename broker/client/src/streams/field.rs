@@ -1,0 +1,242 @@
+//! The fields of flexible messages, and structures of them.
+//!
+//! Invariant: reading never panics, and takes memory only for elements that it has read.
+
+use std::sync::Arc;
+
+use bytes::{BufMut, Bytes};
+
+use crate::reader::{DecodeError, Reader};
+
+/// Kafka reads no longer string.
+const MAX_STRING_BYTES: usize = i16::MAX as usize;
+
+/// What stands in a flexible message.
+pub trait Field: Sized {
+    /// Takes it off the front of `bytes`.
+    fn read(bytes: &mut Bytes) -> Result<Self, DecodeError>;
+    /// Appends it.
+    fn write(&self, out: &mut impl BufMut);
+    /// How many bytes that appends.
+    fn size(&self) -> usize;
+}
+
+macro_rules! numbers {
+    ($($number:ty: $read:ident),*) => {$(
+        impl Field for $number {
+            fn read(bytes: &mut Bytes) -> Result<Self, DecodeError> {
+                Ok(Self::from_be_bytes(Reader::new(bytes, true).$read()?.to_be_bytes()))
+            }
+
+            fn write(&self, out: &mut impl BufMut) {
+                out.put_slice(&self.to_be_bytes());
+            }
+
+            fn size(&self) -> usize {
+                size_of::<Self>()
+            }
+        }
+    )*};
+}
+
+numbers!(i8: i8, i16: i16, u16: i16, i32: i32, i64: i64);
+
+impl Field for bool {
+    fn read(bytes: &mut Bytes) -> Result<Self, DecodeError> {
+        Reader::new(bytes, true).bool()
+    }
+
+    fn write(&self, out: &mut impl BufMut) {
+        out.put_u8((*self).into());
+    }
+
+    fn size(&self) -> usize {
+        1
+    }
+}
+
+/// What is longer than a string may be is not read, and is cut where it is written.
+impl Field for Arc<str> {
+    fn read(bytes: &mut Bytes) -> Result<Self, DecodeError> {
+        let text = Reader::new(bytes, true).string()?;
+        let (count, limit) = (text.len(), MAX_STRING_BYTES);
+        if count > limit {
+            return Err(DecodeError::TooManyElements { count, limit });
+        }
+        Ok(text.as_str().into())
+    }
+
+    fn write(&self, out: &mut impl BufMut) {
+        let length = self.floor_char_boundary(MAX_STRING_BYTES);
+        write_length(length, out);
+        out.put_slice(&self.as_bytes()[..length]);
+    }
+
+    fn size(&self) -> usize {
+        let length = self.floor_char_boundary(MAX_STRING_BYTES);
+        length_size(length) + length
+    }
+}
+
+impl<T: Field> Field for Vec<T> {
+    fn read(bytes: &mut Bytes) -> Result<Self, DecodeError> {
+        let count = Reader::new(bytes, true).count(1)?;
+        let mut items = (0..count).map(|_| T::read(bytes)).collect::<Result<Self, _>>()?;
+        items.shrink_to_fit();
+        Ok(items)
+    }
+
+    fn write(&self, out: &mut impl BufMut) {
+        write_length(self.len(), out);
+        self.iter().for_each(|item| item.write(out));
+    }
+
+    fn size(&self) -> usize {
+        length_size(self.len()) + self.iter().map(T::size).sum::<usize>()
+    }
+}
+
+/// What may be null.
+pub trait Nullable: Field {
+    /// The one byte of a null.
+    const NULL: i8;
+    /// Whether a byte says that it is there. Else its length does.
+    const IS_ANNOUNCED: bool = false;
+}
+
+impl Nullable for Arc<str> {
+    const NULL: i8 = 0;
+}
+
+impl<T: Field> Nullable for Vec<T> {
+    const NULL: i8 = 0;
+}
+
+impl<T: Nullable> Field for Option<T> {
+    fn read(bytes: &mut Bytes) -> Result<Self, DecodeError> {
+        let is_null = bytes.first() == Some(&T::NULL.cast_unsigned());
+        if is_null || T::IS_ANNOUNCED {
+            i8::read(bytes)?;
+        }
+        (!is_null).then(|| T::read(bytes)).transpose()
+    }
+
+    fn write(&self, out: &mut impl BufMut) {
+        let Some(value) = self else {
+            return out.put_i8(T::NULL);
+        };
+        if T::IS_ANNOUNCED {
+            out.put_i8(1);
+        }
+        value.write(out);
+    }
+
+    fn size(&self) -> usize {
+        self.as_ref()
+            .map_or(1, |value| usize::from(T::IS_ANNOUNCED) + value.size())
+    }
+}
+
+/// A length is written one higher, as an unsigned varint.
+fn write_length(length: usize, out: &mut impl BufMut) {
+    let mut rest = length + 1;
+    while rest >= 0x80 {
+        out.put_u8(rest as u8 | 0x80);
+        rest >>= 7;
+    }
+    out.put_u8(rest as u8);
+}
+
+fn length_size(length: usize) -> usize {
+    (length + 1).ilog2() as usize / 7 + 1
+}
+
+/// Structures whose fields stand in the order given. Tagged fields are skipped.
+macro_rules! structures {
+    ($($(#[$doc:meta])* $name:ident { $($(#[$of_field:meta])* $field:ident: $kind:ty,)* })*) => {$(
+        $(#[$doc])*
+        #[derive(Debug, Clone, PartialEq, Eq, Default)]
+        #[allow(missing_docs, reason = "the fields have the names of Kafka's schemas")]
+        pub struct $name {
+            $($(#[$of_field])* pub $field: $kind,)*
+        }
+
+        impl $crate::streams::Field for $name {
+            fn read(bytes: &mut bytes::Bytes) -> Result<Self, $crate::DecodeError> {
+                let read = Self {
+                    $($field: $crate::streams::Field::read(bytes)?,)*
+                };
+                $crate::reader::Reader::new(bytes, true).skip_tagged_fields()?;
+                Ok(read)
+            }
+
+            fn write(&self, out: &mut impl bytes::BufMut) {
+                $($crate::streams::Field::write(&self.$field, out);)*
+                out.put_u8(0);
+            }
+
+            fn size(&self) -> usize {
+                1 $(+ $crate::streams::Field::size(&self.$field))*
+            }
+        }
+
+        impl $crate::streams::field::Nullable for $name {
+            const NULL: i8 = -1;
+            const IS_ANNOUNCED: bool = true;
+        }
+    )*};
+}
+
+/// Gives a request and its response the codec's traits.
+macro_rules! api {
+    ($key:expr, $request:ident, $response:ident) => {
+        impl kafka_protocol::protocol::Request for $request {
+            const KEY: i16 = $key;
+            type Response = $response;
+        }
+
+        api!(message $request, 2);
+        api!(message $response, 1);
+    };
+    (message $name:ident, $header_version:expr) => {
+        const _: () = {
+            use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
+            use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, VersionRange};
+            use $crate::streams::Field;
+
+            impl Message for $name {
+                const VERSIONS: VersionRange = VersionRange { min: 0, max: 0 };
+                const DEPRECATED_VERSIONS: Option<VersionRange> = None;
+            }
+
+            impl HeaderVersion for $name {
+                fn header_version(_: i16) -> i16 {
+                    $header_version
+                }
+            }
+
+            impl Encodable for $name {
+                fn encode<B: ByteBufMut>(&self, out: &mut B, _: i16) -> anyhow::Result<()> {
+                    self.write(out);
+                    Ok(())
+                }
+
+                fn compute_size(&self, _: i16) -> anyhow::Result<usize> {
+                    Ok(self.size())
+                }
+            }
+
+            impl Decodable for $name {
+                fn decode<B: ByteBuf>(bytes: &mut B, _: i16) -> anyhow::Result<Self> {
+                    let length = bytes.remaining();
+                    let mut rest = bytes.peek_bytes(0..length);
+                    let read = Self::read(&mut rest)?;
+                    bytes.advance(length - rest.len());
+                    Ok(read)
+                }
+            }
+        };
+    };
+}
+
+pub(super) use {api, structures};

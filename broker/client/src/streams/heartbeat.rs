@@ -1,0 +1,148 @@
+//! StreamsGroupHeartbeat.
+
+use std::sync::Arc;
+
+use super::STREAMS_GROUP_HEARTBEAT;
+use super::field::{api, structures};
+
+api!(
+    STREAMS_GROUP_HEARTBEAT,
+    StreamsGroupHeartbeatRequest,
+    StreamsGroupHeartbeatResponse
+);
+
+structures! {
+    /// A member joins, goes on or leaves. What is null is as it was.
+    StreamsGroupHeartbeatRequest {
+        group_id: Arc<str>,
+        member_id: Arc<str>,
+        /// 0 joins, −1 leaves.
+        member_epoch: i32,
+        endpoint_information_epoch: i32,
+        instance_id: Option<Arc<str>>,
+        rack_id: Option<Arc<str>>,
+        /// −1 where it is as it was.
+        rebalance_timeout_ms: i32,
+        topology: Option<Topology>,
+        active_tasks: Option<Vec<TaskIds>>,
+        standby_tasks: Option<Vec<TaskIds>>,
+        warmup_tasks: Option<Vec<TaskIds>>,
+        process_id: Option<Arc<str>>,
+        user_endpoint: Option<Endpoint>,
+        client_tags: Option<Vec<KeyValue>>,
+        task_offsets: Option<Vec<TaskOffset>>,
+        task_end_offsets: Option<Vec<TaskOffset>>,
+        shutdown_application: bool,
+    }
+
+    /// What a member is to do. What is null is as it was.
+    StreamsGroupHeartbeatResponse {
+        throttle_time_ms: i32,
+        error_code: i16,
+        error_message: Option<Arc<str>>,
+        member_id: Arc<str>,
+        member_epoch: i32,
+        heartbeat_interval_ms: i32,
+        acceptable_recovery_lag: i32,
+        task_offset_interval_ms: i32,
+        status: Option<Vec<Status>>,
+        active_tasks: Option<Vec<TaskIds>>,
+        standby_tasks: Option<Vec<TaskIds>>,
+        warmup_tasks: Option<Vec<TaskIds>>,
+        endpoint_information_epoch: i32,
+        partitions_by_user_endpoint: Option<Vec<EndpointPartitions>>,
+    }
+
+    /// Which topics the parts of an application read and write. A group's record has it in the same form.
+    Topology {
+        epoch: i32,
+        subtopologies: Vec<Subtopology>,
+    }
+
+    /// A part of an application: it has a task for each partition that it reads.
+    Subtopology {
+        subtopology_id: Arc<str>,
+        source_topics: Vec<Arc<str>>,
+        source_topic_regex: Vec<Arc<str>>,
+        state_changelog_topics: Vec<TopicInfo>,
+        repartition_sink_topics: Vec<Arc<str>>,
+        repartition_source_topics: Vec<TopicInfo>,
+        copartition_groups: Vec<CopartitionGroup>,
+    }
+
+    /// A topic that the broker makes for an application.
+    TopicInfo {
+        name: Arc<str>,
+        /// 0 where the broker decides.
+        partitions: i32,
+        /// 0 for the broker's default.
+        replication_factor: i16,
+        topic_configs: Vec<KeyValue>,
+    }
+
+    /// Topics that need the same number of partitions, by their places in the lists of their subtopology.
+    CopartitionGroup {
+        source_topics: Vec<i16>,
+        source_topic_regex: Vec<i16>,
+        repartition_source_topics: Vec<i16>,
+    }
+
+    /// Tasks of one subtopology.
+    TaskIds {
+        subtopology_id: Arc<str>,
+        partitions: Vec<i32>,
+    }
+
+    /// How far a task has read its changelogs.
+    TaskOffset {
+        subtopology_id: Arc<str>,
+        partition: i32,
+        offset: i64,
+    }
+
+    /// Where an instance answers interactive queries.
+    Endpoint {
+        host: Arc<str>,
+        port: u16,
+    }
+
+    /// A property of a topic, or a tag of a client.
+    KeyValue {
+        key: Arc<str>,
+        value: Arc<str>,
+    }
+
+    /// Something that holds for a member or its group, and is no error.
+    Status {
+        status_code: i8,
+        status_detail: Arc<str>,
+    }
+
+    /// The partitions whose state one member has.
+    EndpointPartitions {
+        user_endpoint: Endpoint,
+        active_partitions: Vec<TopicPartitions>,
+        standby_partitions: Vec<TopicPartitions>,
+    }
+
+    /// Partitions of one topic.
+    TopicPartitions {
+        topic: Arc<str>,
+        partitions: Vec<i32>,
+    }
+}
+
+impl Status {
+    /// The member's topology is older than its group's.
+    pub const STALE_TOPOLOGY: i8 = 0;
+    /// Topics that the application reads are not there.
+    pub const MISSING_SOURCE_TOPICS: i8 = 1;
+    /// Topics do not have the number of partitions that they need.
+    pub const INCORRECTLY_PARTITIONED_TOPICS: i8 = 2;
+    /// Topics that the broker makes are not there yet.
+    pub const MISSING_INTERNAL_TOPICS: i8 = 3;
+    /// A member has asked that all stop.
+    pub const SHUTDOWN_APPLICATION: i8 = 4;
+    /// The group's tasks are assigned later.
+    pub const ASSIGNMENT_DELAYED: i8 = 5;
+}

@@ -1,0 +1,20 @@
+//! The messages of streams groups (KIP-1071), which the codec crate lacks, with their API keys. Each has one version, 0.
+//!
+//! They have the codec's traits, so they are looked at, sent and answered as its own are. Unlike its own they hold no slice of
+//! the frame that they were read from.
+
+mod describe;
+mod field;
+mod heartbeat;
+
+#[cfg(test)]
+mod tests;
+
+pub use describe::*;
+pub use field::Field;
+pub use heartbeat::*;
+
+/// The API key of StreamsGroupHeartbeat.
+pub const STREAMS_GROUP_HEARTBEAT: i16 = 88;
+/// The API key of StreamsGroupDescribe.
+pub const STREAMS_GROUP_DESCRIBE: i16 = 89;

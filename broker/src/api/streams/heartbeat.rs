@@ -1,0 +1,75 @@
+//! StreamsGroupHeartbeat, version 0. Internal topics that the group lacks are made afterwards; the answer does not wait for that.
+
+use std::sync::Arc;
+
+use client::streams::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+use kafka_protocol::ResponseError;
+
+use super::check_protocol;
+use super::internal_topics::Order;
+use crate::api::Context;
+use crate::api::group_answer::{encode, respond_detached};
+use crate::connection::{Outcome, Request};
+use crate::coordinator::Answer;
+use crate::error_codes::limit_of_group;
+use crate::group::{CheckedStreamsHeartbeat, Client, Now, Refusal, Response, Shard};
+
+pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
+    let body: StreamsGroupHeartbeatRequest = match request.decode() {
+        Ok(body) => body,
+        Err(error) => return error.into(),
+    };
+    let host = format!("/{}", request.connection.peer.ip());
+    let client = Client {
+        id: request.header.client_id.as_deref().unwrap_or_default(),
+        host: &host,
+        api_version: request.header.api_version,
+    };
+    let answer = match check_protocol(context).and_then(|()| CheckedStreamsHeartbeat::new(&body, client)) {
+        Ok(checked) => ask(context, &request, &body, &checked),
+        Err(refusal) => return encode(&request.header, &StreamsGroupHeartbeatResponse::from(refusal), true),
+    };
+    let limits = context.limits.clone();
+    respond_detached(&request.header, answer, move |answer| {
+        let response = match answer {
+            Ok(Response::StreamsGroupHeartbeat(response)) => response,
+            Ok(other) => unreachable!("a StreamsGroupHeartbeat is not answered by {other:?}"),
+            Err(error) => Refusal::from(error).into(),
+        };
+        limit_of_group(response.error_code).inspect(|limit| limits.reached(*limit));
+        let failed = response.error_code != 0;
+        (response, failed)
+    })
+}
+
+fn ask(
+    context: &Arc<Context>,
+    request: &Request,
+    body: &StreamsGroupHeartbeatRequest,
+    checked: &CheckedStreamsHeartbeat<'_>,
+) -> Result<Answer, ResponseError> {
+    let coordinator = context.coordinators.find(&body.group_id)?;
+    let mut missing = None;
+    let handle = |shard: &mut Shard, token, now: Now| {
+        shard.streams_group_heartbeat(token, checked, now);
+        // Where too many are under way, a later heartbeat begins it.
+        if let Ok(place) = Arc::clone(&context.creation_places).try_acquire_owned() {
+            let topics = shard.take_missing_topics(&body.group_id, now);
+            missing = (!topics.is_empty()).then_some((topics, place));
+        }
+    };
+    let answer = match body.member_epoch {
+        0 => coordinator.call_for(&body.group_id, handle),
+        _ => coordinator.call(handle),
+    };
+    if let Some((topics, place)) = missing {
+        let order = Order::new(request, topics);
+        let (context, group_id) = (Arc::clone(context), Arc::clone(&body.group_id));
+        tokio::spawn(async move {
+            let refusal = order.carry_out(context).await.err();
+            coordinator.missing_topics_tried(&group_id, refusal.as_deref());
+            drop(place);
+        });
+    }
+    answer
+}

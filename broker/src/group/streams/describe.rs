@@ -1,0 +1,139 @@
+//! What is to be seen of a streams group: StreamsGroupDescribe, version 0, and which partitions are behind which endpoint.
+//!
+//! Members are in the order of their ids.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use client::streams::{
+    DescribedGroup, DescribedMember, DescribedSubtopology, DescribedTopology, Endpoint, EndpointPartitions, TopicInfo,
+    TopicPartitions,
+};
+use kafka_protocol::ResponseError;
+use node::metadata::image::Image;
+
+use super::advance;
+use super::group::{State, StreamsGroup};
+use super::member::{Member, Role, Task, Tasks};
+use super::records::assignment;
+use super::topology::{Topology, inputs};
+use crate::group::group_entry::Kind;
+use crate::group::shard::Shard;
+
+impl Shard {
+    /// One group of a StreamsGroupDescribe.
+    pub fn describe_streams_group(&self, group_id: &Arc<str>) -> DescribedGroup {
+        let group = match self.groups.get(group_id).map(|group| &group.kind) {
+            Some(Kind::Streams(group)) => group,
+            other => {
+                let message = not_found(group_id, other.is_some());
+                return DescribedGroup::refused(group_id, ResponseError::GroupIdNotFound.code(), Some(&message));
+            }
+        };
+        let topology = group.topology().cloned().unwrap_or_default();
+        DescribedGroup {
+            group_state: group.state().name().into(),
+            group_epoch: group.epoch().number,
+            assignment_epoch: group.target_epoch(),
+            topology: Some(describe_topology(group, &topology, &self.runtime.image())),
+            members: group.members().map(|it| describe_member(it, &topology)).collect(),
+            ..DescribedGroup::refused(group_id, 0, None)
+        }
+    }
+}
+
+/// The words for a streams group that is not there.
+pub(super) fn not_found(group_id: &str, is_of_another_type: bool) -> String {
+    match is_of_another_type {
+        true => format!("Group {group_id} is not a streams group."),
+        false => format!("Group {group_id} not found."),
+    }
+}
+
+/// For each endpoint, the partitions that the tasks of its members read.
+///
+/// Deviation: Kafka has an entry for each member. Kafka Streams keeps one for each endpoint, and so misses the tasks of all other threads.
+pub(super) fn endpoints(group: &StreamsGroup, topology: &Topology, image: &Image) -> Vec<EndpointPartitions> {
+    let mut behind: BTreeMap<(&Arc<str>, u16), Tasks> = BTreeMap::new();
+    for member in group.members() {
+        if let Some(Endpoint { host, port }) = &member.profile.endpoint {
+            let tasks = behind.entry((host, *port)).or_default();
+            tasks.extend(member.current.assigned.keys());
+        }
+    }
+    let entry = |((host, port), tasks): ((&Arc<str>, u16), Tasks)| EndpointPartitions {
+        user_endpoint: Endpoint {
+            host: Arc::clone(host),
+            port,
+        },
+        active_partitions: partitions_of(&tasks, Role::Active, topology, image),
+        standby_partitions: partitions_of(&tasks, Role::Standby, topology, image),
+    };
+    behind.into_iter().map(entry).collect()
+}
+
+fn partitions_of(tasks: &Tasks, role: Role, topology: &Topology, image: &Image) -> Vec<TopicPartitions> {
+    let tasks: Vec<Task> = tasks.iter().filter(|it| it.0 == role).map(|it| it.1).collect();
+    let mut topics = Vec::new();
+    for tasks in tasks.chunk_by(|one, next| one.subtopology == next.subtopology) {
+        for name in inputs(&topology.subtopologies()[tasks[0].subtopology]) {
+            // The inputs of a subtopology need not be of one size.
+            let count = image.topic(name).map_or(0, |topic| topic.partitions.len());
+            let partitions = tasks.iter().map(|task| task.partition);
+            let partitions: Vec<i32> = partitions.take_while(|it| (*it as usize) < count).collect();
+            if !partitions.is_empty() {
+                let topic = Arc::clone(name);
+                topics.push(TopicPartitions { topic, partitions });
+            }
+        }
+    }
+    topics
+}
+
+fn describe_topology(group: &StreamsGroup, topology: &Topology, image: &Image) -> DescribedTopology {
+    let laid = advance::lay_out(group, topology, image).ok();
+    let ready = laid.filter(|laid| laid.layout.is_ready() && group.state() != State::NotReady);
+    let names = |names: &[Arc<str>]| {
+        let mut names = names.to_vec();
+        names.sort_unstable();
+        names
+    };
+    let internal = |topics: &[TopicInfo]| {
+        let mut topics = topics.to_vec();
+        topics.sort_by(|one, other| one.name.cmp(&other.name));
+        for topic in &mut topics {
+            let decided = ready.as_ref().and_then(|laid| laid.layout.partitions.get(&topic.name));
+            topic.partitions = decided.copied().unwrap_or(topic.partitions);
+        }
+        topics
+    };
+    let subtopologies = topology.subtopologies().iter().map(|it| DescribedSubtopology {
+        subtopology_id: Arc::clone(&it.subtopology_id),
+        source_topics: names(&it.source_topics),
+        repartition_sink_topics: names(&it.repartition_sink_topics),
+        state_changelog_topics: internal(&it.state_changelog_topics),
+        repartition_source_topics: internal(&it.repartition_source_topics),
+    });
+    DescribedTopology {
+        epoch: topology.epoch(),
+        subtopologies: Some(subtopologies.collect()),
+    }
+}
+
+fn describe_member(member: &Member, topology: &Topology) -> DescribedMember {
+    let profile = member.profile.clone();
+    DescribedMember {
+        member_id: Arc::clone(&member.id),
+        member_epoch: member.current.epoch,
+        rack_id: profile.rack_id,
+        client_id: profile.client_id,
+        client_host: profile.client_host,
+        topology_epoch: profile.topology_epoch,
+        process_id: profile.process_id,
+        user_endpoint: profile.endpoint,
+        client_tags: profile.tags,
+        assignment: assignment(member.current.assigned.keys(), topology),
+        target_assignment: assignment(member.target.iter(), topology),
+        ..DescribedMember::default()
+    }
+}

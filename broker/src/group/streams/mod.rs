@@ -1,0 +1,42 @@
+//! Streams groups (KIP-1071): the coordinator knows an application's topology, sees to its internal topics, and assigns its tasks.
+//!
+//! ```text
+//! topology + the cluster's topics ─▶ layout: tasks, or what is wrong ─┐
+//!                                          members come or go ────────┴▶ group epoch ─assignor─▶ targets ─heartbeats─▶ each member
+//! ```
+//!
+//! Invariants: a task is made active at a member only while it is active at no other, be it assigned or still to be revoked. A
+//! process is given no task that it has already, active or as a standby: its threads share one directory for the task's state.
+//!
+//! `request` checks a heartbeat, `heartbeat` takes it, `advance` moves group and member on, with `assignor` and `reconcile`.
+//! `topology` is what the application says of itself, `layout` what comes of that in this cluster, `creation` asks for the topics that
+//! are missing. `records` has what is stored, `offsets` says who may commit, `describe` what is to be seen.
+//!
+//! As in Kafka 4.3 there are no warm-up tasks (its clients do not say how far they have come), static members, regular expressions
+//! or changes of a group's topology.
+
+mod advance;
+mod assignor;
+mod config;
+mod creation;
+mod describe;
+mod group;
+mod heartbeat;
+mod layout;
+mod member;
+pub(super) mod offsets;
+mod reconcile;
+pub(super) mod records;
+mod request;
+mod topology;
+
+#[cfg(test)]
+mod tests;
+
+pub(super) use advance::{deadline_passed, resume};
+pub use config::StreamsConfig;
+pub(super) use group::{State, StreamsGroup};
+pub use request::CheckedStreamsHeartbeat;
+
+/// The type of these groups, and their protocol's.
+pub(super) const STREAMS: &str = "streams";

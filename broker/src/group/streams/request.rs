@@ -1,0 +1,134 @@
+//! What is asked of a StreamsGroupHeartbeat by itself, and what it says of its member.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use client::streams::{KeyValue, StreamsGroupHeartbeatRequest, TaskIds};
+use kafka_protocol::ResponseError;
+
+use super::member::{JOINING_EPOCH, LEAVING_EPOCH, Profile, Role, Tasks};
+use super::topology::{self, Topology};
+use crate::group::consumer::Refusal;
+use crate::group::runtime::Client;
+use crate::group::shard::are_storable;
+
+/// The rebalance timeout of a request that does not say it.
+const NO_TIMEOUT: i32 = -1;
+
+/// A heartbeat that makes sense by itself. Checking needs no coordinator, and no lock.
+#[derive(Debug)]
+pub struct CheckedStreamsHeartbeat<'a> {
+    pub(super) request: &'a StreamsGroupHeartbeatRequest,
+    client: Client<'a>,
+    /// Of a member that joins, with what it takes.
+    pub(super) topology: Option<(Arc<Topology>, usize)>,
+    /// In order, each key once.
+    tags: Option<Vec<KeyValue>>,
+}
+
+impl<'a> CheckedStreamsHeartbeat<'a> {
+    /// Checks a request.
+    ///
+    /// # Errors
+    /// INVALID_REQUEST, STREAMS_INVALID_TOPOLOGY.
+    pub fn new(request: &'a StreamsGroupHeartbeatRequest, client: Client<'a>) -> Result<Self, Refusal> {
+        let said = request.topology.as_ref();
+        let invalid = |why| Err(Refusal::new(ResponseError::StreamsInvalidTopology, why));
+        if let Some(fault) = said.and_then(topology::fault_of_names) {
+            return invalid(fault);
+        } else if let Some(fault) = unserved(request).or_else(|| fault(request, client)) {
+            return Err(Refusal::new(ResponseError::InvalidRequest, fault));
+        } else if let Some(fault) = said.and_then(topology::fault) {
+            return invalid(fault);
+        }
+        let tags = request.client_tags.as_ref().map(|tags| {
+            let by_key: BTreeMap<_, _> = tags.iter().map(|tag| (&tag.key, tag)).collect();
+            by_key.into_values().cloned().collect()
+        });
+        Ok(Self {
+            request,
+            client,
+            topology: said.map(|said| (Arc::new(Topology::new(said.clone())), topology::bytes(said))),
+            tags,
+        })
+    }
+
+    /// How many tasks the member says that it has.
+    pub(super) fn owned_count(&self) -> usize {
+        let lists = [&self.request.active_tasks, &self.request.standby_tasks];
+        let lists = lists.into_iter().flatten().flatten();
+        lists.map(|list| list.partitions.len()).sum()
+    }
+
+    /// Which they are, if it says so.
+    pub(super) fn owned(&self, topology: &Topology) -> Option<Tasks> {
+        let active = topology.tasks(self.request.active_tasks.as_ref()?);
+        let standby = topology.tasks(self.request.standby_tasks.as_ref()?);
+        let active = active.map(|task| (Role::Active, task));
+        Some(active.chain(standby.map(|task| (Role::Standby, task))).collect())
+    }
+
+    /// The member's profile with what the request says.
+    pub(super) fn profile(&self, before: &Profile) -> Profile {
+        let request = self.request;
+        let same_or = |before: &Arc<str>, said: &str| match **before == *said {
+            true => Arc::clone(before),
+            false => said.into(),
+        };
+        Profile {
+            rack_id: request.rack_id.as_ref().or(before.rack_id.as_ref()).cloned(),
+            client_id: same_or(&before.client_id, self.client.id),
+            client_host: same_or(&before.client_host, self.client.host),
+            rebalance_timeout_ms: match request.rebalance_timeout_ms {
+                NO_TIMEOUT => before.rebalance_timeout_ms,
+                timeout_ms => timeout_ms,
+            },
+            topology_epoch: request.topology.as_ref().map_or(before.topology_epoch, |it| it.epoch),
+            process_id: Arc::clone(request.process_id.as_ref().unwrap_or(&before.process_id)),
+            endpoint: request.user_endpoint.as_ref().or(before.endpoint.as_ref()).cloned(),
+            tags: self.tags.as_ref().unwrap_or(&before.tags).clone(),
+        }
+    }
+}
+
+/// What the protocol has fields for, and Kafka 4.3 does not serve either.
+fn unserved(request: &StreamsGroupHeartbeatRequest) -> Option<&'static str> {
+    let mut subtopologies = request.topology.iter().flat_map(|it| &it.subtopologies);
+    if request.instance_id.is_some() {
+        Some("Streams groups have no static members: leave group.instance.id out.")
+    } else if request.task_offsets.is_some() || request.task_end_offsets.is_some() {
+        Some("Streams groups take no offsets of tasks.")
+    } else if request.warmup_tasks.as_ref().is_some_and(|tasks| !tasks.is_empty()) {
+        Some("Streams groups have no warm-up tasks.")
+    } else if subtopologies.any(|it| !it.source_topic_regex.is_empty()) {
+        Some("Streams groups take no regular expressions for source topics.")
+    } else {
+        None
+    }
+}
+
+/// Why a request is no valid one.
+fn fault(request: &StreamsGroupHeartbeatRequest, client: Client<'_>) -> Option<&'static str> {
+    let is_blank = |name: &str| name.bytes().all(|byte| byte <= b' ');
+    let lists: [&Option<Vec<TaskIds>>; 3] = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
+    let said = lists.iter().filter(|list| list.is_some()).count();
+    let are_empty = lists.iter().all(|list| list.as_ref().is_some_and(Vec::is_empty));
+    Some(match request.member_epoch {
+        _ if is_blank(&request.member_id) => "The member id is empty.",
+        _ if is_blank(&request.group_id) => "The group id is empty.",
+        _ if request.rack_id.as_deref().is_some_and(is_blank) => "The rack is empty.",
+        _ if !are_storable([&*request.group_id, &*request.member_id, client.id, client.host]) => {
+            "A name is longer than 32767 bytes."
+        }
+        JOINING_EPOCH if request.rebalance_timeout_ms == NO_TIMEOUT => {
+            "A member that joins has to say its rebalance timeout."
+        }
+        JOINING_EPOCH if !are_empty => "A member that joins has to send empty lists of tasks.",
+        JOINING_EPOCH if request.topology.is_none() => "A member that joins has to send its topology.",
+        JOINING_EPOCH => return None,
+        epoch if epoch < LEAVING_EPOCH => "There is no member epoch below -1 without static members.",
+        _ if said != 0 && said != lists.len() => "A member sends all three lists of tasks, or none.",
+        _ if request.topology.is_some() => "Only a member that joins sends its topology.",
+        _ => return None,
+    })
+}

@@ -1,0 +1,153 @@
+//! The assignor and the records by themselves. Whole groups are in `group/tests/streams`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use client::streams::{self as wire, Subtopology};
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
+use super::assignor::{Seat, Work, assign};
+use super::member::{Current, Progress, Role, Task, Tasks};
+use super::records::{self, Epoch, StreamsPart, Value};
+use super::topology::Topology;
+
+fn assigned(members: &[(String, Tasks)], work: &[Work], replicas: usize) -> Vec<Tasks> {
+    let seats = members.iter().map(|(process_id, before)| Seat { process_id, before });
+    assign(&seats.collect::<Vec<_>>(), work, replicas)
+}
+
+fn active(tasks: &Tasks) -> BTreeSet<Task> {
+    tasks.iter().filter(|it| it.0 == Role::Active).map(|it| it.1).collect()
+}
+
+fn task(role: Role, subtopology: usize, partition: i32) -> (Role, Task) {
+    (role, Task { subtopology, partition })
+}
+
+#[test]
+fn assignments_are_whole_even_and_move_as_little_as_can_be() {
+    for seed in 0..200 {
+        let mut random = StdRng::seed_from_u64(seed);
+        let work = (0..random.random_range(1..4)).map(|_| Work {
+            tasks: random.random_range(1..9),
+            has_state: random.random(),
+        });
+        let work: Vec<Work> = work.collect();
+        let all: usize = work.iter().map(|it| it.tasks as usize).sum();
+        let mut members: Vec<(String, Tasks)> = Vec::new();
+        for _ in 0..12 {
+            match members.len() > 1 && random.random_bool(0.35) {
+                true => drop(members.remove(random.random_range(0..members.len()))),
+                false => members.push((random.random_range(0..4).to_string(), Tasks::new())),
+            }
+            let replicas = random.random_range(0..3);
+            let targets = assigned(&members, &work, replicas);
+
+            let processes: BTreeSet<_> = members.iter().map(|it| &it.0).collect();
+            let mut copies: BTreeMap<(Role, Task), usize> = BTreeMap::new();
+            let mut placed = BTreeSet::new();
+            for ((process, _), target) in members.iter().zip(&targets) {
+                for it in target {
+                    *copies.entry(*it).or_default() += 1;
+                    assert!(placed.insert((process, it.1)), "seed {seed}: twice in a process");
+                }
+            }
+            for (place, it) in work.iter().enumerate() {
+                let standbys = usize::from(it.has_state) * replicas.min(processes.len() - 1);
+                for partition in 0..it.tasks {
+                    let count = |role| copies.get(&task(role, place, partition)).copied().unwrap_or(0);
+                    assert_eq!(
+                        (count(Role::Active), count(Role::Standby)),
+                        (1, standbys),
+                        "seed {seed}"
+                    );
+                }
+            }
+            let (share, spare) = (all / members.len(), all % members.len());
+            let is_even = |target| (share..=share + 1).contains(&active(target).len());
+            assert!(targets.iter().all(is_even), "seed {seed}");
+            let had = || members.iter().map(|it| active(&it.1));
+            let kept = had()
+                .zip(&targets)
+                .map(|(had, now)| had.intersection(&active(now)).count());
+            let most = had().map(|had| had.len().min(share)).sum::<usize>()
+                + had().filter(|had| had.len() > share).count().min(spare);
+            assert_eq!(kept.sum::<usize>(), most, "seed {seed}");
+            members.iter_mut().zip(targets).for_each(|(it, target)| it.1 = target);
+        }
+    }
+}
+
+#[test]
+fn tasks_of_a_process_that_is_gone_go_to_their_standbys() {
+    let work = [Work {
+        tasks: 6,
+        has_state: true,
+    }];
+    let mut members = ["a", "b", "c"].map(|process| (process.to_owned(), Tasks::new()));
+    let targets = assigned(&members, &work, 2);
+    members.iter_mut().zip(targets).for_each(|(it, target)| it.1 = target);
+    let again = assigned(&members, &work, 2);
+    assert!(again.iter().eq(members.iter().map(|it| &it.1)));
+
+    let standby = |partition| task(Role::Standby, 0, partition);
+    let own = |partitions: [i32; 2]| partitions.map(|partition| task(Role::Active, 0, partition));
+    let left = [("a", own([0, 1]), 5), ("b", own([2, 3]), 4)];
+    let left = left.map(|(id, own, copy)| (id.to_owned(), own.into_iter().chain([standby(copy)]).collect()));
+    let partitions = |target: &Tasks| active(target).iter().map(|it| it.partition).collect::<Vec<_>>();
+    let targets = assigned(&left, &work, 1);
+    assert_eq!(
+        targets.iter().map(partitions).collect::<Vec<_>>(),
+        [[0, 1, 5], [2, 3, 4]]
+    );
+}
+
+#[test]
+fn records_have_the_bytes_of_kafkas_schemas() {
+    let epoch = Epoch {
+        number: 2,
+        metadata_hash: 3,
+        ready_topology: Some(0),
+        standby_replicas: Some(1),
+    };
+    let settings = [&b"\x01\x19\x02\x15"[..], b"num.standby.replicas", b"\x021\0"].concat();
+    let head = b"\0\0\0\0\0\x02\0\0\0\0\0\0\0\x03\x02\0\x04\0\0\0\0";
+    assert_eq!(records::epoch_value(&epoch), [&head[..], &settings].concat());
+
+    let subtopologies = vec![Subtopology {
+        subtopology_id: "s".into(),
+        ..Subtopology::default()
+    }];
+    let topology = Topology::new(wire::Topology {
+        epoch: 0,
+        subtopologies,
+    });
+    let current = Current {
+        epoch: 5,
+        previous_epoch: 4,
+        progress: Progress::Revoking,
+        assigned: [(task(Role::Active, 0, 7), 3)].into(),
+        revoking: [(task(Role::Standby, 0, 8), 0)].into(),
+    };
+    let value = records::current_value(&current, &topology);
+    let assigned = b"\x02\x02s\x02\0\0\0\x07\x01\0\x05\x02\0\0\0\x03\x01\x01";
+    let revoking = b"\x01\x02\x02s\x02\0\0\0\x08\0\x01";
+    assert_eq!(
+        value,
+        [&b"\0\0\0\0\0\x05\0\0\0\x04\x02"[..], assigned, revoking, b"\0"].concat()
+    );
+    let part = StreamsPart::Current("m".into());
+    assert!(matches!(Value::decode(&part, &value), Ok(Value::Current(it)) if it.within(&topology) == current));
+
+    for (part, value) in [(part, value), (StreamsPart::Epoch, records::epoch_value(&epoch))] {
+        for place in 0..value.len() {
+            assert!(place + 1 == value.len() || Value::decode(&part, &value.slice(..place)).is_err());
+            let mut damaged = value.to_vec();
+            damaged[place] ^= 0xff;
+            if let Ok(Value::Current(it)) = Value::decode(&part, &Bytes::from(damaged)) {
+                records::current_value(&it.within(&topology), &topology);
+            }
+        }
+    }
+}

@@ -1,0 +1,5 @@
+//! Streams groups.
+
+mod random;
+mod rig;
+mod stories;

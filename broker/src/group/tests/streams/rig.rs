@@ -1,0 +1,176 @@
+//! A word count's topology, and short words for what its members do.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use client::streams::*;
+use node::metadata::image::ResourceType;
+
+use crate::group::tests::consumer::rig::{CLIENT, Topics};
+use crate::group::tests::harness::{GROUP, Harness, uuids};
+use crate::group::*;
+
+/// Tasks, by subtopology and partition.
+pub(super) type Set = BTreeSet<(Arc<str>, i32)>;
+
+pub(super) const INTERNAL: [&str; 2] = ["counts", "words"];
+
+pub(super) fn internal(name: &str) -> TopicInfo {
+    TopicInfo {
+        name: name.into(),
+        ..TopicInfo::default()
+    }
+}
+
+/// Subtopology 0 reads `lines` and writes `words`; 1 reads that, and keeps `counts`.
+pub(super) fn word_count() -> Topology {
+    let split = Subtopology {
+        subtopology_id: "0".into(),
+        source_topics: vec!["lines".into()],
+        repartition_sink_topics: vec!["words".into()],
+        ..Subtopology::default()
+    };
+    let count = Subtopology {
+        subtopology_id: "1".into(),
+        repartition_source_topics: vec![internal("words")],
+        state_changelog_topics: vec![internal("counts")],
+        ..Subtopology::default()
+    };
+    Topology {
+        epoch: 0,
+        subtopologies: vec![count, split],
+    }
+}
+
+/// A heartbeat that says nothing new.
+pub(super) fn beat(member: &str, epoch: i32) -> StreamsGroupHeartbeatRequest {
+    StreamsGroupHeartbeatRequest {
+        group_id: GROUP.into(),
+        member_id: member.into(),
+        member_epoch: epoch,
+        rebalance_timeout_ms: -1,
+        ..StreamsGroupHeartbeatRequest::default()
+    }
+}
+
+/// One that says which tasks the member has: active ones, and standbys.
+pub(super) fn owning(member: &str, epoch: i32, [active, standby]: &[Set; 2]) -> StreamsGroupHeartbeatRequest {
+    let list = |(id, partition): &(Arc<str>, i32)| TaskIds {
+        subtopology_id: Arc::clone(id),
+        partitions: vec![*partition],
+    };
+    StreamsGroupHeartbeatRequest {
+        active_tasks: Some(active.iter().map(list).collect()),
+        standby_tasks: Some(standby.iter().map(list).collect()),
+        warmup_tasks: Some(Vec::new()),
+        ..beat(member, epoch)
+    }
+}
+
+pub(super) fn joining(member: &str, process: &str) -> StreamsGroupHeartbeatRequest {
+    StreamsGroupHeartbeatRequest {
+        rebalance_timeout_ms: 15_000,
+        topology: Some(word_count()),
+        process_id: Some(process.into()),
+        ..owning(member, 0, &Default::default())
+    }
+}
+
+/// The active tasks and the standbys of an answer, if it has any to tell.
+pub(super) fn told(answer: &StreamsGroupHeartbeatResponse) -> Option<[Set; 2]> {
+    let set = |lists: &Vec<TaskIds>| {
+        let tasks = lists.iter().map(|it| (&it.subtopology_id, &it.partitions));
+        let tasks = tasks.flat_map(|(id, partitions)| partitions.iter().map(|&it| (Arc::clone(id), it)));
+        tasks.collect()
+    };
+    Some([set(answer.active_tasks.as_ref()?), set(answer.standby_tasks.as_ref()?)])
+}
+
+pub(super) fn statuses(answer: &StreamsGroupHeartbeatResponse) -> Vec<i8> {
+    answer.status.iter().flatten().map(|it| it.status_code).collect()
+}
+
+pub(super) fn describe(shard: &Shard) -> DescribedGroup {
+    shard.describe_streams_group(&GROUP.into())
+}
+
+pub(super) fn post(shard: &mut Shard, token: Token, request: &StreamsGroupHeartbeatRequest, now: Now) {
+    let checked = CheckedStreamsHeartbeat::new(request, CLIENT).unwrap();
+    shard.streams_group_heartbeat(token, &checked, now);
+}
+
+/// Makes the topics that the group asks for; returns their names and partitions.
+pub(super) fn make_missing(shard: &mut Shard, topics: &Topics, now: Now) -> Vec<(String, i32)> {
+    let missing = shard.take_missing_topics(GROUP, now).into_iter();
+    let missing: Vec<_> = missing.map(|it| (it.name.to_string(), it.num_partitions)).collect();
+    for (name, partitions) in &missing {
+        topics.grow(name, *partitions);
+    }
+    missing
+}
+
+/// A shard that assigns at once.
+pub(super) struct Rig {
+    pub(super) harness: Harness,
+    pub(super) topics: Topics,
+    pub(super) config: GroupConfig,
+}
+
+impl Rig {
+    /// With the word count's topics, of two partitions.
+    pub(super) fn ready() -> Self {
+        let rig = Self::with(|_| {});
+        for name in ["lines", "words", "counts"] {
+            rig.topics.grow(name, 2);
+        }
+        rig
+    }
+
+    /// Without topics.
+    pub(super) fn with(change: impl FnOnce(&mut GroupConfig)) -> Self {
+        let mut config = GroupConfig::default();
+        config.streams.assignment_interval.default_ms = 0;
+        config.streams.initial_rebalance_delay_ms = 0;
+        change(&mut config);
+        let mut rig = Self {
+            harness: Harness::new(),
+            topics: Topics::new(),
+            config,
+        };
+        rig.restart();
+        rig
+    }
+
+    pub(super) fn restart(&mut self) {
+        let harness = &mut self.harness;
+        harness.shard = self.topics.shard(&self.config, uuids(), &harness.log);
+        harness.shard.load_finished(harness.now);
+    }
+
+    pub(super) fn set(&self, name: &str, value: &str) {
+        self.topics.configure(ResourceType::Group, GROUP, name, value);
+    }
+
+    pub(super) fn send(&mut self, request: &StreamsGroupHeartbeatRequest) -> StreamsGroupHeartbeatResponse {
+        let token = self.harness.token();
+        post(&mut self.harness.shard, token, request, self.harness.now);
+        self.harness.run();
+        match &self.harness.answers[&token] {
+            Response::StreamsGroupHeartbeat(answer) => answer.clone(),
+            other => panic!("a heartbeat was answered {other:?}"),
+        }
+    }
+
+    /// The member says that it has what this answer has told it.
+    pub(super) fn confirm(&mut self, answer: &StreamsGroupHeartbeatResponse) -> StreamsGroupHeartbeatResponse {
+        self.send(&owning(&answer.member_id, answer.member_epoch, &told(answer).unwrap()))
+    }
+
+    pub(super) fn make_missing(&mut self) -> Vec<(String, i32)> {
+        make_missing(&mut self.harness.shard, &self.topics, self.harness.now)
+    }
+
+    pub(super) fn state(&self) -> String {
+        describe(&self.harness.shard).group_state.to_string()
+    }
+}
