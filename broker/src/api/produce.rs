@@ -8,6 +8,7 @@
 //! request's timeout. A repeat of an idempotent batch is answered as the original, once that is committed.
 
 mod heavy;
+mod refusal;
 mod rows;
 mod transactional;
 
@@ -15,17 +16,15 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::{Append, AppendError, BatchEnd};
+use consensus::{Append, AppendError};
 use kafka_protocol::error::ResponseError;
-use kafka_protocol::messages::produce_response::{
-    BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse,
-};
+use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use kafka_protocol::messages::{ProduceResponse, TopicName};
-use kafka_protocol::protocol::StrBytes;
 use storage::record_batch::{BatchError, BatchHeader, TimestampType, check_front, only_batch};
 use tokio::time::Instant;
 
 pub(super) use heavy::HeavyBatches;
+use refusal::{Refusal, refused, rests_on, tells_log_start};
 use transactional::{Transactional, Verdicts};
 
 use super::located::{self, here};
@@ -523,85 +522,6 @@ impl<R: Into<Refusal>> From<R> for Stop {
     fn from(refusal: R) -> Self {
         Stop::Refused(refusal.into())
     }
-}
-
-/// Why a batch is not in the log.
-struct Refusal {
-    error: ResponseError,
-    message: Option<String>,
-    records: Vec<BatchIndexAndErrorMessage>,
-    /// The limit that it has reached.
-    limit: Option<Limit>,
-    /// The request is at fault, before any log is looked at.
-    of_request: bool,
-    /// It is told once this is committed.
-    rests_on: Option<BatchEnd>,
-}
-
-/// What a refusal waits for.
-fn rests_on(error: &AppendError) -> Option<BatchEnd> {
-    match error {
-        AppendError::Record { rests_on, .. } => *rests_on,
-        AppendError::WrittenEarlier { rests_on } => Some(*rests_on),
-        _ => None,
-    }
-}
-
-impl From<ResponseError> for Refusal {
-    fn from(error: ResponseError) -> Self {
-        Refusal {
-            error,
-            message: None,
-            records: Vec::new(),
-            limit: None,
-            of_request: false,
-            rests_on: None,
-        }
-    }
-}
-
-impl From<BatchError> for Refusal {
-    fn from(error: BatchError) -> Self {
-        let records = error.rejections().iter().map(|rejection| {
-            BatchIndexAndErrorMessage::default()
-                .with_batch_index(rejection.index)
-                .with_batch_index_error_message(Some(StrBytes::from_string(rejection.message.clone())))
-        });
-        Refusal {
-            error: errors::of_batch(&error),
-            message: Some(error.to_string()),
-            records: records.collect(),
-            limit: errors::limit_of_batch(&error),
-            of_request: error.is_of_request(),
-            rests_on: None,
-        }
-    }
-}
-
-/// Whether a refusal says where the log starts: those do in Kafka that it has not expected when it wrote
-/// `ReplicaManager.appendToLocalLog`.
-fn tells_log_start(error: ResponseError) -> bool {
-    !matches!(
-        error,
-        ResponseError::CorruptMessage
-            | ResponseError::UnknownTopicOrPartition
-            | ResponseError::NotLeaderOrFollower
-            | ResponseError::MessageTooLarge
-            | ResponseError::RecordListTooLarge
-            | ResponseError::KafkaStorageError
-            | ResponseError::InvalidTopicException
-            | ResponseError::InvalidRequiredAcks
-    )
-}
-
-fn refused(index: i32, error: ResponseError, message: Option<String>) -> PartitionProduceResponse {
-    PartitionProduceResponse::default()
-        .with_index(index)
-        .with_error_code(error.code())
-        .with_base_offset(-1)
-        .with_log_append_time_ms(-1)
-        .with_log_start_offset(-1)
-        .with_error_message(message.map(StrBytes::from_string))
 }
 
 #[cfg(test)]
