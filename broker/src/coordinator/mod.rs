@@ -184,6 +184,7 @@ impl Coordinators {
             self.shares.each(|coordinator| coordinator.checkpoint(false));
         }
         if is_due(&self.next_snapshot_ms, now_ms, SNAPSHOT_INTERVAL_MS) {
+            self.forget_shares_of_deleted_topics();
             self.take_snapshot();
         }
     }
@@ -219,8 +220,6 @@ impl TopicObserver for Coordinators {
         self.groups.removed(topic);
         self.transactions.removed(topic);
         self.shares.removed(topic);
-        self.shares
-            .each(|coordinator| coordinator.tell(|shard, now| shard.topic_deleted(topic_id, now)));
         if topic != CONSUMER_OFFSETS_TOPIC {
             self.topic_deleted(topic);
             self.groups

@@ -1,10 +1,10 @@
-//! What only the share coordinators need of their shell: their limit.
+//! What only the share coordinators need of their shell: their limit, and the topics that are gone.
 
 use std::sync::atomic::Ordering;
 
 use kafka_protocol::ResponseError;
 
-use super::{Answer, Coordinator};
+use super::{Answer, Coordinator, Coordinators};
 use crate::share::Key;
 use crate::share::state::{Ask, Reply, Shard};
 
@@ -16,8 +16,8 @@ impl Coordinator<Shard> {
     /// much for a write with more spans than its key has.
     pub fn ask_about(&self, key: &Key, ask: Ask) -> Result<Answer<Reply>, ResponseError> {
         let (held, most) = (self.kind.weight.load(Ordering::Relaxed), self.kind.max_weight);
-        let makes_key = matches!(ask, Ask::Initialize { .. });
-        let grows = match &ask {
+        let makes_key = matches!(ask.plain(), Ask::Initialize { .. });
+        let grows = match ask.plain() {
             Ask::Write(write) if held / 2 >= most => Some(write.spans.len()),
             _ => None,
         };
@@ -28,5 +28,15 @@ impl Coordinator<Shard> {
             },
             |shard, token, now| shard.ask(token, key, ask, now),
         )
+    }
+}
+
+impl Coordinators {
+    /// Only of topics whose deletion this node has seen: one that its metadata merely lacks may be newer than that.
+    pub(super) fn forget_shares_of_deleted_topics(&self) {
+        if let Some(node) = self.node.upgrade() {
+            let forget = |shard: &mut Shard, now| shard.forget_topics(|id| node.is_deleted(id), now);
+            self.shares.each(|coordinator| coordinator.tell(forget));
+        }
     }
 }

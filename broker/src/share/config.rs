@@ -59,6 +59,11 @@ impl Default for Rules {
 }
 
 impl Rules {
+    /// After so many deliveries a record may be what ends its consumers.
+    pub fn suspect_from(&self) -> i16 {
+        ((self.delivery_limit + 1) / 2).max(2)
+    }
+
     /// These, with what a group has set. That was checked when it was set.
     #[must_use]
     pub fn with(&self, overrides: &Overrides) -> Self {

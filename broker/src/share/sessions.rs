@@ -32,6 +32,8 @@ pub struct Sessions<C> {
     max_sessions: usize,
     /// How many more partitions they may have.
     places_left: usize,
+    /// And how many one may have: half of all.
+    most_places: usize,
 }
 
 #[derive(Debug)]
@@ -49,6 +51,7 @@ impl<C> Sessions<C> {
             all: BTreeMap::new(),
             max_sessions,
             places_left: max_places,
+            most_places: max_places.div_ceil(2),
         }
     }
 
@@ -101,7 +104,8 @@ impl<C> Sessions<C> {
         let room = self.places_left + session.places.len();
         added.for_each(|place| _ = session.places.entry(place).or_insert(true));
         forgotten.iter().for_each(|place| _ = session.places.remove(place));
-        let Some(left) = room.checked_sub(session.places.len()) else {
+        let count = session.places.len();
+        let Some(left) = room.checked_sub(count).filter(|_| count <= self.most_places) else {
             self.all.remove(member);
             self.places_left = room;
             return Err(ResponseError::ShareSessionLimitReached);
@@ -113,6 +117,11 @@ impl<C> Sessions<C> {
         let by = turn as usize % places.len().max(1);
         places.rotate_left(by);
         Ok(places)
+    }
+
+    /// Whether a partition has yet to be fetched from, without an error, in the member's session.
+    pub fn is_due(&self, member: &Member, place: Place) -> bool {
+        self.all.get(member).and_then(|session| session.places.get(&place)) == Some(&true)
     }
 
     /// Whether an answer names a partition that has no records: one that is new in the session, has failed, or had the last time.

@@ -110,7 +110,7 @@ fn read_verdicts(
             .ok_or(DecodeError::TooManyFields { limit: MAX_FIELDS })?;
         if first > last || first < std::mem::replace(&mut previous, last) || last == i64::MAX {
             problem = Some("Batches of acknowledgements have to be in the order of their offsets.");
-        } else if count == 0 || (count > 1 && last - first != count as i64 - 1) {
+        } else if count == 0 || (count > 1 && last.checked_sub(first) != Some(count as i64 - 1)) {
             problem = Some("A batch of acknowledgements has one type, or one for each offset.");
         }
         for place in 0..count as i64 {

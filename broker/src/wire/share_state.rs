@@ -4,7 +4,10 @@
 //! request:  group · topics, each: id · partitions, each: index i32 · what is asked
 //! response: topics, each: id · partitions, each: index i32 · error i16 · message · what is told
 //! ```
+//!
+//! A request with the tagged field 10000, which is Weir's own, asks [strictly](Ask::Strict).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
@@ -21,6 +24,7 @@ use crate::share::{Key, Refused};
 
 /// From this version on a write and a summary have the count of settled records (KIP-1226).
 const COUNT_FROM: i16 = 1;
+const STRICT: u32 = 10_000;
 
 /// Something for each partition of some topics.
 pub type ByTopic<T> = Vec<(Uuid, Vec<(i32, T)>)>;
@@ -35,6 +39,7 @@ pub fn api_of(ask: &Ask) -> (ApiKey, i16) {
         Ask::Write(_) => (ApiKey::WriteShareGroupState, COUNT_FROM),
         Ask::Delete => (ApiKey::DeleteShareGroupState, 0),
         Ask::Summary => (ApiKey::ReadShareGroupStateSummary, COUNT_FROM),
+        Ask::Strict(ask) => api_of(ask),
     }
 }
 
@@ -44,7 +49,7 @@ pub fn decode_request(api: ApiKey, version: i16, body: &Bytes) -> Result<(Arc<st
     let mut body = body.clone();
     let mut reader = Reader::new(&mut body, true);
     let group = reader.string()?.as_str().into();
-    let topics = read_by_topic(&mut reader, |reader| {
+    let mut topics = read_by_topic(&mut reader, |reader| {
         Ok(match api {
             ApiKey::InitializeShareGroupState => Ask::Initialize {
                 state_epoch: reader.i32()?,
@@ -62,6 +67,11 @@ pub fn decode_request(api: ApiKey, version: i16, body: &Bytes) -> Result<(Arc<st
             _ => reader.i32().map(|_| Ask::Summary)?,
         })
     })?;
+    if reader.unsigned_varint()? > 0 && reader.unsigned_varint()? == STRICT {
+        for (_, ask) in topics.iter_mut().flat_map(|(_, partitions)| partitions) {
+            *ask = Ask::Strict(Box::new(std::mem::replace(ask, Ask::Summary)));
+        }
+    }
     Ok((group, topics))
 }
 
@@ -69,7 +79,7 @@ pub fn decode_request(api: ApiKey, version: i16, body: &Bytes) -> Result<(Arc<st
 pub fn encode_request(frame: &mut BytesMut, key: &Key, ask: &Ask) {
     let mut out = Writer::new(std::mem::take(frame), true);
     out.string(&key.group);
-    let topics = vec![(key.topic_id, vec![(key.partition, ask)])];
+    let topics = vec![(key.topic_id, vec![(key.partition, ask.plain())])];
     put_by_topic(&mut out, &topics, |out, ask| match ask {
         Ask::Initialize {
             state_epoch,
@@ -85,7 +95,10 @@ pub fn encode_request(frame: &mut BytesMut, key: &Key, ask: &Ask) {
         }
         Ask::Delete => {}
         Ask::Summary => out.i32(UNSET),
+        Ask::Strict(_) => unreachable!("nothing is asked strictly twice"),
     });
+    let tag = matches!(ask, Ask::Strict(_)).then_some((STRICT.cast_signed(), Bytes::new()));
+    out.tagged_fields(&BTreeMap::from_iter(tag));
     *frame = out.bytes;
 }
 
@@ -109,6 +122,7 @@ pub fn encode_response(api: ApiKey, version: i16, topics: &ByTopic<Told>) -> Byt
             _ => {}
         }
     });
+    out.no_tagged_fields();
     out.bytes.freeze()
 }
 
@@ -166,7 +180,6 @@ fn put_by_topic<T>(out: &mut Writer, topics: &ByTopic<T>, put: impl Fn(&mut Writ
         }
         out.no_tagged_fields();
     }
-    out.no_tagged_fields();
 }
 
 fn read_summary(reader: &mut Reader<'_>, version: i16) -> Result<Stored, DecodeError> {
@@ -195,4 +208,29 @@ fn read_spans(reader: &mut Reader<'_>) -> Result<Vec<Span>, DecodeError> {
             deliveries: reader.i16()?,
         })
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_one_broker_asks_the_other_reads() {
+        let key = Key::parse("workers:AAAAAAAAAAAAAAAAAAAABw:3").unwrap();
+        let all = [
+            Ask::Read { leader_epoch: 4 },
+            Ask::Write(Stored::initialized(2, 9)),
+            Ask::Delete,
+            Ask::Summary,
+        ];
+        for ask in all
+            .into_iter()
+            .flat_map(|ask| [ask.clone(), Ask::Strict(Box::new(ask))])
+        {
+            let ((api, version), mut frame) = (api_of(&ask), BytesMut::new());
+            encode_request(&mut frame, &key, &ask);
+            let expected = (key.group.clone(), vec![(key.topic_id, vec![(3, ask)])]);
+            assert_eq!(decode_request(api, version, &frame.freeze()), Ok(expected));
+        }
+    }
 }

@@ -80,7 +80,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     Outcome::later(async move {
         exchange.await_saves(saves).await;
         if body.limits.max_records > 0 && body.limits.max_bytes > 0 {
-            let fetch = exchange.prepare(&places, body.limits, body.epoch == OPEN);
+            let fetch = exchange.prepare(&places, body.limits);
             let fetched: Vec<Place> = fetch
                 .queues
                 .iter()
@@ -158,8 +158,11 @@ fn enter(
             true => sessions.update(&member, body.places.iter().map(|(place, _)| *place), forgotten),
             false => Ok(Vec::new()),
         }
-    })?;
-    Ok((member, places))
+    });
+    if places == Err(ResponseError::ShareSessionLimitReached) {
+        queues::release(context, &member);
+    }
+    Ok((member, places?))
 }
 
 fn refuse(header: &RequestHeader, refused: Refused) -> Outcome {
@@ -201,6 +204,12 @@ impl Exchange {
                 continue;
             }
             let taken = verdicts.and_then(|verdicts| {
+                if self.answers.contains_key(&place) {
+                    return Err(Refused::new(
+                        ResponseError::InvalidRequest,
+                        "A request acknowledges in a partition once.",
+                    ));
+                }
                 let served = queues::find(&self.context, &self.key(place))?;
                 if verdicts.is_empty() {
                     return Ok(());
@@ -235,9 +244,10 @@ impl Exchange {
     }
 
     /// The fetch from those partitions that are led here; the others have their answers.
-    fn prepare(&mut self, places: &[Place], limits: Limits, is_new_member: bool) -> Fetch {
+    fn prepare(&mut self, places: &[Place], limits: Limits) -> Fetch {
         let mut found = Vec::with_capacity(places.len());
         for &place in places {
+            let is_new_member = queues::with_sessions(&self.context, |sessions| sessions.is_due(&self.member, place));
             match queues::find_or_begin(&self.context, &self.key(place), is_new_member) {
                 Ok(served) => found.push(served),
                 Err(error) => self.answers.entry(place).or_default().not_fetched = Some(error.into()),

@@ -79,11 +79,11 @@ pub(super) fn ask(context: &Context, key: &Key, ask: Ask) -> impl Future<Output 
             .and_then(|topic| topic.partition(key.partition))
             .is_some();
         let is_stored = coordinator.read(|shard| shard.get(key).is_some())?;
-        let needs_partition = match ask {
-            Ask::Initialize { .. } | Ask::Summary => true,
+        let needs_partition = match ask.plain() {
             Ask::Read { .. } | Ask::Write(_) => is_stored,
             // What a deleted topic has left behind can go.
             Ask::Delete => !is_stored,
+            _ => true,
         };
         if needs_partition && !exists {
             return Err(ResponseError::UnknownTopicOrPartition);

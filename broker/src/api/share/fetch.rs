@@ -132,6 +132,10 @@ impl Fetch {
             let Some(wanted) = wanted.filter(|_| room.bytes > 0) else {
                 break;
             };
+            let has_others = room.wish.max_records < self.wish.max_records;
+            if has_others && served.look(|queue| queue.is_next_suspect(rules))? == Some(true) {
+                break;
+            }
             let (from, log_start) = (wanted.start, partition.start_offset());
             if from < log_start {
                 served.change(|queue| queue.pass_over(from..log_start))?;
@@ -152,6 +156,9 @@ impl Fetch {
             let slices = found.slices(&acquired);
             room.wish.max_records -= acquired.iter().map(|it| it.offsets.end - it.offsets.start).sum::<i64>();
             room.bytes = room.bytes.saturating_sub(slices.iter().map(|slice| slice.len).sum());
+            if acquired.iter().any(|it| it.deliveries > rules.suspect_from()) {
+                room.wish.max_records = 0;
+            }
             let records = slices.into_iter().map(|slice| Part::File {
                 file: slice.file,
                 position: slice.position,

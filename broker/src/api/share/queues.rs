@@ -15,8 +15,8 @@ use crate::api::epochs::is_beginning;
 use crate::api::located::here;
 use crate::config::BrokerConfig;
 use crate::connection::ConnectionInfo;
-use crate::share::Key;
 use crate::share::sessions::{Member, Sessions};
+use crate::share::{Key, Queue};
 use node::{Partition, TopicKey};
 
 /// So often it is looked at which locks, connections and leads are over.
@@ -67,7 +67,8 @@ pub(super) fn find(context: &Context, key: &Key) -> Result<Option<Arc<Served>>, 
     Ok(served.filter(|served| served.lasts()))
 }
 
-/// The same; one is begun where there is none. With `is_new_member` an idle one is loaded anew: the group's offsets may have been reset.
+/// The same; one is begun where there is none. The group's offsets may have been reset before a new member came: for that one
+/// an idle queue is loaded anew, and any other finds it out by a save.
 pub(super) fn find_or_begin(
     context: &Arc<Context>,
     key: &Key,
@@ -77,6 +78,9 @@ pub(super) fn find_or_begin(
     let mut inner = context.queues.0.lock();
     let is_good = |served: &&Arc<Served>| served.lasts() && !(is_new_member && served.close_if_idle());
     if let Some(served) = inner.served.get(key).filter(is_good) {
+        if is_new_member {
+            _ = served.change(Queue::touch);
+        }
         return Ok(served.clone());
     }
     let served = Served::new(context, key.clone(), partition, epoch);

@@ -196,11 +196,11 @@ impl Served {
             // It fails only when the queue is over, which the next round sees.
             match result {
                 Ok(_) => _ = self.change(|queue| queue.saved(version)),
-                Err(refused) if states::passes(&refused) => {
+                Err(refused) if is_final(refused.error) => self.close(for_consumer(refused)),
+                Err(_) => {
                     _ = self.change(Queue::not_saved);
                     tokio::time::sleep(LONGEST_PAUSE).await;
                 }
-                Err(refused) => self.close(for_consumer(refused)),
             }
         }
     }
@@ -226,6 +226,15 @@ impl Inner {
     fn wake(&mut self) {
         self.waiting.drain(..).for_each(|waiter| waiter.notify_one());
     }
+}
+
+/// Whether a write was refused because the state is not this queue's any more.
+fn is_final(error: ResponseError) -> bool {
+    use ResponseError::{FencedLeaderEpoch, FencedStateEpoch, InvalidRequest, UnknownTopicOrPartition};
+    matches!(
+        error,
+        FencedLeaderEpoch | FencedStateEpoch | InvalidRequest | UnknownTopicOrPartition
+    )
 }
 
 /// A coordinator's last word as one of the errors that consumers expect of a partition.

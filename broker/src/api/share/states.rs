@@ -112,7 +112,7 @@ async fn insist(context: &Arc<Context>, key: &Key, question: Ask) -> Told {
 /// Asks once.
 pub(super) async fn ask(context: &Arc<Context>, key: &Key, ask: Ask) -> Told {
     let unavailable = || Refused::from(ResponseError::CoordinatorNotAvailable);
-    let name = key.to_string();
+    let (name, ask) = (key.to_string(), Ask::Strict(Box::new(ask)));
     if context.coordinators.shares.partition_of(&name).is_none() {
         // That makes the topic.
         let find = FindCoordinatorRequest::default()

@@ -216,6 +216,19 @@ async fn a_leader_that_missed_a_reset_is_fenced_and_begins_anew() {
 }
 
 #[tokio::test]
+async fn a_new_member_finds_a_reset_while_an_old_session_lingers() {
+    let scene = Scene::new(1, 0).await;
+    let mut old = consumer("old");
+    assert_eq!(scene.take(&mut old, 9).await, [(0, 1)]);
+    assert_eq!(scene.say(&mut old, &[ACCEPT]).await, 0);
+    states::delete(&scene.node.context, &scene.key).await.unwrap();
+    states::initialize(&scene.node.context, &scene.key, 1, 0).await.unwrap();
+    let mut new = consumer("new");
+    scene.ask(&mut new, &[], 0, 0).await;
+    assert_eq!(scene.take(&mut new, 9).await, [(0, 1)]);
+}
+
+#[tokio::test]
 async fn dead_letters_wait_for_their_topic_and_say_where_from_and_why() {
     let scene = Scene::new(3, 0).await;
     let name = "errors.deadletterqueue.topic.name";

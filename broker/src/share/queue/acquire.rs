@@ -61,6 +61,12 @@ impl Queue {
         wanted
     }
 
+    /// Whether the next records have failed often: then they are to be all that their answer has, of any partition.
+    pub fn is_next_suspect(&self, rules: &Rules) -> bool {
+        let next = self.runs.iter().find(|run| run.state == State::Available);
+        next.is_some_and(|run| run.deliveries >= rules.suspect_from())
+    }
+
     /// Locks records for a consumer. `batches` are all that the log has from the offset `from` to the last of them, in order.
     pub fn acquire(&mut self, wish: &Wish, from: i64, batches: &[Batch], rules: &Rules, now_ms: u64) -> Vec<Acquired> {
         let (Some(first), Some(last)) = (batches.first(), batches.last()) else {
@@ -129,7 +135,7 @@ impl Queue {
 
     /// The lots that are delivered, of the offsets that were `seen` in the log. What was never delivered begins below `room`.
     fn choose(&self, wish: &Wish, seen: Range<i64>, room: i64, batches: &[Batch], rules: &Rules) -> Vec<Range<i64>> {
-        let suspect_from = ((rules.delivery_limit + 1) / 2).max(2);
+        let suspect_from = rules.suspect_from();
         let (mut lots, mut left) = (Vec::new(), wish.max_records);
         for run in self
             .runs

@@ -210,6 +210,11 @@ impl Queue {
         Some((self.version, Stored { summary, spans }))
     }
 
+    /// Has it saved though nothing has changed, to learn whether its state is still the coordinator's.
+    pub fn touch(&mut self) {
+        self.version.0 += 1;
+    }
+
     /// The coordinator has committed this version.
     pub fn saved(&mut self, version: Version) {
         assert!(version <= self.version, "only what has happened is saved");

@@ -40,6 +40,19 @@ pub enum Ask {
     Delete,
     /// Somebody looks.
     Summary,
+    /// One of those from a broker of Weir, which is held to more than Kafka asks: a write counts only in the very epochs that were
+    /// read last, and an initialization that comes twice does not wipe out what was delivered in between.
+    Strict(Box<Ask>),
+}
+
+impl Ask {
+    /// What is asked, strictly or not.
+    pub fn plain(&self) -> &Ask {
+        match self {
+            Ask::Strict(ask) => ask,
+            ask => ask,
+        }
+    }
 }
 
 /// The answer to an [`Ask`].
@@ -86,10 +99,10 @@ impl Shard {
         }
     }
 
-    /// Forgets what all groups have of a topic.
-    pub fn topic_deleted(&mut self, topic_id: Uuid, now: Now) {
-        let keys = self.states.keys().chain(self.busy.keys());
-        for key in keys.filter(|key| key.topic_id == topic_id).cloned().collect::<Vec<_>>() {
+    /// Forgets what all groups have of topics that were deleted.
+    pub fn forget_topics(&mut self, is_deleted: impl Fn(Uuid) -> bool, now: Now) {
+        let gone = |key: &&Key| is_deleted(key.topic_id) && !self.busy.contains_key(key);
+        for key in self.states.keys().filter(gone).cloned().collect::<Vec<_>>() {
             self.take(None, &key, Ask::Delete, now);
         }
     }
@@ -175,6 +188,21 @@ fn decide(stored: Option<&Stored>, ask: &Ask) -> Result<Step, Refused> {
         false => Ok(()),
     };
     match (ask, stored) {
+        (Ask::Strict(ask), stored) => match (&**ask, stored.map(|stored| stored.summary)) {
+            // The epochs of a group that was deleted begin anew.
+            (Ask::Write(Stored { summary, .. }), Some(known))
+                if (summary.state_epoch, summary.leader_epoch) != (known.state_epoch, known.leader_epoch) =>
+            {
+                let why = "The partition has another leader, or the group has begun anew in it.";
+                Err(Refused::new(ResponseError::FencedStateEpoch, why))
+            }
+            (Ask::Initialize { state_epoch, .. }, Some(known))
+                if *state_epoch == known.state_epoch && known.leader_epoch != UNSET =>
+            {
+                Ok(Step::Answer)
+            }
+            _ => decide(stored, ask),
+        },
         (Ask::Summary, _) | (Ask::Delete, None) => Ok(Step::Answer),
         (Ask::Delete, Some(_)) => Ok(Step::Delete),
         (

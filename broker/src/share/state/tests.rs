@@ -109,6 +109,24 @@ fn a_later_leader_and_a_later_initialization_fence() {
 }
 
 #[test]
+fn what_is_left_of_a_deleted_group_does_not_touch_its_successor() {
+    let strict = |ask| Ask::Strict(Box::new(ask));
+    let fenced = Err(ResponseError::FencedStateEpoch);
+    let (asked, expected): (Vec<_>, Vec<_>) = [
+        (initialize(2), Ok(0)),
+        (write(2, 1, 500, vec![]), fenced),
+        (Ask::Read { leader_epoch: 1 }, Ok(0)),
+        (write(7, 1, 500, vec![]), fenced),
+        (write(2, 1, 5, vec![]), Ok(5)),
+        (initialize(2), Ok(5)),
+        (initialize(3), Ok(0)),
+    ]
+    .into_iter()
+    .unzip();
+    assert_eq!(Rig::default().ask(asked.into_iter().map(strict)), expected);
+}
+
+#[test]
 fn an_update_of_kafka_is_laid_over_its_snapshot() {
     let mut rig = Rig::default();
     rig.ask([initialize(4), write(4, -1, 0, vec![span(0, 9, Span::AVAILABLE, 1)])]);
@@ -133,7 +151,7 @@ fn an_update_of_kafka_is_laid_over_its_snapshot() {
 fn a_deleted_topic_is_forgotten() {
     let mut rig = Rig::default();
     rig.ask([initialize(1)]);
-    rig.shard.topic_deleted(key().topic_id, Now::default());
+    rig.shard.forget_topics(|id| id == key().topic_id, Now::default());
     rig.ask([]);
     assert_eq!((rig.shard.get(&key()), rig.replayed().get(&key())), (None, None));
 }
