@@ -73,10 +73,13 @@ def commit(who: str, consumer: Consumer, ends: dict[str, int]) -> None:
     ends.clear()
 
 
-def poll(who: str, consumer: Consumer, ends: dict[str, int]) -> None:
+def poll(who: str, consumer: Consumer, ends: dict[str, int], on_moved: Callable[[], None] | None = None) -> None:
+    """`on_moved`: the committed offsets were asked of a coordinator that had just moved. The library does not ask again."""
     while (message := consumer.poll(0)) is not None:
         partition, offset = f"{message.topic()}-{message.partition()}", message.offset()
-        if message.error() or offset is None:
+        if on_moved and (error := message.error()) and error.code() == KafkaError.NOT_COORDINATOR:
+            on_moved()
+        elif message.error() or offset is None:
             say(who, "error", text=message.error())
         else:
             say(who, "poll", partition, offset, (message.value() or b"").decode(errors="replace"))
@@ -106,7 +109,7 @@ class Worker:
         self._who, self._id = f"{NAME}.{member}", f"{GROUP}.{member}"
         self._rate = int(RATE) // int(CONSUMERS)
         self._values = self._transactions = 0
-        # Whether partitions came or went since the transaction began.
+        # Whether partitions came or went, or did not learn their offsets, since the transaction began.
         self._is_moved = False
         # As of the last assignment. Of a member that was thrown out the library would name no generation, which is not fenced.
         self._membership: object = None
@@ -137,12 +140,12 @@ class Worker:
         self._is_moved = False
         say(self._who, "begin")
         producer.begin_transaction()
-        poll(self._who, consumer, ends)
+        poll(self._who, consumer, ends, self._moved)
         for _ in range(sends):
             self._send(producer)
         producer.flush()
         time.sleep(sends / self._rate if sends else 0.2)
-        poll(self._who, consumer, ends)
+        poll(self._who, consumer, ends, self._moved)
         if self._is_moved or (sends and self._transactions % ABORT_EVERY == 0):
             repeated(producer.abort_transaction)
             say(self._who, "aborted")
@@ -174,6 +177,9 @@ class Worker:
             say(self._who, "assigned", f"{it.topic}-{it.partition}")
 
     def _revoked(self, _consumer: Consumer, _partitions: list[TopicPartition]) -> None:
+        self._moved()
+
+    def _moved(self) -> None:
         self._is_moved = True
 
 
