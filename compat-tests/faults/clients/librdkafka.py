@@ -74,7 +74,7 @@ def commit(who: str, consumer: Consumer, ends: dict[str, int]) -> None:
 
 
 def poll(who: str, consumer: Consumer, ends: dict[str, int], on_moved: Callable[[], None] | None = None) -> None:
-    """`on_moved`: the committed offsets were asked of a coordinator that had just moved. The library does not ask again."""
+    """`on_moved`: the committed offsets were asked of a coordinator that had just moved. The library does not ask again (its issue 5586)."""
     while (message := consumer.poll(0)) is not None:
         partition, offset = f"{message.topic()}-{message.partition()}", message.offset()
         if on_moved and (error := message.error()) and error.code() == KafkaError.NOT_COORDINATOR:

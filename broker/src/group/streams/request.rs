@@ -120,6 +120,10 @@ fn fault(request: &StreamsGroupHeartbeatRequest, client: Client<'_>) -> Option<&
         _ if !are_storable([&*request.group_id, &*request.member_id, client.id, client.host]) => {
             "A name is longer than 32767 bytes."
         }
+        // Each member is told the hosts of all.
+        _ if request.user_endpoint.as_ref().is_some_and(|it| it.host.len() > 255) => {
+            "The host in application.server is longer than 255 bytes."
+        }
         JOINING_EPOCH if request.rebalance_timeout_ms == NO_TIMEOUT => {
             "A member that joins has to say its rebalance timeout."
         }

@@ -123,6 +123,9 @@ pub(super) fn fault_of_names(said: &wire::Topology) -> Option<String> {
     })
 }
 
+/// The longest id of a subtopology: each member's records repeat it. Kafka Streams numbers them.
+const MAX_ID_BYTES: usize = 64;
+
 /// Why a topology is none, whichever topics there are.
 pub(super) fn fault(said: &wire::Topology) -> Option<String> {
     if said.epoch < 0 {
@@ -139,7 +142,9 @@ pub(super) fn fault(said: &wire::Topology) -> Option<String> {
             is_beyond(&group.source_topics, it.source_topics.len())
                 || is_beyond(&group.repartition_source_topics, it.repartition_source_topics.len())
         });
-        if !ids.insert(id) {
+        if id.len() > MAX_ID_BYTES {
+            Some(format!("A subtopology's id has more than {MAX_ID_BYTES} bytes."))
+        } else if !ids.insert(id) {
             Some(format!("Two subtopologies have the id {id}."))
         } else if let Some(topic) = it.state_changelog_topics.iter().find(|topic| topic.partitions != 0) {
             Some(format!(

@@ -41,7 +41,7 @@ pub enum Ask {
     /// Somebody looks.
     Summary,
     /// One of those from a broker of Weir, which is held to more than Kafka asks: a write counts only in the very epochs that were
-    /// read last, and an initialization that comes twice does not wipe out what was delivered in between.
+    /// read last, and a first initialization that comes twice does not wipe out what was delivered in between.
     Strict(Box<Ask>),
 }
 
@@ -196,11 +196,13 @@ fn decide(stored: Option<&Stored>, ask: &Ask) -> Result<Step, Refused> {
                 let why = "The partition has another leader, or the group has begun anew in it.";
                 Err(Refused::new(ResponseError::FencedStateEpoch, why))
             }
-            (Ask::Initialize { state_epoch, .. }, Some(known))
-                if *state_epoch == known.state_epoch && known.leader_epoch != UNSET =>
-            {
-                Ok(Step::Answer)
-            }
+            (
+                &Ask::Initialize {
+                    state_epoch,
+                    start_offset: ..0,
+                },
+                Some(known),
+            ) if state_epoch == known.state_epoch && known.leader_epoch != UNSET => Ok(Step::Answer),
             _ => decide(stored, ask),
         },
         (Ask::Summary, _) | (Ask::Delete, None) => Ok(Step::Answer),

@@ -118,7 +118,13 @@ fn what_is_left_of_a_deleted_group_does_not_touch_its_successor() {
         (Ask::Read { leader_epoch: 1 }, Ok(0)),
         (write(7, 1, 500, vec![]), fenced),
         (write(2, 1, 5, vec![]), Ok(5)),
-        (initialize(2), Ok(5)),
+        (
+            Ask::Initialize {
+                state_epoch: 2,
+                start_offset: -1,
+            },
+            Ok(5),
+        ),
         (initialize(3), Ok(0)),
     ]
     .into_iter()

@@ -237,3 +237,21 @@ fn a_group_without_members_changes_between_classic_and_streams() {
         code(ResponseError::InvalidRequest)
     );
 }
+
+#[test]
+fn names_that_are_repeated_for_each_member_are_short() {
+    let refusal = |request: &StreamsGroupHeartbeatRequest| {
+        let checked = CheckedStreamsHeartbeat::new(request, crate::group::tests::consumer::rig::CLIENT);
+        checked.err().map(|refusal| refusal.error)
+    };
+    for (more, is_refused) in [(0, false), (1, true)] {
+        let request = with_topology(|parts| parts[0].subtopology_id = "s".repeat(64 + more).into());
+        assert_eq!(
+            refusal(&request),
+            is_refused.then_some(ResponseError::StreamsInvalidTopology)
+        );
+        let (mut request, host) = (joining("a", "one"), "h".repeat(255 + more).into());
+        request.user_endpoint = Some(Endpoint { host, port: 80 });
+        assert_eq!(refusal(&request), is_refused.then_some(ResponseError::InvalidRequest));
+    }
+}
