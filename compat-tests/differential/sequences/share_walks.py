@@ -17,7 +17,7 @@ DELIVERY_LIMIT = 5
 @sequence("share_record.walks")
 def walks(t: Talk) -> None:
     topics = [t.topic(str(seed)) for seed in range(WALKS)]
-    group = shares.group(t)
+    group = shares.group(t, record_lock_duration_ms="60000")
     shares.Member(t, group, "a", compared=False).join(*topics).await_partitions(WALKS)
     for seed, topic in enumerate(topics):
         note(t, "seed", seed)
