@@ -122,7 +122,8 @@ final class WordCountCheck {
         configs.put(StreamsConfig.DEFAULT_VALUE_SERDE_CLASS_CONFIG, Serdes.String().getClass());
         configs.put(StreamsConfig.STATE_DIR_CONFIG, state.toString());
         configs.put(StreamsConfig.COMMIT_INTERVAL_MS_CONFIG, 200);
-        configs.put(StreamsConfig.NUM_STREAM_THREADS_CONFIG, 2);
+        // With the streams protocol on Apache Kafka, an instance hears only of one thread of each other instance.
+        configs.put(StreamsConfig.NUM_STREAM_THREADS_CONFIG, isClassic() ? 2 : 1);
         configs.put("auto.offset.reset", "earliest");
         configs.put(StreamsConfig.GROUP_PROTOCOL_CONFIG, protocol);
         if (isClassic()) {
@@ -137,13 +138,14 @@ final class WordCountCheck {
         return streams;
     }
 
-    /** Each of the four threads has one active task, each store's partition a standby in the other instance, and both know that. */
+    /** Each instance has half of the active tasks, each store's partition a standby in the other instance, and both know that. */
     private void expectShared(String application, KafkaStreams... instances) throws Exception {
         cluster.admin.incrementalAlterConfigs(Map.of(new ConfigResource(ConfigResource.Type.GROUP, application), List.of(
                 new AlterConfigOp(new ConfigEntry("streams.num.standby.replicas", "1"), AlterConfigOp.OpType.SET)))).all().get();
         Expect.awaited("the tasks are shared", () -> cluster.admin.describeStreamsGroups(List.of(application)).all().get().get(application),
-                group -> group.groupState() == GroupState.STABLE && group.members().size() == 2 * PARTITIONS
-                        && group.members().stream().allMatch(member -> member.assignment().activeTasks().size() == 1));
+                group -> group.groupState() == GroupState.STABLE && group.members().size() == instances.length
+                        && group.members().stream().allMatch(member -> member.assignment().activeTasks().stream()
+                                .mapToInt(tasks -> tasks.partitions().size()).sum() == PARTITIONS));
         for (KafkaStreams instance : instances) {
             Expect.awaited("an instance knows where the state is", () -> whereIsTheState(instance),
                     where -> where != null && where.standbyHosts().size() == 1 && where.activeHost().port() > 0
