@@ -96,6 +96,20 @@ pub enum Bug {
     OldEpochCommitsAnyTask,
     /// A member whose answer was lost is not told its tasks again.
     TasksToldOnce,
+    /// A share consumer's verdict counts for a record that another holds.
+    VerdictOfOtherCounts,
+    /// A lock that is renewed ends when it would have.
+    RenewalInVain,
+    /// A queue takes what has changed while it was saved for saved, too.
+    SaveCoversLaterChanges,
+    /// Records that are held are saved as if they were settled.
+    HeldSavedAsSettled,
+    /// A new leader delivers again what is accepted behind the start.
+    AcceptedLoadedAsAvailable,
+    /// A share group that reads what is committed gets aborted records.
+    AbortedRecordShared,
+    /// It gets those of open transactions.
+    OpenRecordShared,
     /// A partition that the disk refuses to open counts as damaged.
     RefusalTakenForDamage,
     /// Who waits for a batch is told once the watermark has passed its offset, whoever's batch stands there.

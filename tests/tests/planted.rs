@@ -126,11 +126,21 @@ caught! {
 caught! {
     with_groups:
     group_gives_held_partition: HeldPartitionGiven in 0,
-    group_takes_revocation_for_done: RevocationTakenForDone in 1,
-    group_tells_member_early: MemberToldEarly in 17,
+    group_takes_revocation_for_done: RevocationTakenForDone in 3,
+    group_tells_member_early: MemberToldEarly in 0,
     group_takes_stale_commit: StaleEpochCommits in 1,
     group_keeps_loaded_member: LoadedMemberNeverExpires in 0,
-    group_not_in_checkpoint: MembersNotInCheckpoint in 16,
+    group_not_in_checkpoint: MembersNotInCheckpoint in 3,
+    share_verdict_of_other_counts: VerdictOfOtherCounts in 17,
+    share_renewal_in_vain: RenewalInVain in 0,
+    share_save_covers_later_changes: SaveCoversLaterChanges in 0,
+    share_held_saved_as_settled: HeldSavedAsSettled in 0,
+    share_accepted_loaded_as_available: AcceptedLoadedAsAvailable in 0,
+    share_aborted_record: AbortedRecordShared in 0,
+    share_open_record: OpenRecordShared in 0,
+    streams_held_task_given: HeldTaskGiven in 1,
+    streams_silence_taken_for_revocation: SilenceTakenForRevocation in 5,
+    streams_old_epoch_commits_any_task: OldEpochCommitsAnyTask in 5,
 }
 
 caught! {

@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use storage::disk::read_exact_at;
 use storage::log::{Fetched, LogError, Slice};
+use storage::planted::{Bug, is_planted};
 use storage::record_batch::{BatchHeader, HEADER_LEN};
 
 use super::queue::{Acquired, Batch};
@@ -89,7 +90,12 @@ pub fn find(
     isolation: Isolation,
     max_bytes: u64,
 ) -> Result<Found, ReadError> {
-    let limit = Visible::of(partition.reader()).end(isolation);
+    let visible = Visible::of(partition.reader());
+    let limit = if is_planted(Bug::OpenRecordShared) {
+        visible.committed
+    } else {
+        visible.end(isolation)
+    };
     let mut search = Search {
         found: Found::default(),
         wanted: wanted.start..wanted.end.min(limit.offset),
@@ -155,7 +161,9 @@ impl Search {
             let is_data = header.attributes.is_transactional() && !header.attributes.is_control();
             self.found.batches.push(Batch {
                 offsets: base..header.next_offset(),
-                is_aborted: is_data && next_abort.is_some_and(|(_, first)| *first <= header.last_offset()),
+                is_aborted: is_data
+                    && !is_planted(Bug::AbortedRecordShared)
+                    && next_abort.is_some_and(|(_, first)| *first <= header.last_offset()),
             });
             let file = file.clone();
             self.found.places.push(Slice { file, position, len });

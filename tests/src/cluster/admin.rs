@@ -20,6 +20,8 @@ use crate::simulation::{Broken, Random};
 const CLUSTER: &str = "simulated-cluster";
 /// The topics that stay, and how many partitions each has.
 pub(super) const TOPICS: [(&str, i32); 4] = [("a", 2), ("b", 1), (FRAGILE, 1), (CONSUMER_OFFSETS_TOPIC, 1)];
+/// The id of a run's first topic; the others that stay have the next ones.
+pub(super) const FIRST_TOPIC_ID: u128 = 100;
 /// This one keeps little: who was away for a while lacks files.
 const EXPIRING: &str = "b";
 /// This one is deleted and made anew.
@@ -306,7 +308,7 @@ pub(super) fn partitions_of(image: &Image) -> impl Iterator<Item = (&str, i32, &
 /// What topics are made of.
 impl World {
     fn new_topics(&self) -> Vec<Record> {
-        let topics = self.options.topics().iter().copied().zip(100u128..);
+        let topics = self.options.topics().iter().copied().zip(FIRST_TOPIC_ID..);
         let topics =
             topics.flat_map(|((topic, partitions), id)| self.new_topic(topic, Uuid::from_u128(id), partitions));
         topics.collect()

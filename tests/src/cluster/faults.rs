@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use node::metadata::image::{Image, Partition as Assignment};
-use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
+use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use storage::disk::simulated::Fault;
 
 use super::Clients;
@@ -31,11 +31,8 @@ impl World {
             1 => self.lose_power(id),
             2 => self.stop(id, "stopped in order", |member, _| member.stop()),
             3 => {
-                let until = self.now + self.random.between(50, 4_000);
-                self.say(|| format!("node {id} is paused until {until}"));
-                self.report.fault("paused");
-                self.member_mut(id).paused_until = until;
-                self.at(until, Event::Awake(id));
+                let ms = self.random.between(50, 4_000);
+                self.pause(id, ms);
             }
             4 => {
                 self.say(|| format!("{id} and {other} cannot connect"));
@@ -87,11 +84,20 @@ impl World {
         }
     }
 
+    pub(super) fn pause(&mut self, id: i32, ms: u64) {
+        let until = self.now + ms;
+        self.say(|| format!("node {id} is paused until {until}"));
+        self.report.fault("paused");
+        self.member_mut(id).paused_until = until;
+        self.at(until, Event::Awake(id));
+    }
+
     /// A fault that is aimed at coordinators. They are back soon, with a checkpoint where they were stopped in order.
     pub(super) fn strike_coordinators(&mut self) {
         let topic = match self.random.percent(50) {
             true if self.options.clients == Clients::Transactions => TRANSACTION_STATE_TOPIC,
-            _ => CONSUMER_OFFSETS_TOPIC,
+            true => SHARE_GROUP_STATE_TOPIC,
+            false => CONSUMER_OFFSETS_TOPIC,
         };
         let is_orderly = self.random.percent(50);
         let struck: Vec<i32> = match is_orderly {

@@ -73,7 +73,7 @@ pub const FIRST_WITH_PLOT: u64 = 2_000_000_000;
 /// Those from this one on are runs with the members of groups.
 pub const FIRST_WITH_GROUPS: u64 = 3_000_000_000;
 /// So many of them are run where nobody says how many.
-pub const SEEDS_WITH_GROUPS: u64 = 12;
+pub const SEEDS_WITH_GROUPS: u64 = 10;
 
 impl Options {
     /// What is run of a seed where nobody says: three nodes, four between which replicas move, or five that all have everything.

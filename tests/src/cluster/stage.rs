@@ -10,6 +10,7 @@ use std::task::{Context, Poll, Waker};
 
 use broker::coordinator::Coordinators;
 use node::{Node, Partition};
+use storage::journal::GroupId;
 
 use super::world::{Event, World};
 use crate::simulation::{Broken, Random};
@@ -89,6 +90,8 @@ pub(super) struct Stage<L> {
     outcomes: RefCell<Vec<&'static str>>,
     /// A node that is to be killed, and started again at once.
     pub(super) to_restart: Cell<Option<i32>>,
+    /// A partition's leader that is to be paused until another is elected, and is not to hear of that at once.
+    pub(super) to_depose: Cell<Option<(i32, GroupId)>>,
     /// It is a bad moment for coordinators to fail.
     pub(super) wants_strike: Cell<bool>,
     pub(super) broken: Cell<Option<Broken>>,
@@ -109,6 +112,7 @@ impl<L> Stage<L> {
             lines: RefCell::default(),
             outcomes: RefCell::default(),
             to_restart: Cell::new(None),
+            to_depose: Cell::new(None),
             wants_strike: Cell::new(false),
             broken: Cell::new(None),
             random: RefCell::new(Random::new(seed)),
@@ -228,6 +232,12 @@ impl World {
         if let Some(id) = stage.to_restart.take() {
             self.stop(id, "killed", |member, _| member.kill(false));
             self.at(self.now + 1, Event::Start(id));
+        }
+        if let Some((id, group)) = stage.to_depose.take() {
+            let ms = self.random.between(1_800, 3_000);
+            self.pause(id, ms);
+            self.unheard.insert((id, group));
+            self.at(self.now + ms + 300, Event::Hear(id, group));
         }
         if stage.wants_strike.take() {
             self.strike_coordinators();

@@ -46,6 +46,8 @@ pub(super) enum Event {
     Offsets,
     /// A node goes on after a pause: somebody asks before it has heard of anything.
     Awake(i32),
+    /// A node gets a group's messages again.
+    Hear(i32, GroupId),
     /// The clients of transactions go on, and what brokers do for them.
     Transact,
     /// The same for the members of groups.
@@ -345,6 +347,10 @@ impl World {
                     None => self.random.between(50, 2_000),
                 };
                 self.at(self.now + next, Event::DeleteRecords);
+                Ok(())
+            }
+            Event::Hear(id, group) => {
+                self.unheard.remove(&(id, group));
                 Ok(())
             }
             Event::Transact => self.transact(),

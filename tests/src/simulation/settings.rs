@@ -9,7 +9,7 @@ use kafka_protocol::messages::create_topics_response::CreatableTopicConfigs;
 use node::config::metadata_partition;
 use node::metadata::decide::{ConfigRules, InternalTopicSettings, Refusal, RefusalKind, Settings};
 use node::metadata::image::{Overrides, ResourceType};
-use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
+use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use node::{CatchUpRules, PartitionSettings, TopicSettings};
 use storage::compaction::CompactionConfig;
 use storage::log::LogConfig;
@@ -45,7 +45,7 @@ impl TopicSettings for SimulatedSettings {
                 delete: has("delete") || (!is_internal && !is_compacted(topic)),
                 compact: has("compact")
                     || (policy.is_none() && is_compacted(topic))
-                    || [CONSUMER_OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC].contains(&topic),
+                    || [CONSUMER_OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC].contains(&topic),
                 compaction: CompactionConfig {
                     delete_retention_ms: DELETE_RETENTION_MS,
                     min_lag_ms: number("min.compaction.lag.ms", 0),

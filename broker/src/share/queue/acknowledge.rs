@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use kafka_protocol::ResponseError;
+use storage::planted::{Bug, is_planted};
 
 use super::{Cause, Queue, Run, State};
 use crate::share::{Refused, Rules};
@@ -81,12 +82,13 @@ impl Queue {
         for run in self.part(one.offsets.clone()) {
             let offset = run.offsets.start;
             match (&mut run.state, one.verdict) {
-                (State::Held { member, .. }, _) if &**member != by => {
+                (State::Held { member, .. }, _) if &**member != by && !is_planted(Bug::VerdictOfOtherCounts) => {
                     return not_held(format!("Offset {offset} is locked for another member."));
                 }
                 (State::Held { .. }, Verdict::Renew) if !rules.may_renew => {
                     return not_held("The group renews no locks: share.renew.acknowledge.enable is false.".into());
                 }
+                (State::Held { .. }, Verdict::Renew) if is_planted(Bug::RenewalInVain) => {}
                 (State::Held { until_ms, .. }, Verdict::Renew) => *until_ms = renewed_ms,
                 (State::Held { .. }, Verdict::Accept) => run.state = State::Accepted,
                 (State::Held { .. }, Verdict::Gap) => run.state = State::Archived,

@@ -23,6 +23,8 @@ mod tests;
 use std::ops::Range;
 use std::sync::Arc;
 
+use storage::planted::{Bug, is_planted};
+
 pub use acknowledge::{Acknowledgement, Verdict};
 pub use acquire::{Acquired, Batch, Wish};
 
@@ -132,7 +134,7 @@ impl Queue {
         for span in &stored.spans {
             let offsets = span.first.max(queue.end())..span.last.saturating_add(1);
             let state = match span.state {
-                Span::ACCEPTED => State::Accepted,
+                Span::ACCEPTED if !is_planted(Bug::AcceptedLoadedAsAvailable) => State::Accepted,
                 Span::ARCHIVED => State::Archived,
                 Span::ARCHIVING if span.deliveries < rules.delivery_limit => State::Dying(Cause::Rejected),
                 Span::ARCHIVING => State::Dying(Cause::Exhausted),
@@ -186,6 +188,7 @@ impl Queue {
         let spans = self.runs.iter().filter_map(|run| {
             let (state, deliveries) = match run.state {
                 State::Available => (Span::AVAILABLE, run.deliveries),
+                State::Held { .. } if is_planted(Bug::HeldSavedAsSettled) => (Span::ARCHIVED, run.deliveries),
                 // A delivery counts once it has ended.
                 State::Held { .. } => (Span::AVAILABLE, run.deliveries - 1),
                 State::Dying(_) => (Span::ARCHIVING, run.deliveries),
@@ -218,6 +221,11 @@ impl Queue {
     /// The coordinator has committed this version.
     pub fn saved(&mut self, version: Version) {
         assert!(version <= self.version, "only what has happened is saved");
+        let version = if is_planted(Bug::SaveCoversLaterChanges) {
+            self.version
+        } else {
+            version
+        };
         self.saved = self.saved.max(version);
         self.is_stalled = false;
     }

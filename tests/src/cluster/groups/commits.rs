@@ -118,12 +118,12 @@ impl Broker<'_> {
         let (stage, member, group) = (self.stage, &*commit.member, protocol.group());
         let image = self.host().node.image();
         // The offsets of the topic that comes and goes are removed with it.
-        let is_it = |name: &&str| image.topic(name).is_some_and(|topic| topic.id == unit.0);
+        let is_it = |name: &&str| image.topic(name).is_some_and(|topic| topic.id == unit.topic);
         let topic = READ.into_iter().find(is_it).ok_or(ResponseError::UnknownTopicId)?;
         drop(image);
         let coordinator = self.coordinator(protocol)?;
         let sight = self.look(protocol, &coordinator)?;
-        let (key, offset) = ((group, topic, unit.1), sight.moment.1 as i64);
+        let (key, offset) = ((group, topic, unit.index), sight.moment.1 as i64);
         // An earlier epoch will do for what the member has held ever since (KIP-1251).
         let has_passed_on = stage
             .ledger
@@ -139,8 +139,8 @@ impl Broker<'_> {
             .with_member_id(member.to_owned().into())
             .with_generation_id_or_member_epoch(epoch);
         let named = &mut request.topics[0];
-        (named.name, named.topic_id) = (StrBytes::from_static_str(topic).into(), unit.0);
-        named.partitions[0].partition_index = unit.1;
+        (named.name, named.topic_id) = (StrBytes::from_static_str(topic).into(), unit.topic);
+        named.partitions[0].partition_index = unit.index;
         let answer = coordinator.call_for(group, |shard, token, now| {
             shard.offset_commit(token, VERSION, &request, now)
         });

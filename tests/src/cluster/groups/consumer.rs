@@ -9,7 +9,7 @@ use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::protocol::StrBytes;
 
-use super::protocol::{Beat, CLIENT, Protocol, Told, Wish};
+use super::protocol::{Beat, CLIENT, Protocol, Told, Unit, Wish};
 use super::{READ, REBALANCE_MS, Stage};
 use crate::cluster::admin::PASSING;
 use crate::cluster::serving::result_of;
@@ -66,7 +66,7 @@ impl Protocol for Consumer {
         result_of(response.error_code)?;
         let assigned = response.assignment.map(|assignment| {
             let topics = assignment.topic_partitions.iter();
-            let units = topics.flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index)));
+            let units = topics.flat_map(|topic| Unit::all(topic.topic_id, &topic.partitions, false));
             units.collect()
         });
         Ok(Told {
@@ -85,10 +85,10 @@ impl Protocol for Consumer {
 
 fn request(beat: &Beat) -> ConsumerGroupHeartbeatRequest {
     let owned = beat.owned.as_ref().map(|owned| {
-        let topic = |(id, index): &_| {
+        let topic = |unit: &Unit| {
             TopicPartitions::default()
-                .with_topic_id(*id)
-                .with_partitions(vec![*index])
+                .with_topic_id(unit.topic)
+                .with_partitions(vec![unit.index])
         };
         owned.iter().map(topic).collect()
     });

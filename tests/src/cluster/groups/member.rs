@@ -52,6 +52,7 @@ impl Member {
             owed_nothing_at: 0,
         };
         member.seat(|seat| seat.topics.clone_from(&member.wish.topics));
+        protocol.set_to_work(stage, &member.id);
         stage.spawn(None, member.live(after_ms));
     }
 
@@ -116,6 +117,9 @@ impl Member {
 
     fn obey(&mut self, told: Told, sight: Sight, sent: u64) {
         let (stage, sight) = (self.stage.clone(), Rc::new(sight));
+        if self.epoch == JOINING && stage.mishap(3) {
+            stage.wants_strike.set(true);
+        }
         self.epoch = told.epoch;
         if let Some(assigned) = told.assigned {
             for unit in assigned.difference(&self.owned()) {
@@ -155,7 +159,7 @@ impl Member {
             if is_given_up {
                 self.seat(|seat| seat.holds.remove(&unit));
             }
-            if is_given_up || stage.percent(25) {
+            if !unit.is_shared && (is_given_up || stage.percent(15)) {
                 let commit = Commit {
                     protocol: self.protocol,
                     member: self.id.clone(),

@@ -3,20 +3,27 @@
 //! Coordinators, their records and the cleaner are the broker's own. A [`member`] sends heartbeats over a simulated [`wire`], in the words
 //! of its [`protocol`], and tells its group's [`roll`] what it holds. That, and [`commits`] for offsets, know what cannot be. When the
 //! faults are over everything has to be assigned; when the members are gone their groups have to become empty.
+//!
+//! A run has a [`consumer`] group, a [`streams`] group, and a [`share`] group, whose members also take records and acknowledge them.
 
 mod commits;
 mod consumer;
 mod member;
 mod protocol;
 mod roll;
+mod share;
+mod streams;
 mod wire;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use broker::group::{Bounded, GroupConfig};
-use node::metadata::topic_name::CONSUMER_OFFSETS_TOPIC;
+use broker::coordinator::Orders;
+use broker::group::{Bounded, GroupConfig, Shard};
+use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC};
+use uuid::Uuid;
 
+use super::admin::FIRST_TOPIC_ID;
 use super::stage::{Host, TURN_MS, Tasks};
 use super::world::{Event, World};
 use crate::simulation::Broken;
@@ -28,12 +35,17 @@ use roll::Roll;
 type Stage = super::stage::Stage<Ledger>;
 type Broker<'a> = super::serving::Broker<'a, Ledger>;
 
-/// The topics that members read, beside the one that comes and goes.
-const READ: [&str; 2] = ["a", "queue"];
+/// The topics that members read, beside the one that comes and goes. Only the first has records.
+const READ: [&str; 2] = ["a", "quiet"];
 /// The topics of such a run, and how many partitions each has.
-pub(super) const TOPICS: [(&str, i32); 3] = [(READ[0], 2), (READ[1], 2), (CONSUMER_OFFSETS_TOPIC, 1)];
+pub(super) const TOPICS: [(&str, i32); 4] = [
+    (READ[0], 2),
+    (READ[1], 1),
+    (CONSUMER_OFFSETS_TOPIC, 1),
+    (SHARE_GROUP_STATE_TOPIC, 1),
+];
 /// There is one group of each.
-const PROTOCOLS: [&dyn Protocol; 1] = [&consumer::Consumer];
+const PROTOCOLS: [&dyn Protocol; 3] = [&consumer::Consumer, &share::Share, &streams::Streams];
 /// So many members a group has, beside those that come for a while.
 const MEMBERS: usize = 3;
 const SESSION_MS: u64 = 1_200;
@@ -49,11 +61,39 @@ pub(super) fn config() -> GroupConfig {
         max_ms: ms as i32,
     };
     let mut config = GroupConfig::default();
-    config.consumer.session_timeout = fixed(SESSION_MS);
-    config.consumer.heartbeat_interval = fixed(HEARTBEAT_MS);
-    config.consumer.assignment_interval = fixed(HEARTBEAT_MS);
-    config.consumer.settling_heartbeat_interval_ms = HEARTBEAT_MS as i32 / 2;
+    let GroupConfig {
+        consumer,
+        share,
+        streams,
+        ..
+    } = &mut config;
+    let (session, beat) = (fixed(SESSION_MS), fixed(HEARTBEAT_MS));
+    (
+        consumer.session_timeout,
+        consumer.heartbeat_interval,
+        consumer.assignment_interval,
+    ) = (session, beat, beat);
+    (
+        share.session_timeout,
+        share.heartbeat_interval,
+        share.assignment_interval,
+    ) = (session, beat, beat);
+    (
+        streams.session_timeout,
+        streams.heartbeat_interval,
+        streams.assignment_interval,
+    ) = (session, beat, beat);
+    consumer.settling_heartbeat_interval_ms = beat.default_ms / 2;
+    share.settling_heartbeat_interval_ms = beat.default_ms / 2;
+    share.max_retry_pause_ms = 500;
+    (streams.initial_rebalance_delay_ms, streams.standby_replicas) = (beat.default_ms, 1);
     config
+}
+
+/// The id of a topic that stays.
+fn topic_id(name: &str) -> Uuid {
+    let place = TOPICS.iter().position(|(topic, _)| *topic == name);
+    Uuid::from_u128(FIRST_TOPIC_ID + place.expect("it stays") as u128)
 }
 
 /// What clients have done and been told.
@@ -62,6 +102,7 @@ struct Ledger {
     /// By the names of the groups.
     rolls: BTreeMap<&'static str, Roll>,
     commits: Commits,
+    queues: share::Queues,
     /// The newest epoch in which a node has led the coordinators' partition.
     newest_epoch: i32,
     /// Counts members and requests.
@@ -83,6 +124,8 @@ impl Ledger {
 pub(super) struct Assigned {
     stage: Rc<Stage>,
     tasks: Tasks,
+    /// Of each node, in its present life.
+    orders: BTreeMap<i32, Orders<Shard>>,
 }
 
 impl Assigned {
@@ -95,15 +138,19 @@ impl Assigned {
             stage.spawn(None, member::start_passers_by(stage.clone(), protocol));
         }
         stage.spawn(None, commits::watch(stage.clone()));
-        let tasks = Tasks::default();
-        Assigned { stage, tasks }
+        share::start(&stage);
+        Assigned {
+            stage,
+            tasks: Tasks::default(),
+            orders: BTreeMap::new(),
+        }
     }
 
     /// For who has to find out why something hangs.
     pub(super) fn state(&self) -> String {
         let ledger = self.stage.ledger.borrow();
         let rolls = ledger.rolls.iter().map(|(group, roll)| format!("{group}: {roll}"));
-        rolls.collect::<Vec<_>>().join("\n")
+        rolls.chain([ledger.queues.state()]).collect::<Vec<_>>().join("\n")
     }
 
     fn turn(&mut self, hosts: &[Host]) {
@@ -114,6 +161,16 @@ impl Assigned {
             *newest = epoch.unwrap_or(0).max(*newest);
             if !host.is_paused && stage.now.get().is_multiple_of(5 * TURN_MS) {
                 host.coordinators.tick();
+            }
+            if let Some(orders) = host.coordinators.groups.take_orders() {
+                self.orders.insert(host.id, orders);
+            }
+            let orders = self.orders.get_mut(&host.id).expect("they are taken in each life");
+            while let Ok((orderer, order)) = orders.try_recv() {
+                let (own, id) = (stage.clone(), host.id);
+                stage.spawn(Some((id, host.life)), async move {
+                    Broker { stage: &own, id }.change_states(orderer, order).await;
+                });
             }
         }
         self.tasks.turn(stage, hosts);
@@ -140,13 +197,17 @@ impl World {
         self.wait_until("not all is assigned", |world| {
             let ledger = stage.ledger.borrow();
             let image = world.controller().map(|controller| controller.image());
-            image.is_some_and(|image| ledger.rolls.values().all(|roll| roll.is_all_assigned(&image)))
+            let is_served = |image: &_, it: &dyn Protocol| ledger.rolls[it.group()].is_all_assigned(image, it.shares());
+            image.is_some_and(|image| PROTOCOLS.iter().all(|it| is_served(&image, *it)))
         })?;
         let before = stage.ledger.borrow().last_number;
         self.wait_until("a member's offsets are refused", |_| {
             let ledger = stage.ledger.borrow();
-            PROTOCOLS.iter().all(|it| ledger.commits.has_one_after(*it, before))
+            PROTOCOLS
+                .iter()
+                .all(|it| it.shares() || ledger.commits.has_one_after(*it, before))
         })?;
+        self.drain_queues(&stage)?;
         stage.is_closing.set(true);
         self.wait_until("a member that is gone stays in its group", |world| {
             world.assigned.as_ref().is_some_and(|it| it.tasks.is_empty()) && world.are_groups_empty()

@@ -12,8 +12,24 @@ use uuid::Uuid;
 use super::roll::Sight;
 use super::{Broker, Stage};
 
-/// What is assigned: a partition, by its topic's id.
-pub(super) type Unit = (Uuid, i32);
+/// What is assigned: a partition, or the task that reads it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Unit {
+    pub(super) topic: Uuid,
+    pub(super) index: i32,
+    /// Others may have it, too: it is a share group's, or a standby.
+    pub(super) is_shared: bool,
+}
+
+impl Unit {
+    pub(super) fn all(topic: Uuid, indexes: &[i32], is_shared: bool) -> impl Iterator<Item = Unit> {
+        indexes.iter().map(move |&index| Unit {
+            topic,
+            index,
+            is_shared,
+        })
+    }
+}
 
 /// Who all members say that they are.
 pub(super) const CLIENT: Client<'static> = Client {
@@ -52,7 +68,15 @@ pub(super) struct Told {
 pub(super) trait Protocol {
     /// The name of the one group of this kind.
     fn group(&self) -> &'static str;
-    fn has_static_members(&self) -> bool;
+    fn has_static_members(&self) -> bool {
+        false
+    }
+    /// Whether members share partitions, and commit no offsets.
+    fn shares(&self) -> bool {
+        false
+    }
+    /// Starts what else a member does for as long as it lives.
+    fn set_to_work(&self, _: &Rc<Stage>, _member: &Rc<str>) {}
     fn wish(&self, stage: &Stage) -> Wish;
     /// Does what the API's handler does, up to where that waits.
     fn hand_over(&self, coordinator: &Coordinator, beat: &Beat) -> Result<Answer, ResponseError>;
@@ -67,7 +91,13 @@ impl Broker<'_> {
         let coordinator = self.coordinator(protocol)?;
         let answer = protocol.hand_over(&coordinator, beat)?;
         let sight = self.look(protocol, &coordinator)?;
-        Ok((protocol.read(self.received(answer).await?)?, sight))
+        let told = protocol.read(self.received(answer).await?)?;
+        if sight.is_deposed {
+            self.stage.count("heartbeats that a deposed coordinator answered");
+        } else if told.assigned.is_some() && self.stage.mishap(1) && self.stage.percent(30) {
+            self.stage.to_depose.set(Some((self.id, coordinator.partition().id)));
+        }
+        Ok((told, sight))
     }
 
     pub(super) fn coordinator(&self, protocol: &dyn Protocol) -> Result<Arc<Coordinator>, ResponseError> {

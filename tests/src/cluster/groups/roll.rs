@@ -51,7 +51,7 @@ pub(super) struct Roll {
 impl Roll {
     /// A member begins to use what it was given.
     pub(super) fn take(&mut self, member: &Rc<str>, unit: Unit, sight: &Rc<Sight>) -> Result<(), Broken> {
-        for (other, seat) in &self.seats {
+        for (other, seat) in self.seats.iter().filter(|_| !unit.is_shared) {
             let Some(others) = seat.holds.get(&unit) else { continue };
             // An answer may come after later ones to others.
             let ((first, _), (second, then)) = match others.moment < sight.moment {
@@ -89,18 +89,26 @@ impl Roll {
         given.is_some_and(|(moment, to)| *moment > since && **to != *member)
     }
 
-    /// Whether all are members, and every partition that some want is held by one of these, and nothing else by anybody.
-    pub(super) fn is_all_assigned(&self, image: &Image) -> bool {
-        let wanted_by = |seat: &Seat| -> BTreeSet<Unit> {
-            let topics = seat.topics.iter().filter_map(|name| image.topic(name));
-            let units = topics.flat_map(|topic| (0..topic.partitions.len() as i32).map(|index| (topic.id, index)));
-            units.collect()
-        };
-        let is_content = |seat: &Seat| seat.is_settled && seat.holds.keys().all(|it| wanted_by(seat).contains(it));
-        let wanted: BTreeSet<Unit> = self.seats.values().flat_map(wanted_by).collect();
-        let mut held: Vec<&Unit> = self.seats.values().flat_map(|seat| seat.holds.keys()).collect();
+    /// Whether all are members, and every partition that some want is held by one of these, or by several where they share. Nobody holds
+    /// anything else, but for standbys.
+    pub(super) fn is_all_assigned(&self, image: &Image, is_shared: bool) -> bool {
+        let (mut wanted, mut held) = (BTreeSet::new(), Vec::new());
+        for seat in self.seats.values() {
+            let mut own = BTreeSet::new();
+            for topic in seat.topics.iter().filter_map(|name| image.topic(name)) {
+                let indexes: Vec<i32> = (0..topic.partitions.len() as i32).collect();
+                own.extend(Unit::all(topic.id, &indexes, is_shared));
+            }
+            let holds = || seat.holds.keys().filter(|unit| unit.is_shared == is_shared);
+            if !seat.is_settled || holds().any(|unit| !own.contains(unit)) {
+                return false;
+            }
+            held.extend(holds().copied());
+            wanted.append(&mut own);
+        }
         held.sort_unstable();
-        self.seats.values().all(is_content) && held.into_iter().eq(&wanted)
+        held.dedup_by(|one, other| is_shared && one == other);
+        held.into_iter().eq(wanted)
     }
 }
 

@@ -1,0 +1,226 @@
+//! A share group (KIP-932), and the records that its members take.
+//!
+//! Queues, sessions and both coordinators are the broker's own. What joins them there needs sockets, so [`leader`], [`served`] and
+//! [`states`] do the same here. A [`writer`] fills each partition, a [`worker`] of each member empties them, and [`deliveries`] knows what
+//! cannot be. When the faults are over every record has to be settled.
+
+mod deliveries;
+mod leader;
+mod served;
+mod states;
+mod worker;
+mod writer;
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use broker::coordinator::{Answer, Coordinator};
+use broker::group::{CheckedShareHeartbeat, Response, Shard};
+use broker::share::{Key, OffsetReset, Rules};
+use bytes::Bytes;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::ShareGroupHeartbeatRequest;
+use kafka_protocol::protocol::StrBytes;
+use node::{Isolation, Partition};
+use storage::record_batch::{BatchHeader, Record, Records, verify_crc};
+
+use super::protocol::{Beat, CLIENT, Protocol, Told, Unit, Wish};
+use super::wire::Address;
+use super::{READ, Stage, TOPICS, topic_id};
+use crate::cluster::admin::PASSING;
+use crate::cluster::serving::result_of;
+use crate::cluster::stage::Place;
+use crate::cluster::world::World;
+use crate::simulation::Broken;
+use deliveries::Deliveries;
+use leader::Desk;
+
+const GROUP: &str = "sharers";
+/// The topic that is a queue, and how many partitions it has.
+const QUEUE: (&str, i32) = TOPICS[0];
+const LOCK_MS: u64 = 300;
+const DELIVERY_LIMIT: i16 = 3;
+
+/// All that the tasks of a run have in common.
+#[derive(Default)]
+pub(super) struct Queues {
+    rules: Rules,
+    deliveries: Deliveries,
+    /// What each process has in its memory.
+    desks: BTreeMap<Address, Rc<RefCell<Desk>>>,
+    /// Nothing new is written.
+    is_draining: bool,
+    /// Writers, and their transactions, that have not ended.
+    writing: usize,
+}
+
+impl Queues {
+    /// What the last processes have of their queues.
+    pub(super) fn state(&self) -> String {
+        let desks: BTreeMap<_, _> = self.desks.iter().map(|((id, _), desk)| (id, desk)).collect();
+        format!("{} write to {desks:?}", self.writing)
+    }
+}
+
+/// Chooses the group's rules, and starts the writers.
+pub(super) fn start(stage: &Rc<Stage>) {
+    let rules = Rules {
+        lock_ms: LOCK_MS as i32,
+        delivery_limit: DELIVERY_LIMIT,
+        max_locks: stage.between(8, 60) as i64,
+        isolation: if stage.percent(80) {
+            Isolation::Committed
+        } else {
+            Isolation::Uncommitted
+        },
+        offset_reset: OffsetReset::Earliest,
+        dead_letter_topic: stage.percent(50).then(|| READ[1].to_owned()),
+        ..Rules::default()
+    };
+    let queues = &mut stage.ledger.borrow_mut().queues;
+    (queues.deliveries, queues.rules) = (Deliveries::new(&rules), rules);
+    for index in 0..QUEUE.1 {
+        queues.writing += 1;
+        stage.spawn(None, writer::write(stage.clone(), index));
+    }
+}
+
+/// The words of its members.
+pub(super) struct Share;
+
+impl Protocol for Share {
+    fn group(&self) -> &'static str {
+        GROUP
+    }
+
+    fn shares(&self) -> bool {
+        true
+    }
+
+    fn set_to_work(&self, stage: &Rc<Stage>, member: &Rc<str>) {
+        stage.spawn(None, worker::work(stage.clone(), member.clone()));
+    }
+
+    fn wish(&self, stage: &Stage) -> Wish {
+        let mut topics = vec![QUEUE.0];
+        topics.extend(stage.percent(40).then_some(PASSING));
+        Wish { topics, manner: 0 }
+    }
+
+    fn hand_over(&self, coordinator: &Coordinator, beat: &Beat) -> Result<Answer, ResponseError> {
+        let names = |wish: &Wish| {
+            wish.topics
+                .iter()
+                .map(|it| StrBytes::from_static_str(it).into())
+                .collect()
+        };
+        let request = ShareGroupHeartbeatRequest::default()
+            .with_group_id(StrBytes::from_static_str(GROUP).into())
+            .with_member_id(beat.member.to_string().into())
+            .with_member_epoch(beat.epoch)
+            .with_subscribed_topic_names(beat.wish.as_ref().map(names));
+        let checked = CheckedShareHeartbeat::new(&request, CLIENT).expect("it makes sense");
+        coordinator.call_for(GROUP, |shard, token, now| {
+            shard.share_group_heartbeat(token, &checked, now)
+        })
+    }
+
+    fn read(&self, response: Response) -> Result<Told, ResponseError> {
+        let Response::ShareGroupHeartbeat(response) = response else {
+            unreachable!("a heartbeat is answered as one");
+        };
+        result_of(response.error_code)?;
+        let assigned = response.assignment.map(|assignment| {
+            let topics = assignment.topic_partitions.iter();
+            topics
+                .flat_map(|topic| Unit::all(topic.topic_id, &topic.partitions, true))
+                .collect()
+        });
+        Ok(Told {
+            epoch: response.member_epoch,
+            interval_ms: response.heartbeat_interval_ms,
+            assigned,
+        })
+    }
+
+    fn members(&self, shard: &Shard) -> BTreeMap<String, i32> {
+        let described = shard.describe_share_group(&StrBytes::from_static_str(GROUP).into());
+        let members = described.members.iter();
+        members.map(|it| (it.member_id.to_string(), it.member_epoch)).collect()
+    }
+}
+
+impl World {
+    /// The writers stop, and all that they have written has to be settled for a reason.
+    pub(super) fn drain_queues(&mut self, stage: &Rc<Stage>) -> Result<(), Broken> {
+        stage.ledger.borrow_mut().queues.is_draining = true;
+        self.wait_until("a queue hangs", |world| {
+            stage.ledger.borrow().queues.writing == 0 && (0..QUEUE.1).all(|index| world.is_drained(index))
+        })?;
+        for (_, partition) in self.sound_replicas() {
+            if &*partition.topic == QUEUE.0 {
+                let deliveries = &stage.ledger.borrow().queues.deliveries;
+                deliveries.audit(partition.id.partition, &self.records_of(&partition))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the coordinator has committed that the group is at a partition's end.
+    fn is_drained(&self, index: i32) -> bool {
+        let nodes = self.members.iter().filter_map(|member| member.coordinators.as_ref());
+        let coordinators = nodes.filter_map(|it| it.shares.of_partition(0));
+        let starts =
+            coordinators.filter_map(|it| it.read(|shard| Some(shard.get(&key(index))?.summary.start_offset)).ok());
+        match &self.leaders_of(QUEUE.0, index)[..] {
+            [(_, leader)] => starts.eq([Some(leader.reader().end_offset())]),
+            _ => false,
+        }
+    }
+
+    /// All that a replica has of the records that the leader has not deleted.
+    fn records_of(&self, replica: &Partition) -> Vec<Record> {
+        let leaders = self.leaders_of(QUEUE.0, replica.id.partition);
+        let starts = leaders.iter().map(|(_, leader)| leader.start_offset());
+        let start = starts.fold(replica.start_offset(), i64::max);
+        let (reader, mut next, mut records) = (replica.reader(), start, Vec::new());
+        while next < reader.high_watermark().offset
+            && let Some(slice) = reader.read(next, reader.high_watermark(), 1).expect("its disk is well")
+        {
+            let batch = Bytes::from(slice.read().expect("its disk is well"));
+            next = BatchHeader::parse(&batch).expect("a batch").next_offset();
+            records.extend(records_in(batch).expect("it is sound"));
+        }
+        records.retain(|record| record.offset >= start);
+        records
+    }
+}
+
+fn place(index: i32) -> Place {
+    (QUEUE.0.into(), index)
+}
+
+fn key(partition: i32) -> Key {
+    Key {
+        group: GROUP.into(),
+        topic_id: topic_id(QUEUE.0),
+        partition,
+    }
+}
+
+/// The records in some batches, without markers; `None` where one is damaged.
+fn records_in(mut bytes: Bytes) -> Option<Vec<Record>> {
+    let mut all = Vec::new();
+    while !bytes.is_empty() {
+        let header = BatchHeader::parse(&bytes).ok().filter(|it| it.size() <= bytes.len())?;
+        let batch = bytes.split_to(header.size());
+        verify_crc(&batch, &header).ok()?;
+        if !header.attributes.is_control() {
+            for record in Records::new(&batch, 1 << 20).ok()? {
+                all.push(record.ok()?);
+            }
+        }
+    }
+    Some(all)
+}

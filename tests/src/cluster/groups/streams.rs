@@ -1,0 +1,108 @@
+//! The words of a streams group (KIP-1071). Its application has a subtopology for each topic that stays, under that topic's name, and
+//! each member is a process of its own.
+
+use std::collections::BTreeMap;
+
+use broker::coordinator::{Answer, Coordinator};
+use broker::group::{CheckedStreamsHeartbeat, Response, Shard};
+use client::streams::{StreamsGroupHeartbeatRequest, Subtopology, TaskIds, TopicInfo, Topology};
+use kafka_protocol::ResponseError;
+
+use super::protocol::{Beat, CLIENT, Protocol, Told, Unit, Wish};
+use super::{READ, REBALANCE_MS, Stage, topic_id};
+use crate::cluster::serving::result_of;
+
+const GROUP: &str = "streams";
+
+/// See the module.
+pub(super) struct Streams;
+
+impl Protocol for Streams {
+    fn group(&self) -> &'static str {
+        GROUP
+    }
+
+    fn wish(&self, _: &Stage) -> Wish {
+        Wish {
+            topics: READ.to_vec(),
+            manner: 0,
+        }
+    }
+
+    fn hand_over(&self, coordinator: &Coordinator, beat: &Beat) -> Result<Answer, ResponseError> {
+        let request = request(beat);
+        let checked = CheckedStreamsHeartbeat::new(&request, CLIENT).expect("it makes sense");
+        coordinator.call_for(GROUP, |shard, token, now| {
+            shard.streams_group_heartbeat(token, &checked, now)
+        })
+    }
+
+    fn read(&self, response: Response) -> Result<Told, ResponseError> {
+        let Response::StreamsGroupHeartbeat(response) = response else {
+            unreachable!("a heartbeat is answered as one");
+        };
+        result_of(response.error_code)?;
+        let units = |lists: &[TaskIds], is_standby| -> Vec<Unit> {
+            let units = lists
+                .iter()
+                .flat_map(|it| Unit::all(topic_id(&it.subtopology_id), &it.partitions, is_standby));
+            units.collect()
+        };
+        let lists = response.active_tasks.zip(response.standby_tasks);
+        let assigned = lists.map(|(active, standby)| [units(&active, false), units(&standby, true)].concat());
+        Ok(Told {
+            epoch: response.member_epoch,
+            interval_ms: response.heartbeat_interval_ms,
+            assigned: assigned.map(|units| units.into_iter().collect()),
+        })
+    }
+
+    fn members(&self, shard: &Shard) -> BTreeMap<String, i32> {
+        let described = shard.describe_streams_group(&GROUP.into());
+        let members = described.members.iter();
+        members.map(|it| (it.member_id.to_string(), it.member_epoch)).collect()
+    }
+}
+
+fn request(beat: &Beat) -> StreamsGroupHeartbeatRequest {
+    let tasks = |is_standby: bool| {
+        let units = beat.owned.as_ref()?.iter().filter(|unit| unit.is_shared == is_standby);
+        let task = |unit: &Unit| {
+            Some(TaskIds {
+                subtopology_id: READ.into_iter().find(|name| topic_id(name) == unit.topic)?.into(),
+                partitions: vec![unit.index],
+            })
+        };
+        units.map(task).collect()
+    };
+    let is_joining = beat.epoch == 0;
+    StreamsGroupHeartbeatRequest {
+        group_id: GROUP.into(),
+        member_id: (*beat.member).into(),
+        member_epoch: beat.epoch,
+        rebalance_timeout_ms: if is_joining { REBALANCE_MS as i32 } else { -1 },
+        topology: is_joining.then(topology),
+        active_tasks: tasks(false),
+        standby_tasks: tasks(true),
+        warmup_tasks: beat.owned.as_ref().map(|_| Vec::new()),
+        process_id: is_joining.then(|| (*beat.member).into()),
+        ..StreamsGroupHeartbeatRequest::default()
+    }
+}
+
+/// The second has a state, whose changelog is the topic that it reads: so its task has a standby.
+fn topology() -> Topology {
+    let mut subtopologies = READ.map(|name| Subtopology {
+        subtopology_id: name.into(),
+        source_topics: vec![name.into()],
+        ..Subtopology::default()
+    });
+    subtopologies[1].state_changelog_topics = vec![TopicInfo {
+        name: READ[1].into(),
+        ..TopicInfo::default()
+    }];
+    Topology {
+        epoch: 0,
+        subtopologies: subtopologies.to_vec(),
+    }
+}
