@@ -27,6 +27,8 @@ pub(super) struct Client {
     /// When it was told who it is.
     since: u64,
     sequences: BTreeMap<Place, i32>,
+    /// The partitions of its last transaction.
+    last_added: Partitions,
     /// So many transactions it begins yet, if it has a successor or needs none.
     left: Option<u64>,
 }
@@ -57,6 +59,7 @@ impl Client {
             timeout_ms: stage.between(300, 1_000),
             since: 0,
             sequences: BTreeMap::new(),
+            last_added: Partitions::new(),
             left,
         };
         stage.spawn(None, client.live(after_ms));
@@ -154,12 +157,15 @@ impl Client {
             }
             self.stumble().await?;
         }
+        self.last_added = added;
         Ok(())
     }
 
     async fn add(&self, added: &mut Partitions, place: &Place) -> Result<(), ResponseError> {
-        // Some forget it, which is what verification is for.
-        if !self.me.bumps_epoch && added.insert(place.clone()) && !self.stage.mishap(4) {
+        // Some forget it, which is what verification is for. Where the last transaction may still lack its marker nobody is asked,
+        // here as in Kafka, and the batch would pass for one of that.
+        let forgets = || self.stage.mishap(4) && !self.last_added.contains(place);
+        if !self.me.bumps_epoch && added.insert(place.clone()) && !forgets() {
             let add = Ask::Add {
                 producer: self.me.producer,
                 partitions: Partitions::from([place.clone()]),
