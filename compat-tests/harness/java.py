@@ -25,7 +25,8 @@ def kafka(main: str, *arguments: str, heap: str = "512m") -> list[str]:
 
 def ours(*arguments: str, heap: str = "512m", version: str = "") -> list[str]:
     """A command line for the Java side of these tests, with the newest kafka-clients or another version."""
-    logging = [f"-Dlog4j2.configurationFile={paths.SOURCES / 'java' / 'log4j2.xml'}",
+    # Tools run side by side in one JVM, and a line is theirs by its thread. With direct encoders one thread may flush another's.
+    logging = [f"-Dlog4j2.configurationFile={paths.SOURCES / 'java' / 'log4j2.xml'}", "-Dlog4j2.enable.direct.encoders=false",
                "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"]
     path = (f"{paths.old_classes(version)}:{paths.old_libs(version)}/*" if version else
             f"{paths.CLASSES}:{paths.LIBS}/*")
