@@ -13,6 +13,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::classic::member::Member;
 use super::classic::{ClassicGroup, State};
+use super::consumer::Refusal;
 use super::deletion::append_tombstones;
 use super::group_entry::Kind;
 use super::offset_delete::{live_offsets, tombstone};
@@ -32,9 +33,9 @@ impl Shard {
         let describe = |group_id: &GroupId| {
             let dead = || DescribedGroup::default().with_group_state(StrBytes::from_static_str(DEAD));
             let not_found = |why: &str| {
-                dead()
-                    .with_error_code(ResponseError::GroupIdNotFound.code())
-                    .with_error_message(Some(format!("Group {} {why}.", group_id.0).into()))
+                let message = format!("Group {} {why}.", group_id.0);
+                let (code, message) = Refusal::new(ResponseError::GroupIdNotFound, message).into_wire();
+                dead().with_error_code(code).with_error_message(message)
             };
             let described = match self.groups.get(&*group_id.0).map(|group| &group.kind) {
                 Some(Kind::Classic(classic)) => describe(classic),

@@ -7,6 +7,7 @@ use node::metadata::image::Image;
 
 use super::assignors;
 use super::member::Member;
+use super::refusal::Refusal;
 use crate::group::group_entry::Kind;
 use crate::group::runtime::str_bytes;
 use crate::group::shard::Shard;
@@ -19,9 +20,8 @@ impl Shard {
         let group = match self.groups.get(group_id.as_str()).map(|group| &group.kind) {
             Some(Kind::Consumer(group)) => group,
             other => {
-                return described
-                    .with_error_code(ResponseError::GroupIdNotFound.code())
-                    .with_error_message(Some(not_found(group_id, other.is_some()).into()));
+                let (code, message) = not_found(group_id, other.is_some()).into_wire();
+                return described.with_error_code(code).with_error_message(message);
             }
         };
         let image = self.runtime.image();
@@ -35,12 +35,13 @@ impl Shard {
     }
 }
 
-/// The words for a consumer group that is not there.
-pub(super) fn not_found(group_id: &str, is_of_another_type: bool) -> String {
-    match is_of_another_type {
+/// For a consumer group that is not there.
+pub(super) fn not_found(group_id: &str, is_of_another_type: bool) -> Refusal {
+    let message = match is_of_another_type {
         true => format!("Group {group_id} is not a consumer group."),
         false => format!("Group {group_id} not found."),
-    }
+    };
+    Refusal::new(ResponseError::GroupIdNotFound, message)
 }
 
 fn describe(member: &Member, image: &Image) -> wire::Member {

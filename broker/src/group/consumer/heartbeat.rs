@@ -336,10 +336,7 @@ impl Shard {
     fn consumer_group(&mut self, group_id: &str) -> Result<(&mut ConsumerGroup, &mut Runtime), Refusal> {
         match self.groups.get_mut(group_id).map(|group| &mut group.kind) {
             Some(Kind::Consumer(group)) => Ok((group, &mut self.runtime)),
-            other => {
-                let message = super::describe::not_found(group_id, other.is_some());
-                Err(Refusal::new(ResponseError::GroupIdNotFound, message))
-            }
+            other => Err(super::describe::not_found(group_id, other.is_some())),
         }
     }
 }

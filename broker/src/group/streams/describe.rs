@@ -17,6 +17,7 @@ use super::group::{State, StreamsGroup};
 use super::member::{Member, Role, Task, Tasks};
 use super::records::assignment;
 use super::topology::{Topology, inputs};
+use crate::group::consumer::Refusal;
 use crate::group::group_entry::Kind;
 use crate::group::shard::Shard;
 
@@ -26,8 +27,8 @@ impl Shard {
         let group = match self.groups.get(group_id).map(|group| &group.kind) {
             Some(Kind::Streams(group)) => group,
             other => {
-                let message = not_found(group_id, other.is_some());
-                return DescribedGroup::refused(group_id, ResponseError::GroupIdNotFound.code(), Some(&message));
+                let (code, message) = not_found(group_id, other.is_some()).into_wire();
+                return DescribedGroup::refused(group_id, code, message.as_deref());
             }
         };
         let topology = group.topology().cloned().unwrap_or_default();
@@ -42,12 +43,13 @@ impl Shard {
     }
 }
 
-/// The words for a streams group that is not there.
-pub(super) fn not_found(group_id: &str, is_of_another_type: bool) -> String {
-    match is_of_another_type {
+/// For a streams group that is not there.
+pub(super) fn not_found(group_id: &str, is_of_another_type: bool) -> Refusal {
+    let message = match is_of_another_type {
         true => format!("Group {group_id} is not a streams group."),
         false => format!("Group {group_id} not found."),
-    }
+    };
+    Refusal::new(ResponseError::GroupIdNotFound, message)
 }
 
 /// For each endpoint, the partitions that the tasks of its members read.

@@ -114,10 +114,7 @@ impl Shard {
     pub(super) fn streams_group(&mut self, group_id: &str) -> Result<(&mut StreamsGroup, &mut Runtime), Refusal> {
         match self.groups.get_mut(group_id).map(|group| &mut group.kind) {
             Some(Kind::Streams(group)) => Ok((group, &mut self.runtime)),
-            other => {
-                let message = describe::not_found(group_id, other.is_some());
-                Err(Refusal::new(ResponseError::GroupIdNotFound, message))
-            }
+            other => Err(describe::not_found(group_id, other.is_some())),
         }
     }
 }

@@ -6,6 +6,7 @@ mod join;
 mod lifecycle;
 mod offsets;
 mod random;
+mod refusals;
 mod share;
 mod static_members;
 mod streams;

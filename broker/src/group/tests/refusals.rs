@@ -1,0 +1,26 @@
+//! What all kinds of groups refuse alike.
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::GroupId;
+
+use super::harness::{Harness, code, text};
+use crate::group::config::MAX_NAME_BYTES;
+
+#[test]
+fn a_group_with_the_longest_id_is_missed_in_words_that_clients_can_read() {
+    let shard = Harness::new().shard;
+    let name = "g".repeat(MAX_NAME_BYTES);
+    let id = GroupId(text(&name));
+    let classic = shard.describe_groups(std::slice::from_ref(&id), 6).remove(0);
+    let (consumer, share) = (shard.describe_consumer_group(&id), shard.describe_share_group(&id));
+    let streams = shard.describe_streams_group(&name.into());
+    for (error_code, message) in [
+        (classic.error_code, classic.error_message.as_deref()),
+        (consumer.error_code, consumer.error_message.as_deref()),
+        (share.error_code, share.error_message.as_deref()),
+        (streams.error_code, streams.error_message.as_deref()),
+    ] {
+        assert_eq!(error_code, code(ResponseError::GroupIdNotFound));
+        assert!(message.unwrap().len() <= MAX_NAME_BYTES);
+    }
+}
