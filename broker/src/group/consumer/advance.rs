@@ -44,11 +44,13 @@ pub(super) fn check_memory(
 ) -> Result<(), Refusal> {
     let before = before.map_or(0, |before| before.profile.bytes(&before.id));
     let admitted = runtime.config.member_memory.admit(profile.bytes(member_id), before);
-    admitted.map_err(|error| {
-        let message =
-            "The member is beyond weir.max.member.metadata.bytes, or all are beyond weir.max.group.memory.bytes.";
-        Refusal::new(error, message)
-    })
+    admitted.map_err(too_large)
+}
+
+/// For what the members' memory does not admit.
+pub(super) fn too_large(error: ResponseError) -> Refusal {
+    let message = "The member is beyond weir.max.member.metadata.bytes, or all are beyond weir.max.group.memory.bytes.";
+    Refusal::new(error, message)
 }
 
 /// Gives a member its profile. It joins if it is not there: in the place of `replaced`, a static member, if there is one.

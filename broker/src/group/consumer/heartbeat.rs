@@ -113,7 +113,8 @@ impl<'a> CheckedHeartbeat<'a> {
         }
         // Before the names are sorted, for which the coordinator is held.
         let named = request.subscribed_topic_names.as_ref().map_or(0, Vec::len);
-        runtime.config.member_memory.admit_size(named * NAME_BYTES)?;
+        let memory = &runtime.config.member_memory;
+        memory.admit_size(named * NAME_BYTES).map_err(advance::too_large)?;
         let profile = match before {
             Some(before) if replaced.is_none() && self.says_nothing_new(&before.profile) => None,
             Some(before) => {

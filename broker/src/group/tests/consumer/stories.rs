@@ -191,6 +191,14 @@ fn a_transaction_commits_for_nobody_or_for_a_member_of_its_epoch() {
 }
 
 #[test]
+fn a_member_with_too_many_topics_is_told_which_limit_it_has_met() {
+    let mut rig = Rig::with(|config| config.member_memory = MemberMemory::new(4_000, 10_000));
+    let answer = rig.send(&joining("a", &["t"; 100]));
+    assert_eq!(answer.error_code, code(ResponseError::PolicyViolation));
+    assert!(answer.error_message.unwrap().contains("weir.max.member.metadata.bytes"));
+}
+
+#[test]
 fn members_take_no_more_memory_than_there_is_for_them() {
     let mut rig = Rig::with(|config| config.member_memory = MemberMemory::new(4_000, 10_000));
     let refused = code(ResponseError::PolicyViolation);
