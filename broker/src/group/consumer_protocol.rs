@@ -13,7 +13,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
 use super::classic::member::Protocol;
-use super::records::{Reader, put_string};
+use super::records::put_string;
+use crate::machine::Reader;
 
 /// Later versions only add to it.
 const NEWEST_VERSION: i16 = 3;

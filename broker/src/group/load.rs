@@ -11,11 +11,12 @@ use super::consumer::{self, ConsumerGroup};
 use super::expiry;
 use super::group_entry::Kind;
 use super::records::share_group::ShareValue;
-use super::records::{self, ConsumerValue, GroupMetadata, Key, Part, RecordError};
+use super::records::{self, ConsumerValue, GroupMetadata, Key, Part};
 use super::runtime::Now;
 use super::shard::Shard;
 use super::share::{self, ShareGroup};
 use super::streams::{self, StreamsGroup};
+use crate::machine::{RecordError, replay_once};
 
 impl Shard {
     /// Replays one committed record of the log. Records that the state contains already (below
@@ -24,11 +25,7 @@ impl Shard {
     /// # Errors
     /// The record is of a known kind but damaged; the state is as before.
     pub fn load_record(&mut self, key: &[u8], value: Option<&[u8]>, offset: i64) -> Result<(), RecordError> {
-        if offset < self.applied {
-            return Ok(());
-        }
-        self.replay(key, value, offset)?;
-        self.applied = offset.saturating_add(1);
+        self.applied = replay_once(self.applied, offset, || self.replay(key, value, offset))?;
         Ok(())
     }
 

@@ -4,8 +4,9 @@ use kafka_protocol::ResponseError;
 use storage::record_batch::Marker;
 
 use super::appends::Change;
-use super::{AppendId, CheckpointError, Effect, Now, RecordError, Response, Shard, StateOrder};
-use crate::machine::Machine;
+use super::{AppendId, Effect, Now, Response, Shard, StateOrder};
+use crate::machine::checkpoint::CheckpointError;
+use crate::machine::{Machine, RecordError};
 use node::metadata::topic_name::CONSUMER_OFFSETS_TOPIC;
 
 impl Machine for Shard {

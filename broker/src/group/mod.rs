@@ -51,7 +51,6 @@ mod topics;
 #[cfg(test)]
 mod tests;
 
-pub use crate::machine::checkpoint::CheckpointError;
 pub use appends::AppendId;
 pub use config::GroupConfig;
 pub use consumer::{Assignor, Bounded, CheckedHeartbeat, ConsumerConfig, Lookup, LookupResult, Refusal};
@@ -59,7 +58,6 @@ pub(crate) use errors::append_error;
 pub use member_memory::MemberMemory;
 pub use metrics::{GroupMetrics, StateCounts};
 pub use offset_memory::OffsetMemory;
-pub use records::RecordError;
 pub use runtime::{Client, Effect, MetadataSource, Now, Response, Token, UuidSource};
 pub use shard::Shard;
 pub use share::{CheckedShareHeartbeat, ShareGroupConfig, StateChange, StateOrder};

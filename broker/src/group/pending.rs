@@ -13,10 +13,11 @@ use storage::record_batch::Marker;
 use super::appends::{Change, InTransaction, Waiter};
 use super::config::MAX_PENDING_APPENDS;
 use super::offsets::Offsets;
-use super::records::{self, Key, RecordError};
+use super::records::{self, Key};
 use super::runtime::{Effect, Now, Response, Token};
 use super::shard::Shard;
 use crate::machine::checkpoint;
+use crate::machine::{RecordError, replay_once};
 
 /// In a checkpoint the key of a pending offset has this kind, which no record of a log has, and the producer id before it.
 const PENDING_KEY: [u8; 2] = (-1_i16).to_be_bytes();
@@ -137,10 +138,9 @@ impl Shard {
         value: Option<&[u8]>,
         offset: i64,
     ) -> Result<(), RecordError> {
-        if offset >= self.applied {
-            self.replay_pending(producer_id, key, value, offset)?;
-            self.applied = offset.saturating_add(1);
-        }
+        self.applied = replay_once(self.applied, offset, || {
+            self.replay_pending(producer_id, key, value, offset)
+        })?;
         Ok(())
     }
 

@@ -12,8 +12,7 @@
 use bytes::BufMut;
 use thiserror::Error;
 
-use super::RecordError;
-use crate::group::records::Reader;
+use super::{Reader, RecordError};
 
 const MAGIC: &[u8; 4] = b"WGCP";
 const VERSION: i16 = 1;

@@ -4,13 +4,15 @@
 //! are none. It never waits, never looks at a clock, and the same calls always give the same effects.
 
 pub mod checkpoint;
+mod reader;
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use storage::record_batch::{Admitted, Marker};
 
-pub use crate::group::RecordError;
 use checkpoint::CheckpointError;
+pub(crate) use reader::Reader;
+pub use reader::RecordError;
 
 /// The time of a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -130,8 +132,8 @@ pub trait Machine: Send + 'static {
         producer_id: Option<i64>,
     ) -> Result<(), RecordError>;
 
-    /// Replays the end of a transaction.
-    fn load_marker(&mut self, marker: Marker, offset: i64);
+    /// Replays the end of a transaction. Nothing to do where nobody writes in one.
+    fn load_marker(&mut self, _marker: Marker, _offset: i64) {}
 
     /// Every committed record has been replayed.
     fn load_finished(&mut self, now: Now);
@@ -148,6 +150,22 @@ pub trait Machine: Send + 'static {
     /// The checkpoint is damaged or not one. The machine is as new then.
     fn restore(&mut self, checkpoint: &[u8]) -> Result<i64, CheckpointError>;
 
-    /// Whether its times have changed since the last call, so that only a new checkpoint keeps them.
-    fn take_new_times(&mut self, now: Now) -> bool;
+    /// Whether its times have changed since the last call, so that only a new checkpoint keeps them. Never, unless it
+    /// follows jumps of the wall clock.
+    fn take_new_times(&mut self, _now: Now) -> bool {
+        false
+    }
+}
+
+/// Replays the record at `offset`, unless a state that is applied so far has it already. Returns how far that is applied then.
+pub(crate) fn replay_once(
+    applied: i64,
+    offset: i64,
+    replay: impl FnOnce() -> Result<(), RecordError>,
+) -> Result<i64, RecordError> {
+    if offset < applied {
+        return Ok(applied);
+    }
+    replay()?;
+    Ok(offset.saturating_add(1))
 }

@@ -1,15 +1,14 @@
 //! A shard's beginning and end, and all else that the coordinators' shell asks of it.
 //!
-//! A checkpoint has the groups' form, with the last record of each id.
+//! A checkpoint has the last record of each id.
 
 use kafka_protocol::ResponseError;
-use storage::record_batch::Marker;
 
 use super::entry::Busy;
 use super::record;
 use super::shard::{Order, Reply, Shard};
 use crate::machine::checkpoint::{self, CheckpointError};
-use crate::machine::{AppendId, Effect, Machine, Now, RecordError};
+use crate::machine::{AppendId, Effect, Machine, Now, RecordError, replay_once};
 use node::metadata::topic_name::TRANSACTION_STATE_TOPIC;
 
 impl Shard {
@@ -74,15 +73,9 @@ impl Machine for Shard {
         offset: i64,
         _: Option<i64>,
     ) -> Result<(), RecordError> {
-        if offset >= self.applied {
-            self.replay(key, value)?;
-            self.applied = offset.saturating_add(1);
-        }
+        self.applied = replay_once(self.applied, offset, || self.replay(key, value))?;
         Ok(())
     }
-
-    /// Nobody writes in a transaction here.
-    fn load_marker(&mut self, _: Marker, _: i64) {}
 
     /// What is decided gets its markers, and what is open its time-out.
     fn load_finished(&mut self, now: Now) {
@@ -116,10 +109,5 @@ impl Machine for Shard {
         let restored = checkpoint::read(bytes, |_, key, value| self.replay(key, Some(value)));
         self.applied = restored.inspect_err(|_| self.entries.clear())?;
         restored
-    }
-
-    /// Its deadlines are on the monotonic clock.
-    fn take_new_times(&mut self, _: Now) -> bool {
-        false
     }
 }

@@ -16,8 +16,7 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::state::{Partitions, Producer, Status, Transaction};
-use crate::group::records::Reader;
-use crate::machine::RecordError;
+use crate::machine::{Reader, RecordError};
 use crate::wire::Writer;
 
 /// The longest id that a key has room for.

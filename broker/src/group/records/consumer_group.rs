@@ -18,14 +18,14 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::Part;
-use super::reader::{Reader, RecordError, name};
 use super::writer::{
     put_compact_array, put_compact_bytes, put_compact_string, put_nullable_compact_string, put_tag, put_unsigned_varint,
 };
+use super::{Part, name};
 use crate::group::classic::member::Protocol;
 use crate::group::consumer::{ClassicProfile, Current, Held, Profile, Progress, Resolved, Subscription};
 use crate::group::topics::{TopicPartition, by_topic};
+use crate::machine::{Reader, RecordError};
 
 const VERSION: i16 = 0;
 const NO_TAGS: u32 = 0;

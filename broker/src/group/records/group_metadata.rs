@@ -11,8 +11,9 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::reader::{Reader, RecordError, name};
+use super::name;
 use super::writer::{put_bytes, put_nullable_string, put_string};
+use crate::machine::{Reader, RecordError};
 
 const RECORD: &str = "GroupMetadataValue";
 /// The newest version that is not flexible: what Kafka 4.3 writes, so that older ones can read it.

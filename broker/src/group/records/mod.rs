@@ -10,19 +10,19 @@ mod consumer_group;
 mod group_metadata;
 mod offset_commit;
 mod part;
-mod reader;
 pub(crate) mod share_group;
 mod writer;
 
 #[cfg(test)]
 mod tests;
 
+use super::config::MAX_NAME_BYTES;
+use crate::machine::{Reader, RecordError};
+
 pub(crate) use consumer_group::{ConsumerValue, current_value, epoch_value, member_value, regex_value, target_value};
 pub(crate) use group_metadata::{GroupMetadata, MemberMetadata, metadata_key};
 pub(crate) use offset_commit::{offset_key, offset_value, read_offset_value};
 pub(crate) use part::Part;
-pub(crate) use reader::Reader;
-pub use reader::RecordError;
 pub(crate) use writer::{put_string, put_unsigned_varint};
 
 /// What a record is about.
@@ -60,4 +60,15 @@ pub(crate) fn read_key(bytes: &[u8]) -> Result<Option<Key>, RecordError> {
             part,
         })),
     }
+}
+
+/// A name that will be written again, so it must fit into the string of a record.
+fn name<'a>(field: &'static str, text: &'a str) -> Result<&'a str, RecordError> {
+    if text.len() > MAX_NAME_BYTES {
+        return Err(RecordError::Length {
+            field,
+            length: text.len() as i64,
+        });
+    }
+    Ok(text)
 }

@@ -13,9 +13,9 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
-use super::reader::{Reader, RecordError};
 use super::writer::{put_compact_string, put_string, put_unsigned_varint};
 use crate::group::offsets::CommittedOffset;
+use crate::machine::{Reader, RecordError};
 
 const RECORD: &str = "OffsetCommitValue";
 const NO_TIMESTAMP: i64 = -1;

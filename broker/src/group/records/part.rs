@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::reader::{Reader, RecordError};
 use super::share_group::SharePart;
 use super::writer::put_string;
 use crate::group::streams::records::StreamsPart;
+use crate::machine::{Reader, RecordError};
 
 /// Which of a group's records one is. Kafka wants tombstones in this order, and takes values in the opposite one.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

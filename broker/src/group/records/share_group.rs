@@ -17,10 +17,10 @@ use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
 use super::consumer_group::{listed, put_names, read_epoch, read_held, read_name, read_names, value};
-use super::reader::{Reader, RecordError};
 use super::writer::{put_compact_array, put_compact_string, put_nullable_compact_string, put_unsigned_varint};
 use crate::group::share::{Current, Listed, Profile, States};
 use crate::group::topics::{TopicPartition, by_topic};
+use crate::machine::{Reader, RecordError};
 
 const VERSION: i16 = 0;
 const NO_TAGS: u32 = 0;

@@ -22,7 +22,8 @@ use client::streams::{self as wire, Assignment, Field, KeyValue, TaskIds};
 
 use super::member::{Current, Held, Profile, Progress, Role, Task, Tasks};
 use super::topology::Topology;
-use crate::group::records::{RecordError, put_unsigned_varint};
+use crate::group::records::put_unsigned_varint;
+use crate::machine::RecordError;
 
 const VERSION: i16 = 0;
 /// The one setting that an assignment rests on.

@@ -4,12 +4,11 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
-use storage::record_batch::Marker;
 
 use super::record::{self, Kind, Snapshot};
 use super::shard::{Reply, Shard};
 use crate::machine::checkpoint::{self, CheckpointError};
-use crate::machine::{AppendId, Effect, Machine, Now, RecordError};
+use crate::machine::{AppendId, Effect, Machine, Now, RecordError, replay_once};
 use node::metadata::topic_name::SHARE_GROUP_STATE_TOPIC;
 
 impl Shard {
@@ -78,15 +77,9 @@ impl Machine for Shard {
         offset: i64,
         _: Option<i64>,
     ) -> Result<(), RecordError> {
-        if offset >= self.applied {
-            self.replay(key, value)?;
-            self.applied = offset.saturating_add(1);
-        }
+        self.applied = replay_once(self.applied, offset, || self.replay(key, value))?;
         Ok(())
     }
-
-    /// Nobody writes in a transaction here.
-    fn load_marker(&mut self, _: Marker, _: i64) {}
 
     fn load_finished(&mut self, _: Now) {}
 
@@ -112,9 +105,5 @@ impl Machine for Shard {
         let restored = checkpoint::read(bytes, |_, key, value| self.replay(key, Some(value)));
         self.applied = restored.inspect_err(|_| *self = Shard::default())?;
         restored
-    }
-
-    fn take_new_times(&mut self, _: Now) -> bool {
-        false
     }
 }

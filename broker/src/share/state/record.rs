@@ -16,8 +16,7 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::stored::{Span, Stored, Summary, UNSET, combined};
-use crate::group::records::Reader;
-use crate::machine::RecordError;
+use crate::machine::{Reader, RecordError};
 use crate::share::Key;
 use crate::wire::Writer;
 

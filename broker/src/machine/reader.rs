@@ -1,8 +1,6 @@
-//! A cursor over Kafka's primitive types that never reads past the end.
+//! A cursor over Kafka's primitive types that never reads past the end, for the records and checkpoints of all machines.
 
 use thiserror::Error;
-
-use crate::group::config::MAX_NAME_BYTES;
 
 /// Why bytes are not the record they claim to be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
@@ -204,15 +202,4 @@ impl<'a> Reader<'a> {
     fn utf8(&mut self, field: &'static str, length: usize) -> Result<&'a str, RecordError> {
         std::str::from_utf8(self.take(field, length)?).map_err(|_| RecordError::Utf8 { field })
     }
-}
-
-/// A name that will be written again, so it must fit into the string of a record.
-pub(crate) fn name<'a>(field: &'static str, text: &'a str) -> Result<&'a str, RecordError> {
-    if text.len() > MAX_NAME_BYTES {
-        return Err(RecordError::Length {
-            field,
-            length: text.len() as i64,
-        });
-    }
-    Ok(text)
 }
