@@ -1,9 +1,9 @@
 //! Those of the properties `group.share.*` that are about members.
 
 use super::ConfigError;
-use super::consumer_groups::{bounded, conflict, session};
+use super::consumer_groups::{conflict, timing};
 use super::settings::Settings;
-use crate::group::ShareGroupConfig;
+use crate::group::{Family, ShareGroupConfig};
 
 /// The one assignor, by its name and by its class in Kafka.
 const SIMPLE: [&str; 2] = ["simple", "org.apache.kafka.coordinator.group.assignor.SimpleAssignor"];
@@ -15,14 +15,10 @@ pub(super) fn read(settings: &Settings, node_id: i32) -> Result<ShareGroupConfig
         let problem = format!("{property} must be simple: it takes one assignor, and Weir loads no classes");
         return Err(conflict(settings, property, problem));
     }
-    let (session_timeout, heartbeat_interval) = session(settings, "share")?;
+    let timing = timing(settings, Family::Share, node_id)?;
     Ok(ShareGroupConfig {
-        session_timeout,
-        heartbeat_interval,
-        assignment_interval: bounded(settings, "share", "assignment.interval.ms")?,
-        settling_heartbeat_interval_ms: settings.int("weir.group.settling.heartbeat.interval.ms"),
+        timing,
         max_size: settings.count("group.share.max.size"),
         max_retry_pause_ms: settings.count("group.share.initialize.retry.interval.ms") as u64,
-        node_id: node_id.to_string(),
     })
 }

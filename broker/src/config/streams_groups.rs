@@ -1,13 +1,13 @@
 //! The properties `group.streams.*`, and what they ask of each other.
 
 use super::ConfigError;
-use super::consumer_groups::{bounded, conflict, session};
+use super::consumer_groups::{conflict, timing};
 use super::settings::Settings;
-use crate::group::StreamsConfig;
+use crate::group::{Family, StreamsConfig};
 
 /// What the broker of this id has for streams groups.
 pub(super) fn read(settings: &Settings, node_id: i32) -> Result<StreamsConfig, ConfigError> {
-    let (session_timeout, heartbeat_interval) = session(settings, "streams")?;
+    let timing = timing(settings, Family::Streams, node_id)?;
     let [name, max] = [
         "group.streams.num.standby.replicas",
         "group.streams.max.standby.replicas",
@@ -18,13 +18,10 @@ pub(super) fn read(settings: &Settings, node_id: i32) -> Result<StreamsConfig, C
     let protocols = settings.list("group.coordinator.rebalance.protocols");
     Ok(StreamsConfig {
         is_enabled: protocols.iter().any(|protocol| protocol == "streams"),
-        session_timeout,
-        heartbeat_interval,
-        assignment_interval: bounded(settings, "streams", "assignment.interval.ms")?,
+        timing,
         initial_rebalance_delay_ms: settings.int("group.streams.initial.rebalance.delay.ms"),
         standby_replicas: settings.int(name),
         max_standby_replicas: settings.int(max),
         max_size: settings.count("group.streams.max.size"),
-        node_id: node_id.to_string(),
     })
 }

@@ -13,10 +13,10 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::classic::member::Member;
 use super::classic::{ClassicGroup, State};
-use super::consumer::Refusal;
 use super::deletion::append_tombstones;
 use super::group_entry::Kind;
 use super::offset_delete::{live_offsets, tombstone};
+use super::refusal::Refusal;
 use super::runtime::{Now, Response, Token, str_bytes};
 use super::shard::Shard;
 

@@ -7,15 +7,13 @@ use kafka_protocol::ResponseError;
 
 use super::appends::{Change, Waiter};
 use super::classic::{ClassicGroup, rebalance};
-use super::consumer::{self, ConsumerGroup};
 use super::expiry;
 use super::group_entry::Kind;
 use super::records::share_group::ShareValue;
 use super::records::{self, ConsumerValue, GroupMetadata, Key, Part};
 use super::runtime::Now;
 use super::shard::Shard;
-use super::share::{self, ShareGroup};
-use super::streams::{self, StreamsGroup};
+use super::share;
 use crate::machine::{RecordError, replay_once};
 
 impl Shard {
@@ -90,27 +88,11 @@ impl Shard {
         let runtime = &mut self.runtime;
         self.groups.retain(|_, group| !group.is_vacant(&runtime.appends));
         for group in self.groups.values_mut() {
-            if let Some(share) = ShareGroup::from_records(&group.id, &group.stored, &runtime.config) {
-                group.kind = Kind::Share(share);
-                group.weigh();
-            } else if let Some(streams) = StreamsGroup::from_records(&group.id, &group.stored, &runtime.config) {
-                group.kind = Kind::Streams(streams);
-                group.weigh();
-            } else if !group.stored.is_empty() {
-                let memory = &runtime.config.member_memory;
-                group.kind = Kind::Consumer(ConsumerGroup::from_records(
-                    Arc::clone(&group.id),
-                    &group.stored,
-                    memory,
-                ));
+            if let Some(kind) = Kind::of_parts(&group.id, &group.stored, &runtime.config) {
+                group.kind = kind;
                 group.weigh();
             }
-            match &mut group.kind {
-                Kind::Classic(classic) => rebalance::resume(classic, runtime, None),
-                Kind::Share(group) => share::resume(group, runtime),
-                Kind::Consumer(consumer) => consumer::resume(consumer, runtime),
-                Kind::Streams(streams) => streams::resume(streams, runtime),
-            }
+            group.kind.resume(runtime, None);
         }
         let _ = runtime.clock.jumped(now.wall_ms, now.monotonic_ms);
         expiry::schedule(runtime);

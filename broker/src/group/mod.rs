@@ -11,19 +11,19 @@
 //! - Every token gets exactly one response.
 //! - What a new shard learns by replaying the committed records is what this one would write into a checkpoint.
 //!
-//! Each protocol has a folder: `classic`, `consumer`, `share`, `streams`. `offset_commit`, `offset_fetch`, `offset_delete` and `expiry` deal with offsets,
-//! `admin` with describing, listing and deleting groups. `resolve` takes the results of appends, `load` and `checkpoint`
-//! bring a shard up. Groups that the coordinator assigns for rest on `stored` (records, and what a failed append takes back),
-//! `deadlines` and `topics`.
+//! Each protocol has a folder: `classic`, `consumer`, `share`, `streams`. In the last three the coordinator assigns, and what is the same
+//! in them is in `assigned`; they rest on `stored` (records, and what a failed append takes back), `topics` and `refusal`.
+//! `offset_commit`, `offset_fetch`, `offset_delete` and `expiry` deal with offsets, `admin` with describing, listing and deleting groups.
+//! `resolve` takes the results of appends, `load` and `checkpoint` bring a shard up.
 
 mod admin;
 mod appends;
+mod assigned;
 mod checkpoint;
 mod classic;
 mod config;
 mod consumer;
 mod consumer_protocol;
-mod deadlines;
 mod deletion;
 mod errors;
 mod expiry;
@@ -39,6 +39,7 @@ mod offset_memory;
 mod offsets;
 mod pending;
 pub(crate) mod records;
+mod refusal;
 mod resolve;
 mod runtime;
 mod shard;
@@ -52,12 +53,15 @@ mod topics;
 mod tests;
 
 pub use appends::AppendId;
+pub use assigned::Family;
+pub use assigned::timing::{Bounded, Timing};
 pub use config::GroupConfig;
-pub use consumer::{Assignor, Bounded, CheckedHeartbeat, ConsumerConfig, Lookup, LookupResult, Refusal};
+pub use consumer::{Assignor, CheckedHeartbeat, ConsumerConfig, Lookup, LookupResult};
 pub(crate) use errors::append_error;
 pub use member_memory::MemberMemory;
 pub use metrics::{GroupMetrics, StateCounts};
 pub use offset_memory::OffsetMemory;
+pub use refusal::Refusal;
 pub use runtime::{Client, Effect, MetadataSource, Now, Response, Token, UuidSource};
 pub use shard::Shard;
 pub use share::{CheckedShareHeartbeat, ShareGroupConfig, StateChange, StateOrder};

@@ -14,10 +14,12 @@ use storage::planted::{Bug, is_planted};
 
 use super::appends::{AppendId, Change, Completion, Waiter};
 use super::classic::{ClassicGroup, rebalance};
+use super::config::GroupConfig;
 use super::consumer::{self, ConsumerGroup};
 use super::errors::append_error;
 use super::group_entry::{Group, Kind};
 use super::records::{GroupMetadata, Part};
+use super::refusal::Refusal;
 use super::runtime::{Effect, Response, Runtime, Token};
 use super::shard::Shard;
 use super::share::{self, ShareGroup};
@@ -29,15 +31,15 @@ pub(crate) type Stored = BTreeMap<Part, Bytes>;
 impl Group {
     /// Appends these records and what has changed in the group, as one batch.
     pub(crate) fn write(&mut self, mut records: Vec<(Part, Option<Bytes>)>, runtime: &mut Runtime) {
-        if let Kind::Share(share) = &mut self.kind {
-            records.extend(share.take_changes());
-        }
-        if let Kind::Consumer(consumer) = &mut self.kind {
-            records.extend(consumer.take_changes());
-        }
-        if let Kind::Streams(streams) = &mut self.kind {
-            records.extend(streams.take_changes());
-        }
+        let changes = match &mut self.kind {
+            Kind::Classic(_) => Vec::new(),
+            Kind::Share(share) => share.take_changes(),
+            Kind::Consumer(consumer) => consumer.take_changes(),
+            Kind::Streams(streams) => streams.take_changes(),
+        };
+        // Kafka replays tombstones in the order of their parts, and values in the opposite one.
+        let (tombstones, values): (Vec<_>, Vec<_>) = changes.into_iter().partition(|(_, value)| value.is_none());
+        records.extend(tombstones.into_iter().chain(values.into_iter().rev()));
         if records.is_empty() {
             return;
         }
@@ -63,14 +65,11 @@ impl Group {
     /// Every part that the log may have of the group, in the order in which they are to be removed.
     pub(crate) fn parts(&self) -> BTreeSet<Part> {
         let mut parts: BTreeSet<Part> = self.stored.keys().cloned().collect();
-        if let Kind::Share(share) = &self.kind {
-            parts.extend(share.parts());
-        }
-        if let Kind::Consumer(consumer) = &self.kind {
-            parts.extend(consumer.parts());
-        }
-        if let Kind::Streams(streams) = &self.kind {
-            parts.extend(streams.parts());
+        match &self.kind {
+            Kind::Classic(_) => {}
+            Kind::Share(share) => parts.extend(share.parts()),
+            Kind::Consumer(consumer) => parts.extend(consumer.parts()),
+            Kind::Streams(streams) => parts.extend(streams.parts()),
         }
         parts
     }
@@ -105,31 +104,44 @@ impl Group {
         }
         let memory = &runtime.config.member_memory;
         let id = Arc::clone(&self.id);
-        let kind = if let Some(mut share) = ShareGroup::from_records(&id, &stored, &runtime.config) {
-            if let Kind::Share(before) = &mut self.kind {
-                share.take_deadlines(before);
-            }
-            Kind::Share(share)
-        } else if let Some(mut streams) = StreamsGroup::from_records(&id, &stored, &runtime.config) {
-            if let Kind::Streams(before) = &mut self.kind {
-                streams.go_on_from(before);
-            }
-            Kind::Streams(streams)
-        } else if !stored.is_empty() {
-            let mut consumer = ConsumerGroup::from_records(id, &stored, memory);
-            if let Kind::Consumer(before) = &mut self.kind {
-                consumer.take_deadlines(before);
-            }
-            Kind::Consumer(consumer)
+        let mut kind = if let Some(kind) = Kind::of_parts(&id, &stored, &runtime.config) {
+            kind
         } else if let Some(Ok(metadata)) = metadata.as_deref().map(GroupMetadata::decode) {
             Kind::Classic(ClassicGroup::from_metadata(id, &metadata, memory))
         } else {
             Kind::Classic(ClassicGroup::new(id, runtime.now.wall_ms))
         };
+        match (&mut kind, &mut self.kind) {
+            (Kind::Share(share), Kind::Share(before)) => share.take_deadlines(before),
+            (Kind::Consumer(consumer), Kind::Consumer(before)) => consumer.take_deadlines(before),
+            (Kind::Streams(streams), Kind::Streams(before)) => streams.go_on_from(before),
+            _ => {}
+        }
         self.turn_into(kind, ResponseError::CoordinatorNotAvailable, runtime);
-        match &mut self.kind {
-            Kind::Classic(classic) => rebalance::resume(classic, runtime, Some("a change could not be stored")),
-            Kind::Share(group) => share::resume(group, runtime),
+        self.kind.resume(runtime, Some("a change could not be stored"));
+    }
+}
+
+impl Kind {
+    /// The group that these records make; `None` where there are none.
+    pub(super) fn of_parts(id: &Arc<str>, stored: &Stored, config: &GroupConfig) -> Option<Self> {
+        if stored.is_empty() {
+            None
+        } else if let Some(share) = ShareGroup::from_records(id, stored, config) {
+            Some(Kind::Share(share))
+        } else if let Some(streams) = StreamsGroup::from_records(id, stored, config) {
+            Some(Kind::Streams(streams))
+        } else {
+            let consumer = ConsumerGroup::from_records(Arc::clone(id), stored, &config.member_memory);
+            Some(Kind::Consumer(consumer))
+        }
+    }
+
+    /// The group was made of its records, and goes on. A classic one rebalances where there is a reason.
+    pub(super) fn resume(&mut self, runtime: &mut Runtime, reason: Option<&str>) {
+        match self {
+            Kind::Classic(classic) => rebalance::resume(classic, runtime, reason),
+            Kind::Share(share) => share::resume(share, runtime),
             Kind::Consumer(consumer) => consumer::resume(consumer, runtime),
             Kind::Streams(streams) => streams::resume(streams, runtime),
         }
@@ -176,17 +188,15 @@ pub(crate) fn unstored(response: Response, error: ResponseError) -> Response {
         Response::SyncGroup(_) => Response::SyncGroup(SyncGroupResponse::default().with_error_code(code)),
         Response::Heartbeat(_) => Response::Heartbeat(HeartbeatResponse::default().with_error_code(code)),
         Response::LeaveGroup(_) => Response::LeaveGroup(LeaveGroupResponse::default().with_error_code(code)),
-        Response::ShareGroupHeartbeat(_) => Response::ShareGroupHeartbeat(consumer::Refusal::from(error).into()),
-        Response::AlterShareGroupOffsets(_) => Response::AlterShareGroupOffsets(consumer::Refusal::from(error).into()),
-        Response::DeleteShareGroupOffsets(_) => {
-            Response::DeleteShareGroupOffsets(consumer::Refusal::from(error).into())
-        }
+        Response::ShareGroupHeartbeat(_) => Response::ShareGroupHeartbeat(Refusal::from(error).into()),
+        Response::AlterShareGroupOffsets(_) => Response::AlterShareGroupOffsets(Refusal::from(error).into()),
+        Response::DeleteShareGroupOffsets(_) => Response::DeleteShareGroupOffsets(Refusal::from(error).into()),
         Response::DeleteGroups(mut results) => {
             results.iter_mut().for_each(|result| result.error_code = code);
             Response::DeleteGroups(results)
         }
-        Response::ConsumerGroupHeartbeat(_) => Response::ConsumerGroupHeartbeat(consumer::Refusal::from(error).into()),
-        Response::StreamsGroupHeartbeat(_) => Response::StreamsGroupHeartbeat(consumer::Refusal::from(error).into()),
+        Response::ConsumerGroupHeartbeat(_) => Response::ConsumerGroupHeartbeat(Refusal::from(error).into()),
+        Response::StreamsGroupHeartbeat(_) => Response::StreamsGroupHeartbeat(Refusal::from(error).into()),
         other => unreachable!("{other:?} does not wait for a group's records"),
     }
 }

@@ -2,17 +2,18 @@
 
 use std::sync::Arc;
 
-use kafka_protocol::ResponseError;
 use node::metadata::image::Image;
 use storage::planted::{Bug, is_planted};
 
 use super::group::ConsumerGroup;
-use super::member::{Current, JOINING_EPOCH, Member, PARTITION_BYTES, Profile, Progress};
+use super::member::{Current, Member, PARTITION_BYTES, Profile};
 use super::reconcile::{self, Owned};
-use super::refusal::Refusal;
 use super::{assignors, migration};
-use crate::group::deadlines::Duty;
+use crate::group::assigned::Family;
+use crate::group::assigned::deadlines::Duty;
+use crate::group::assigned::epochs::{JOINING_EPOCH, Progress, TargetEpoch};
 use crate::group::group_entry::{Group, Kind};
+use crate::group::refusal::Refusal;
 use crate::group::runtime::{Runtime, millis};
 use crate::group::topics::metadata_hash;
 
@@ -29,8 +30,7 @@ pub(super) struct News {
 pub(super) fn check_size(group: &ConsumerGroup, member_id: &str, runtime: &Runtime) -> Result<(), Refusal> {
     let max_size = runtime.config.consumer.max_size;
     if group.size() >= max_size && group.member(member_id).is_none() {
-        let message = format!("The group is full: group.consumer.max.size is {max_size}.");
-        return Err(Refusal::new(ResponseError::GroupMaxSizeReached, message));
+        return Err(Refusal::full(Family::Consumer, max_size));
     }
     Ok(())
 }
@@ -44,13 +44,7 @@ pub(super) fn check_memory(
 ) -> Result<(), Refusal> {
     let before = before.map_or(0, |before| before.profile.bytes(&before.id));
     let admitted = runtime.config.member_memory.admit(profile.bytes(member_id), before);
-    admitted.map_err(too_large)
-}
-
-/// For what the members' memory does not admit.
-pub(super) fn too_large(error: ResponseError) -> Refusal {
-    let message = "The member is beyond weir.max.member.metadata.bytes, or all are beyond weir.max.group.memory.bytes.";
-    Refusal::new(error, message)
+    admitted.map_err(Refusal::too_large)
 }
 
 /// Gives a member its profile. It joins if it is not there: in the place of `replaced`, a static member, if there is one.
@@ -119,10 +113,8 @@ pub(super) fn assign(group: &mut ConsumerGroup, image: &Image, runtime: &Runtime
         return;
     }
     let config = &runtime.config.consumer;
-    let age_ms = runtime.now.wall_ms.saturating_sub(group.targets_made_ms());
-    let interval_ms = config.assignment_interval_ms(&group.id, image);
-    // Targets from the future tell of a clock that was set back.
-    if group.targets_made_ms() != 0 && (0..interval_ms.into()).contains(&age_ms) {
+    let interval_ms = config.timing.assignment_interval_ms(&group.id, image);
+    if group.targets().is_younger_than(interval_ms, runtime.now.wall_ms) {
         return;
     }
     let topics = group.subscriptions.topics().filter_map(|name| image.topic(name));
@@ -135,7 +127,7 @@ pub(super) fn assign(group: &mut ConsumerGroup, image: &Image, runtime: &Runtime
     for (member_id, target) in assignors::changed_targets(group, assignor, image) {
         group.set_target(&member_id, target);
     }
-    group.set_target_epoch(group.epoch(), runtime.now.wall_ms.max(0));
+    group.set_target_epoch(TargetEpoch::new(group.epoch(), runtime.now.wall_ms));
     tracing::debug!(
         group = &*group.id,
         epoch = group.epoch(),
@@ -192,15 +184,15 @@ pub(crate) fn deadline_passed(group: &mut Group, member_id: Arc<str>, runtime: &
         return;
     };
     let member = consumer.member_mut(&member_id);
-    if let Some(duty) = member.and_then(|member| member.deadlines.missed(runtime)) {
-        tracing::info!(group = &*group.id, member = &*member_id, missed = ?duty, "a member is out of time");
+    if member.is_some_and(|member| member.deadlines.has_missed_one(runtime)) {
         remove_members(group, &[member_id], runtime);
     }
 }
 
 /// The group was made of its records: members that have no deadlines get them.
 pub(crate) fn resume(group: &mut ConsumerGroup, runtime: &mut Runtime) {
-    let of_group_ms = runtime.config.consumer.session_timeout_ms(&group.id, &runtime.image());
+    let timing = &runtime.config.consumer.timing;
+    let of_group_ms = timing.session_timeout_ms(&group.id, &runtime.image());
     for member in group
         .members_mut()
         .filter(|_| !is_planted(Bug::LoadedMemberNeverExpires))

@@ -10,13 +10,14 @@ use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::{HeartbeatRequest, JoinGroupResponse, SyncGroupRequest, SyncGroupResponse};
 
 use super::group::ConsumerGroup;
-use super::member::{ClassicProfile, Member, Profile, Progress};
+use super::member::{ClassicProfile, Member, Profile};
 use super::subscriptions::Subscription;
 use super::{advance, migration, reconcile};
+use crate::group::assigned::deadlines::Duty;
+use crate::group::assigned::epochs::Progress;
 use crate::group::classic::join::{Join, MEMBER_ID_REQUIRED_VERSION, refuse};
 use crate::group::config::MAX_PENDING_APPENDS;
 use crate::group::consumer_protocol::{CONSUMER, assignment_for, read_subscription};
-use crate::group::deadlines::Duty;
 use crate::group::group_entry::{Group, Kind};
 use crate::group::runtime::{Response, Runtime, millis, str_bytes};
 use crate::group::topics::{by_id, by_name};

@@ -1,14 +1,14 @@
 //! ConsumerGroupDescribe, versions 0–1. Members are in the order of their ids; topics that are gone are left out.
 
-use kafka_protocol::ResponseError;
 use kafka_protocol::messages::GroupId;
 use kafka_protocol::messages::consumer_group_describe_response::{self as wire, DescribedGroup};
 use node::metadata::image::Image;
 
 use super::assignors;
 use super::member::Member;
-use super::refusal::Refusal;
+use crate::group::assigned::Family;
 use crate::group::group_entry::Kind;
+use crate::group::refusal::Refusal;
 use crate::group::runtime::str_bytes;
 use crate::group::shard::Shard;
 use crate::group::topics::{TopicPartition, by_name};
@@ -20,7 +20,7 @@ impl Shard {
         let group = match self.groups.get(group_id.as_str()).map(|group| &group.kind) {
             Some(Kind::Consumer(group)) => group,
             other => {
-                let (code, message) = not_found(group_id, other.is_some()).into_wire();
+                let (code, message) = Refusal::no_group(Family::Consumer, group_id, other.is_some()).into_wire();
                 return described.with_error_code(code).with_error_message(message);
             }
         };
@@ -33,15 +33,6 @@ impl Shard {
             .with_assignor_name(str_bytes(assignor.name()))
             .with_members(group.members().map(|member| describe(member, &image)).collect())
     }
-}
-
-/// For a consumer group that is not there.
-pub(super) fn not_found(group_id: &str, is_of_another_type: bool) -> Refusal {
-    let message = match is_of_another_type {
-        true => format!("Group {group_id} is not a consumer group."),
-        false => format!("Group {group_id} not found."),
-    };
-    Refusal::new(ResponseError::GroupIdNotFound, message)
 }
 
 fn describe(member: &Member, image: &Image) -> wire::Member {

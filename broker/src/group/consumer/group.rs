@@ -10,19 +10,17 @@ use bytes::Bytes;
 use kafka_protocol::ResponseError;
 
 use super::member::{Current, Member, Profile};
-use super::refusal::Refusal;
 use super::regex::Lookups;
 use super::subscriptions::{Resolved, Subscriptions, count, discount};
+use crate::group::assigned::deadlines::{self, Deadlines};
+use crate::group::assigned::epochs::{FIRST_EPOCH, TargetEpoch, epoch_after};
 use crate::group::classic::member::Protocol;
-use crate::group::deadlines::Deadlines;
 use crate::group::member_memory::MemberMemory;
 use crate::group::records::{self, ConsumerValue, Part};
+use crate::group::refusal::Refusal;
 use crate::group::runtime::Runtime;
 use crate::group::stored::Stored;
 use crate::group::topics::TopicPartition;
-
-/// The epoch of a group in which nothing has happened yet.
-const FIRST_EPOCH: i32 = 1;
 
 /// The states of a consumer group that exists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,9 +52,7 @@ pub(crate) struct ConsumerGroup {
     epoch: i32,
     /// Of the subscribed topics, as they were when the epoch began.
     metadata_hash: i64,
-    target_epoch: i32,
-    /// When the targets were made, wall clock; 0 where nobody knows.
-    targets_made_ms: i64,
+    targets: TargetEpoch,
     members: BTreeMap<Arc<str>, Member>,
     static_members: BTreeMap<Arc<str>, Arc<str>>,
     /// More than one only where the leader of a classic group has assigned so.
@@ -78,8 +74,7 @@ impl ConsumerGroup {
             id,
             epoch: FIRST_EPOCH,
             metadata_hash: 0,
-            target_epoch: FIRST_EPOCH,
-            targets_made_ms: 0,
+            targets: TargetEpoch::FIRST,
             members: BTreeMap::new(),
             static_members: BTreeMap::new(),
             holders: HashMap::new(),
@@ -105,7 +100,7 @@ impl ConsumerGroup {
             };
             match (part, value) {
                 (_, ConsumerValue::Epoch { epoch, metadata_hash }) => group.set_epoch(epoch, metadata_hash),
-                (_, ConsumerValue::TargetEpoch { epoch, made_ms }) => group.set_target_epoch(epoch, made_ms),
+                (_, ConsumerValue::TargetEpoch(targets)) => group.set_target_epoch(targets),
                 (Part::Member(id), ConsumerValue::Member(profile)) => group.set_profile(id, profile),
                 (Part::Target(id), ConsumerValue::Target(target)) => group.set_target(id, target),
                 (Part::Current(id), ConsumerValue::Current(current)) => group.set_current(id, current),
@@ -117,15 +112,10 @@ impl ConsumerGroup {
         group
     }
 
-    /// The records of what has changed since the last call, in an order in which Kafka can replay them.
+    /// The records of what has changed since the last call, in the order of their parts.
     pub(crate) fn take_changes(&mut self) -> Vec<(Part, Option<Bytes>)> {
         let changed = std::mem::take(&mut self.changed).into_iter();
-        let records = changed
-            .map(|part| (self.value(&part), part))
-            .map(|(value, part)| (part, value));
-        let (mut tombstones, values): (Vec<_>, Vec<_>) = records.partition(|(_, value)| value.is_none());
-        tombstones.extend(values.into_iter().rev());
-        tombstones
+        changed.map(|part| (part.clone(), self.value(&part))).collect()
     }
 
     /// The parts that it has, and those that it has lost and not yet written.
@@ -140,7 +130,7 @@ impl ConsumerGroup {
     pub(crate) fn value(&self, part: &Part) -> Option<Bytes> {
         Some(match part {
             Part::Epoch => records::epoch_value(self.epoch, self.metadata_hash),
-            Part::TargetEpoch => records::epoch_value(self.target_epoch, self.targets_made_ms),
+            Part::TargetEpoch => records::target_epoch_value(self.targets),
             Part::Member(id) => records::member_value(&self.members.get(id)?.profile),
             Part::Target(id) => records::target_value(&self.members.get(id)?.target),
             Part::Current(id) => records::current_value(&self.members.get(id)?.current),
@@ -153,9 +143,9 @@ impl ConsumerGroup {
     pub(crate) fn state(&self) -> State {
         if self.members.is_empty() {
             State::Empty
-        } else if self.epoch != self.target_epoch {
+        } else if self.epoch != self.targets.number {
             State::Assigning
-        } else if self.members().all(|member| member.has_reached(self.target_epoch)) {
+        } else if self.members().all(|member| member.has_reached(self.targets.number)) {
             State::Stable
         } else {
             State::Reconciling
@@ -172,11 +162,7 @@ impl ConsumerGroup {
 
     /// Members that `before` has, too, go on with the time that they had there.
     pub(crate) fn take_deadlines(&mut self, before: &mut Self) {
-        for (id, member) in &mut self.members {
-            if let Some(before) = before.members.get_mut(id) {
-                std::mem::swap(&mut member.deadlines, &mut before.deadlines);
-            }
-        }
+        deadlines::take_over(&mut self.members, &mut before.members, |it| &mut it.deadlines);
     }
 
     /// The group is about to be dropped.
@@ -195,11 +181,11 @@ impl ConsumerGroup {
     }
 
     pub(super) fn target_epoch(&self) -> i32 {
-        self.target_epoch
+        self.targets.number
     }
 
-    pub(super) fn targets_made_ms(&self) -> i64 {
-        self.targets_made_ms
+    pub(super) fn targets(&self) -> TargetEpoch {
+        self.targets
     }
 
     pub(super) fn members(&self) -> impl Iterator<Item = &Member> {
@@ -229,17 +215,16 @@ impl ConsumerGroup {
     /// # Errors
     /// UNKNOWN_MEMBER_ID, or FENCED_INSTANCE_ID where another one has taken its instance id.
     pub(super) fn identify(&self, member_id: &str, instance_id: Option<&str>) -> Result<&Member, Refusal> {
-        let unknown = |who: String| {
-            let message = format!("Group {} has no member with {who}.", self.id);
-            Refusal::new(ResponseError::UnknownMemberId, message)
-        };
         let Some(instance_id) = instance_id else {
             return self
                 .member(member_id)
-                .ok_or_else(|| unknown(format!("the id {member_id}")));
+                .ok_or_else(|| Refusal::no_member(&self.id, member_id));
         };
         match self.static_member(instance_id) {
-            None => Err(unknown(format!("the instance id {instance_id}"))),
+            None => Err(Refusal::new(
+                ResponseError::UnknownMemberId,
+                format!("Group {} has no member with the instance id {instance_id}.", self.id),
+            )),
             Some(member) if *member.id == *member_id => Ok(member),
             Some(member) => Err(Refusal::new(
                 ResponseError::FencedInstanceId,
@@ -273,13 +258,11 @@ impl ConsumerGroup {
 
     /// Begins the next epoch, in which the subscribed topics have this hash.
     pub(super) fn next_epoch(&mut self, metadata_hash: i64) {
-        // No member could use a negative one.
-        let next = self.epoch.checked_add(1).filter(|next| *next > 0);
-        self.set_epoch(next.unwrap_or(FIRST_EPOCH), metadata_hash);
+        self.set_epoch(epoch_after(self.epoch), metadata_hash);
     }
 
-    pub(super) fn set_target_epoch(&mut self, epoch: i32, made_ms: i64) {
-        (self.target_epoch, self.targets_made_ms) = (epoch, made_ms);
+    pub(super) fn set_target_epoch(&mut self, targets: TargetEpoch) {
+        self.targets = targets;
         self.changed.insert(Part::TargetEpoch);
     }
 

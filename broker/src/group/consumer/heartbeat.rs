@@ -16,23 +16,23 @@ use node::metadata::image::Image;
 use super::advance::{self, News};
 use super::config::ConsumerConfig;
 use super::group::ConsumerGroup;
-use super::member::{AWAY_EPOCH, Current, Held, JOINING_EPOCH, LEAVING_EPOCH, Member, Profile, Progress};
-use super::refusal::Refusal;
+use super::member::{AWAY_EPOCH, Current, Held, Profile};
 use super::subscriptions::{NAME_BYTES, Subscription};
 use super::{migration, regex};
+use crate::group::assigned::Family;
+use crate::group::assigned::deadlines::Duty;
+use crate::group::assigned::epochs::{JOINING_EPOCH, LEAVING_EPOCH, check_member_epoch};
+use crate::group::assigned::heartbeat::{NO_TIMEOUT, is_blank};
 use crate::group::config::MAX_PENDING_APPENDS;
 use crate::group::consumer_protocol::CONSUMER;
-use crate::group::deadlines::Duty;
 use crate::group::group_entry::{Kind, names_bytes};
-use crate::group::records::Part;
+use crate::group::refusal::Refusal;
 use crate::group::runtime::{Client, Now, Response, Runtime, Token, millis, str_bytes};
 use crate::group::shard::{Shard, are_storable};
 use crate::group::topics::{TopicPartition, by_topic};
 
 /// The version from which on members choose their ids.
 const OWN_MEMBER_ID_VERSION: i16 = 1;
-/// The rebalance timeout of a request that does not say it.
-const NO_TIMEOUT: i32 = -1;
 
 /// A heartbeat that makes sense by itself. Checking needs no coordinator, and no lock.
 #[derive(Debug)]
@@ -114,7 +114,7 @@ impl<'a> CheckedHeartbeat<'a> {
         // Before the names are sorted, for which the coordinator is held.
         let named = request.subscribed_topic_names.as_ref().map_or(0, Vec::len);
         let memory = &runtime.config.member_memory;
-        memory.admit_size(named * NAME_BYTES).map_err(advance::too_large)?;
+        memory.admit_size(named * NAME_BYTES).map_err(Refusal::too_large)?;
         let profile = match before {
             Some(before) if replaced.is_none() && self.says_nothing_new(&before.profile) => None,
             Some(before) => {
@@ -138,17 +138,13 @@ impl<'a> CheckedHeartbeat<'a> {
 
     /// A member that has missed the answer with its epoch is let through, if it reads nothing that is not its own.
     fn check_epoch(&self, current: &Current) -> Result<(), Refusal> {
-        let epoch = self.request.member_epoch;
         let is_own = |owned: &Vec<TopicPartition>| owned.iter().all(|&partition| current.assigned.contains(partition));
-        let has_missed = epoch < current.epoch && epoch == current.previous_epoch;
-        if epoch == current.epoch || (has_missed && self.owned.as_ref().is_some_and(is_own)) {
-            return Ok(());
-        }
-        let message = format!(
-            "The member's epoch is {}, not {epoch}. It has to give up its partitions and join again.",
-            current.epoch
-        );
-        Err(Refusal::new(ResponseError::FencedMemberEpoch, message))
+        check_member_epoch(
+            self.request.member_epoch,
+            (current.epoch, current.previous_epoch),
+            || self.owned.as_ref().is_some_and(is_own),
+            "give up its partitions and join again",
+        )
     }
 
     /// Whether it is the usual heartbeat, for which nothing has to be built.
@@ -206,17 +202,18 @@ impl<'a> CheckedHeartbeat<'a> {
         advance::assign(group, image, runtime);
         let has_other_partitions = advance::step(group, member_id, self.owned.as_deref(), news, image, runtime);
 
-        let config = &runtime.config.consumer;
-        let session_ms = config.session_timeout_ms(&group.id, image);
-        let mut interval_ms = config.heartbeat_interval_ms(&group.id, image);
+        let timing = &runtime.config.consumer.timing;
+        let session_ms = timing.session_timeout_ms(&group.id, image);
+        let mut interval_ms = timing.heartbeat_interval_ms(&group.id, image);
         let (epoch, now_ms) = (group.epoch(), runtime.now.monotonic_ms);
         let member = group.member_mut(member_id).expect("it was there, or has entered");
         let is_joining = request.member_epoch == JOINING_EPOCH;
         if is_joining {
             member.new_until_ms = now_ms.saturating_add(millis(interval_ms));
         }
-        if is_settling(member, epoch, now_ms) {
-            interval_ms = interval_ms.min(config.settling_heartbeat_interval_ms);
+        let expects_another = member.current.epoch != epoch || now_ms < member.new_until_ms;
+        if member.current.progress.is_settling(expects_another) {
+            interval_ms = interval_ms.min(timing.settling_heartbeat_interval_ms);
         }
         member.deadlines.set(Duty::Heartbeat, millis(session_ms), runtime);
         // It may have spoken the classic protocol until now.
@@ -247,16 +244,7 @@ impl Shard {
             LEAVING_EPOCH | AWAY_EPOCH => self.leave_consumer_group(request),
             _ => self.go_on(heartbeat),
         };
-        match (result, self.groups.get_mut(request.group_id.as_str())) {
-            (Ok(response), Some(group)) => {
-                group.write(Vec::new(), &mut self.runtime);
-                group.answer_when_stored(token, Response::ConsumerGroupHeartbeat(response), &mut self.runtime);
-            }
-            (result, _) => {
-                let response = Response::ConsumerGroupHeartbeat(result.unwrap_or_else(Into::into));
-                self.runtime.respond(token, response);
-            }
-        }
+        self.answer_heartbeat(&request.group_id, token, result, Response::ConsumerGroupHeartbeat);
     }
 
     fn go_on(&mut self, heartbeat: &CheckedHeartbeat<'_>) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
@@ -283,25 +271,12 @@ impl Shard {
             None if config.offset_memory.has_room(names_bytes(group_id, CONSUMER)) => {
                 ConsumerGroup::new(group_id.into(), &config.member_memory)
             }
-            None => {
-                return Err(Refusal::new(
-                    ResponseError::PolicyViolation,
-                    "weir.max.offsets.bytes is reached.",
-                ));
-            }
+            None => return Err(Refusal::no_room()),
         };
-        let tombstone = known.map(|_| (Part::Classic, None));
         let admitted = heartbeat.admit(&made, &mut self.runtime)?;
         advance::resume(&mut made, &mut self.runtime);
         let response = heartbeat.carry_out(&mut made, admitted, &image, &mut self.runtime);
-        self.group_or_new(group_id);
-        let group = self.groups.get_mut(group_id).expect("it has just been made sure of");
-        group.turn_into(
-            Kind::Consumer(made),
-            ResponseError::RebalanceInProgress,
-            &mut self.runtime,
-        );
-        group.write(tombstone.into_iter().collect(), &mut self.runtime);
+        self.install_group(group_id, Kind::Consumer(made), ResponseError::RebalanceInProgress);
         Ok(response)
     }
 
@@ -337,17 +312,15 @@ impl Shard {
     fn consumer_group(&mut self, group_id: &str) -> Result<(&mut ConsumerGroup, &mut Runtime), Refusal> {
         match self.groups.get_mut(group_id).map(|group| &mut group.kind) {
             Some(Kind::Consumer(group)) => Ok((group, &mut self.runtime)),
-            other => Err(super::describe::not_found(group_id, other.is_some())),
+            other => Err(Refusal::no_group(Family::Consumer, group_id, other.is_some())),
         }
     }
 }
 
-/// Whether the member's next answer is likely to tell it something. One that revokes comes back by itself when it is done.
-fn is_settling(member: &Member, group_epoch: i32, now_ms: u64) -> bool {
-    match member.current.progress {
-        Progress::Stable => member.current.epoch != group_epoch || now_ms < member.new_until_ms,
-        Progress::Revoking => false,
-        Progress::Waiting => true,
+impl From<Refusal> for ConsumerGroupHeartbeatResponse {
+    fn from(refusal: Refusal) -> Self {
+        let (code, message) = refusal.into_wire();
+        Self::default().with_error_code(code).with_error_message(message)
     }
 }
 
@@ -361,7 +334,6 @@ fn assignment(assigned: &Held) -> Assignment {
 /// Why a request is no valid one.
 fn fault(request: &ConsumerGroupHeartbeatRequest, client: Client<'_>) -> Option<&'static str> {
     let epoch = request.member_epoch;
-    let is_blank = |name: &str| name.bytes().all(|byte| byte <= b' ');
     let needs_member_id =
         client.api_version >= OWN_MEMBER_ID_VERSION || epoch > JOINING_EPOCH || epoch == LEAVING_EPOCH;
     let optional = [&request.instance_id, &request.rack_id, &request.subscribed_topic_regex];

@@ -3,15 +3,12 @@
 use std::sync::Arc;
 
 use super::subscriptions::{Subscription, names_bytes};
+use crate::group::assigned::deadlines::Deadlines;
+use crate::group::assigned::epochs::{JOINING_EPOCH, Progress};
 use crate::group::classic::member::Protocol;
-use crate::group::deadlines::Deadlines;
 use crate::group::member_memory::Charge;
 use crate::group::topics::TopicPartition;
 
-/// The epoch with which a member joins.
-pub(super) const JOINING_EPOCH: i32 = 0;
-/// The epoch with which a member leaves.
-pub(super) const LEAVING_EPOCH: i32 = -1;
 /// The epoch of a static member that has left, and will come back.
 pub(super) const AWAY_EPOCH: i32 = -2;
 
@@ -66,17 +63,6 @@ pub(crate) struct Current {
     pub(crate) assigned: Held,
     /// It was told to give these up, and has not said that it has.
     pub(crate) revoking: Held,
-}
-
-/// The numbers are those of the record.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Progress {
-    /// It holds the target of its epoch.
-    Stable = 0,
-    /// It stays in its epoch until it has given up partitions.
-    Revoking = 1,
-    /// Others still hold partitions of its target.
-    Waiting = 2,
 }
 
 /// Partitions in order, each with the member's epoch in which it got it.

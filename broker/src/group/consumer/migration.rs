@@ -13,14 +13,15 @@ use kafka_protocol::ResponseError;
 use node::metadata::image::Image;
 
 use super::group::{ConsumerGroup, State};
-use super::member::{ClassicProfile, Current, Held, Member, Profile, Progress};
-use super::refusal::Refusal;
+use super::member::{ClassicProfile, Current, Held, Member, Profile};
 use super::subscriptions::Subscription;
+use crate::group::assigned::epochs::{Progress, TargetEpoch};
 use crate::group::classic::{self, ClassicGroup, rebalance};
 use crate::group::config::GroupConfig;
 use crate::group::consumer_protocol::{self, read_assignment, read_subscription};
 use crate::group::group_entry::{Group, Kind};
 use crate::group::records::Part;
+use crate::group::refusal::Refusal;
 use crate::group::runtime::Runtime;
 use crate::group::topics::{by_id, by_name, metadata_hash};
 
@@ -56,7 +57,10 @@ pub(super) fn upgraded(classic: &ClassicGroup, image: &Image, config: &GroupConf
     let is_rebalancing = classic.state() != classic::State::Stable;
     let hash = metadata_hash(group.subscriptions.topics(), image);
     group.set_epoch(classic.generation, hash ^ i64::from(is_rebalancing));
-    group.set_target_epoch(classic.generation, 0);
+    group.set_target_epoch(TargetEpoch {
+        number: classic.generation,
+        made_ms: 0,
+    });
     Ok(group)
 }
 

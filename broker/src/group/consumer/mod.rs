@@ -14,7 +14,7 @@
 mod advance;
 mod assignors;
 pub(super) mod classic_members;
-pub(super) mod config;
+mod config;
 mod describe;
 mod group;
 mod heartbeat;
@@ -22,16 +22,14 @@ mod member;
 pub(super) mod migration;
 pub(super) mod offsets;
 mod reconcile;
-mod refusal;
 mod regex;
 mod subscriptions;
 
 pub(super) use advance::{deadline_passed, resume};
 pub use assignors::Assignor;
-pub use config::{Bounded, ConsumerConfig};
+pub use config::ConsumerConfig;
 pub(super) use group::{ConsumerGroup, State};
 pub use heartbeat::CheckedHeartbeat;
-pub(super) use member::{ClassicProfile, Current, Held, Profile, Progress};
-pub use refusal::Refusal;
+pub(super) use member::{ClassicProfile, Current, Held, Profile};
 pub use regex::{Lookup, LookupResult};
 pub(super) use subscriptions::{Resolved, Subscription};

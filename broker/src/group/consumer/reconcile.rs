@@ -10,7 +10,8 @@ use storage::planted::{Bug, is_planted};
 use uuid::Uuid;
 
 use super::group::ConsumerGroup;
-use super::member::{Current, Held, Member, Progress};
+use super::member::{Current, Held, Member};
+use crate::group::assigned::epochs::Progress;
 use crate::group::topics::TopicPartition;
 
 /// What a member says that it reads; `None` where it does not say.

@@ -22,19 +22,25 @@ use super::writer::{
     put_compact_array, put_compact_bytes, put_compact_string, put_nullable_compact_string, put_tag, put_unsigned_varint,
 };
 use super::{Part, name};
+use crate::group::assigned::epochs::{Progress, TargetEpoch};
 use crate::group::classic::member::Protocol;
-use crate::group::consumer::{ClassicProfile, Current, Held, Profile, Progress, Resolved, Subscription};
+use crate::group::consumer::{ClassicProfile, Current, Held, Profile, Resolved, Subscription};
 use crate::group::topics::{TopicPartition, by_topic};
 use crate::machine::{Reader, RecordError};
 
 const VERSION: i16 = 0;
 const NO_TAGS: u32 = 0;
 
+// The states of a member.
+const STABLE: u8 = 0;
+const REVOKING: u8 = 1;
+const WAITING: u8 = 2;
+
 /// What a record of a consumer group says.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum ConsumerValue {
     Epoch { epoch: i32, metadata_hash: i64 },
-    TargetEpoch { epoch: i32, made_ms: i64 },
+    TargetEpoch(TargetEpoch),
     Member(Profile),
     Target(Vec<TopicPartition>),
     Current(Current),
@@ -59,10 +65,7 @@ impl ConsumerValue {
                 let (epoch, metadata_hash) = read_epoch(reader)?;
                 Self::Epoch { epoch, metadata_hash }
             }
-            Part::TargetEpoch => {
-                let (epoch, made_ms) = read_epoch(reader)?;
-                Self::TargetEpoch { epoch, made_ms }
-            }
+            Part::TargetEpoch => Self::TargetEpoch(read_target_epoch(reader)?),
             Part::Member(_) => Self::Member(read_member(reader)?),
             Part::Target(_) => Self::Target(read_held(reader, 0)?.partitions().collect()),
             Part::Current(_) => Self::Current(read_current(reader)?),
@@ -79,7 +82,7 @@ impl fmt::Display for ConsumerValue {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Epoch { epoch, metadata_hash } => write!(out, "epoch {epoch}, hash of the topics {metadata_hash}"),
-            Self::TargetEpoch { epoch, made_ms } => write!(out, "epoch {epoch}, made {made_ms}"),
+            Self::TargetEpoch(it) => write!(out, "{it}"),
             Self::Member(it) => {
                 let protocol = if it.classic.is_some() { "classic" } else { "consumer" };
                 write!(
@@ -124,7 +127,12 @@ pub(super) fn listed(partitions: impl Iterator<Item = TopicPartition>) -> String
     format!("{{{}}}", topics.collect::<Vec<_>>().join(", "))
 }
 
-/// The value of [`Part::Epoch`], with the hash; and of [`Part::TargetEpoch`], with the time.
+/// The value of [`Part::TargetEpoch`], and of its like in share groups and streams groups.
+pub(crate) fn target_epoch_value(targets: TargetEpoch) -> Bytes {
+    epoch_value(targets.number, targets.made_ms)
+}
+
+/// The value of [`Part::Epoch`], with the hash.
 pub(crate) fn epoch_value(epoch: i32, tagged: i64) -> Bytes {
     value(|buffer| {
         buffer.put_i32(epoch);
@@ -182,7 +190,11 @@ pub(crate) fn current_value(current: &Current) -> Bytes {
     value(|buffer| {
         buffer.put_i32(current.epoch);
         buffer.put_i32(current.previous_epoch);
-        buffer.put_u8(current.progress as u8);
+        buffer.put_u8(match current.progress {
+            Progress::Stable => STABLE,
+            Progress::Revoking => REVOKING,
+            Progress::Waiting => WAITING,
+        });
         for held in [&current.assigned, &current.revoking] {
             let topics: Vec<_> = held.entries().chunk_by(|one, next| one.0.0 == next.0.0).collect();
             put_compact_array(buffer, &topics, |buffer, topic| {
@@ -219,7 +231,11 @@ pub(super) fn put_names(buffer: &mut BytesMut, names: &[Arc<str>]) {
     put_compact_array(buffer, names, |buffer, name| put_compact_string(buffer, name));
 }
 
-pub(super) fn read_epoch(reader: &mut Reader<'_>) -> Result<(i32, i64), RecordError> {
+pub(super) fn read_target_epoch(reader: &mut Reader<'_>) -> Result<TargetEpoch, RecordError> {
+    read_epoch(reader).map(|(number, made_ms)| TargetEpoch { number, made_ms })
+}
+
+fn read_epoch(reader: &mut Reader<'_>) -> Result<(i32, i64), RecordError> {
     let epoch = reader.int32("epoch")?;
     let tagged = reader.first_tag()?.map(|mut field| field.int64("tag 0"));
     Ok((epoch, tagged.transpose()?.unwrap_or(0)))
@@ -281,9 +297,9 @@ fn read_current(reader: &mut Reader<'_>) -> Result<Current, RecordError> {
     let revoking = read_held(reader, epoch.max(0))?;
     // From a state of a later Kafka the member goes on by what it holds.
     let progress = match state {
-        1 => Progress::Revoking,
+        REVOKING => Progress::Revoking,
         _ if !revoking.is_empty() => Progress::Revoking,
-        0 => Progress::Stable,
+        STABLE => Progress::Stable,
         _ => Progress::Waiting,
     };
     Ok(Current {

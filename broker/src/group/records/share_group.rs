@@ -16,8 +16,9 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
-use super::consumer_group::{listed, put_names, read_epoch, read_held, read_name, read_names, value};
+use super::consumer_group::{listed, put_names, read_held, read_name, read_names, read_target_epoch, value};
 use super::writer::{put_compact_array, put_compact_string, put_nullable_compact_string, put_unsigned_varint};
+use crate::group::assigned::epochs::TargetEpoch;
 use crate::group::share::{Current, Listed, Profile, States};
 use crate::group::topics::{TopicPartition, by_topic};
 use crate::machine::{Reader, RecordError};
@@ -48,7 +49,7 @@ pub(crate) enum SharePart {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum ShareValue {
     Epoch { epoch: i32, metadata_hash: i64 },
-    TargetEpoch { epoch: i32, made_ms: i64 },
+    TargetEpoch(TargetEpoch),
     States(States),
     Member(Profile),
     Target(Vec<TopicPartition>),
@@ -111,10 +112,7 @@ impl ShareValue {
                 epoch: reader.int32("epoch")?,
                 metadata_hash: reader.int64("hash")?,
             },
-            SharePart::TargetEpoch => {
-                let (epoch, made_ms) = read_epoch(reader)?;
-                Self::TargetEpoch { epoch, made_ms }
-            }
+            SharePart::TargetEpoch => Self::TargetEpoch(read_target_epoch(reader)?),
             SharePart::States => Self::States(States {
                 initializing: read_listed(reader)?,
                 initialized: read_listed(reader)?,
@@ -144,7 +142,7 @@ impl fmt::Display for ShareValue {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Epoch { epoch, metadata_hash } => write!(out, "epoch {epoch}, hash of the topics {metadata_hash}"),
-            Self::TargetEpoch { epoch, made_ms } => write!(out, "epoch {epoch}, made {made_ms}"),
+            Self::TargetEpoch(it) => write!(out, "{it}"),
             Self::States(it) => {
                 let [initializing, initialized] = [&it.initializing, &it.initialized].map(|list| {
                     let topics = list.values().map(|listed| (&listed.name, &listed.partitions));

@@ -18,9 +18,8 @@ use node::metadata::image::Image;
 use uuid::Uuid;
 
 use super::group::ShareGroup;
-use super::heartbeat::no_room;
 use super::orders::{self, Failures};
-use crate::group::consumer::Refusal;
+use crate::group::refusal::Refusal;
 use crate::group::runtime::{Now, Response, Runtime, Token, str_bytes};
 use crate::group::shard::{Shard, are_storable};
 use crate::group::topics::TopicPartition;
@@ -40,7 +39,7 @@ impl Shard {
             if offsets.keys().any(|(id, _)| group.states().deleting.contains_key(id)) {
                 return Err(ResponseError::CoordinatorLoadInProgress.into());
             } else if !orders::has_room(group, &offsets, &image, runtime) {
-                return Err(no_room());
+                return Err(Refusal::no_room());
             }
             orders::initialize(group, offsets, Some((token, response)), &image, runtime);
             Ok(())

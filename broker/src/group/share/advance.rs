@@ -1,14 +1,13 @@
 //! How a group moves on: epochs begin, targets are made, members get them, and members go.
 
-use std::sync::Arc;
-
 use node::metadata::image::Image;
 use storage::planted::{Bug, is_planted};
 
 use super::group::ShareGroup;
 use super::member::{Current, PARTITION_BYTES};
 use super::{assignor, orders};
-use crate::group::deadlines::Duty;
+use crate::group::assigned::deadlines::Duty;
+use crate::group::assigned::epochs::TargetEpoch;
 use crate::group::group_entry::{Group, Kind};
 use crate::group::runtime::{Runtime, millis};
 use crate::group::topics::{TopicPartition, metadata_hash};
@@ -45,10 +44,8 @@ pub(super) fn assign(group: &mut ShareGroup, image: &Image, runtime: &Runtime) {
         return;
     }
     let assigned: usize = group.members().map(|member| member.target.len()).sum();
-    let age_ms = runtime.now.wall_ms.saturating_sub(group.targets_made_ms());
-    let interval_ms = runtime.config.share.assignment_interval_ms(&group.id, image);
-    // Targets from the future tell of a clock that was set back.
-    let is_early = group.targets_made_ms() != 0 && (0..interval_ms.into()).contains(&age_ms);
+    let interval_ms = runtime.config.share.timing.assignment_interval_ms(&group.id, image);
+    let is_early = group.targets().is_younger_than(interval_ms, runtime.now.wall_ms);
     // A group's first partitions disturb nobody.
     let are_first = assigned == 0 && group.seen.has_new_states;
     if is_early && !are_first {
@@ -64,7 +61,7 @@ pub(super) fn assign(group: &mut ShareGroup, image: &Image, runtime: &Runtime) {
     for (member_id, target) in assignor::changed_targets(group, image) {
         group.set_target(&member_id, target);
     }
-    group.set_target_epoch(group.epoch(), runtime.now.wall_ms.max(0));
+    group.set_target_epoch(TargetEpoch::new(group.epoch(), runtime.now.wall_ms));
     (group.seen.targets_fit, group.seen.has_new_states) = (true, false);
     tracing::debug!(
         group = &*group.id,
@@ -111,13 +108,12 @@ pub(super) fn remove_member(group: &mut ShareGroup, member_id: &str, runtime: &m
 }
 
 /// A member's timer has fired.
-pub(crate) fn deadline_passed(group: &mut Group, member_id: &Arc<str>, runtime: &mut Runtime) {
+pub(crate) fn deadline_passed(group: &mut Group, member_id: &str, runtime: &mut Runtime) {
     let Kind::Share(share) = &mut group.kind else {
         return;
     };
     let deadlines = share.deadlines(member_id);
-    if let Some(duty) = deadlines.and_then(|deadlines| deadlines.missed(runtime)) {
-        tracing::info!(group = &*group.id, member = &**member_id, missed = ?duty, "a member is out of time");
+    if deadlines.is_some_and(|deadlines| deadlines.has_missed_one(runtime)) {
         remove_member(share, member_id, runtime);
         group.write(Vec::new(), runtime);
     }
@@ -125,7 +121,8 @@ pub(crate) fn deadline_passed(group: &mut Group, member_id: &Arc<str>, runtime: 
 
 /// The group was made of its records: members that have no deadlines get them, and what was left half done is taken up.
 pub(crate) fn resume(group: &mut ShareGroup, runtime: &mut Runtime) {
-    let timeout_ms = millis(runtime.config.share.session_timeout_ms(&group.id, &runtime.image()));
+    let timing = &runtime.config.share.timing;
+    let timeout_ms = millis(timing.session_timeout_ms(&group.id, &runtime.image()));
     for deadlines in group.all_deadlines() {
         deadlines.set_once(Duty::Heartbeat, timeout_ms, runtime);
     }

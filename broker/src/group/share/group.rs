@@ -10,18 +10,16 @@ use uuid::Uuid;
 
 use super::member::{Current, Member, Profile};
 use super::states::States;
+use crate::group::assigned::deadlines::{self, Deadlines};
+use crate::group::assigned::epochs::{FIRST_EPOCH, TargetEpoch, epoch_after};
 use crate::group::config::GroupConfig;
-use crate::group::deadlines::Deadlines;
 use crate::group::member_memory::{Charge, MemberMemory};
 use crate::group::records::share_group::{self as records, SharePart, ShareValue};
-use crate::group::records::{Part, epoch_value, target_value};
+use crate::group::records::{Part, target_epoch_value, target_value};
 use crate::group::runtime::Runtime;
 use crate::group::stored::Stored;
 use crate::group::timers::TimerKey;
 use crate::group::topics::TopicPartition;
-
-/// The epoch of a group in which nothing has happened yet.
-const FIRST_EPOCH: i32 = 1;
 
 /// See the module.
 #[derive(Debug)]
@@ -30,9 +28,7 @@ pub(crate) struct ShareGroup {
     epoch: i32,
     /// Of the subscribed topics, as they were when the epoch began.
     metadata_hash: i64,
-    target_epoch: i32,
-    /// When the targets were made, wall clock; 0 where nobody knows.
-    targets_made_ms: i64,
+    targets: TargetEpoch,
     members: BTreeMap<Arc<str>, Member>,
     topics: BTreeMap<Arc<str>, usize>,
     states: States,
@@ -69,8 +65,7 @@ impl ShareGroup {
             id,
             epoch: FIRST_EPOCH,
             metadata_hash: 0,
-            target_epoch: FIRST_EPOCH,
-            targets_made_ms: 0,
+            targets: TargetEpoch::FIRST,
             members: BTreeMap::new(),
             topics: BTreeMap::new(),
             states: States::default(),
@@ -98,7 +93,7 @@ impl ShareGroup {
             };
             match (part, value) {
                 (_, ShareValue::Epoch { epoch, metadata_hash }) => group.set_epoch(epoch, metadata_hash),
-                (_, ShareValue::TargetEpoch { epoch, made_ms }) => group.set_target_epoch(epoch, made_ms),
+                (_, ShareValue::TargetEpoch(targets)) => group.set_target_epoch(targets),
                 (_, ShareValue::States(states)) => group.change_states(|own| *own = states),
                 (SharePart::Member(id), ShareValue::Member(profile)) => group.set_profile(id, profile),
                 (SharePart::Target(id), ShareValue::Target(target)) => group.set_target(id, target),
@@ -110,13 +105,12 @@ impl ShareGroup {
         Some(group)
     }
 
-    /// The records of what has changed since the last call, in an order in which Kafka can replay them.
+    /// The records of what has changed since the last call, in the order of their parts.
     pub(crate) fn take_changes(&mut self) -> Vec<(Part, Option<Bytes>)> {
         let changed = std::mem::take(&mut self.changed).into_iter();
-        let records = changed.map(|part| (Part::Share(part.clone()), self.value(&part)));
-        let (mut tombstones, values): (Vec<_>, Vec<_>) = records.partition(|(_, value)| value.is_none());
-        tombstones.extend(values.into_iter().rev());
-        tombstones
+        changed
+            .map(|part| (Part::Share(part.clone()), self.value(&part)))
+            .collect()
     }
 
     /// The parts that it has, and those that it has lost and not yet written.
@@ -130,7 +124,7 @@ impl ShareGroup {
     pub(crate) fn value(&self, part: &SharePart) -> Option<Bytes> {
         Some(match part {
             SharePart::Epoch => records::epoch_value(self.epoch, self.metadata_hash),
-            SharePart::TargetEpoch => epoch_value(self.target_epoch, self.targets_made_ms),
+            SharePart::TargetEpoch => target_epoch_value(self.targets),
             SharePart::States => records::states_value(&self.states),
             SharePart::Member(id) => records::member_value(&self.members.get(id)?.profile),
             SharePart::Target(id) => target_value(&self.members.get(id)?.target),
@@ -159,11 +153,7 @@ impl ShareGroup {
     /// Members that `before` has, too, go on with the time that they had there.
     pub(crate) fn take_deadlines(&mut self, before: &mut Self) {
         self.failures = before.failures;
-        for (id, member) in &mut self.members {
-            if let Some(before) = before.members.get_mut(id) {
-                std::mem::swap(&mut member.deadlines, &mut before.deadlines);
-            }
-        }
+        deadlines::take_over(&mut self.members, &mut before.members, |it| &mut it.deadlines);
     }
 
     /// The group is about to be dropped.
@@ -183,11 +173,11 @@ impl ShareGroup {
     }
 
     pub(super) fn target_epoch(&self) -> i32 {
-        self.target_epoch
+        self.targets.number
     }
 
-    pub(super) fn targets_made_ms(&self) -> i64 {
-        self.targets_made_ms
+    pub(super) fn targets(&self) -> TargetEpoch {
+        self.targets
     }
 
     pub(super) fn states(&self) -> &States {
@@ -222,14 +212,12 @@ impl ShareGroup {
 
     /// Begins the next epoch, in which the subscribed topics have this hash.
     pub(super) fn next_epoch(&mut self, metadata_hash: i64, runtime: &mut Runtime) {
-        // No member could use a negative one.
-        let next = self.epoch.checked_add(1).filter(|next| *next > 0);
-        self.set_epoch(next.unwrap_or(FIRST_EPOCH), metadata_hash);
+        self.set_epoch(epoch_after(self.epoch), metadata_hash);
         runtime.counters.share_epochs += 1;
     }
 
-    pub(super) fn set_target_epoch(&mut self, epoch: i32, made_ms: i64) {
-        (self.target_epoch, self.targets_made_ms) = (epoch, made_ms);
+    pub(super) fn set_target_epoch(&mut self, targets: TargetEpoch) {
+        self.targets = targets;
         self.changed.insert(SharePart::TargetEpoch);
     }
 

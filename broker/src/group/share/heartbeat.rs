@@ -13,12 +13,15 @@ use kafka_protocol::messages::share_group_heartbeat_response::{Assignment, Topic
 use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 
 use super::group::ShareGroup;
-use super::member::{JOINING_EPOCH, LEAVING_EPOCH, Member, NAME_BYTES, Profile};
+use super::member::{Member, NAME_BYTES, Profile};
 use super::{SHARE, advance, orders};
+use crate::group::assigned::Family;
+use crate::group::assigned::deadlines::Duty;
+use crate::group::assigned::epochs::{JOINING_EPOCH, LEAVING_EPOCH, check_member_epoch};
+use crate::group::assigned::heartbeat::is_blank;
 use crate::group::config::MAX_PENDING_APPENDS;
-use crate::group::consumer::Refusal;
-use crate::group::deadlines::Duty;
 use crate::group::group_entry::{Kind, names_bytes};
+use crate::group::refusal::Refusal;
 use crate::group::runtime::{Client, Now, Response, Runtime, Token, millis, str_bytes};
 use crate::group::shard::{Shard, are_storable};
 use crate::group::topics::{TopicPartition, by_topic};
@@ -54,34 +57,26 @@ impl<'a> CheckedShareHeartbeat<'a> {
         let (request, config) = (self.request, &runtime.config);
         let before = group.member(&request.member_id);
         if before.is_none() && group.size() >= config.share.max_size {
-            let message = format!("The group is full: group.share.max.size is {}.", config.share.max_size);
-            return Err(Refusal::new(ResponseError::GroupMaxSizeReached, message));
+            return Err(Refusal::full(Family::Share, config.share.max_size));
         }
         if request.member_epoch != JOINING_EPOCH {
             let current = &identify(group, &request.member_id)?.current;
-            let (said, own) = (request.member_epoch, current.epoch);
-            if said != own && !(said < own && said == current.previous_epoch) {
-                let message = format!("The member's epoch is {own}, not {said}. It has to join again.");
-                return Err(Refusal::new(ResponseError::FencedMemberEpoch, message));
-            }
+            let epochs = (current.epoch, current.previous_epoch);
+            // Partitions are shared, so it cannot claim another's.
+            check_member_epoch(request.member_epoch, epochs, || true, "join again")?;
         }
         let before = before.map(|before| &before.profile);
         if before.is_some_and(|before| self.says_nothing_new(before)) {
             return Ok(None);
         }
-        let too_large = |error| {
-            let message =
-                "The member is beyond weir.max.member.metadata.bytes, or all are beyond weir.max.group.memory.bytes.";
-            Refusal::new(error, message)
-        };
         // Before the names are sorted, for which the coordinator is held.
         let named = request.subscribed_topic_names.as_ref().map_or(0, Vec::len);
         let memory = &config.member_memory;
-        memory.admit_size(named * NAME_BYTES).map_err(too_large)?;
+        memory.admit_size(named * NAME_BYTES).map_err(Refusal::too_large)?;
         let profile = self.profile(before.unwrap_or(&Profile::default()));
         let bytes = |profile: &Profile| profile.bytes(&request.member_id);
         let admitted = memory.admit(bytes(&profile), before.map_or(0, bytes));
-        admitted.map_err(too_large)?;
+        admitted.map_err(Refusal::too_large)?;
         Ok(Some(profile).filter(|profile| Some(profile) != before))
     }
 
@@ -131,11 +126,11 @@ impl<'a> CheckedShareHeartbeat<'a> {
         let has_other_partitions = advance::step(group, member_id, has_new_epoch, &image);
         orders::tend(group, &image, runtime);
 
-        let config = &runtime.config.share;
-        let session_ms = config.session_timeout_ms(&group.id, &image);
-        let mut interval_ms = config.heartbeat_interval_ms(&group.id, &image);
+        let timing = &runtime.config.share.timing;
+        let session_ms = timing.session_timeout_ms(&group.id, &image);
+        let mut interval_ms = timing.heartbeat_interval_ms(&group.id, &image);
         if group.epoch() != group.target_epoch() || runtime.share_orders.is_under_way(&group.id) {
-            interval_ms = interval_ms.min(config.settling_heartbeat_interval_ms);
+            interval_ms = interval_ms.min(timing.settling_heartbeat_interval_ms);
         }
         let deadlines = group.deadlines(member_id).expect("it was there, or has entered");
         deadlines.set(Duty::Heartbeat, millis(session_ms), runtime);
@@ -159,12 +154,7 @@ impl Shard {
                 heartbeat.carry_out(group, runtime)
             }),
         };
-        match result {
-            Ok(response) => self.answer_for_share_group(group_id, token, Response::ShareGroupHeartbeat(response)),
-            Err(refusal) => self
-                .runtime
-                .respond(token, Response::ShareGroupHeartbeat(refusal.into())),
-        }
+        self.answer_heartbeat(group_id, token, result, Response::ShareGroupHeartbeat);
     }
 
     /// Changes a group, and appends what has changed. One that `may_make` is made aside, and takes its place unless the change is refused.
@@ -184,7 +174,7 @@ impl Shard {
             Some(Kind::Share(group)) => change(group, runtime)?,
             None if may_make => {
                 if !runtime.config.offset_memory.has_room(names_bytes(group_id, SHARE)) {
-                    return Err(no_room());
+                    return Err(Refusal::no_room());
                 }
                 let mut made = ShareGroup::new(group_id.into(), &runtime.config);
                 let outcome = change(&mut made, runtime)?;
@@ -193,7 +183,7 @@ impl Shard {
                 group.weigh();
                 outcome
             }
-            other => return Err(not_found(group_id, other.is_some())),
+            other => return Err(Refusal::no_group(Family::Share, group_id, other.is_some())),
         };
         let group = self.groups.get_mut(group_id).expect("it was there, or is made");
         orders::write(group, &mut self.runtime);
@@ -216,25 +206,10 @@ impl From<Refusal> for ShareGroupHeartbeatResponse {
     }
 }
 
-/// For a share group that is not there.
-pub(super) fn not_found(group_id: &str, is_of_another_type: bool) -> Refusal {
-    let message = match is_of_another_type {
-        true => format!("Group {group_id} is not a share group."),
-        false => format!("Group {group_id} not found."),
-    };
-    Refusal::new(ResponseError::GroupIdNotFound, message)
-}
-
-/// For what would stay in memory without members.
-pub(super) fn no_room() -> Refusal {
-    Refusal::new(ResponseError::PolicyViolation, "weir.max.offsets.bytes is reached.")
-}
-
 fn identify<'a>(group: &'a ShareGroup, member_id: &str) -> Result<&'a Member, Refusal> {
-    group.member(member_id).ok_or_else(|| {
-        let message = format!("Group {} has no member with the id {member_id}.", group.id);
-        Refusal::new(ResponseError::UnknownMemberId, message)
-    })
+    group
+        .member(member_id)
+        .ok_or_else(|| Refusal::no_member(&group.id, member_id))
 }
 
 fn assignment(assigned: &[TopicPartition]) -> Assignment {
@@ -246,7 +221,6 @@ fn assignment(assigned: &[TopicPartition]) -> Assignment {
 
 /// Why a request is no valid one.
 fn fault(request: &ShareGroupHeartbeatRequest, client: Client<'_>) -> Option<&'static str> {
-    let is_blank = |name: &str| name.bytes().all(|byte| byte <= b' ');
     let topics = request.subscribed_topic_names.as_deref().unwrap_or_default();
     let names = [request.group_id.as_str(), client.id, client.host].into_iter();
     let names = names.chain(request.rack_id.as_deref());

@@ -2,14 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::group::deadlines::Deadlines;
+use crate::group::assigned::deadlines::Deadlines;
+use crate::group::assigned::epochs::JOINING_EPOCH;
 use crate::group::member_memory::Charge;
 use crate::group::topics::TopicPartition;
-
-/// The epoch with which a member joins.
-pub(super) const JOINING_EPOCH: i32 = 0;
-/// The epoch with which a member leaves.
-pub(super) const LEAVING_EPOCH: i32 = -1;
 
 /// What a member takes beside names and partitions: itself, its timer, and the entries of its records, about.
 const MEMBER_BYTES: usize = size_of::<Member>() + 500;

@@ -6,15 +6,16 @@ use std::sync::Arc;
 use node::metadata::image::Image;
 
 use super::assignor::{self, Seat, Work};
-use super::group::{FIRST_EPOCH, Laid, StreamsGroup};
+use super::group::{Laid, StreamsGroup};
 use super::layout::Layout;
-use super::member::{Member, Progress, TASK_BYTES, Tasks};
+use super::member::{Member, TASK_BYTES, Tasks};
 use super::reconcile;
 use super::records::Epoch;
 use super::topology::Topology;
-use crate::group::consumer::Refusal;
-use crate::group::deadlines::Duty;
+use crate::group::assigned::deadlines::Duty;
+use crate::group::assigned::epochs::{Progress, TargetEpoch, epoch_after};
 use crate::group::group_entry::{Group, Kind};
+use crate::group::refusal::Refusal;
 use crate::group::runtime::{Runtime, millis};
 use crate::group::topics::metadata_hash;
 
@@ -74,10 +75,8 @@ pub(super) fn assign(
     } else if group.target_epoch() == epoch.number {
         return Ok(());
     }
-    let age_ms = runtime.now.wall_ms.saturating_sub(group.targets_made_ms());
-    let interval_ms = runtime.config.streams.assignment_interval_ms(&group.id, image);
-    // Targets from the future tell of a clock that was set back.
-    if group.targets_made_ms() != 0 && (0..interval_ms.into()).contains(&age_ms) {
+    let interval_ms = runtime.config.streams.timing.assignment_interval_ms(&group.id, image);
+    if group.targets().is_younger_than(interval_ms, runtime.now.wall_ms) {
         return Err("The last assignment is younger than group.streams.assignment.interval.ms.");
     }
     let work = layout.tasks.iter().zip(topology.subtopologies());
@@ -108,7 +107,7 @@ pub(super) fn assign(
     for (member_id, target) in changed {
         group.set_target(&member_id, target);
     }
-    group.set_target_epoch(epoch.number, runtime.now.wall_ms.max(0));
+    group.set_target_epoch(TargetEpoch::new(epoch.number, runtime.now.wall_ms));
     tracing::debug!(
         group = &*group.id,
         epoch = epoch.number,
@@ -158,8 +157,7 @@ pub(crate) fn deadline_passed(group: &mut Group, member_id: &str, runtime: &mut 
         return;
     };
     let member = streams.member_mut(member_id);
-    if let Some(duty) = member.and_then(|member| member.deadlines.missed(runtime)) {
-        tracing::info!(group = &*group.id, member = member_id, missed = ?duty, "a member is out of time");
+    if member.is_some_and(|member| member.deadlines.has_missed_one(runtime)) {
         remove_member(streams, member_id, runtime);
         group.write(Vec::new(), runtime);
     }
@@ -167,7 +165,8 @@ pub(crate) fn deadline_passed(group: &mut Group, member_id: &str, runtime: &mut 
 
 /// The group was made of its records: members that have no deadlines get them.
 pub(crate) fn resume(group: &mut StreamsGroup, runtime: &mut Runtime) {
-    let timeout_ms = runtime.config.streams.session_timeout_ms(&group.id, &runtime.image());
+    let timing = &runtime.config.streams.timing;
+    let timeout_ms = timing.session_timeout_ms(&group.id, &runtime.image());
     for member in group.members_mut() {
         member.deadlines.set_once(Duty::Heartbeat, millis(timeout_ms), runtime);
         await_revocation(member, runtime);
@@ -181,9 +180,7 @@ pub(crate) fn resume(group: &mut StreamsGroup, runtime: &mut Runtime) {
 }
 
 fn next_epoch(group: &mut StreamsGroup, like: Epoch, runtime: &mut Runtime) {
-    // No member could use a negative one.
-    let next = group.epoch().number.checked_add(1).filter(|next| *next > 0);
-    let number = next.unwrap_or(FIRST_EPOCH);
+    let number = epoch_after(group.epoch().number);
     group.set_epoch(Epoch { number, ..like });
     runtime.counters.streams_epochs += 1;
 }

@@ -9,7 +9,6 @@ use client::streams::{
     DescribedGroup, DescribedMember, DescribedSubtopology, DescribedTopology, Endpoint, EndpointPartitions, TopicInfo,
     TopicPartitions,
 };
-use kafka_protocol::ResponseError;
 use node::metadata::image::Image;
 
 use super::advance;
@@ -17,8 +16,9 @@ use super::group::{State, StreamsGroup};
 use super::member::{Member, Role, Task, Tasks};
 use super::records::assignment;
 use super::topology::{Topology, inputs};
-use crate::group::consumer::Refusal;
+use crate::group::assigned::Family;
 use crate::group::group_entry::Kind;
+use crate::group::refusal::Refusal;
 use crate::group::shard::Shard;
 
 impl Shard {
@@ -27,7 +27,7 @@ impl Shard {
         let group = match self.groups.get(group_id).map(|group| &group.kind) {
             Some(Kind::Streams(group)) => group,
             other => {
-                let (code, message) = not_found(group_id, other.is_some()).into_wire();
+                let (code, message) = Refusal::no_group(Family::Streams, group_id, other.is_some()).into_wire();
                 return DescribedGroup::refused(group_id, code, message.as_deref());
             }
         };
@@ -41,15 +41,6 @@ impl Shard {
             ..DescribedGroup::refused(group_id, 0, None)
         }
     }
-}
-
-/// For a streams group that is not there.
-pub(super) fn not_found(group_id: &str, is_of_another_type: bool) -> Refusal {
-    let message = match is_of_another_type {
-        true => format!("Group {group_id} is not a streams group."),
-        false => format!("Group {group_id} not found."),
-    };
-    Refusal::new(ResponseError::GroupIdNotFound, message)
 }
 
 /// For each endpoint, the partitions that the tasks of its members read.

@@ -13,15 +13,13 @@ use super::layout::Layout;
 use super::member::{Current, Member, Profile, Role, Task, Tasks};
 use super::records::{self, Epoch, StreamsPart, Value};
 use super::topology::{self, Topology};
+use crate::group::assigned::deadlines::{self, Deadlines};
+use crate::group::assigned::epochs::{FIRST_EPOCH, TargetEpoch};
 use crate::group::config::GroupConfig;
-use crate::group::deadlines::Deadlines;
 use crate::group::member_memory::{Charge, MemberMemory};
-use crate::group::records::Part;
+use crate::group::records::{Part, target_epoch_value};
 use crate::group::runtime::Runtime;
 use crate::group::stored::Stored;
-
-/// The epoch of a group in which nothing has happened yet.
-pub(super) const FIRST_EPOCH: i32 = 1;
 
 /// The states of a streams group that exists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -76,9 +74,7 @@ pub(crate) struct StreamsGroup {
     pub(super) id: Arc<str>,
     topology: Option<Arc<Topology>>,
     epoch: Epoch,
-    target_epoch: i32,
-    /// When the targets were made, wall clock; 0 where nobody knows.
-    targets_made_ms: i64,
+    targets: TargetEpoch,
     members: BTreeMap<Arc<str>, Member>,
     holders: HashMap<Task, Vec<(Role, Arc<str>)>>,
     /// Made at the first heartbeat.
@@ -102,8 +98,7 @@ impl StreamsGroup {
                 ready_topology: None,
                 standby_replicas: None,
             },
-            target_epoch: FIRST_EPOCH,
-            targets_made_ms: 0,
+            targets: TargetEpoch::FIRST,
             members: BTreeMap::new(),
             holders: HashMap::new(),
             laid: None,
@@ -128,7 +123,7 @@ impl StreamsGroup {
             match (part, value, group.topology.clone()) {
                 (_, Value::Topology(said), _) => group.set_topology(Arc::new(Topology::new(said))),
                 (_, Value::Epoch(epoch), _) => group.set_epoch(epoch),
-                (_, Value::TargetEpoch { epoch, made_ms }, _) => group.set_target_epoch(epoch, made_ms),
+                (_, Value::TargetEpoch(targets), _) => group.set_target_epoch(targets),
                 (StreamsPart::Member(id), Value::Member(profile), Some(_)) => group.set_profile(id, profile),
                 (StreamsPart::Target(id), Value::Target(target), Some(topology)) => {
                     group.set_target(id, records::target_of(&target, &topology));
@@ -143,13 +138,12 @@ impl StreamsGroup {
         Some(group)
     }
 
-    /// The records of what has changed since the last call, in an order in which Kafka can replay them.
+    /// The records of what has changed since the last call, in the order of their parts.
     pub(crate) fn take_changes(&mut self) -> Vec<(Part, Option<Bytes>)> {
         let changed = std::mem::take(&mut self.changed).into_iter();
-        let records = changed.map(|part| (Part::Streams(part.clone()), self.value(&part)));
-        let (mut tombstones, values): (Vec<_>, Vec<_>) = records.partition(|(_, value)| value.is_none());
-        tombstones.extend(values.into_iter().rev());
-        tombstones
+        changed
+            .map(|part| (Part::Streams(part.clone()), self.value(&part)))
+            .collect()
     }
 
     /// The parts that it has, and those that it has lost and not yet written.
@@ -165,7 +159,7 @@ impl StreamsGroup {
         Some(match part {
             StreamsPart::Topology => records::topology_value(topology?),
             StreamsPart::Epoch => records::epoch_value(&self.epoch),
-            StreamsPart::TargetEpoch => crate::group::records::epoch_value(self.target_epoch, self.targets_made_ms),
+            StreamsPart::TargetEpoch => target_epoch_value(self.targets),
             StreamsPart::Member(id) => records::member_value(&self.members.get(id)?.profile),
             StreamsPart::Target(id) => records::target_value(&self.members.get(id)?.target, topology?),
             StreamsPart::Current(id) => records::current_value(&self.members.get(id)?.current, topology?),
@@ -178,9 +172,9 @@ impl StreamsGroup {
             State::Empty
         } else if self.epoch.ready_topology != self.topology().map(|topology| topology.epoch()) {
             State::NotReady
-        } else if self.epoch.number != self.target_epoch {
+        } else if self.epoch.number != self.targets.number {
             State::Assigning
-        } else if self.members().all(|member| member.has_reached(self.target_epoch)) {
+        } else if self.members().all(|member| member.has_reached(self.targets.number)) {
             State::Stable
         } else {
             State::Reconciling
@@ -200,11 +194,7 @@ impl StreamsGroup {
         if self.size() > 0 {
             self.passing = std::mem::take(&mut before.passing);
         }
-        for (id, member) in &mut self.members {
-            if let Some(before) = before.members.get_mut(id) {
-                std::mem::swap(&mut member.deadlines, &mut before.deadlines);
-            }
-        }
+        deadlines::take_over(&mut self.members, &mut before.members, |it| &mut it.deadlines);
     }
 
     /// The group is about to be dropped.
@@ -223,11 +213,11 @@ impl StreamsGroup {
     }
 
     pub(super) fn target_epoch(&self) -> i32 {
-        self.target_epoch
+        self.targets.number
     }
 
-    pub(super) fn targets_made_ms(&self) -> i64 {
-        self.targets_made_ms
+    pub(super) fn targets(&self) -> TargetEpoch {
+        self.targets
     }
 
     pub(super) fn members(&self) -> impl Iterator<Item = &Member> {
@@ -266,8 +256,8 @@ impl StreamsGroup {
         self.changed.insert(StreamsPart::Epoch);
     }
 
-    pub(super) fn set_target_epoch(&mut self, epoch: i32, made_ms: i64) {
-        (self.target_epoch, self.targets_made_ms) = (epoch, made_ms);
+    pub(super) fn set_target_epoch(&mut self, targets: TargetEpoch) {
+        self.targets = targets;
         self.changed.insert(StreamsPart::TargetEpoch);
     }
 

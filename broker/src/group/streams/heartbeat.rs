@@ -14,15 +14,16 @@ use storage::planted::{Bug, is_planted};
 
 use super::group::{Laid, StreamsGroup};
 use super::layout::{Layout, status};
-use super::member::{Current, JOINING_EPOCH, LEAVING_EPOCH, Member, Profile, Progress, Role, Task, Tasks};
+use super::member::{Current, Member, Profile, Role, Task, Tasks};
 use super::request::CheckedStreamsHeartbeat;
 use super::topology::Topology;
 use super::{STREAMS, advance, describe};
+use crate::group::assigned::Family;
+use crate::group::assigned::deadlines::Duty;
+use crate::group::assigned::epochs::{JOINING_EPOCH, LEAVING_EPOCH, check_member_epoch};
 use crate::group::config::MAX_PENDING_APPENDS;
-use crate::group::consumer::Refusal;
-use crate::group::deadlines::Duty;
 use crate::group::group_entry::{Kind, names_bytes};
-use crate::group::records::Part;
+use crate::group::refusal::Refusal;
 use crate::group::runtime::{Now, Response, Runtime, Token, millis};
 use crate::group::shard::Shard;
 
@@ -52,16 +53,7 @@ impl Shard {
             LEAVING_EPOCH => self.leave_streams_group(request),
             _ => self.go_on_in_streams_group(heartbeat),
         };
-        match (result, self.groups.get_mut(&*request.group_id)) {
-            (Ok(response), Some(group)) => {
-                group.write(Vec::new(), &mut self.runtime);
-                group.answer_when_stored(token, Response::StreamsGroupHeartbeat(response), &mut self.runtime);
-            }
-            (result, _) => {
-                let response = Response::StreamsGroupHeartbeat(result.unwrap_or_else(Into::into));
-                self.runtime.respond(token, response);
-            }
-        }
+        self.answer_heartbeat(&request.group_id, token, result, Response::StreamsGroupHeartbeat);
     }
 
     fn go_on_in_streams_group(&mut self, heartbeat: &CheckedStreamsHeartbeat<'_>) -> Answer {
@@ -75,24 +67,19 @@ impl Shard {
     fn join_streams_group(&mut self, heartbeat: &CheckedStreamsHeartbeat<'_>) -> Answer {
         let group_id = &heartbeat.request.group_id;
         let runtime = &mut self.runtime;
-        let tombstone = match self.groups.get(group_id) {
+        match self.groups.get(group_id) {
             Some(group) if group.is_being_deleted(&runtime.appends) => {
                 return Err(ResponseError::CoordinatorLoadInProgress.into());
             }
-            Some(group) if matches!(group.kind, Kind::Classic(_)) && group.kind.is_empty() => {
-                Some((Part::Classic, None))
-            }
+            Some(group) if matches!(group.kind, Kind::Classic(_)) && group.kind.is_empty() => {}
             Some(_) => return self.go_on_in_streams_group(heartbeat),
-            None => None,
-        };
+            None => {}
+        }
         let image = runtime.image();
         let mut made = StreamsGroup::new(Arc::clone(group_id), &runtime.config);
         let admitted = heartbeat.admit(&made, &image, runtime)?;
         let response = heartbeat.carry_out(&mut made, admitted, &image, runtime);
-        self.group_or_new(group_id);
-        let group = self.groups.get_mut(group_id).expect("it has just been made sure of");
-        group.turn_into(Kind::Streams(made), ResponseError::UnknownMemberId, &mut self.runtime);
-        group.write(tombstone.into_iter().collect(), &mut self.runtime);
+        self.install_group(group_id, Kind::Streams(made), ResponseError::UnknownMemberId);
         Ok(response)
     }
 
@@ -114,7 +101,7 @@ impl Shard {
     pub(super) fn streams_group(&mut self, group_id: &str) -> Result<(&mut StreamsGroup, &mut Runtime), Refusal> {
         match self.groups.get_mut(group_id).map(|group| &mut group.kind) {
             Some(Kind::Streams(group)) => Ok((group, &mut self.runtime)),
-            other => Err(describe::not_found(group_id, other.is_some())),
+            other => Err(Refusal::no_group(Family::Streams, group_id, other.is_some())),
         }
     }
 }
@@ -128,20 +115,11 @@ impl CheckedStreamsHeartbeat<'_> {
             false => Some(identify(group, request)?),
         };
         if before.is_none() && group.size() >= config.streams.max_size {
-            let message = format!(
-                "The group is full: group.streams.max.size is {}.",
-                config.streams.max_size
-            );
-            return Err(Refusal::new(ResponseError::GroupMaxSizeReached, message));
+            return Err(Refusal::full(Family::Streams, config.streams.max_size));
         }
-        let too_large = |error| {
-            let why =
-                "The member is beyond weir.max.member.metadata.bytes, or all are beyond weir.max.group.memory.bytes.";
-            Refusal::new(error, why)
-        };
         // Before the tasks are sorted and the topology is compared, for which the coordinator is held.
         let brought = self.owned_count() * size_of::<Task>() + self.topology.as_ref().map_or(0, |it| it.1);
-        config.member_memory.admit_size(brought).map_err(too_large)?;
+        config.member_memory.admit_size(brought).map_err(Refusal::too_large)?;
         let topology = self.topology_for(group, runtime)?;
         let owned = self.owned(&topology);
         if let Some(member) = before.filter(|_| !is_joining) {
@@ -154,7 +132,7 @@ impl CheckedStreamsHeartbeat<'_> {
         if let Some(profile) = &profile {
             let before = before.map_or(0, |member| member.profile.bytes(&member.id));
             let admitted = config.member_memory.admit(profile.bytes(&request.member_id), before);
-            admitted.map_err(too_large)?;
+            admitted.map_err(Refusal::too_large)?;
         }
         let laid = advance::lay_out(group, &topology, image)?;
         if laid.layout.is_ready() {
@@ -180,8 +158,7 @@ impl CheckedStreamsHeartbeat<'_> {
             (None, Some((said, bytes))) => {
                 let memory = &runtime.config.offset_memory;
                 let has_room = memory.has_room(bytes + names_bytes(&group.id, STREAMS));
-                let refusal = || Refusal::new(ResponseError::PolicyViolation, "weir.max.offsets.bytes is reached.");
-                has_room.then(|| Arc::clone(said)).ok_or_else(refusal)
+                has_room.then(|| Arc::clone(said)).ok_or_else(Refusal::no_room)
             }
             (None, None) => unreachable!("who joins brings a topology, and a group with members has one"),
         }
@@ -216,22 +193,17 @@ impl CheckedStreamsHeartbeat<'_> {
             stop(group, member_id);
         }
 
-        let config = &runtime.config;
-        let session_ms = config.streams.session_timeout_ms(&group.id, image);
-        let mut interval_ms = config.streams.heartbeat_interval_ms(&group.id, image);
+        let timing = &runtime.config.streams.timing;
+        let session_ms = timing.session_timeout_ms(&group.id, image);
+        let mut interval_ms = timing.heartbeat_interval_ms(&group.id, image);
         let member = group.member_mut(member_id).expect("it was there, or has entered");
         if is_joining {
             member.new_until_ms = now_ms.saturating_add(millis(interval_ms));
         }
-        let is_settling = match member.current.progress {
-            Progress::Stable => delay.is_some() || now_ms < member.new_until_ms,
-            // It comes back by itself when it is done.
-            Progress::Revoking => false,
-            Progress::Waiting => true,
-        };
+        let expects_another = delay.is_some() || now_ms < member.new_until_ms;
         // Kafka Streams waits for its source topics for two intervals, and then stops.
-        if is_settling && !layout.has(Status::MISSING_SOURCE_TOPICS) {
-            interval_ms = interval_ms.min(config.consumer.settling_heartbeat_interval_ms);
+        if member.current.progress.is_settling(expects_another) && !layout.has(Status::MISSING_SOURCE_TOPICS) {
+            interval_ms = interval_ms.min(timing.settling_heartbeat_interval_ms);
         }
         member.deadlines.set(Duty::Heartbeat, millis(session_ms), runtime);
         let tells_tasks = confirm(member, admitted.owned.as_ref(), has_other_tasks) || is_joining;
@@ -273,24 +245,19 @@ impl From<Refusal> for StreamsGroupHeartbeatResponse {
 }
 
 fn identify<'a>(group: &'a StreamsGroup, request: &StreamsGroupHeartbeatRequest) -> Result<&'a Member, Refusal> {
-    group.member(&request.member_id).ok_or_else(|| {
-        let message = format!("Group {} has no member with the id {}.", group.id, request.member_id);
-        Refusal::new(ResponseError::UnknownMemberId, message)
-    })
+    let member = group.member(&request.member_id);
+    member.ok_or_else(|| Refusal::no_member(&group.id, &request.member_id))
 }
 
 /// A member that has missed the answer with its epoch is let through, if it has no task that is not its own.
 fn check_epoch(epoch: i32, owned: Option<&Tasks>, current: &Current) -> Result<(), Refusal> {
     let is_own = |owned: &Tasks| owned.iter().all(|task| current.assigned.contains_key(task));
-    let has_missed = epoch < current.epoch && epoch == current.previous_epoch;
-    if epoch == current.epoch || (has_missed && owned.is_some_and(is_own)) {
-        return Ok(());
-    }
-    let message = format!(
-        "The member's epoch is {}, not {epoch}. It has to give up its tasks and join again.",
-        current.epoch
-    );
-    Err(Refusal::new(ResponseError::FencedMemberEpoch, message))
+    check_member_epoch(
+        epoch,
+        (current.epoch, current.previous_epoch),
+        || owned.is_some_and(is_own),
+        "give up its tasks and join again",
+    )
 }
 
 /// A member may still have what it was given when the topics were larger.

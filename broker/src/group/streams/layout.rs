@@ -11,7 +11,7 @@ use kafka_protocol::ResponseError;
 use node::metadata::image::Image;
 
 use super::topology::{Topology, inputs};
-use crate::group::consumer::Refusal;
+use crate::group::refusal::Refusal;
 
 /// So many topics are named in a status.
 const NAMED_TOPICS: usize = 3;

@@ -5,13 +5,9 @@ use std::sync::Arc;
 
 use client::streams::{Endpoint, KeyValue};
 
-use crate::group::deadlines::Deadlines;
+use crate::group::assigned::deadlines::Deadlines;
+use crate::group::assigned::epochs::Progress;
 use crate::group::member_memory::Charge;
-
-/// The epoch with which a member joins.
-pub(super) const JOINING_EPOCH: i32 = 0;
-/// The epoch with which a member leaves.
-pub(super) const LEAVING_EPOCH: i32 = -1;
 
 /// What a member takes beside names and tasks: itself, its timer, and the entries of its records, about.
 const MEMBER_BYTES: usize = size_of::<Member>() + 1_000;
@@ -82,18 +78,6 @@ pub(super) struct Current {
     pub(super) assigned: Held,
     /// It was told to give these up, and has not said that it has.
     pub(super) revoking: Held,
-}
-
-/// The numbers are those of the record.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) enum Progress {
-    /// It holds the target of its epoch.
-    #[default]
-    Stable = 1,
-    /// It stays in its epoch until it has given up tasks.
-    Revoking = 2,
-    /// Tasks of its target are not free yet.
-    Waiting = 3,
 }
 
 impl Member {

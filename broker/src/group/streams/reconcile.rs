@@ -7,7 +7,8 @@
 use storage::planted::{Bug, is_planted};
 
 use super::group::StreamsGroup;
-use super::member::{Current, Held, Member, Progress, Role, Task, Tasks};
+use super::member::{Current, Held, Member, Role, Task, Tasks};
+use crate::group::assigned::epochs::Progress;
 
 /// Where the member stands after this request; `None` where that is where it stood. `owned` is what it says that it has, if it does.
 pub(super) fn next(group: &StreamsGroup, member: &Member, owned: Option<&Tasks>) -> Option<Current> {

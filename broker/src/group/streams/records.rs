@@ -20,8 +20,9 @@ use client::DecodeError;
 use client::reader::Reader;
 use client::streams::{self as wire, Assignment, Field, KeyValue, TaskIds};
 
-use super::member::{Current, Held, Profile, Progress, Role, Task, Tasks};
+use super::member::{Current, Held, Profile, Role, Task, Tasks};
 use super::topology::Topology;
+use crate::group::assigned::epochs::{Progress, TargetEpoch};
 use crate::group::records::put_unsigned_varint;
 use crate::machine::RecordError;
 
@@ -30,6 +31,11 @@ const VERSION: i16 = 0;
 const STANDBY_REPLICAS: &str = "num.standby.replicas";
 /// Kafka 4.3 assigns no warm-up tasks; they are not read.
 const LISTS: [Option<Role>; 3] = [Some(Role::Active), Some(Role::Standby), None];
+
+// The states of a member.
+const STABLE: i8 = 1;
+const REVOKING: i8 = 2;
+const WAITING: i8 = 3;
 
 /// Which of a streams group's records one is. Kafka wants tombstones in this order, and takes values in the opposite one.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -63,7 +69,7 @@ pub(super) struct Epoch {
 #[derive(Debug)]
 pub(super) enum Value {
     Epoch(Epoch),
-    TargetEpoch { epoch: i32, made_ms: i64 },
+    TargetEpoch(TargetEpoch),
     Topology(wire::Topology),
     Member(Profile),
     Target(Assignment),
@@ -161,10 +167,10 @@ impl Value {
     fn read(part: &StreamsPart, bytes: &mut Bytes) -> Result<Self, DecodeError> {
         Ok(match part {
             StreamsPart::Epoch => Self::Epoch(read_epoch(bytes)?),
-            StreamsPart::TargetEpoch => Self::TargetEpoch {
-                epoch: Field::read(bytes)?,
+            StreamsPart::TargetEpoch => Self::TargetEpoch(TargetEpoch {
+                number: Field::read(bytes)?,
                 made_ms: tagged(read_tags(bytes)?[0].take())?.unwrap_or(0),
-            },
+            }),
             StreamsPart::Topology => Self::Topology(Field::read(bytes)?),
             StreamsPart::Member(_) => {
                 let _instance_id = Option::<Arc<str>>::read(bytes)?;
@@ -202,7 +208,7 @@ impl fmt::Display for Value {
                     it.number, it.metadata_hash
                 )
             }
-            Self::TargetEpoch { epoch, made_ms } => write!(out, "epoch {epoch}, made {made_ms}"),
+            Self::TargetEpoch(it) => write!(out, "{it}"),
             Self::Topology(it) => {
                 write!(out, "epoch {}", it.epoch)?;
                 it.subtopologies.iter().try_for_each(|it| {
@@ -250,7 +256,7 @@ impl StoredCurrent {
         // From a state of a later Kafka the member goes on by what it holds.
         let progress = match self.state {
             _ if !revoking.is_empty() => Progress::Revoking,
-            state if state == Progress::Stable as i8 => Progress::Stable,
+            STABLE => Progress::Stable,
             _ => Progress::Waiting,
         };
         Current {
@@ -320,7 +326,11 @@ pub(super) fn current_value(current: &Current, topology: &Topology) -> Bytes {
     value(|out| {
         current.epoch.write(out);
         current.previous_epoch.write(out);
-        out.put_u8(current.progress as u8);
+        out.put_i8(match current.progress {
+            Progress::Stable => STABLE,
+            Progress::Revoking => REVOKING,
+            Progress::Waiting => WAITING,
+        });
         for held in [&current.assigned, &current.revoking] {
             let active = topology.lists(held.keys(), Role::Active);
             // Active tasks come first.

@@ -6,14 +6,13 @@ use std::sync::Arc;
 use client::streams::{KeyValue, StreamsGroupHeartbeatRequest, TaskIds};
 use kafka_protocol::ResponseError;
 
-use super::member::{JOINING_EPOCH, LEAVING_EPOCH, Profile, Role, Tasks};
+use super::member::{Profile, Role, Tasks};
 use super::topology::{self, Topology};
-use crate::group::consumer::Refusal;
+use crate::group::assigned::epochs::{JOINING_EPOCH, LEAVING_EPOCH};
+use crate::group::assigned::heartbeat::{NO_TIMEOUT, is_blank};
+use crate::group::refusal::Refusal;
 use crate::group::runtime::Client;
 use crate::group::shard::are_storable;
-
-/// The rebalance timeout of a request that does not say it.
-const NO_TIMEOUT: i32 = -1;
 
 /// A heartbeat that makes sense by itself. Checking needs no coordinator, and no lock.
 #[derive(Debug)]
@@ -109,7 +108,6 @@ fn unserved(request: &StreamsGroupHeartbeatRequest) -> Option<&'static str> {
 
 /// Why a request is no valid one.
 fn fault(request: &StreamsGroupHeartbeatRequest, client: Client<'_>) -> Option<&'static str> {
-    let is_blank = |name: &str| name.bytes().all(|byte| byte <= b' ');
     let lists: [&Option<Vec<TaskIds>>; 3] = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
     let said = lists.iter().filter(|list| list.is_some()).count();
     let are_empty = lists.iter().all(|list| list.as_ref().is_some_and(Vec::is_empty));

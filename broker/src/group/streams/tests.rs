@@ -8,9 +8,10 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::assignor::{Seat, Work, assign};
-use super::member::{Current, Progress, Role, Task, Tasks};
+use super::member::{Current, Role, Task, Tasks};
 use super::records::{self, Epoch, StreamsPart, Value};
 use super::topology::Topology;
+use crate::group::assigned::epochs::Progress;
 
 fn assigned(members: &[(String, Tasks)], work: &[Work], replicas: usize) -> Vec<Tasks> {
     let seats = members.iter().map(|(process_id, before)| Seat { process_id, before });

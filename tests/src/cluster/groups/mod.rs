@@ -68,23 +68,11 @@ pub(super) fn config() -> GroupConfig {
         ..
     } = &mut config;
     let (session, beat) = (fixed(SESSION_MS), fixed(HEARTBEAT_MS));
-    (
-        consumer.session_timeout,
-        consumer.heartbeat_interval,
-        consumer.assignment_interval,
-    ) = (session, beat, beat);
-    (
-        share.session_timeout,
-        share.heartbeat_interval,
-        share.assignment_interval,
-    ) = (session, beat, beat);
-    (
-        streams.session_timeout,
-        streams.heartbeat_interval,
-        streams.assignment_interval,
-    ) = (session, beat, beat);
-    consumer.settling_heartbeat_interval_ms = beat.default_ms / 2;
-    share.settling_heartbeat_interval_ms = beat.default_ms / 2;
+    for timing in [&mut consumer.timing, &mut share.timing, &mut streams.timing] {
+        timing.session_timeout = session;
+        (timing.heartbeat_interval, timing.assignment_interval) = (beat, beat);
+        timing.settling_heartbeat_interval_ms = beat.default_ms / 2;
+    }
     share.max_retry_pause_ms = 500;
     (streams.initial_rebalance_delay_ms, streams.standby_replicas) = (beat.default_ms, 1);
     config

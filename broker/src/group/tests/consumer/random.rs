@@ -54,8 +54,8 @@ impl World {
             offsets_retention_check_interval_ms: 20_000,
             ..GroupConfig::default()
         };
-        config.consumer.session_timeout.default_ms = 10_000;
-        config.consumer.assignment_interval.default_ms = *[0, 1_000].choose(&mut random).unwrap();
+        config.consumer.timing.session_timeout.default_ms = 10_000;
+        config.consumer.timing.assignment_interval.default_ms = *[0, 1_000].choose(&mut random).unwrap();
         config.consumer.may_downgrade = random.random_bool(0.8);
         let topics = Topics::new();
         topics.grow(TOPICS[0], 4);

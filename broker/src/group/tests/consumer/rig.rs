@@ -127,7 +127,7 @@ impl Rig {
 
     pub(super) fn with(change: impl FnOnce(&mut GroupConfig)) -> Self {
         let mut config = GroupConfig::default();
-        config.consumer.assignment_interval.default_ms = 0;
+        config.consumer.timing.assignment_interval.default_ms = 0;
         change(&mut config);
         let topics = Topics::new();
         let mut rig = Self {

@@ -29,7 +29,7 @@ fn a_steady_heartbeat_writes_nothing_and_keeps_the_session() {
 
 #[test]
 fn a_group_sets_its_own_times_within_the_brokers_bounds() {
-    let mut rig = Rig::with(|config| config.consumer.settling_heartbeat_interval_ms = i32::MAX);
+    let mut rig = Rig::with(|config| config.consumer.timing.settling_heartbeat_interval_ms = i32::MAX);
     let topics = rig.topics.clone();
     topics.configure(ResourceType::Group, GROUP, "consumer.session.timeout.ms", "900000");
     topics.configure(ResourceType::Group, GROUP, "consumer.heartbeat.interval.ms", "7000");
@@ -304,7 +304,7 @@ fn classic_members_alone_take_over_from_one_that_left() {
 
 #[test]
 fn a_large_group_writes_a_few_records_for_each_member() {
-    let mut rig = Rig::with(|config| config.consumer.assignment_interval.default_ms = 1_000);
+    let mut rig = Rig::with(|config| config.consumer.timing.assignment_interval.default_ms = 1_000);
     rig.topics.grow("t", 9_996);
     let mut members: Vec<_> = (0..1_000).map(|number| (number.to_string(), 0, Vec::new())).collect();
     for _ in 0..4 {

@@ -77,9 +77,9 @@ impl World {
             offsets_retention_check_interval_ms: 20_000,
             ..GroupConfig::default()
         };
-        config.share.session_timeout.default_ms = 10_000;
+        config.share.timing.session_timeout.default_ms = 10_000;
         config.share.max_retry_pause_ms = 2_000;
-        config.share.assignment_interval.default_ms = *[0, 1_000].choose(&mut random).unwrap();
+        config.share.timing.assignment_interval.default_ms = *[0, 1_000].choose(&mut random).unwrap();
         let topics = Topics::new();
         topics.grow(TOPICS[0], 2);
         let mut world = Self {

@@ -96,8 +96,8 @@ impl World {
             offsets_retention_check_interval_ms: 1_000_000,
             ..GroupConfig::default()
         };
-        config.streams.session_timeout.default_ms = 10_000;
-        config.streams.assignment_interval.default_ms = *[0, 1_000].choose(&mut random).unwrap();
+        config.streams.timing.session_timeout.default_ms = 10_000;
+        config.streams.timing.assignment_interval.default_ms = *[0, 1_000].choose(&mut random).unwrap();
         config.streams.initial_rebalance_delay_ms = *[0, 500].choose(&mut random).unwrap();
         config.streams.standby_replicas = random.random_range(0..3);
         let topics = Topics::new();

@@ -129,7 +129,7 @@ impl Rig {
     /// Without topics.
     pub(super) fn with(change: impl FnOnce(&mut GroupConfig)) -> Self {
         let mut config = GroupConfig::default();
-        config.streams.assignment_interval.default_ms = 0;
+        config.streams.timing.assignment_interval.default_ms = 0;
         config.streams.initial_rebalance_delay_ms = 0;
         change(&mut config);
         let mut rig = Self {

@@ -1,12 +1,13 @@
-//! What a member has to do in time, in the groups that the coordinator assigns for.
+//! What a member has to do in time.
 //!
 //! Invariant: a member has one timer, which fires at or before the first of its deadlines. A deadline that is put off
 //! leaves the timer alone, so a heartbeat does not touch the queue of timers.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::runtime::Runtime;
-use super::timers::{Timer, TimerKey};
+use crate::group::runtime::Runtime;
+use crate::group::timers::{Timer, TimerKey};
 
 /// What is awaited of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,18 +63,21 @@ impl Deadlines {
         self.due_ms[duty as usize] = None;
     }
 
-    /// The timer has fired: what the member has failed to do. Where there is nothing, the timer is set again.
-    pub(crate) fn missed(&mut self, runtime: &mut Runtime) -> Option<Duty> {
+    /// The timer has fired: whether the member has failed to do something, which is logged. Where not, the timer is set again.
+    pub(crate) fn has_missed_one(&mut self, runtime: &mut Runtime) -> bool {
         self.timer = None;
         let set = DUTIES
             .iter()
             .filter_map(|&duty| Some((self.due_ms[duty as usize]?, duty)));
-        let (due_ms, duty) = set.min_by_key(|(due_ms, _)| *due_ms)?;
-        if due_ms <= runtime.now.monotonic_ms {
-            return Some(duty);
+        let Some((due_ms, duty)) = set.min_by_key(|(due_ms, _)| *due_ms) else {
+            return false;
+        };
+        if due_ms > runtime.now.monotonic_ms {
+            self.ring_by(due_ms, runtime);
+            return false;
         }
-        self.ring_by(due_ms, runtime);
-        None
+        tracing::info!(group = &*self.group, member = &*self.member, missed = ?duty, "a member is out of time");
+        true
     }
 
     /// The member is gone.
@@ -91,5 +95,18 @@ impl Deadlines {
             member: Arc::clone(&self.member),
         };
         self.timer = Some((due_ms, runtime.timers.schedule(due_ms, timer)));
+    }
+}
+
+/// A group was made anew: those of its members that it had `before`, too, go on with the time that they had.
+pub(crate) fn take_over<M>(
+    members: &mut BTreeMap<Arc<str>, M>,
+    before: &mut BTreeMap<Arc<str>, M>,
+    deadlines: fn(&mut M) -> &mut Deadlines,
+) {
+    for (id, member) in members {
+        if let Some(before) = before.get_mut(id) {
+            std::mem::swap(deadlines(member), deadlines(before));
+        }
     }
 }
