@@ -9,9 +9,10 @@ use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 
 use super::Context;
 use super::group_answer::{check_group_id, respond_detached};
+use super::group_members::Sender;
 use crate::connection::{Outcome, Request};
 use crate::error_codes::limit_of_group;
-use crate::group::{Client, Response};
+use crate::group::Response;
 
 /// The version from which on the chosen protocol's name may be null.
 const NULLABLE_PROTOCOL_VERSION: i16 = 7;
@@ -21,18 +22,12 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         Ok(body) => body,
         Err(error) => return error.into(),
     };
-    let host = format!("/{}", request.connection.peer.ip());
-    let version = request.header.api_version;
-    let client = Client {
-        id: request.header.client_id.as_deref().unwrap_or_default(),
-        host: &host,
-        api_version: version,
-    };
+    let (sender, version) = (Sender::of(&request), request.header.api_version);
     let answer = check_group_id(&body.group_id)
         .and_then(|()| context.coordinators.find(&body.group_id))
         .and_then(|coordinator| {
             coordinator.call_for(&body.group_id, |shard, token, now| {
-                shard.join_group(token, client, &body, now)
+                shard.join_group(token, sender.client(), &body, now)
             })
         });
     let limits = context.limits.clone();

@@ -13,8 +13,7 @@ mod alter_replica_log_dirs;
 mod answer_budget;
 mod api_versions;
 mod changes;
-mod consumer_group_describe;
-mod consumer_group_heartbeat;
+mod consumer_groups;
 mod create_partitions;
 mod create_topics;
 mod delete_groups;
@@ -35,6 +34,8 @@ mod find_coordinator;
 mod forward;
 mod get_telemetry_subscriptions;
 mod group_answer;
+mod group_descriptions;
+mod group_members;
 mod heartbeat;
 mod incremental_alter_configs;
 mod init_producer_id;
@@ -166,8 +167,8 @@ const HANDLERS: &[(ApiKey, Handler)] = &[
         transactions::describe_transactions::handle,
     ),
     (ApiKey::ListTransactions, transactions::list_transactions::handle),
-    (ApiKey::ConsumerGroupHeartbeat, consumer_group_heartbeat::handle),
-    (ApiKey::ConsumerGroupDescribe, consumer_group_describe::handle),
+    (ApiKey::ConsumerGroupHeartbeat, consumer_groups::heartbeat::handle),
+    (ApiKey::ConsumerGroupDescribe, consumer_groups::describe::handle),
     (ApiKey::GetTelemetrySubscriptions, get_telemetry_subscriptions::handle),
     (ApiKey::PushTelemetry, push_telemetry::handle),
     (ApiKey::ListConfigResources, list_config_resources::handle),

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use kafka_protocol::ResponseError;
 
 use super::{Answer, Coordinator, Coordinators};
-use crate::group::{Lookup, MetadataSource, Now, Shard, Token};
+use crate::group::{JOINING_EPOCH, Lookup, MetadataSource, Now, Shard, Token};
 use node::Node;
 
 /// The metadata as a node has it, for as long as there is the node.
@@ -29,6 +29,22 @@ impl Coordinator {
         let has_room =
             |shard: &Shard| kind.weight.load(Ordering::Relaxed) < kind.max_weight || shard.has_group(group_id);
         self.call_admitted(has_room, handle)
+    }
+
+    /// Hands a heartbeat to the shard. Only that of a member that joins may make the group.
+    ///
+    /// # Errors
+    /// As [`Coordinator::call_for`].
+    pub fn call_for_member(
+        &self,
+        group_id: &str,
+        member_epoch: i32,
+        handle: impl FnOnce(&mut Shard, Token, Now),
+    ) -> Result<Answer, ResponseError> {
+        match member_epoch {
+            JOINING_EPOCH => self.call_for(group_id, handle),
+            _ => self.call(handle),
+        }
     }
 
     /// See [`Shard::missing_topics_tried`].

@@ -54,6 +54,7 @@ mod tests;
 
 pub use appends::AppendId;
 pub use assigned::Family;
+pub(crate) use assigned::epochs::JOINING_EPOCH;
 pub use assigned::timing::{Bounded, Timing};
 pub use config::GroupConfig;
 pub use consumer::{Assignor, CheckedHeartbeat, ConsumerConfig, Lookup, LookupResult};

@@ -9,37 +9,26 @@ use super::check_protocol;
 use super::internal_topics::Order;
 use crate::api::Context;
 use crate::api::group_answer::{encode, respond_detached};
+use crate::api::group_members::{Sender, heartbeat_response};
 use crate::connection::{Outcome, Request};
 use crate::coordinator::Answer;
-use crate::error_codes::limit_of_group;
-use crate::group::{CheckedStreamsHeartbeat, Client, Now, Refusal, Response, Shard};
+use crate::group::{CheckedStreamsHeartbeat, Now, Response, Shard};
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: StreamsGroupHeartbeatRequest = match request.decode() {
         Ok(body) => body,
         Err(error) => return error.into(),
     };
-    let host = format!("/{}", request.connection.peer.ip());
-    let client = Client {
-        id: request.header.client_id.as_deref().unwrap_or_default(),
-        host: &host,
-        api_version: request.header.api_version,
-    };
-    let answer = match check_protocol(context).and_then(|()| CheckedStreamsHeartbeat::new(&body, client)) {
+    let sender = Sender::of(&request);
+    let answer = match check_protocol(context).and_then(|()| CheckedStreamsHeartbeat::new(&body, sender.client())) {
         Ok(checked) => ask(context, &request, &body, &checked),
         Err(refusal) => return encode(&request.header, &StreamsGroupHeartbeatResponse::from(refusal), true),
     };
-    let limits = context.limits.clone();
-    respond_detached(&request.header, answer, move |answer| {
-        let response = match answer {
-            Ok(Response::StreamsGroupHeartbeat(response)) => response,
-            Ok(other) => unreachable!("a StreamsGroupHeartbeat is not answered by {other:?}"),
-            Err(error) => Refusal::from(error).into(),
-        };
-        limit_of_group(response.error_code).inspect(|limit| limits.reached(*limit));
-        let failed = response.error_code != 0;
-        (response, failed)
-    })
+    let response = heartbeat_response(context, |answer| match answer {
+        Response::StreamsGroupHeartbeat(response) => (response.error_code, response),
+        other => unreachable!("a StreamsGroupHeartbeat is not answered by {other:?}"),
+    });
+    respond_detached(&request.header, answer, response)
 }
 
 fn ask(
@@ -58,10 +47,7 @@ fn ask(
             missing = (!topics.is_empty()).then_some((topics, place));
         }
     };
-    let answer = match body.member_epoch {
-        0 => coordinator.call_for(&body.group_id, handle),
-        _ => coordinator.call(handle),
-    };
+    let answer = coordinator.call_for_member(&body.group_id, body.member_epoch, handle);
     if let Some((topics, place)) = missing {
         let order = Order::new(request, topics);
         let (context, group_id) = (Arc::clone(context), Arc::clone(&body.group_id));
