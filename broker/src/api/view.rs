@@ -15,8 +15,14 @@ use node::peers::KnownLeader;
 use node::{Node, Partition, Topics};
 use storage::journal::GroupId;
 
-/// No broker leads. Clients take this epoch for "not known", and so do not hold it against a later one.
-const NO_LEADER: LeaderAndEpoch = LeaderAndEpoch { leader: -1, epoch: -1 };
+/// No broker leads since this epoch. It is never -1, which makes a client forget the epoch that it knows: librdkafka would then check
+/// its position a second time while it fetches, and may pass over what it has fetched ahead.
+fn no_leader(since: i32) -> LeaderAndEpoch {
+    LeaderAndEpoch {
+        leader: -1,
+        epoch: since.max(0),
+    }
+}
 
 /// Describes the cluster of this moment to who sent a request: with the addresses of the listener that it came by.
 pub(super) fn describe<R>(context: &Context, request: &Request, describe: impl FnOnce(&View<'_>) -> R) -> R {
@@ -68,6 +74,11 @@ impl PartitionLeaders for LocalLeaders<'_> {
         let mut is_led = true;
         let mut leaders = Vec::with_capacity(told);
         for (index, partition) in (0..).zip(&topic.partitions) {
+            let group = GroupId {
+                topic_id: topic.id,
+                partition: index,
+            };
+            let last_epoch = || self.node.peers().leaders().last_epoch(group);
             if !partition.replicas.contains(&self.node_id) {
                 let known = self.known(topic, index);
                 if self.node.meta().place.is_none() {
@@ -75,12 +86,8 @@ impl PartitionLeaders for LocalLeaders<'_> {
                     continue;
                 }
                 let known = known.filter(|_| self.can_be_led(partition));
-                let group = GroupId {
-                    topic_id: topic.id,
-                    partition: index,
-                };
-                let has_had_one = self.node.peers().leaders().has_had(group);
-                if known.is_none() && !has_had_one && self.can_be_led(partition) {
+                let last_epoch = last_epoch();
+                if known.is_none() && last_epoch.is_none() && self.can_be_led(partition) {
                     // It is being made.
                     told = told.min(index as usize);
                 }
@@ -89,7 +96,7 @@ impl PartitionLeaders for LocalLeaders<'_> {
                     epoch: known.epoch,
                 });
                 let likely = self.likely(group, partition).filter(|_| self.can_be_led(partition));
-                leaders.push(likely.or(told).unwrap_or(NO_LEADER));
+                leaders.push(likely.or(told).unwrap_or(no_leader(last_epoch.unwrap_or(0))));
                 continue;
             }
             let local = local.and_then(|topic| topic.partitions.get(&index));
@@ -103,7 +110,9 @@ impl PartitionLeaders for LocalLeaders<'_> {
                 told = told.min(made_at.unwrap_or(told));
             }
             let likely = || self.likely(local?.id, partition);
-            leaders.push(leader.or_else(likely).unwrap_or(NO_LEADER));
+            let written = || local.and_then(|partition| partition.reader().latest_epoch());
+            let nobody = || no_leader(last_epoch().max(written()).unwrap_or(0));
+            leaders.push(leader.or_else(likely).unwrap_or_else(nobody));
         }
         // Its partitions go one by one.
         if !is_led && self.node.is_deleted(topic.id) {
@@ -112,7 +121,7 @@ impl PartitionLeaders for LocalLeaders<'_> {
         leaders.truncate(told);
         for index in self.astray.take(topic.id, Instant::now()) {
             if let Some(other) = leaders.get_mut(index as usize).filter(|it| it.leader != self.node_id) {
-                *other = NO_LEADER;
+                *other = no_leader(other.epoch);
             }
         }
         leaders

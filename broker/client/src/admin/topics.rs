@@ -237,7 +237,7 @@ fn topic(found: metadata_response::MetadataResponseTopic) -> Topic {
         .map(|partition| Partition {
             index: partition.partition_index,
             leader: Some(partition.leader_id.0).filter(|id| *id >= 0),
-            leader_epoch: Some(partition.leader_epoch).filter(|epoch| *epoch >= 0),
+            leader_epoch: Some(partition.leader_epoch).filter(|epoch| *epoch >= 0 && partition.leader_id.0 >= 0),
             replicas: ids(&partition.replica_nodes),
             isr: ids(&partition.isr_nodes),
             offline: ids(&partition.offline_replicas),

@@ -66,9 +66,9 @@ impl Leaders {
         known.get(&group).filter(|known| !known.in_sync.is_empty()).cloned()
     }
 
-    /// Whether a partition has ever had a leader: one that has none now is not being made.
-    pub fn has_had(&self, group: GroupId) -> bool {
-        self.known.read().contains_key(&group)
+    /// The epoch of a partition's last leader, as far as that is known still. `None`: it has never had one, and is being made.
+    pub fn last_epoch(&self, group: GroupId) -> Option<i32> {
+        self.known.read().get(&group).map(|known| known.epoch)
     }
 
     /// Whether a node is said to lead some partition.

@@ -223,7 +223,11 @@ impl Node {
             topic.partitions.iter().zip(0..).all(|(known, partition)| {
                 let topic_id = topic.id;
                 let own = held.by_id(topic_id).and_then(|topic| topic.partitions.get(&partition));
-                let is_heard = self.peers().leaders().has_had(GroupId { topic_id, partition });
+                let is_heard = self
+                    .peers()
+                    .leaders()
+                    .last_epoch(GroupId { topic_id, partition })
+                    .is_some();
                 (is_heard && own.is_none_or(|own| own.made_at().is_none()))
                     || 2 * known.replicas.iter().filter(is_there).count() <= known.replicas.len()
             })

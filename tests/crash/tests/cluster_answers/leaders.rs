@@ -53,7 +53,8 @@ fn who_asks_the_wrong_broker_is_told_the_leader() {
 fn who_keeps_asking_the_wrong_broker_is_told_once_that_nobody_leads() {
     let cluster = Cluster::start(3, plain);
     create(&cluster, TOPIC, 1, 1, &[]);
-    let leader = await_in_sync(&cluster, 1, 1).leader_id.0;
+    let led = await_in_sync(&cluster, 1, 1);
+    let (leader, epoch) = (led.leader_id.0, led.leader_epoch);
     let id = cluster.describe(1, TOPIC).topic_id;
     let producing = |connection: &mut Connection| code_of(&produce(connection, 0, 1_000));
     let fetching = |connection: &mut Connection| fetch_by(connection, id, 0, "").0.error_code;
@@ -65,11 +66,33 @@ fn who_keeps_asking_the_wrong_broker_is_told_once_that_nobody_leads() {
                 let all = MetadataRequest::default().with_topics(None);
                 let topics = connection.call(&all).expect("an answer").topics;
                 let mut partitions = topics.iter().flat_map(|it| &it.partitions);
-                let is_named = partitions.any(|it| it.leader_id.0 == named);
+                let is_named = partitions.any(|it| (it.leader_id.0, it.leader_epoch) == (named, epoch));
                 is_named.then_some(()).ok_or(format!("{topics:?}"))
             });
         }
     }
+    cluster.stop();
+}
+
+/// Told -1, librdkafka forgets its epoch and checks its position again, by which it can pass over records.
+#[test]
+fn a_partition_without_a_leader_has_the_epoch_of_its_last_one() {
+    let mut cluster = Cluster::start(3, plain);
+    create(&cluster, TOPIC, 1, 2, &[]);
+    let led = await_in_sync(&cluster, 1, 2);
+    // One of them has a replica, and one has none.
+    let others: Vec<i32> = (1..=3).filter(|id| *id != led.leader_id.0).collect();
+    for at in &others {
+        await_in_sync(&cluster, *at, 2);
+    }
+    cluster.kill(led.leader_id.0);
+    for at in others {
+        cluster.await_topic(at, TOPIC, "nobody leads since the last epoch", |topic| {
+            let told = &topic.partitions[0];
+            told.leader_id.0 == -1 && told.leader_epoch >= led.leader_epoch
+        });
+    }
+    cluster.restart(led.leader_id.0);
     cluster.stop();
 }
 
