@@ -10,10 +10,11 @@ from .sequence import Instance
 
 # Why no sequence can provoke a code on one Kafka node that is up and has no security.
 _REASONS = {
-    "only a client says this to itself": (8, 13, 14, 15, 16, 97),
+    "only a client says this to itself": (8, 13, 97),
+    "passes by itself while a coordinator loads or moves": (14, 15, 16),
     "passes by itself while a broker starts or a partition moves": (5, 6, 9, 41, 78, 108),
     "one node: there is nobody else to elect, to reassign to or to be out of sync": (19, 20, 60, 80, 83, 84),
-    "between brokers and controllers": (11, 77, 94, 98, 99, 101, 102, 104, 107, 119, 125, 126, 127),
+    "between brokers and controllers": (11, 77, 94, 96, 98, 99, 101, 102, 104, 107, 116, 119, 125, 126, 127),
     "Kafka no longer answers it": (4, 18, 28, 43, 46, 59),
     "needs security": (29, 30, 31, 33, 34, 53, 54, 58, 61, 62, 63, 64, 65, 66, 67, 93),
     "passes by itself while a transaction's markers are written": (51,),
