@@ -64,6 +64,11 @@ pub(super) fn encoded_len(item: &impl Encodable, version: i16) -> usize {
     item.compute_size(version).unwrap_or(0)
 }
 
+/// What so many keys count as, each of which holds this name: a long one is copied and hashed for every key.
+pub(super) fn keys_with(name: &str, count: usize) -> usize {
+    count.saturating_mul(1 + name.len() / 1024)
+}
+
 /// Closes the connection of a request that names too much.
 pub(super) fn check_names(limits: &LimitCounters, count: usize) -> Result<(), Outcome> {
     if count <= MAX_NAMES {

@@ -59,6 +59,7 @@ mod share;
 mod share_groups;
 mod streams;
 mod sync_group;
+mod synced;
 mod transactions;
 mod unregister_broker;
 mod update_features;

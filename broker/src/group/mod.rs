@@ -57,6 +57,7 @@ pub use assigned::Family;
 pub(crate) use assigned::epochs::JOINING_EPOCH;
 pub use assigned::timing::{Bounded, Timing};
 pub use config::GroupConfig;
+pub(crate) use config::MAX_NAME_BYTES;
 pub use consumer::{Assignor, CheckedHeartbeat, ConsumerConfig, Lookup, LookupResult};
 pub(crate) use errors::append_error;
 pub use member_memory::MemberMemory;

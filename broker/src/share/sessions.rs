@@ -133,6 +133,11 @@ impl<C> Sessions<C> {
         is_due.is_some_and(|is_due| std::mem::replace(is_due, has_failed)) || has_failed
     }
 
+    /// The connection by which a member has opened its session.
+    pub fn connection_of(&self, member: &Member) -> Option<&C> {
+        self.all.get(member).map(|session| &session.connection)
+    }
+
     /// Whether a member of this group has a session.
     pub fn has_group(&self, group: &Arc<str>) -> bool {
         let (group, id) = (group.clone(), Arc::default());

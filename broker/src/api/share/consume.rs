@@ -23,6 +23,7 @@ use crate::api::group_answer::detached;
 use crate::api::{Context, leader_hints};
 use crate::connection::limits::SMALL_FRAME;
 use crate::connection::{ConnectionInfo, Outcome, Request};
+use crate::group::MAX_NAME_BYTES;
 use crate::metrics::Limit;
 use crate::share::queue::{Acknowledgement, Version, Wish};
 use crate::share::sessions::{CLOSE, Member, OPEN, Place};
@@ -121,6 +122,9 @@ fn enter(
             .ok_or_else(|| invalid("The request names no group."))?,
         id: id.ok_or_else(|| invalid("A member's id has 1 to 36 characters."))?,
     };
+    if member.group.len() > MAX_NAME_BYTES {
+        return Err(invalid("A group's name has at most 32,767 bytes."));
+    }
     let limits = body.limits;
     if body.renews
         && [
@@ -147,6 +151,9 @@ fn enter(
             .any(|(_, verdicts)| !verdicts.as_ref().is_ok_and(Vec::is_empty))
     {
         return Err(invalid("The request that opens a session cannot acknowledge."));
+    }
+    if opens {
+        queues::release_if_gone(context, &member);
     }
     let places = queues::with_sessions(context, |sessions| {
         match opens {

@@ -12,9 +12,10 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 
 use crate::api::Context;
-use crate::api::answer_budget::{AnswerBudget, NO_ROOM, NO_ROOM_TEXT, check_names};
+use crate::api::answer_budget::{AnswerBudget, NO_ROOM, NO_ROOM_TEXT, check_names, keys_with};
 use crate::api::group_answer::detached;
 use crate::connection::{Outcome, Request};
+use crate::group::MAX_NAME_BYTES;
 use crate::share::state::{Ask, Span};
 use crate::share::{Key, Refused};
 use crate::wire::share_state::{self, Told};
@@ -30,7 +31,8 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         Ok(decoded) => decoded,
         Err(error) => return error.into(),
     };
-    if let Err(close) = check_names(&context.limits, topics.iter().map(|(_, all)| all.len()).sum()) {
+    let count = topics.iter().map(|(_, all)| all.len()).sum();
+    if let Err(close) = check_names(&context.limits, keys_with(&group, count)) {
         return close;
     }
     if group.is_empty() || topics.iter().any(|(_, partitions)| partitions.is_empty()) {
@@ -70,7 +72,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
 pub(super) fn ask(context: &Context, key: &Key, ask: Ask) -> impl Future<Output = Told> + use<> {
     let asked = (|| {
         let coordinator = context.coordinators.shares.find(&key.to_string())?;
-        if key.partition < 0 || key.group.len() > i16::MAX as usize {
+        if key.partition < 0 || key.group.len() > MAX_NAME_BYTES {
             return Err(ResponseError::InvalidRequest);
         }
         let image = context.node.image();

@@ -104,6 +104,24 @@ pub(super) fn release(context: &Context, member: &Member) {
     }
 }
 
+/// The same if the connection of its session is gone: it may be back before that is noticed, and knows nothing of the last answer.
+pub(super) fn release_if_gone(context: &Context, member: &Member) {
+    let was_gone = context
+        .queues
+        .0
+        .lock()
+        .sessions
+        .connection_of(member)
+        .is_some_and(is_gone);
+    if was_gone {
+        release(context, member);
+    }
+}
+
+fn is_gone(connection: &Weak<ConnectionInfo>) -> bool {
+    connection.strong_count() == 0
+}
+
 /// The partition, and the epoch in which this node leads it and knows what is committed.
 fn led(context: &Context, key: &Key) -> Result<(Arc<Partition>, i32), ResponseError> {
     let (locator, topic) = (context.node.locator(), TopicKey::Id(key.topic_id));
@@ -128,7 +146,6 @@ impl Inner {
 
 /// Ends what is over. Whether anything is left.
 fn keep(context: &Context) -> bool {
-    let is_gone = |connection: &Weak<ConnectionInfo>| connection.strong_count() == 0;
     let gone = context.queues.0.lock().sessions.close_where(is_gone);
     gone.iter().for_each(|member| release(context, member));
     let now_ms = context.node.clock().monotonic_ms();

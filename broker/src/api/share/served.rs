@@ -2,10 +2,13 @@
 //!
 //! Invariants:
 //! - It lasts for one lead of the partition. One save is under way at a time, and takes all that has happened before it.
+//! - A record is synced before a state that speaks of it is written. Else, after a power cut, the state would settle the next
+//!   record that gets its offset.
 //! - Whoever waits is woken by each change.
 
 use std::sync::{Arc, Weak};
 
+use consensus::BatchEnd;
 use kafka_protocol::ResponseError;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -13,9 +16,10 @@ use tokio::sync::Notify;
 use super::states::{self, LONGEST_PAUSE};
 use super::{dead_letters, rules_of};
 use crate::api::Context;
+use crate::api::synced::until_synced;
 use crate::error_codes::of_log;
 use crate::share::queue::{Dead, Version};
-use crate::share::state::{Ask, Stored};
+use crate::share::state::{Ask, Stored, is_final};
 use crate::share::{Key, OffsetReset, Queue, Refused, Rules};
 use node::Partition;
 
@@ -191,7 +195,13 @@ impl Served {
         while let Some((version, write)) = self.next_save()
             && let Some(context) = self.context.upgrade()
         {
+            if let Err(error) = self.until_records_are_synced(&write).await {
+                return self.close(error.into());
+            }
             let result = states::ask(&context, &self.key, Ask::Write(write)).await;
+            if let Err(refused) = &result {
+                self.say_refused(&context, refused);
+            }
             drop(context);
             // It fails only when the queue is over, which the next round sees.
             match result {
@@ -202,6 +212,29 @@ impl Served {
                     tokio::time::sleep(LONGEST_PAUSE).await;
                 }
             }
+        }
+    }
+
+    async fn until_records_are_synced(&self, write: &Stored) -> Result<(), ResponseError> {
+        let last_span = write.spans.last();
+        let end = last_span.map_or(write.summary.start_offset, |span| span.last.saturating_add(1));
+        let end = BatchEnd {
+            // A group can be reset to where the log is not yet.
+            offset: end.min(self.partition.reader().high_watermark().offset),
+            epoch: self.leader_epoch,
+        };
+        until_synced(&self.partition, end).await
+    }
+
+    /// Says what stalls the queue, unless that passes or ends it.
+    fn say_refused(&self, context: &Context, refused: &Refused) {
+        let (error, is_news) = (refused.error, !states::passes(refused) && !is_final(refused.error));
+        if is_news && let Some(repeated) = context.node.may_say("saving a share group's state", &error) {
+            let (group, partition) = (&*self.key.group, &self.partition);
+            tracing::warn!(
+                ?group, %partition, %error, repeated,
+                "a share group gets no records until its state is saved: see weir.max.share.state.bytes, and the disk"
+            );
         }
     }
 
@@ -226,15 +259,6 @@ impl Inner {
     fn wake(&mut self) {
         self.waiting.drain(..).for_each(|waiter| waiter.notify_one());
     }
-}
-
-/// Whether a write was refused because the state is not this queue's any more.
-fn is_final(error: ResponseError) -> bool {
-    use ResponseError::{FencedLeaderEpoch, FencedStateEpoch, InvalidRequest, UnknownTopicOrPartition};
-    matches!(
-        error,
-        FencedLeaderEpoch | FencedStateEpoch | InvalidRequest | UnknownTopicOrPartition
-    )
 }
 
 /// A coordinator's last word as one of the errors that consumers expect of a partition.

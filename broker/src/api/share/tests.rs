@@ -5,7 +5,9 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic};
 use kafka_protocol::messages::share_fetch_response::PartitionData;
-use kafka_protocol::messages::{ApiKey, IncrementalAlterConfigsRequest, ShareFetchRequest, ShareFetchResponse};
+use kafka_protocol::messages::{
+    ApiKey, IncrementalAlterConfigsRequest, ReadShareGroupStateSummaryRequest, ShareFetchRequest, ShareFetchResponse,
+};
 use storage::disk::simulated::{CrashOptions, Keep};
 use storage::record_batch::{Record, Records};
 
@@ -44,7 +46,11 @@ fn consumer(id: &'static str) -> Consumer {
 impl Scene {
     /// The topic `jobs` with so many records, of which the group has read none.
     async fn new(records: usize, start_offset: i64) -> Self {
-        let node = TestNode::start(&ONE_PARTITION);
+        Scene::with(&[], records, start_offset).await
+    }
+
+    async fn with(properties: &[(&str, &str)], records: usize, start_offset: i64) -> Self {
+        let node = TestNode::start(&[&ONE_PARTITION, properties].concat());
         node.create_topic("jobs", 1, &[]).await;
         let key = Key {
             group: GROUP.into(),
@@ -226,6 +232,59 @@ async fn a_new_member_finds_a_reset_while_an_old_session_lingers() {
     let mut new = consumer("new");
     scene.ask(&mut new, &[], 0, 0).await;
     assert_eq!(scene.take(&mut new, 9).await, [(0, 1)]);
+}
+
+#[tokio::test]
+async fn a_new_member_gets_nothing_from_before_a_reset_while_an_old_one_holds_a_lock() {
+    let scene = Scene::new(3, 0).await;
+    let (mut old, mut new) = (consumer("old"), consumer("new"));
+    assert_eq!(scene.take(&mut old, 1).await, [(0, 1)]);
+    states::initialize(&scene.node.context, &scene.key, 2, 2).await.unwrap();
+    let first = &scene.ask(&mut new, &[], 9, 60_000).await.responses[0].partitions[0];
+    assert_eq!(first.acquired_records, []);
+    assert_eq!(scene.take(&mut new, 9).await, [(2, 1)]);
+}
+
+#[tokio::test]
+async fn a_member_that_is_back_at_once_gets_what_its_lost_connection_held() {
+    let scene = Scene::new(2, 0).await;
+    assert_eq!(scene.take(&mut consumer("one"), 1).await, [(0, 1)]);
+    assert_eq!(scene.take(&mut consumer("one"), 1).await, [(0, 2)]);
+}
+
+#[tokio::test]
+async fn what_is_settled_of_a_caching_topic_settles_no_record_after_a_power_cut() {
+    let caching = [("write.caching", "true"), ("write.caching.flush.ms", "60000")];
+    let scene = Scene::with(&caching, 2, 0).await;
+    let mut one = consumer("one");
+    assert_eq!(scene.take(&mut one, 9).await, [(0, 1), (1, 1)]);
+    assert_eq!(scene.say(&mut one, &[ACCEPT, ACCEPT]).await, 0);
+    let scene = scene.after_power_cut();
+    let partition = scene.node.context.node.topics().partition("jobs", 0).unwrap();
+    assert_eq!(partition.reader().end_offset(), 2);
+}
+
+#[tokio::test]
+async fn a_name_that_no_group_can_have_opens_no_session() {
+    let node = TestNode::start(&ONE_PARTITION);
+    for (bytes, error) in [(32_767, 0), (32_768, ResponseError::InvalidRequest.code())] {
+        let fetch = ShareFetchRequest::default()
+            .with_group_id(Some(text(&"g".repeat(bytes)).into()))
+            .with_member_id(Some(text("one")));
+        assert_eq!(node.call(1, &fetch).await.error_code, error);
+    }
+}
+
+#[tokio::test]
+async fn a_long_name_is_not_repeated_for_very_many_partitions() {
+    use kafka_protocol::messages::read_share_group_state_summary_request::{PartitionData, ReadStateSummaryData};
+    let node = TestNode::start(&ONE_PARTITION);
+    let topic = ReadStateSummaryData::default().with_partitions(vec![PartitionData::default(); 1_000]);
+    let read = ReadShareGroupStateSummaryRequest::default()
+        .with_group_id(text(&"g".repeat(1 << 20)))
+        .with_topics(vec![topic]);
+    let outcome = node.outcome(ApiKey::ReadShareGroupStateSummary as i16, 0, &read).await;
+    assert!(matches!(outcome, Outcome::Close(_)), "{outcome:?}");
 }
 
 #[tokio::test]

@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use super::{STATES_AT_A_TIME, check_feature};
 use crate::api::Context;
-use crate::api::answer_budget::{MAX_NAMES, NO_ROOM, check_names};
+use crate::api::answer_budget::{MAX_NAMES, NO_ROOM, check_names, keys_with};
 use crate::api::group_answer::detached;
 use crate::api::share::states;
 use crate::connection::{Outcome, Request};
@@ -30,8 +30,11 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         Ok(body) => body,
         Err(error) => return error.into(),
     };
-    let topics = body.groups.iter().flat_map(|group| group.topics.iter().flatten());
-    let names: usize = topics.map(|topic| topic.partitions.len().max(1)).sum();
+    let keys_of = |group: &Asked| {
+        let topics = group.topics.iter().flatten();
+        keys_with(&group.group_id, topics.map(|topic| topic.partitions.len().max(1)).sum())
+    };
+    let names = body.groups.iter().map(keys_of).fold(0, usize::saturating_add);
     if let Err(close) = check_names(&context.limits, names.max(body.groups.len())) {
         return close;
     }

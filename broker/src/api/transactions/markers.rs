@@ -6,23 +6,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::{BatchEnd, Durability};
+use consensus::BatchEnd;
 use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
 use storage::record_batch::Marker;
 
 use crate::api::Context;
+use crate::api::synced::until_synced;
 use crate::coordinator::Answer;
 use crate::error_codes::{of_append, unless_deleted};
 use crate::group::Response;
 use crate::transaction::Partitions;
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, is_internal_topic};
-use node::{Commit, Committed, Located, Partition, TopicKey};
+use node::{Commit, Committed, Located, TopicKey};
 
 /// So long a marker may take.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(5);
-/// Between two looks at one that is committed before it is synced.
-const SYNC_PAUSE: Duration = Duration::from_millis(1);
 
 /// A marker that is appended.
 enum UnderWay {
@@ -88,7 +87,7 @@ async fn written(marker: UnderWay) -> Result<(), ResponseError> {
         UnderWay::Records(commit, end) => {
             let partition = commit.partition().clone();
             match commit.done().await {
-                Committed::Yes => synced(&partition, end).await,
+                Committed::Yes => until_synced(&partition, end).await,
                 Committed::Never => Err(ResponseError::KafkaStorageError),
                 Committed::Overruled => Err(ResponseError::NotLeaderOrFollower),
                 Committed::Unknown => Err(ResponseError::RequestTimedOut),
@@ -101,16 +100,4 @@ async fn written(marker: UnderWay) -> Result<(), ResponseError> {
             Ok(other) => unreachable!("a marker is not answered by {other:?}"),
         },
     }
-}
-
-async fn synced(partition: &Arc<Partition>, end: BatchEnd) -> Result<(), ResponseError> {
-    let caches = partition.settings().durability != Durability::Synced;
-    while caches && !partition.is_synced_to(end.offset) {
-        if partition.leader_epoch() != Some(end.epoch) {
-            return Err(ResponseError::NotLeaderOrFollower);
-        }
-        partition.sync_soon();
-        tokio::time::sleep(SYNC_PAUSE).await;
-    }
-    Ok(())
 }

@@ -3,7 +3,7 @@
 //! Invariants:
 //! - A group has one order under way at most, and that is given only when the record that announces it is committed. So the next
 //!   coordinator finds what is half done.
-//! - A state that was asked for before is asked for again only in a later epoch. Should the first request still arrive, it is fenced,
+//! - A first state that was asked for before is asked for again only in a later epoch. Should the first request still arrive, it is fenced,
 //!   and does not wipe out what was delivered since.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -108,7 +108,7 @@ pub struct Queue {
     next_expiry_ms: u64,
     version: Version,
     saved: Version,
-    /// The last save has failed.
+    /// The last save has failed, or the next one has to show that the state is this queue's.
     is_stalled: bool,
 }
 
@@ -213,9 +213,10 @@ impl Queue {
         Some((self.version, Stored { summary, spans }))
     }
 
-    /// Has it saved though nothing has changed, to learn whether its state is still the coordinator's.
+    /// Has it saved though nothing has changed, to learn whether its state is still the coordinator's. Until then it delivers nothing.
     pub fn touch(&mut self) {
         self.version.0 += 1;
+        self.is_stalled = true;
     }
 
     /// The coordinator has committed this version.

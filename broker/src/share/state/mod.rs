@@ -16,5 +16,16 @@ mod stored;
 #[cfg(test)]
 mod tests;
 
+use kafka_protocol::ResponseError;
+
 pub use shard::{Ask, Reply, Shard};
 pub use stored::{Span, Stored, Summary, UNSET};
+
+/// Whether a write was refused because the state is not its writer's any more.
+pub fn is_final(error: ResponseError) -> bool {
+    use ResponseError::{FencedLeaderEpoch, FencedStateEpoch, InvalidRequest, UnknownTopicOrPartition};
+    matches!(
+        error,
+        FencedLeaderEpoch | FencedStateEpoch | InvalidRequest | UnknownTopicOrPartition
+    )
+}

@@ -1,5 +1,5 @@
-//! What `broker::api::share` does with a request, in `consume`, `fetch` and `queues`: step by step the same, for one partition at a time.
-//! A fetch that finds nothing does not wait.
+//! What `broker::api::share` does with a request, in `consume`, `fetch` and `queues`, for one partition at a time.
+//! A fetch that finds nothing does not wait, and a member is new in the request that opens its session.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

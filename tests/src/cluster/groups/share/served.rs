@@ -6,7 +6,7 @@ use std::rc::Rc;
 use broker::share::Queue;
 use broker::share::letters::{self, Form};
 use broker::share::queue::Dead;
-use broker::share::state::Ask;
+use broker::share::state::{Ask, is_final};
 use kafka_protocol::ResponseError;
 
 use super::deliveries::Lead;
@@ -111,13 +111,13 @@ impl Broker<'_> {
             };
             match self.ask_about(&key(served.lead.0), Ask::Write(write)).await {
                 Ok(_) => _ = served.change(|queue| queue.saved(version)),
-                Err(error) if passes(error) => {
-                    _ = served.change(Queue::not_saved);
-                    self.stage.sleep(PAUSE_MS).await;
-                }
-                Err(_) => {
+                Err(error) if is_final(error) => {
                     self.stage.count("leaders that the share coordinator fenced");
                     served.close();
+                }
+                Err(_) => {
+                    _ = served.change(Queue::not_saved);
+                    self.stage.sleep(PAUSE_MS).await;
                 }
             }
         }
