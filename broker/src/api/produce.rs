@@ -296,9 +296,6 @@ impl Work {
     /// As [`Work::run`], in the pool: the rest may take its time, and nobody may look at the answer for long.
     fn run_in_pool(&mut self, place: Place) -> Option<usize> {
         let stopped = self.run(place);
-        if let Some(first) = self.waiting.first() {
-            first.commit.settle(&self.context.node);
-        }
         self.hurry();
         stopped
     }

@@ -87,8 +87,8 @@ impl Appender<'_> {
         let appended = self.node.append_in_lead(self.partition, batch, self.led);
         let end = appended.map_err(|error| self.refused(&error))?.end();
         if is_urgent {
-            // What is not done at once is hurried as it goes.
-            Commit::new(self.partition.clone(), end).settle(self.node);
+            // It hurries the flush as it goes.
+            drop(Commit::new(self.partition.clone(), end));
         }
         Ok((end.offset - i64::from(batch.header.record_count), end))
     }

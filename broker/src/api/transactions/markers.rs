@@ -38,11 +38,6 @@ pub(super) fn write(
 ) -> impl Future<Output = Vec<Result<(), ResponseError>>> + use<> {
     let append = |(topic, index): &(Arc<str>, i32)| append(context, (marker, bumps_epoch), topic, *index);
     let appended: Vec<_> = partitions.iter().map(append).collect();
-    for marker in &appended {
-        if let Ok(UnderWay::Records(commit, _)) = marker {
-            commit.settle(&context.node);
-        }
-    }
     join_all(appended.into_iter().map(|appended| async move {
         let written = tokio::time::timeout(WRITTEN_WITHIN, written(appended?)).await;
         written.unwrap_or(Err(ResponseError::RequestTimedOut))
