@@ -50,7 +50,7 @@ impl Queue {
         let runs = self.runs.iter().chain([&beyond]);
         let available = runs.filter(|run| run.state == State::Available && run.len() > 0);
         let (mut wanted, mut left): (Option<Range<i64>>, _) = (None, max_records);
-        for run in available.take_while(|_| !self.is_stalled) {
+        for run in available.take_while(|_| !self.is_stalled()) {
             if left <= 0 {
                 break;
             }
@@ -140,7 +140,7 @@ impl Queue {
         for run in self
             .runs
             .iter()
-            .filter(|run| run.state == State::Available && !self.is_stalled)
+            .filter(|run| run.state == State::Available && !self.is_stalled())
         {
             let (first, end) = (run.offsets.start.max(seen.start), run.offsets.end.min(seen.end));
             let is_suspect = run.deliveries >= suspect_from;

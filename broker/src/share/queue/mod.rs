@@ -108,8 +108,8 @@ pub struct Queue {
     next_expiry_ms: u64,
     version: Version,
     saved: Version,
-    /// The last save has failed, or the next one has to show that the state is this queue's.
-    is_stalled: bool,
+    /// Nothing is delivered before this is saved: a save has failed, or one has to show that the state is this queue's.
+    needed: Version,
 }
 
 impl Queue {
@@ -129,7 +129,7 @@ impl Queue {
             next_expiry_ms: u64::MAX,
             version: Version(is_new.into()),
             saved: Version(0),
-            is_stalled: is_new,
+            needed: Version(is_new.into()),
         };
         for span in &stored.spans {
             let offsets = span.first.max(queue.end())..span.last.saturating_add(1);
@@ -171,7 +171,7 @@ impl Queue {
 
     /// Whether it delivers nothing until a save succeeds.
     pub fn is_stalled(&self) -> bool {
-        self.is_stalled
+        !self.has_saved(self.needed)
     }
 
     /// Whether nothing would be lost if it were dropped, and read again from the coordinator.
@@ -216,7 +216,10 @@ impl Queue {
     /// Has it saved though nothing has changed, to learn whether its state is still the coordinator's. Until then it delivers nothing.
     pub fn touch(&mut self) {
         self.version.0 += 1;
-        self.is_stalled = true;
+        // Else members that keep coming would hold it up for good.
+        if !self.is_stalled() {
+            self.needed = self.version;
+        }
     }
 
     /// The coordinator has committed this version.
@@ -228,12 +231,11 @@ impl Queue {
             version
         };
         self.saved = self.saved.max(version);
-        self.is_stalled = false;
     }
 
     /// The coordinator could not be told, or has not answered.
     pub fn not_saved(&mut self) {
-        self.is_stalled = true;
+        self.needed = self.needed.max(Version(self.saved.0 + 1).min(self.version));
     }
 
     /// The records that wait for their dead letters, in order.

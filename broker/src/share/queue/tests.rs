@@ -152,6 +152,22 @@ fn nothing_is_delivered_before_the_beginning_is_saved() {
 }
 
 #[test]
+fn only_a_save_that_began_after_a_touch_lets_deliveries_go_on() {
+    let rules = Rules::default();
+    let mut queue = queue(&rules);
+    fetch(&mut queue, &tens(), &wish("one", 1, true), &rules, 0);
+    say(&mut queue, "one", &[(0..1, Verdict::Accept)], &rules).unwrap();
+    let (earlier, _) = queue.unsaved().unwrap();
+    queue.touch();
+    queue.saved(earlier);
+    assert_eq!(queue.wanted(1, &rules), None);
+    let (later, _) = queue.unsaved().unwrap();
+    queue.touch();
+    queue.saved(later);
+    assert_eq!(queue.wanted(1, &rules), Some(1..2));
+}
+
+#[test]
 fn a_batch_of_a_million_records_is_delivered_in_parts() {
     let rules = Rules::default();
     let log = [Batch {
