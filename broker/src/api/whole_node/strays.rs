@@ -193,3 +193,29 @@ async fn a_partition_with_anothers_topic_id_is_quarantined() {
     );
     assert!(read_file(&disk, LOG.as_ref()).is_ok());
 }
+
+#[tokio::test]
+async fn a_quarantined_partition_has_no_earlier_epoch_than_clients_know() {
+    let told = async |node: &TestNode| {
+        let all = kafka_protocol::messages::MetadataRequest::default().with_topics(None);
+        let topics = node.call(12, &all).await.topics;
+        let topic = topics
+            .iter()
+            .find(|it| it.name.as_ref().is_some_and(|name| name.as_str() == "t"));
+        topic.unwrap().partitions[0].leader_epoch
+    };
+    // A lead in which nothing is written.
+    let node = TestNode::restart(left().await, &[]);
+    let (known, disk) = (told(&node).await, node.disk.clone());
+    drop(node);
+    make(
+        &disk,
+        "/data/t-0/partition.metadata",
+        b"version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAABQ\n",
+    );
+    let node = TestNode::restart(disk, &[]);
+    assert_eq!(
+        (node.context.node.out_of_service().len(), told(&node).await),
+        (1, known)
+    );
+}
