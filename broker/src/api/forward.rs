@@ -1,7 +1,7 @@
 //! What only the controller answers: another broker passes it on, and gives the answer to the client.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
@@ -9,7 +9,7 @@ use kafka_protocol::messages::{ApiKey, IncrementalAlterConfigsRequest, InitProdu
 
 use super::{Api, Context, Handler};
 use crate::connection::{ConnectionInfo, Outcome, Request, Service};
-use crate::peers::{Cluster, Forwarded};
+use crate::peers::{Asker, Cluster, Forwarded};
 use crate::wire::{Part, RequestHeader, Response};
 
 /// The APIs that change the metadata, or are answered of what only the controller knows.
@@ -39,8 +39,7 @@ impl Context {
     /// afterwards.
     pub(super) async fn pass_on_if(&self, is_missing: bool, request: &Request) {
         if let Some(cluster) = self.controlled_by_other().filter(|_| is_missing) {
-            let (listener, client, frame) = parts(request);
-            let _ = cluster.forward(listener, client, frame).await;
+            let _ = cluster.forward(Asker::on(&request.connection), frame(request)).await;
         }
     }
 }
@@ -77,8 +76,7 @@ pub(super) fn forward(context: &Arc<Context>, request: Request, handler: Handler
         let Some(cluster) = context.controlled_by_other() else {
             return handler(&context, request);
         };
-        let (listener, client, frame) = parts(&request);
-        match cluster.forward(listener, client, frame).await {
+        match cluster.forward(Asker::on(&request.connection), frame(&request)).await {
             Forwarded::Answered(response) => Response::whole(response).into(),
             Forwarded::NotSent => handler(&context, request),
             Forwarded::Unknown => Outcome::Close("nobody knows what the controller has made of the request".into()),
@@ -86,40 +84,24 @@ pub(super) fn forward(context: &Arc<Context>, request: Request, handler: Handler
     })
 }
 
-fn parts(request: &Request) -> (String, String, Bytes) {
+fn frame(request: &Request) -> Bytes {
     let mut frame = BytesMut::with_capacity(request.body.len() + 64);
     request.header.encode(&mut frame);
     frame.extend_from_slice(&request.body);
-    let connection = &request.connection;
-    (
-        connection.listener.to_string(),
-        connection.peer.to_string(),
-        frame.freeze(),
-    )
+    frame.freeze()
 }
 
 impl Api {
     /// Answers a request that another broker has passed on: the whole frame of the answer, or why there is none.
-    pub(crate) async fn answer_forwarded(
-        &self,
-        listener: &str,
-        client: &str,
-        mut frame: Bytes,
-    ) -> Result<Bytes, String> {
+    pub(crate) async fn answer_forwarded(&self, asker: &Asker, mut frame: Bytes) -> Result<Bytes, String> {
         let header = RequestHeader::decode(&mut frame).map_err(|error| error.to_string())?;
         let nowhere = SocketAddr::from(([127, 0, 0, 1], 0));
+        let client = asker.client.parse().unwrap_or(nowhere);
+        let connection = ConnectionInfo::new(0, client, nowhere, asker.listener.as_str().into());
         let request = Request {
             header,
             body: frame,
-            connection: Arc::new(ConnectionInfo {
-                id: 0,
-                peer: client.parse().unwrap_or(nowhere),
-                local: nowhere,
-                listener: listener.into(),
-                software: OnceLock::new(),
-                sequence: Default::default(),
-                astray: Default::default(),
-            }),
+            connection: Arc::new(connection.of(asker.identity())),
             received_at: Instant::now(),
         };
         let mut outcome = self.call(request);

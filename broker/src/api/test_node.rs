@@ -247,6 +247,7 @@ fn connection(listener: &str) -> Arc<ConnectionInfo> {
         local: address,
         listener: listener.into(),
         software: Default::default(),
+        shown: Default::default(),
         sequence: Default::default(),
         astray: Default::default(),
     })

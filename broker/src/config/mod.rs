@@ -23,6 +23,7 @@ mod outdated;
 pub mod problems;
 mod queues;
 pub mod references;
+pub mod secured;
 mod share_members;
 mod streams_groups;
 mod warnings;

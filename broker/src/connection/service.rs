@@ -3,11 +3,12 @@
 use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Instant;
 
 use bytes::Bytes;
 use kafka_protocol::protocol::{Encodable, Request as CodecRequest};
+use security::Identity;
 
 use super::{Astray, Sequence};
 use crate::wire::{self, DecodeError, EncodeError, RequestHeader, Response};
@@ -136,12 +137,42 @@ pub struct ConnectionInfo {
     pub local: SocketAddr,
     /// Name of the listener that it came by: answers name the addresses that brokers have there.
     pub listener: Arc<str>,
+    /// Who it is, once it has shown that. Where a listener asks, no handler is called before.
+    pub shown: OnceLock<Identity>,
     /// What the client calls itself, once it has said so.
     pub software: OnceLock<ClientSoftware>,
     /// What has become of its last batches.
     pub sequence: Sequence,
     /// The partitions for which it was sent to another broker.
     pub astray: Astray,
+}
+
+impl ConnectionInfo {
+    /// One that nothing has come by yet.
+    pub fn new(id: u64, peer: SocketAddr, local: SocketAddr, listener: Arc<str>) -> Self {
+        ConnectionInfo {
+            id,
+            peer,
+            local,
+            listener,
+            shown: OnceLock::new(),
+            software: OnceLock::new(),
+            sequence: Sequence::default(),
+            astray: Astray::default(),
+        }
+    }
+
+    /// The same, of somebody who is known from the beginning.
+    pub fn of(mut self, identity: Identity) -> Self {
+        self.shown = OnceLock::from(identity);
+        self
+    }
+
+    /// Who it is.
+    pub fn identity(&self) -> &Identity {
+        static ANONYMOUS: LazyLock<Identity> = LazyLock::new(Identity::anonymous);
+        self.shown.get().unwrap_or(&ANONYMOUS)
+    }
 }
 
 /// From ApiVersions 3 on (KIP-511).

@@ -239,14 +239,10 @@ impl<S: Service> Server<S> {
             // The peer is gone already.
             Err(error) => return debug!(target: LOGGER, %peer, %error, "connection ended"),
         };
-        let info = Arc::new(ConnectionInfo {
-            id: place.id,
-            peer,
-            local,
-            listener: listener.clone(),
-            software: Default::default(),
-            sequence: Default::default(),
-            astray: Default::default(),
+        let info = ConnectionInfo::new(place.id, peer, local, listener.clone());
+        let info = Arc::new(match listener.is_empty() {
+            true => info.of(security::Identity::node()),
+            false => info,
         });
         let shared = self.shared.clone();
         // Its reactor is another one from now on.

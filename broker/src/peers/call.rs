@@ -14,6 +14,7 @@ use uuid::Uuid;
 
 use super::hello::{self, Identity, Purpose};
 use crate::config::HostPort;
+use crate::connection::ConnectionInfo;
 
 /// The most bytes of a part.
 const MAX_PART: usize = 128 << 20;
@@ -38,13 +39,45 @@ pub(super) enum Question {
     /// The files of a partition that the node leads.
     Files { topic_id: Uuid, partition: i32 },
     /// A client's request, which follows: its frame without the size.
-    Request { listener: String, client: String },
+    Request(Asker),
     /// To change a topic that is a table, or becomes one.
     Table { topic: String, change: TableChange },
     /// To answer once it has applied the metadata below this offset.
     Applied { until: i64 },
     /// What a third node leads, which who asks does not hear.
     LedBy { node_id: i32 },
+}
+
+/// Whose request is passed on.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Asker {
+    /// The listener that it came by; empty for a broker's own, as by default.
+    pub(crate) listener: String,
+    /// The client's address.
+    pub(crate) client: String,
+    /// Who the client is. Releases that knew nobody do not say it.
+    #[serde(default)]
+    identity: Option<security::Identity>,
+}
+
+impl Asker {
+    /// The client of a connection.
+    pub(crate) fn on(connection: &ConnectionInfo) -> Self {
+        Asker {
+            listener: connection.listener.to_string(),
+            client: connection.peer.to_string(),
+            identity: Some(connection.identity().clone()),
+        }
+    }
+
+    /// Who it is.
+    pub(crate) fn identity(&self) -> security::Identity {
+        match &self.identity {
+            Some(identity) => identity.clone(),
+            None if self.listener.is_empty() => security::Identity::node(),
+            None => security::Identity::anonymous(),
+        }
+    }
 }
 
 /// A partition that a node leads: see [`Led`](node::peers::Led).

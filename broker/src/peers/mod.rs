@@ -16,5 +16,6 @@ mod listen;
 mod secret;
 
 pub(crate) use brokers::Lane;
+pub(crate) use call::Asker;
 pub use clients::ByCluster;
 pub use cluster::{Cluster, ClusterError, Forwarded, Joined};

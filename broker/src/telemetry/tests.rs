@@ -74,6 +74,7 @@ fn connection() -> Arc<ConnectionInfo> {
         local: client().source,
         listener: "PLAINTEXT".into(),
         software: Default::default(),
+        shown: Default::default(),
         sequence: Default::default(),
         astray: Default::default(),
     })

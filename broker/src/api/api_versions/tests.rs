@@ -35,6 +35,7 @@ fn ask(version: i16, body: &[u8]) -> (Bytes, Arc<ConnectionInfo>) {
         local: address,
         listener: "PLAINTEXT".into(),
         software: Default::default(),
+        shown: Default::default(),
         sequence: Default::default(),
         astray: Default::default(),
     });

@@ -52,8 +52,8 @@ impl Order {
         self.body
             .encode(&mut frame, VERSION)
             .map_err(|error| error.to_string())?;
-        let (api, client) = (Api::new(context), self.connection.peer.to_string());
-        let answer = api.answer_forwarded(&self.connection.listener, &client, frame.freeze());
+        let (api, asker) = (Api::new(context), crate::peers::Asker::on(&self.connection));
+        let answer = api.answer_forwarded(&asker, frame.freeze());
         let answer = answer.await?;
         let mut body = answer.slice(HEAD_BYTES.min(answer.len())..);
         schema::check_response(KEY, VERSION, &body).map_err(|error| error.to_string())?;

@@ -112,6 +112,9 @@ pub(in crate::api) async fn ask_any_leader(
 /// Asks this node as a client on no listener would.
 pub(in crate::api) async fn ask_here(context: &Arc<Context>, question: &Question) -> Option<Bytes> {
     let api = Api::new(context.clone());
-    let frame = api.answer_forwarded("", "", question.frame.clone()).await.ok()?;
+    let frame = api
+        .answer_forwarded(&crate::peers::Asker::default(), question.frame.clone())
+        .await
+        .ok()?;
     Some(frame.slice(size_of::<i32>()..))
 }

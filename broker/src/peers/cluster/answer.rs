@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::Cluster;
 use super::ask::APPLIED_WITHIN;
-use crate::peers::call::{Answer, Endpoint, Question, TableChange};
+use crate::peers::call::{Answer, Asker, Endpoint, Question, TableChange};
 use crate::peers::founding::Told;
 
 impl Cluster {
@@ -68,7 +68,7 @@ impl Cluster {
                 };
                 self.runtime.block_on(self.register_here(&registration))
             }
-            Question::Request { listener, client } => return self.answer_request(&listener, &client, body),
+            Question::Request(asker) => return self.answer_request(&asker, body),
             Question::Table { topic, change } => return self.runtime.block_on(self.change_here(&topic, change)),
             Question::Applied { until } => {
                 self.runtime.block_on(self.await_applied(until, APPLIED_WITHIN));
@@ -124,7 +124,7 @@ impl Cluster {
         }
     }
 
-    fn answer_request(&self, listener: &str, client: &str, frame: Bytes) -> (Answer, Bytes) {
+    fn answer_request(&self, asker: &Asker, frame: Bytes) -> (Answer, Bytes) {
         let (Some(node), Some(api)) = (self.node(), self.api.get()) else {
             return (Answer::Later("it is only starting".to_owned()), Bytes::new());
         };
@@ -132,7 +132,7 @@ impl Cluster {
             let controller = node.metadata_partition().known_leader().map(|(leader, _)| leader);
             return (Answer::NotController { controller }, Bytes::new());
         }
-        match self.runtime.block_on(api.answer_forwarded(listener, client, frame)) {
+        match self.runtime.block_on(api.answer_forwarded(asker, frame)) {
             Ok(response) => {
                 let applied = *node.applied().borrow();
                 (Answer::Done { applied }, response)

@@ -11,7 +11,7 @@ use tables::Definition;
 
 use super::{Cluster, Forwarded};
 use crate::config::HostPort;
-use crate::peers::call::{Answer, AskError, Question, TableChange, ask};
+use crate::peers::call::{Answer, AskError, Asker, Question, TableChange, ask};
 use crate::peers::founding::Told;
 
 /// So long a question may take that is answered at once.
@@ -117,12 +117,12 @@ impl Cluster {
 
     /// Has the controller answer a client's request, whose frame this is without its size. It is answered once what the answer tells
     /// is in force here.
-    pub(crate) async fn forward(self: &Arc<Self>, listener: String, client: String, frame: Bytes) -> Forwarded {
+    pub(crate) async fn forward(self: &Arc<Self>, asker: Asker, frame: Bytes) -> Forwarded {
         // Each holds a thread, and those of a broker are for its readers, too.
         let Ok(_place) = tokio::time::timeout(ELECTED_WITHIN, self.passed_on.acquire()).await else {
             return Forwarded::NotSent;
         };
-        let question = Arc::new(Question::Request { listener, client });
+        let question = Arc::new(Question::Request(asker));
         let begun = Instant::now();
         let (until, response) = loop {
             let (cluster, question, frame) = (self.clone(), question.clone(), frame.clone());

@@ -469,6 +469,7 @@ fn connection(id: u64) -> Arc<ConnectionInfo> {
         local: address,
         listener: "PLAINTEXT".into(),
         software: Default::default(),
+        shown: Default::default(),
         sequence: Default::default(),
         astray: Default::default(),
     })
