@@ -2,7 +2,7 @@
 //!
 //! A version that we lack is answered in version 0 with error 35 and only ApiVersions itself listed (KIP-511), so that
 //! the client can ask again. An empty or malformed name or version of the client software: 42. Features are those of
-//! [`SUPPORTED`].
+//! [`SUPPORTED`]; Weir's own is told in a cluster, to Weir's tools.
 //!
 //! The APIs for clients' metrics are told as long as there is a subscription. They are served always: a client asks for the
 //! versions when it connects, and what it learned then counts as long as it stays connected. UnregisterBroker is told where there
@@ -18,7 +18,7 @@ use std::sync::Arc;
 use super::{Context, served};
 use crate::connection::{ClientSoftware, Outcome, Request};
 use crate::wire::{ApiSpec, Response};
-use node::metadata::features::{Feature, SUPPORTED};
+use node::metadata::features::{Feature, SUPPORTED, WEIR, WEIR_VERSION};
 use node::metadata::image::Image;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
@@ -57,7 +57,8 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         .filter(|spec| has_company || !spec.is(ApiKey::UnregisterBroker));
     response.api_keys = told.map(entry).collect();
     if header.api_version >= FEATURES_VERSION {
-        add_features(&context.node.image(), header.api_version, &mut response);
+        let own = (has_company && *body.client_software_name == *"weir").then_some(&WEIR);
+        add_features(&context.node.image(), header.api_version, own, &mut response);
     }
     request.answer(&response)
 }
@@ -72,15 +73,18 @@ const FEATURES_VERSION: i16 = 3;
 /// Clients that ask in an earlier version fail on a feature whose lowest level is 0 (KAFKA-17011).
 const LEVEL_ZERO_VERSION: i16 = 4;
 
-fn add_features(image: &Image, version: i16, response: &mut ApiVersionsResponse) {
+fn add_features(image: &Image, version: i16, own: Option<&Feature>, response: &mut ApiVersionsResponse) {
     let is_understood = |feature: &&Feature| feature.min > 0 || version >= LEVEL_ZERO_VERSION;
-    for feature in SUPPORTED.iter().filter(is_understood) {
+    for feature in SUPPORTED.iter().chain(own).filter(is_understood) {
         let mut key = SupportedFeatureKey::default();
         key.name = StrBytes::from_static_str(feature.name);
         (key.min_version, key.max_version) = (feature.min, feature.max);
         response.supported_features.push(key);
     }
-    for (name, level) in image.features() {
+    for (name, level) in image
+        .features()
+        .filter(|(name, _)| own.is_some() || *name != WEIR_VERSION)
+    {
         let mut key = FinalizedFeatureKey::default();
         key.name = StrBytes::from_string(name.to_owned());
         (key.min_version_level, key.max_version_level) = (level, level);

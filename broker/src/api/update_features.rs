@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use kafka_protocol::messages::UpdateFeaturesRequest;
+use node::metadata::features::{WEIR, WEIR_VERSION};
 
 use super::answer_budget::check_names;
 use super::changes::{DEFAULT_TIMEOUT, propose};
 use super::{Context, answer};
 use crate::connection::{Outcome, Request};
-use crate::controller::decide::update_features;
+use crate::controller::decide::{refuse_features, update_features};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: UpdateFeaturesRequest = match request.decode() {
@@ -20,7 +21,14 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     }
     let version = request.header.api_version;
     let change = propose(context, &request, |decide| {
-        update_features(decide.image, &body, version)
+        let asked = body.feature_updates.iter().filter(|it| *it.feature == *WEIR_VERSION);
+        let level = asked.map(|it| it.max_version_level).max();
+        let raised = level.filter(|level| (decide.image.feature_level(WEIR_VERSION) + 1..=WEIR.max).contains(level));
+        let among = context.cluster.as_ref().zip(raised);
+        match among.and_then(|(cluster, level)| cluster.holds_back(decide.image, level)) {
+            Some(problem) => refuse_features(WEIR_VERSION, &problem),
+            None => update_features(decide.image, &body, version),
+        }
     });
     let context = context.clone();
     Outcome::later(async move {

@@ -4,6 +4,7 @@ mod answer;
 mod ask;
 mod hearsay;
 mod join;
+mod releases;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::TcpListener;
@@ -16,6 +17,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use node::metadata::decide::is_out;
+use node::metadata::features::WEIR;
 use node::metadata::record::Directory;
 use node::{DataDirError, Node};
 use parking_lot::{Condvar, Mutex};
@@ -286,6 +288,7 @@ impl Cluster {
                 epoch: (place.own >> 32) as u32,
             }),
             cluster_id: self.cluster_id(),
+            level: WEIR.max,
         }
     }
 
@@ -297,6 +300,9 @@ impl Cluster {
                 "node {} belongs to cluster {theirs}, and this one to {ours}",
                 peer.node_id
             ));
+        }
+        if let Some(reason) = self.is_too_old(peer) {
+            return Some(reason);
         }
         let image = self.node()?.image().clone();
         let is_known = image.broker(peer.node_id).is_some();

@@ -5,6 +5,9 @@
 //! who listens: the same, then HMAC-SHA256 over both greetings
 //! who dials:   HMAC-SHA256 over both greetings, with another word in front
 //! ```
+//!
+//! The nonce begins with `level=` and an i16: the highest level of `weir.version` that the node's release has. Releases without that
+//! feature take these bytes for random ones, so they can be greeted while a cluster is upgraded.
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
@@ -19,6 +22,8 @@ use uuid::Uuid;
 const MAGIC: &[u8; 8] = b"WEIRPEER";
 /// The protocol between nodes, which all speak.
 const VERSION: u8 = 4;
+/// What stands before the level, at the beginning of the nonce.
+const LEVEL: &[u8; 6] = b"level=";
 /// So long a greeting may take.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// Bytes of a greeting before the cluster's id.
@@ -46,6 +51,8 @@ pub(super) struct Identity {
     pub(super) directory: Directory,
     /// The cluster; empty before it belongs to one.
     pub(super) cluster_id: String,
+    /// The highest level of `weir.version` that its release has.
+    pub(super) level: i16,
 }
 
 impl Identity {
@@ -58,7 +65,9 @@ impl Identity {
             Purpose::Call => 2,
             Purpose::Client => 3,
         });
-        greeting.extend_from_slice(&rand::random::<[u8; 32]>());
+        greeting.extend_from_slice(LEVEL);
+        greeting.extend_from_slice(&self.level.to_be_bytes());
+        greeting.extend_from_slice(&rand::random::<[u8; 24]>());
         greeting.extend_from_slice(&self.node_id.to_be_bytes());
         greeting.extend_from_slice(self.life.as_bytes());
         greeting.extend_from_slice(self.directory.id.as_bytes());
@@ -146,6 +155,10 @@ fn read_greeting(stream: &mut TcpStream, until: Instant) -> io::Result<(Vec<u8>,
         3 => Purpose::Client,
         _ => return Err(invalid("it wants something unknown")),
     };
+    let level = match &bytes[10..16] == LEVEL {
+        true => i16::from_be_bytes([bytes[16], bytes[17]]),
+        false => 0,
+    };
     let node_id = i32::from_be_bytes(bytes[42..46].try_into().expect("4 bytes"));
     let life = Uuid::from_slice(&bytes[46..62]).expect("16 bytes");
     let directory = Directory {
@@ -161,6 +174,7 @@ fn read_greeting(stream: &mut TcpStream, until: Instant) -> io::Result<(Vec<u8>,
         life,
         directory,
         cluster_id,
+        level,
     };
     Ok((bytes, identity, purpose))
 }
@@ -202,6 +216,7 @@ mod tests {
                 epoch: 3,
             },
             cluster_id: "one".to_owned(),
+            level: 1,
         }
     }
 

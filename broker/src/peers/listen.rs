@@ -37,6 +37,8 @@ struct Incoming {
     stream: TcpStream,
     /// The process that sends.
     life: Uuid,
+    /// The highest level of `weir.version` that it has.
+    level: i16,
     /// When something came last; `None` once the stream has ended.
     heard: Mutex<Option<Instant>>,
     /// Held while a frame of it is taken in: who has it knows that no other comes behind.
@@ -44,6 +46,13 @@ struct Incoming {
 }
 
 impl Streams {
+    /// The highest level of `weir.version` that a node has, if it is heard.
+    pub(super) fn level_of(&self, node_id: i32) -> Option<i16> {
+        let known = self.0.lock().get(&node_id).cloned()?;
+        let lives = known.heard.lock().is_some_and(|heard| heard.elapsed() < LIVES);
+        lives.then_some(known.level)
+    }
+
     /// Why a process cannot be the node that it says: another one that lives is it.
     fn twin(&self, peer: &Identity) -> Option<String> {
         let streams = self.0.lock();
@@ -109,6 +118,11 @@ fn greet(cluster: &Arc<Cluster>, mut stream: TcpStream, place: Place) -> io::Res
         if !is_of_any && let Some(reason) = cluster.is_out(&peer) {
             return call::write(&mut stream, &Answer::Refused(reason), &[]);
         }
+        if matches!(question, Question::Join { .. })
+            && let Some(reason) = cluster.is_too_old(&peer)
+        {
+            return call::write(&mut stream, &Answer::Refused(reason), &[]);
+        }
         if let Question::Files { topic_id, partition } = question {
             return files::send(cluster, &mut stream, GroupId { topic_id, partition });
         }
@@ -132,6 +146,7 @@ fn greet(cluster: &Arc<Cluster>, mut stream: TcpStream, place: Place) -> io::Res
     let incoming = Arc::new(Incoming {
         stream: stream.try_clone()?,
         life: peer.life,
+        level: peer.level,
         heard: Mutex::new(Some(Instant::now())),
         turn: Mutex::new(true),
     });

@@ -160,7 +160,7 @@ impl Node {
     /// Decides on the metadata, and appends what was decided. Give the answer after [`Node::applied`] has passed its
     /// offset.
     pub fn propose<R>(&self, decide: impl FnOnce(&Image) -> Decision<R>) -> Result<Proposal<R>, MetadataError> {
-        let proposal = self.metadata.propose(decide, self.ground.clock.wall_ms())?;
+        let proposal = self.metadata.propose(decide, &self.ground)?;
         if proposal.end.is_some() {
             self.flusher.push(&self.held.metadata(), Urgency::Now);
         }

@@ -3,6 +3,7 @@
 mod clock;
 mod deleted;
 mod metadata;
+mod releases;
 mod syncs;
 
 use consensus::Append;

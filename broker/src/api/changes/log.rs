@@ -123,6 +123,14 @@ pub(super) fn events(image: &Image, records: &[Record]) -> Vec<Event> {
                 events.push(Event::GivenUp { broker: *broker_id });
             }
             Record::PartitionChange(_) | Record::ProducerIds(_) | Record::NoOp => {}
+            // The audit log tells of these.
+            Record::DelegationToken(_)
+            | Record::UserScramCredential(_)
+            | Record::ClientQuota(_)
+            | Record::AccessControlEntry(_)
+            | Record::RemoveAccessControlEntry(_)
+            | Record::RemoveUserScramCredential(_)
+            | Record::RemoveDelegationToken(_) => {}
         }
     }
     events

@@ -7,10 +7,16 @@ use crate::cli::cluster_args::{ClusterArgs, block_on};
 use crate::cli::error::ToolError;
 use crate::cli::output::{Cell, OutputArgs, Page, Report};
 use client::admin::Feature;
-use node::metadata::features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION};
+use node::metadata::features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION, WEIR_VERSION};
 
-/// Those that can be set back.
-const RAISED: [&str; 4] = [GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION];
+/// All but the last can be set back.
+const RAISED: [&str; 5] = [
+    GROUP_VERSION,
+    SHARE_VERSION,
+    STREAMS_VERSION,
+    TRANSACTION_VERSION,
+    WEIR_VERSION,
+];
 
 #[derive(Debug, Args)]
 pub(super) struct UpgradeArgs {
@@ -41,6 +47,10 @@ impl Report for Upgraded {
         let done = if self.dry_run { "would be raised" } else { "is raised" };
         for Raised { name, from, to } in &self.features {
             page.line(Cell::plain(format!("{name} {done} from {from} to {to}")));
+        }
+        if self.features.iter().any(|it| it.name == WEIR_VERSION) {
+            let then = if self.dry_run { "after that" } else { "from now on" };
+            page.line(Cell::plain(format!("{then} no node can go back to an earlier release")));
         }
         if self.features.is_empty() {
             page.line(Cell::plain("there is nothing to raise"));

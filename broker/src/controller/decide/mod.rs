@@ -35,7 +35,7 @@ pub use create_topics::create_topics;
 pub use delete_topics::delete_topics;
 pub use node::metadata::Decision;
 pub use producer_ids::{PRODUCER_ID_BLOCK_SIZE, ProducerIdBlock, ProducerIdsExhausted, allocate_producer_ids};
-pub use update_features::update_features;
+pub use update_features::{refuse_features, update_features};
 
 /// What every decision reads.
 #[derive(Clone, Copy)]

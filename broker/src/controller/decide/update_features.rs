@@ -9,7 +9,7 @@ use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use super::Decision;
-use node::metadata::features::SUPPORTED;
+use node::metadata::features::{SUPPORTED, WEIR, WEIR_VERSION};
 use node::metadata::image::Image;
 use node::metadata::record::{FeatureLevelRecord, Record};
 
@@ -31,16 +31,7 @@ pub fn update_features(
     for update in &request.feature_updates {
         match update_feature(image, update, version) {
             Ok(record) => records.extend(record),
-            Err(problem) => {
-                let message = format!(
-                    "The update failed for all features, because of {}: {problem}",
-                    &*update.feature
-                );
-                let response = UpdateFeaturesResponse::default()
-                    .with_error_code(ResponseError::InvalidUpdateVersion.code())
-                    .with_error_message(Some(StrBytes::from_string(message)));
-                return Decision::without_records(response);
-            }
+            Err(problem) => return refuse_features(&update.feature, &problem),
         }
     }
     let results = request.feature_updates.iter().map(|update| {
@@ -59,6 +50,15 @@ pub fn update_features(
     Decision { records, response }
 }
 
+/// Nothing is updated, because of one feature.
+pub fn refuse_features(feature: &str, problem: &str) -> Decision<UpdateFeaturesResponse> {
+    let message = format!("The update failed for all features, because of {feature}: {problem}");
+    let response = UpdateFeaturesResponse::default()
+        .with_error_code(ResponseError::InvalidUpdateVersion.code())
+        .with_error_message(Some(StrBytes::from_string(message)));
+    Decision::without_records(response)
+}
+
 /// The record that sets a feature's level, if that becomes another.
 fn update_feature(image: &Image, update: &FeatureUpdateKey, version: i16) -> Result<Option<Record>, String> {
     let kind = match version {
@@ -70,7 +70,7 @@ fn update_feature(image: &Image, update: &FeatureUpdateKey, version: i16) -> Res
         return Err(format!("updates of type {kind} are unknown"));
     }
     let (name, level) = (update.feature.as_str(), update.max_version_level);
-    let Some(feature) = SUPPORTED.iter().find(|feature| feature.name == name) else {
+    let Some(feature) = SUPPORTED.iter().chain([&WEIR]).find(|feature| feature.name == name) else {
         return Err("this release does not support this feature".to_owned());
     };
     if !(feature.min..=feature.max).contains(&level) {
@@ -80,6 +80,9 @@ fn update_feature(image: &Image, update: &FeatureUpdateKey, version: i16) -> Res
         ));
     }
     let current = image.feature_level(name);
+    if level < current && name == WEIR_VERSION {
+        return Err("it cannot be lowered: the metadata may hold what earlier releases cannot read".to_owned());
+    }
     if level < current && kind == UPGRADE {
         return Err(format!("level {level} is below {current}: ask for a downgrade"));
     }

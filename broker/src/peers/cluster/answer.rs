@@ -7,6 +7,7 @@ use consensus::member_of;
 use model::Error;
 use node::Committed;
 use node::metadata::decide::{Registration, admit, is_out, register_broker};
+use node::metadata::features::finalize;
 use node::metadata::image::Image;
 use node::metadata::record::{BrokerEndpoint, Directory};
 use uuid::Uuid;
@@ -142,7 +143,14 @@ impl Cluster {
     }
 
     pub(super) async fn register_here(&self, registration: &Registration) -> Answer {
-        self.decide_here(|image| register_broker(image, registration)).await.1
+        let register = |image: &Image| {
+            let mut decision = register_broker(image, registration);
+            // A new cluster has no earlier release to go back to.
+            let is_new = image.features().next().is_none();
+            decision.records.extend(is_new.then(finalize));
+            decision
+        };
+        self.decide_here(register).await.1
     }
 
     /// Decides on the metadata, which this node has to lead, and waits until that is committed and applied.

@@ -1,7 +1,10 @@
 //! The features whose levels a cluster agrees on (KIP-584), as this release has them.
 //!
 //! A feature switches on protocols in clients and brokers: only what is served whole is listed. `metadata.version` says
-//! in which schemas the metadata's records are written.
+//! in which schemas the metadata's records are written. [`WEIR`] is no feature of Kafka's: it says which releases can take part.
+
+use super::image::Image;
+use super::record::{FeatureLevelRecord, Record};
 
 /// A feature, and the levels of it that are supported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,7 +26,37 @@ pub const STREAMS_VERSION: &str = "streams.version";
 /// At level 2 clients leave it to the brokers to add partitions to a transaction, and each transaction has an epoch of its own (KIP-890).
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 
-/// Every feature of this release, ordered by name. Level 30 is Kafka's 4.3-IV0.
+/// From level 1 on the metadata may hold users, delegation tokens, access rules and quotas. A release without a level neither opens
+/// data that has it, nor is let in by the other nodes. So it is never lowered.
+pub const WEIR_VERSION: &str = "weir.version";
+
+/// Weir's own feature. A new cluster begins at its highest level. A node that is alone gets a level with the first record that needs it,
+/// and can go back to the release before until then.
+pub const WEIR: Feature = Feature {
+    name: WEIR_VERSION,
+    min: 0,
+    max: 1,
+};
+
+/// Why nothing of security can be stored where [`knows_security`] says no.
+pub const NOT_UPGRADED: &str = "users, tokens, access rules and quotas cannot be stored while a node of an earlier release may be in the \
+                                cluster: upgrade all nodes, then run `weir cluster upgrade`";
+
+/// Whether every node that reads this metadata knows the records of users, tokens, access rules and quotas.
+pub fn knows_security(image: &Image) -> bool {
+    let is_alone = image.brokers().all(|broker| broker.directory.is_none());
+    is_alone || image.feature_level(WEIR_VERSION) >= 1
+}
+
+/// The record that keeps earlier releases out.
+pub fn finalize() -> Record {
+    Record::FeatureLevel(FeatureLevelRecord {
+        name: WEIR_VERSION.to_owned(),
+        feature_level: WEIR.max,
+    })
+}
+
+/// Every feature of Kafka's that this release has, ordered by name. Level 30 is Kafka's 4.3-IV0.
 pub const SUPPORTED: [Feature; 5] = [
     Feature {
         name: GROUP_VERSION,

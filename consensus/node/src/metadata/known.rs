@@ -11,10 +11,13 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::Decision;
+use super::features::{WEIR_VERSION, finalize, knows_security};
 use super::image::Image;
 use super::log::{Appended, MetadataError, Proposal, replay};
 use super::record::Record;
+use crate::ground::Ground;
 use crate::partition::{Held, Partition};
+use crate::start::data_dir::{DataDirError, WITH_SECURITY, raise_format};
 
 /// The metadata of the cluster.
 pub(crate) struct Metadata {
@@ -27,6 +30,8 @@ pub(crate) struct Metadata {
     pub(crate) deleted: Mutex<BTreeSet<Uuid>>,
     /// The offset up to which the image is applied, and its topics opened.
     applied: watch::Sender<i64>,
+    /// The format that the data directory was seen to have at least. Held while that is raised.
+    format: Mutex<u32>,
 }
 
 impl Metadata {
@@ -39,6 +44,7 @@ impl Metadata {
             appended: Mutex::new(Appended { image, epoch: None }),
             deleted: Mutex::default(),
             applied: watch::Sender::new(0),
+            format: Mutex::new(0),
         }
     }
 
@@ -86,14 +92,32 @@ impl Metadata {
     pub(crate) fn propose<R>(
         &self,
         decide: impl FnOnce(&Image) -> Decision<R>,
-        now_ms: i64,
+        ground: &Ground,
     ) -> Result<Proposal<R>, MetadataError> {
         let mut appended = self.appended.lock();
         let log = self.held.metadata();
         let prepared = self.prepare(&mut appended, &log);
-        let decision = decide(&appended.image);
+        let mut decision = decide(&appended.image);
         prepared?;
-        appended.propose(&log, decision, now_ms)
+        if appended.image.feature_level(WEIR_VERSION) == 0 && decision.records.iter().any(Record::is_of_security) {
+            if !knows_security(&appended.image) {
+                return Err(MetadataError::NotUpgraded);
+            }
+            // Synced before the record is written, which an earlier release would take for damage.
+            self.keep_out_before(WITH_SECURITY, ground)?;
+            decision.records.push(finalize());
+        }
+        appended.propose(&log, decision, ground.clock.wall_ms())
+    }
+
+    /// Sees to it that releases which do not read this format do not open the data directory.
+    pub(crate) fn keep_out_before(&self, format: u32, ground: &Ground) -> Result<(), DataDirError> {
+        let mut noted = self.format.lock();
+        if *noted < format {
+            raise_format(&*ground.disk, &ground.data_dir, format)?;
+            *noted = format;
+        }
+        Ok(())
     }
 
     /// Makes the image that of this node's present lead. An error: nothing that is decided on it may be appended.

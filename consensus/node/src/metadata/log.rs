@@ -16,9 +16,11 @@ use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch, Records, v
 use uuid::Uuid;
 
 use crate::metadata::Decision;
+use crate::metadata::features::NOT_UPGRADED;
 use crate::metadata::image::{Image, ImageBuilder, ImageError};
 use crate::metadata::record::{Record, RecordError};
 use crate::partition::Partition;
+use crate::start::data_dir::DataDirError;
 
 /// Name of the topic.
 pub const TOPIC: &str = "__cluster_metadata";
@@ -56,6 +58,12 @@ pub enum MetadataError {
     /// The journal cannot note how far it was applied.
     #[error(transparent)]
     Journal(JournalError),
+    /// Some node may not be able to read the records.
+    #[error("{NOT_UPGRADED}")]
+    NotUpgraded,
+    /// The data directory cannot note that earlier releases must not open it.
+    #[error(transparent)]
+    Format(#[from] DataDirError),
     /// A record cannot be written.
     #[error(transparent)]
     Record(#[from] RecordError),

@@ -12,6 +12,7 @@ use storage::journal::{CleanedSegment, GroupId, JournalError};
 use storage::log::{LogError, LogFiles, StopKind};
 use storage::planted::{Bug, is_planted};
 
+use super::features::WEIR_VERSION;
 use super::image::{Image, Overrides, Partition as ImagePartition, ResourceType, Topic};
 use super::known::Metadata;
 use super::log::MetadataError;
@@ -24,7 +25,7 @@ use crate::partition::open::OpenPartition;
 use crate::partition::{Held, Partition, PartitionSettings, Tries};
 use crate::peers::{Manifest, Office, Peers};
 use crate::say;
-use crate::start::data_dir::Place;
+use crate::start::data_dir::{Place, WITH_SECURITY, WITH_TRANSACTIONS};
 use crate::trouble::{Trouble, TroubleKind};
 use crate::upkeep::Removals;
 use crate::{TopicObserver, TopicSettings};
@@ -56,8 +57,6 @@ pub(crate) struct Reconciler {
     pub(crate) tries: Mutex<Tries>,
     /// Whether some replica, or its directory, may still have to make way for its successor.
     pub(crate) has_predecessors: AtomicBool,
-    /// Whether the data directory says that its logs may have transactions.
-    pub(crate) has_noted_transactions: AtomicBool,
     /// This boot's id, while the journal has an earlier one because some partition could not be read yet.
     pub(crate) boot_to_note: Mutex<Option<String>>,
 }
@@ -370,21 +369,25 @@ impl Reconciler {
             .map(|(topic, (partition, index))| (topic, index, partition))
     }
 
-    /// Once there are coordinators of transactions any log may get some. What the disk refuses is tried again with the next change.
-    fn note_transactions(&self, image: &Image) {
-        if self.has_noted_transactions.load(Ordering::Relaxed) || image.topic(TRANSACTION_STATE_TOPIC).is_none() {
+    /// Notes in the data directory which releases can still open it. Once there are coordinators of transactions any log may get some.
+    /// What the disk refuses is tried again with the next change.
+    fn note_format(&self, image: &Image) {
+        let format = if image.feature_level(WEIR_VERSION) >= 1 {
+            WITH_SECURITY
+        } else if image.topic(TRANSACTION_STATE_TOPIC).is_some() {
+            WITH_TRANSACTIONS
+        } else {
             return;
-        }
-        match crate::start::data_dir::note_transactions(&*self.ground.disk, &self.ground.data_dir) {
-            Ok(()) => self.has_noted_transactions.store(true, Ordering::Relaxed),
-            Err(error) => tracing::warn!(%error, "cannot note that older releases must not open this data"),
+        };
+        if let Err(error) = self.metadata.keep_out_before(format, &self.ground) {
+            tracing::warn!(%error, "cannot note that older releases must not open this data");
         }
     }
 
     /// Opens every partition of the image that is held here and not open yet. Whether every one of them could be read,
     /// damaged or not. `before`: the image without those that are being made.
     pub(crate) fn open_topics(&self, image: &Image, is_filesystem_synced: bool, before: Option<&Image>) -> bool {
-        self.note_transactions(image);
+        self.note_format(image);
         let mut opened = Vec::new();
         let mut is_verified = true;
         let failures = self.flusher.filesystem_failures();

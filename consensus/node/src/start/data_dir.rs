@@ -9,9 +9,13 @@ use std::path::{Path, PathBuf};
 use storage::disk::{Disk, read_file, replace_file};
 use uuid::Uuid;
 
-/// The newest format that this release reads: that of logs with transactions. Older releases would show aborted records as committed,
-/// and let them take the place of others when they clean.
-pub const FORMAT: u32 = 3;
+/// The newest format that this release reads.
+pub const FORMAT: u32 = WITH_SECURITY;
+/// The format of metadata that may have users, access rules and quotas, whose records older releases would take for damage.
+pub(crate) const WITH_SECURITY: u32 = 4;
+/// The format of logs with transactions. Older releases would show aborted records as committed, and let them take the place of others
+/// when they clean.
+pub(crate) const WITH_TRANSACTIONS: u32 = 3;
 /// The format of a node among several.
 const AMONG_SEVERAL: u32 = 2;
 /// The format of a node that is alone, which older releases read as well.
@@ -157,20 +161,34 @@ pub(crate) fn open(disk: &dyn Disk, dir: &Path, node_id: i32, new_cluster_id: &s
     }
 }
 
-/// Writes whose directory this is; on return it is durable.
+/// Writes whose directory this is; on return it is durable. Its format never goes down.
 pub fn write(disk: &dyn Disk, dir: &Path, meta: &Meta) -> Result<(), DataDirError> {
     let format = if meta.place.is_some() { AMONG_SEVERAL } else { ALONE };
-    write_as(disk, dir, meta, format)
+    write_as(disk, dir, meta, format.max(format_of(disk, dir)?))
 }
 
-/// Keeps releases out that know no transactions; on return that is durable.
-pub(crate) fn note_transactions(disk: &dyn Disk, dir: &Path) -> Result<(), DataDirError> {
-    let is_noted = |content: Vec<u8>| content.starts_with(format!("format={FORMAT}\n").as_bytes());
-    if read_file(disk, &dir.join(META)).is_ok_and(is_noted) {
+/// Keeps releases out that do not read this format; on return that is durable.
+pub(crate) fn raise_format(disk: &dyn Disk, dir: &Path, format: u32) -> Result<(), DataDirError> {
+    if format_of(disk, dir)? >= format {
         return Ok(());
     }
     let meta = read(disk, dir)?.ok_or_else(|| DataDirError::Unreadable(dir.join(META)))?;
-    write_as(disk, dir, &meta, FORMAT)
+    write_as(disk, dir, &meta, format)
+}
+
+/// The format that the directory says it has; 0 where it says none.
+fn format_of(disk: &dyn Disk, dir: &Path) -> Result<u32, DataDirError> {
+    let path = dir.join(META);
+    let content = match read_file(disk, &path) {
+        Ok(content) => content,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
+        Err(source) => return Err(DataDirError::Io { path, source }),
+    };
+    let text = String::from_utf8_lossy(&content);
+    let format = text
+        .lines()
+        .find_map(|line| line.strip_prefix("format=")?.trim().parse().ok());
+    Ok(format.unwrap_or(0))
 }
 
 fn write_as(disk: &dyn Disk, dir: &Path, meta: &Meta, format: u32) -> Result<(), DataDirError> {

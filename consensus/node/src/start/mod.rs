@@ -231,7 +231,6 @@ impl OpenNode {
             applying: Mutex::new(()),
             tries: Mutex::default(),
             has_predecessors: meta.place.is_some().into(),
-            has_noted_transactions: false.into(),
             boot_to_note: Mutex::default(),
         };
         Ok(Node {

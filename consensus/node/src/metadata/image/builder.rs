@@ -131,6 +131,13 @@ impl ImageBuilder {
             }
             Record::ProducerIds(record) => self.hand_out_producer_ids(record)?,
             Record::NoOp => {}
+            Record::AccessControlEntry(record) => self.image.acls.add(record),
+            Record::RemoveAccessControlEntry(record) => self.image.acls.remove(record.id),
+            Record::UserScramCredential(record) => self.image.credentials.set(record),
+            Record::RemoveUserScramCredential(record) => self.image.credentials.remove(&record.name, record.mechanism),
+            Record::DelegationToken(record) => self.image.delegation_tokens.set(record),
+            Record::RemoveDelegationToken(record) => self.image.delegation_tokens.remove(&record.token_id),
+            Record::ClientQuota(record) => self.image.client_quotas.change(record),
         }
         Ok(())
     }

@@ -9,6 +9,7 @@
 mod broker;
 mod builder;
 mod config;
+mod security;
 mod shared_map;
 mod snapshot;
 mod topic;
@@ -25,6 +26,7 @@ use uuid::Uuid;
 pub use broker::Broker;
 pub use builder::{ImageBuilder, ImageError};
 pub use config::{CORDONED, ConfigResource, Overrides, ResourceType, config_bytes};
+pub use security::{Acls, ClientQuotas, Credentials, DelegationTokens, QuotaValues};
 pub use topic::{Moved, Partition, Refounded, Topic};
 
 use shared_map::SharedMap;
@@ -49,6 +51,10 @@ pub struct Image {
     features: Arc<BTreeMap<String, i16>>,
     next_producer_id: i64,
     partition_count: usize,
+    acls: Arc<Acls>,
+    credentials: Arc<Credentials>,
+    delegation_tokens: Arc<DelegationTokens>,
+    client_quotas: Arc<ClientQuotas>,
 }
 
 impl Image {
@@ -68,6 +74,10 @@ impl Image {
             features: Arc::default(),
             next_producer_id: 0,
             partition_count: 0,
+            acls: Arc::default(),
+            credentials: Arc::default(),
+            delegation_tokens: Arc::default(),
+            client_quotas: Arc::default(),
         }
     }
 
@@ -184,5 +194,25 @@ impl Image {
     /// First producer id of the next block.
     pub fn next_producer_id(&self) -> i64 {
         self.next_producer_id
+    }
+
+    /// The access rules. This and the next three are the same `Arc` as in the image before, unless a record has changed them.
+    pub fn acls(&self) -> &Arc<Acls> {
+        &self.acls
+    }
+
+    /// What is kept of users' passwords.
+    pub fn credentials(&self) -> &Arc<Credentials> {
+        &self.credentials
+    }
+
+    /// The delegation tokens.
+    pub fn delegation_tokens(&self) -> &Arc<DelegationTokens> {
+        &self.delegation_tokens
+    }
+
+    /// The quotas of users, client ids and addresses.
+    pub fn client_quotas(&self) -> &Arc<ClientQuotas> {
+        &self.client_quotas
     }
 }

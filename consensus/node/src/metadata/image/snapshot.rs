@@ -1,7 +1,8 @@
 //! The shortest list of records that makes an image again.
 //!
 //! Invariant: applied to an empty image of the same cluster id, the records give an equal image. Their order is fixed:
-//! features, brokers by id, topics by name (each with its partitions), configuration by resource, producer ids.
+//! features, brokers by id, topics by name (each with its partitions), configuration by resource, producer ids, users, tokens,
+//! access rules, quotas.
 
 use super::Image;
 use crate::metadata::record::{ConfigRecord, FeatureLevelRecord, ProducerIdsRecord, Record};
@@ -41,6 +42,15 @@ impl Image {
                 next_producer_id,
             })
         });
-        features.chain(brokers).chain(topics).chain(configs).chain(producer_ids)
+        let security = (self.credentials.iter().cloned().map(Record::UserScramCredential))
+            .chain(self.delegation_tokens.iter().cloned().map(Record::DelegationToken))
+            .chain(self.acls.iter().cloned().map(Record::AccessControlEntry))
+            .chain(self.client_quotas.records());
+        features
+            .chain(brokers)
+            .chain(topics)
+            .chain(configs)
+            .chain(producer_ids)
+            .chain(security)
     }
 }

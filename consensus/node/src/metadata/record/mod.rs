@@ -14,8 +14,12 @@
 //!
 //! Sources: KIP-631, Kafka's `MetadataRecordSerde` and `metadata/src/main/resources/common/metadata/*.json`.
 
+mod acl;
 mod broker;
+mod client_quota;
 mod config;
+mod credential;
+mod delegation_token;
 mod feature;
 mod partition;
 mod producer_ids;
@@ -23,12 +27,16 @@ mod topic;
 mod wire;
 
 #[cfg(test)]
-mod tests;
+pub(in crate::metadata) mod tests;
 
 use bytes::Bytes;
 
+pub use acl::{AccessControlEntryRecord, RemoveAccessControlEntryRecord};
 pub use broker::{BrokerEndpoint, Directory, RegisterBrokerRecord, UnregisterBrokerRecord};
+pub use client_quota::{ClientQuotaRecord, EntityPart};
 pub use config::ConfigRecord;
+pub use credential::{RemoveUserScramCredentialRecord, UserScramCredentialRecord};
+pub use delegation_token::{DelegationTokenRecord, RemoveDelegationTokenRecord};
 pub use feature::FeatureLevelRecord;
 pub use partition::{PartitionChangeRecord, PartitionRecord, Renewal};
 pub use producer_ids::ProducerIdsRecord;
@@ -63,6 +71,20 @@ pub enum Record {
     ProducerIds(ProducerIdsRecord),
     /// Nothing changed (api key 20).
     NoOp,
+    /// A delegation token was made or renewed (api key 10).
+    DelegationToken(DelegationTokenRecord),
+    /// A user's password was set (api key 11).
+    UserScramCredential(UserScramCredentialRecord),
+    /// A quota was set or removed (api key 14).
+    ClientQuota(ClientQuotaRecord),
+    /// An access rule was made (api key 18).
+    AccessControlEntry(AccessControlEntryRecord),
+    /// An access rule was removed (api key 19).
+    RemoveAccessControlEntry(RemoveAccessControlEntryRecord),
+    /// A user's password was removed (api key 22).
+    RemoveUserScramCredential(RemoveUserScramCredentialRecord),
+    /// A delegation token was removed (api key 26).
+    RemoveDelegationToken(RemoveDelegationTokenRecord),
 }
 
 /// Why bytes are not a record, or a record cannot be bytes.
@@ -152,6 +174,20 @@ impl Body for NoOp {
 }
 
 impl Record {
+    /// Whether it is of users, tokens, access rules or quotas, which earlier releases cannot read.
+    pub fn is_of_security(&self) -> bool {
+        matches!(
+            self,
+            Record::DelegationToken(_)
+                | Record::UserScramCredential(_)
+                | Record::ClientQuota(_)
+                | Record::AccessControlEntry(_)
+                | Record::RemoveAccessControlEntry(_)
+                | Record::RemoveUserScramCredential(_)
+                | Record::RemoveDelegationToken(_)
+        )
+    }
+
     /// The value of the log record. An error means that a string is too long, which the decisions refuse beforehand.
     pub fn encode(&self) -> Result<Bytes, RecordError> {
         let mut out = Writer::default();
@@ -166,6 +202,13 @@ impl Record {
             Record::FeatureLevel(body) => frame(body, &mut out)?,
             Record::ProducerIds(body) => frame(body, &mut out)?,
             Record::NoOp => frame(&NoOp, &mut out)?,
+            Record::DelegationToken(body) => frame(body, &mut out)?,
+            Record::UserScramCredential(body) => frame(body, &mut out)?,
+            Record::ClientQuota(body) => frame(body, &mut out)?,
+            Record::AccessControlEntry(body) => frame(body, &mut out)?,
+            Record::RemoveAccessControlEntry(body) => frame(body, &mut out)?,
+            Record::RemoveUserScramCredential(body) => frame(body, &mut out)?,
+            Record::RemoveDelegationToken(body) => frame(body, &mut out)?,
         }
         Ok(out.finish())
     }
@@ -189,6 +232,13 @@ impl Record {
             RemoveTopicRecord::API_KEY => Record::RemoveTopic(body(&mut input, version)?),
             FeatureLevelRecord::API_KEY => Record::FeatureLevel(body(&mut input, version)?),
             ProducerIdsRecord::API_KEY => Record::ProducerIds(body(&mut input, version)?),
+            DelegationTokenRecord::API_KEY => Record::DelegationToken(body(&mut input, version)?),
+            UserScramCredentialRecord::API_KEY => Record::UserScramCredential(body(&mut input, version)?),
+            ClientQuotaRecord::API_KEY => Record::ClientQuota(body(&mut input, version)?),
+            AccessControlEntryRecord::API_KEY => Record::AccessControlEntry(body(&mut input, version)?),
+            RemoveAccessControlEntryRecord::API_KEY => Record::RemoveAccessControlEntry(body(&mut input, version)?),
+            RemoveUserScramCredentialRecord::API_KEY => Record::RemoveUserScramCredential(body(&mut input, version)?),
+            RemoveDelegationTokenRecord::API_KEY => Record::RemoveDelegationToken(body(&mut input, version)?),
             NoOp::API_KEY => {
                 let NoOp = body(&mut input, version)?;
                 Record::NoOp

@@ -122,6 +122,78 @@ pub(in crate::metadata) fn any_record() -> impl Strategy<Value = Record> {
             })
         }),
         Just(Record::NoOp),
+        any_of_security(),
+    ]
+}
+
+/// Of few names, so that records meet.
+pub(in crate::metadata) fn any_of_security() -> impl Strategy<Value = Record> {
+    let (name, id, key) = (
+        "[ab]",
+        || (0..3u128).prop_map(Uuid::from_u128),
+        || vec(any::<u8>(), 0..3),
+    );
+    let rule = (id(), any::<[i8; 4]>(), name, "User:[ab]", "\\PC{0,3}").prop_map(
+        |(id, [resource_type, pattern_type, operation, permission_type], resource_name, principal, host)| {
+            Record::AccessControlEntry(AccessControlEntryRecord {
+                id,
+                resource_type,
+                resource_name,
+                pattern_type,
+                principal,
+                host,
+                operation,
+                permission_type,
+            })
+        },
+    );
+    let credential = (name, 1..3i8, key(), key(), key(), any::<i32>()).prop_map(
+        |(name, mechanism, salt, stored_key, server_key, iterations)| {
+            Record::UserScramCredential(UserScramCredentialRecord {
+                name,
+                mechanism,
+                salt,
+                stored_key,
+                server_key,
+                iterations,
+            })
+        },
+    );
+    let token = (name, name, vec(name, 0..3), any::<[i64; 3]>(), name).prop_map(
+        |(owner, requester, renewers, [issue_timestamp, max_timestamp, expiration_timestamp], token_id)| {
+            Record::DelegationToken(DelegationTokenRecord {
+                owner,
+                requester,
+                renewers,
+                issue_timestamp,
+                max_timestamp,
+                expiration_timestamp,
+                token_id,
+            })
+        },
+    );
+    let part = ("user|ip", option::of("a")).prop_map(|(entity_type, entity_name)| EntityPart {
+        entity_type,
+        entity_name,
+    });
+    let quota = (vec(part, 1..3), name, 1..3u8, any::<bool>()).prop_map(|(entity, key, value, remove)| {
+        Record::ClientQuota(ClientQuotaRecord {
+            entity,
+            key,
+            value: value.into(),
+            remove,
+        })
+    });
+    prop_oneof![
+        rule,
+        credential,
+        token,
+        quota,
+        id().prop_map(|id| Record::RemoveAccessControlEntry(RemoveAccessControlEntryRecord { id })),
+        (name, 1..3i8).prop_map(|(name, mechanism)| {
+            Record::RemoveUserScramCredential(RemoveUserScramCredentialRecord { name, mechanism })
+        }),
+        name.prop_map(|token_id| Record::RemoveDelegationToken(RemoveDelegationTokenRecord { token_id })),
     ]
 }
 

@@ -71,6 +71,15 @@ impl<'a> Reader<'a> {
         Ok(i64::from_be_bytes(self.array()?))
     }
 
+    pub(super) fn f64(&mut self) -> Result<f64, RecordError> {
+        Ok(f64::from_be_bytes(self.array()?))
+    }
+
+    pub(super) fn bytes(&mut self) -> Result<Vec<u8>, RecordError> {
+        let len = self.compact_length()?.ok_or(RecordError::UnexpectedNull)?;
+        Ok(self.take(len)?.to_vec())
+    }
+
     pub(super) fn uuid(&mut self) -> Result<Uuid, RecordError> {
         Ok(Uuid::from_bytes(self.array()?))
     }
@@ -200,6 +209,15 @@ impl Writer {
 
     pub(super) fn i64(&mut self, value: i64) {
         self.bytes.put_i64(value);
+    }
+
+    pub(super) fn f64(&mut self, value: f64) {
+        self.bytes.put_f64(value);
+    }
+
+    pub(super) fn bytes(&mut self, value: &[u8]) {
+        self.compact_length(value.len());
+        self.bytes.put_slice(value);
     }
 
     pub(super) fn uuid(&mut self, value: Uuid) {

@@ -1,0 +1,64 @@
+//! Records that earlier releases cannot read are written only where those are kept out.
+
+use storage::disk::read_file;
+use uuid::Uuid;
+
+use crate::fixture::TestNode;
+use crate::metadata::Decision;
+use crate::metadata::decide::admit;
+use crate::metadata::features::{WEIR_VERSION, finalize};
+use crate::metadata::log::MetadataError;
+use crate::metadata::record::{ClientQuotaRecord, Record};
+
+fn quota() -> Record {
+    Record::ClientQuota(ClientQuotaRecord {
+        entity: Vec::new(),
+        key: "producer_byte_rate".to_owned(),
+        value: 1.0,
+        remove: false,
+    })
+}
+
+async fn write(node: &TestNode, records: Vec<Record>) -> Result<(), MetadataError> {
+    let end = node.node.propose(|_| Decision { records, response: () })?.end.unwrap();
+    node.node.applied().wait_for(|it| *it >= end.offset).await.unwrap();
+    Ok(())
+}
+
+fn has_format(node: &TestNode, format: u32) -> bool {
+    let meta = read_file(&node.disk, &node.node.ground.data_dir.join("weir.meta")).unwrap();
+    meta.starts_with(format!("format={format}\n").as_bytes())
+}
+
+#[tokio::test]
+async fn a_node_that_is_alone_is_finalized_by_the_first_such_record() {
+    let node = TestNode::start();
+    node.create_topic("t", 1, &[]).await;
+    assert!(has_format(&node, 1));
+    write(&node, vec![quota()]).await.unwrap();
+    assert!(has_format(&node, 4));
+    assert_eq!(node.node.image().feature_level(WEIR_VERSION), 1);
+}
+
+#[tokio::test]
+async fn the_format_is_raised_before_the_record_is_written() {
+    let mut node = TestNode::start();
+    node.create_topic("t", 1, &[]).await;
+    node.stop_threads();
+    let records = vec![quota()];
+    node.node.propose(|_| Decision { records, response: () }).unwrap();
+    assert!(has_format(&node, 4) && node.node.image().client_quotas().is_empty());
+}
+
+#[tokio::test]
+async fn among_several_it_is_refused_until_the_cluster_is_finalized() {
+    let mut node = TestNode::start();
+    node.create_topic("t", 1, &[]).await;
+    node.stop_threads();
+    let propose = |records| node.node.propose(|_| Decision { records, response: () });
+    node.node.propose(|image| admit(image, 9, Uuid::max())).unwrap();
+    assert!(matches!(propose(vec![quota()]), Err(MetadataError::NotUpgraded)));
+    assert!(has_format(&node, 1));
+    propose(vec![finalize()]).unwrap();
+    propose(vec![quota()]).unwrap();
+}
