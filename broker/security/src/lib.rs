@@ -8,6 +8,7 @@
 mod identity;
 mod properties;
 mod protocol;
+pub mod tls;
 
 pub use identity::{Identity, Principal, Proof};
 pub use properties::Properties;

@@ -268,7 +268,7 @@ fn what_would_give_false_safety_is_refused() {
 fn what_has_no_effect_is_warned_about_once_it_differs() {
     let warnings = broker(&[
         ("num.io.threads", "16"),
-        ("ssl.keystore.location", "/k"),
+        ("ssl.protocol", "TLSv1.2"),
         ("broker.rack", "r"),
     ])
     .warnings();
@@ -276,14 +276,13 @@ fn what_has_no_effect_is_warned_about_once_it_differs() {
         warnings,
         [
             "server.properties, line 1: num.io.threads has no effect: threads are sized by the processors there are",
-            "server.properties, line 2: ssl.keystore.location has no effect: connections are not encrypted, only \
-             PLAINTEXT is spoken",
+            "server.properties, line 2: ssl.protocol has no effect: ssl.enabled.protocols alone says which versions of \
+             TLS are offered",
         ]
     );
     for (name, value) in [
         // They are for listeners that would be refused; Kafka does not apply them to PLAINTEXT either.
         ("sasl.enabled.mechanisms", "SCRAM-SHA-512"),
-        ("ssl.client.auth", "required"),
         ("security.inter.broker.protocol", "SASL_SSL"),
         ("principal.builder.class", "Own"),
     ] {

@@ -137,6 +137,7 @@ reasons! {
     Coordinator = "coordinator", "the group coordinator has no such setting";
     Encryption = "encryption", "connections are not encrypted, only PLAINTEXT is spoken";
     GroupProtocol = "group-protocol", "it tunes how Kafka's own code keeps share groups";
+    JavaTls = "java-tls", "TLS is built in, and takes none of Java's providers, factories and algorithms";
     Logging = "logging", "logging is set by --log and --log-format";
     MetadataQuorum = "metadata-quorum", "the metadata quorum is part of the node and has no settings of its own";
     Metrics = "metrics", "metrics are read at /metrics of the admin listener";
@@ -152,6 +153,7 @@ reasons! {
     Retired = "retired", "removed in Kafka 4 or before";
     Startup = "startup", "start-up is not limited in time";
     Threads = "threads", "threads are sized by the processors there are";
+    TlsVersions = "tls-versions", "ssl.enabled.protocols alone says which versions of TLS are offered";
     Transactions = "transactions", "the transaction coordinator has a timer for each id, and nothing to tune";
     Unknown = "unknown", "unknown to Weir and to Kafka 4";
     Unstable = "unstable", "only stable versions are served";

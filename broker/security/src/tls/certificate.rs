@@ -1,0 +1,135 @@
+//! What a certificate says: whose it is, for which hosts, and for how long.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use rustls::CertificateError;
+use rustls::pki_types::{ServerName, UnixTime};
+use x509_parser::extensions::GeneralName;
+use x509_parser::time::ASN1Time;
+
+use super::{TlsError, name};
+
+/// A certificate that was read. Nothing of it is verified.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Facts {
+    pub subject: String,
+    pub issuer: String,
+    /// The most specific one of the subject.
+    pub common_name: Option<String>,
+    /// Its alternative names, in lower case.
+    pub hosts: Vec<String>,
+    pub addresses: Vec<IpAddr>,
+    /// Seconds since 1970.
+    pub not_before: i64,
+    pub not_after: i64,
+    /// Its SubjectPublicKeyInfo.
+    pub key: Vec<u8>,
+    /// X.509 version 1, without extensions: what `openssl x509 -req` makes unless it is given some.
+    pub is_version_1: bool,
+    /// It says so, or is a root of version 1, which cannot.
+    pub may_issue: bool,
+    pub constrains_names: bool,
+}
+
+impl Facts {
+    pub(super) fn of(der: &[u8]) -> Option<Self> {
+        let (_, parsed) = x509_parser::parse_x509_certificate(der).ok()?;
+        let (mut hosts, mut addresses) = (Vec::new(), Vec::new());
+        let alternatives = parsed.subject_alternative_name().ok()?;
+        for alternative in alternatives.iter().flat_map(|it| &it.value.general_names) {
+            match alternative {
+                GeneralName::DNSName(host) => hosts.push(host.to_ascii_lowercase()),
+                GeneralName::IPAddress(bytes) => {
+                    addresses.extend(<[u8; 4]>::try_from(*bytes).map(IpAddr::from));
+                    addresses.extend(<[u8; 16]>::try_from(*bytes).map(IpAddr::from));
+                }
+                _ => {}
+            }
+        }
+        let common_name = parsed.subject().iter_common_name().last();
+        let is_version_1 = parsed.version().0 == 0 && parsed.extensions().is_empty();
+        Some(Facts {
+            subject: name::written(parsed.subject().as_raw())?,
+            issuer: name::written(parsed.issuer().as_raw())?,
+            common_name: common_name.and_then(|it| it.as_str().ok()).map(str::to_ascii_lowercase),
+            hosts,
+            addresses,
+            not_before: parsed.validity().not_before.timestamp(),
+            not_after: parsed.validity().not_after.timestamp(),
+            key: parsed.public_key().raw.to_vec(),
+            is_version_1,
+            may_issue: parsed.is_ca() || (is_version_1 && parsed.subject().as_raw() == parsed.issuer().as_raw()),
+            constrains_names: !matches!(parsed.name_constraints(), Ok(None)),
+        })
+    }
+
+    /// Hosts and addresses, as text.
+    pub(super) fn alternatives(&self) -> Vec<String> {
+        let addresses = self.addresses.iter().map(IpAddr::to_string);
+        self.hosts.iter().cloned().chain(addresses).collect()
+    }
+
+    /// Whether it is for this host. As in Java, the common name may stand for the hosts of one that lists none.
+    pub(super) fn check_host(&self, host: &ServerName, by_common_name: bool) -> Result<(), CertificateError> {
+        let common_name = self
+            .common_name
+            .as_ref()
+            .filter(|_| by_common_name && self.hosts.is_empty());
+        let fits = match host {
+            ServerName::IpAddress(address) => self.addresses.contains(&IpAddr::from(*address)),
+            _ => {
+                let host = host.to_str().trim_end_matches('.').to_ascii_lowercase();
+                let domain = host.split_once('.').map(|it| it.1).filter(|it| it.contains('.'));
+                let fits = |it: &String| *it == host || (domain.is_some() && it.strip_prefix("*.") == domain);
+                self.hosts.iter().chain(common_name).any(fits)
+            }
+        };
+        if fits {
+            return Ok(());
+        }
+        Err(CertificateError::NotValidForNameContext {
+            expected: host.to_owned(),
+            presented: common_name.cloned().into_iter().chain(self.alternatives()).collect(),
+        })
+    }
+
+    /// Whether `time` is within its time, for a handshake.
+    pub(super) fn check_time(&self, time: UnixTime) -> Result<(), CertificateError> {
+        let at = |seconds: i64| UnixTime::since_unix_epoch(Duration::from_secs(seconds.max(0) as u64));
+        match (at(self.not_before), at(self.not_after)) {
+            (not_before, _) if time < not_before => Err(CertificateError::NotValidYetContext { time, not_before }),
+            (_, not_after) if time > not_after => Err(CertificateError::ExpiredContext { time, not_after }),
+            _ => Ok(()),
+        }
+    }
+
+    /// The same, for who sets it up.
+    pub(super) fn check_own_time(&self, time: UnixTime) -> Result<(), TlsError> {
+        let subject = self.subject.clone();
+        self.check_time(time).map_err(|error| match error {
+            CertificateError::ExpiredContext { not_after, .. } => TlsError::Expired {
+                subject,
+                at: date(not_after.as_secs() as i64),
+            },
+            _ => TlsError::NotYetValid {
+                subject,
+                at: date(self.not_before),
+            },
+        })
+    }
+}
+
+/// Seconds since 1970, for a person.
+pub(super) fn date(seconds: i64) -> String {
+    let Ok(at) = ASN1Time::from_timestamp(seconds).map(|at| at.to_datetime()) else {
+        return format!("second {seconds}");
+    };
+    format!(
+        "{} {:02}:{:02}:{:02} UTC",
+        at.date(),
+        at.hour(),
+        at.minute(),
+        at.second()
+    )
+}

@@ -1,0 +1,57 @@
+//! The end that connects.
+
+use std::io;
+use std::sync::Arc;
+
+use rustls::ClientConfig;
+use rustls::client::Resumption;
+use rustls::pki_types::ServerName;
+use rustls::sign::SingleCertAndKey;
+
+use super::stores::{Own, Stores, TRUST_STORE};
+use super::trust::Trust;
+use super::{TlsError, choices};
+use crate::Properties;
+
+const IDENTIFICATION: &str = "ssl.endpoint.identification.algorithm";
+
+/// What a Kafka client makes of these properties. Without a trust store the system's roots count.
+pub fn client_config(properties: &Properties) -> Result<Arc<ClientConfig>, TlsError> {
+    let stores = Stores::read(properties)?;
+    let no_roots = || TlsError::setting(TRUST_STORE, "it is not set, and this system has no roots; set it");
+    let trust = stores.trust()?.or_else(Trust::of_system).ok_or_else(no_roots)?;
+    configure(properties, stores.own()?.as_ref(), trust)
+}
+
+/// The name that a server's certificate is checked for: that of a host, or an address.
+pub fn server_name(host: &str) -> io::Result<ServerName<'static>> {
+    let invalid = |_| io::Error::new(io::ErrorKind::InvalidInput, format!("{host} is no name of a host"));
+    ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(invalid)
+}
+
+pub(super) fn configure(
+    properties: &Properties,
+    own: Option<&Own>,
+    mut trust: Trust,
+) -> Result<Arc<ClientConfig>, TlsError> {
+    let algorithm = properties.exact(IDENTIFICATION).unwrap_or("https");
+    trust.checks_host = match algorithm.trim().to_ascii_lowercase().as_str() {
+        "https" => true,
+        // Java's word for it, and librdkafka's.
+        "" | "none" => false,
+        _ => {
+            return Err(TlsError::setting(
+                IDENTIFICATION,
+                "it is https, or empty for no check of the host",
+            ));
+        }
+    };
+    let builder = choices::begin(properties, ClientConfig::builder_with_provider)?;
+    let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(trust));
+    let mut config = match own {
+        Some(own) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&own.key)))),
+        None => builder.with_no_client_auth(),
+    };
+    config.resumption = Resumption::disabled();
+    Ok(Arc::new(config))
+}

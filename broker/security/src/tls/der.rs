@@ -1,0 +1,59 @@
+//! The outline of DER: tag, length, content. For where the bytes themselves count, which parsers do not hand out.
+
+pub(super) const OCTETS: u8 = 0x04;
+pub(super) const OID: u8 = 0x06;
+pub(super) const SEQUENCE: u8 = 0x30;
+/// `[0]`, constructed.
+pub(super) const FIRST_CHOICE: u8 = 0xa0;
+
+/// One value.
+#[derive(Clone, Copy)]
+pub(super) struct Value<'a> {
+    pub tag: u8,
+    pub content: &'a [u8],
+    /// With tag and length.
+    pub whole: &'a [u8],
+}
+
+/// The value that `bytes` begin with.
+pub(super) fn first(bytes: &[u8]) -> Option<Value<'_>> {
+    let (&[tag, short], rest) = bytes.split_first_chunk()?;
+    let (length, rest) = match short {
+        0..=0x7f => (usize::from(short), rest),
+        0x81..=0x84 => {
+            let (digits, rest) = rest.split_at_checked(usize::from(short & 0x7f))?;
+            (digits.iter().fold(0, |sum, digit| sum << 8 | usize::from(*digit)), rest)
+        }
+        _ => return None,
+    };
+    let content = rest.get(..length)?;
+    let whole = &bytes[..bytes.len() - rest.len() + length];
+    Some(Value { tag, content, whole })
+}
+
+/// The values that `bytes` consist of.
+pub(super) fn all(mut bytes: &[u8]) -> Option<Vec<Value<'_>>> {
+    let mut values = Vec::new();
+    while !bytes.is_empty() {
+        let value = first(bytes)?;
+        bytes = &bytes[value.whole.len()..];
+        values.push(value);
+    }
+    Some(values)
+}
+
+/// The `N` values that `bytes` consist of.
+pub(super) fn exactly<const N: usize>(bytes: &[u8]) -> Option<[Value<'_>; N]> {
+    all(bytes)?.try_into().ok()
+}
+
+/// A value of these parts.
+pub(super) fn wrap(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
+    let content = parts.concat();
+    let digits = content.len().to_be_bytes();
+    let digits = &digits[content.len().leading_zeros() as usize / 8..];
+    match content.len() {
+        short @ 0..0x80 => [&[tag, short as u8], &content[..]].concat(),
+        _ => [&[tag, 0x80 | digits.len() as u8], digits, &content].concat(),
+    }
+}

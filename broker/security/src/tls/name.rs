@@ -1,0 +1,77 @@
+//! A distinguished name as Java's `X500Principal.getName()` writes it (RFC 2253): Kafka's ACLs and mapping rules name that text.
+
+use std::fmt::Write;
+
+use x509_parser::der_parser::oid::Oid;
+
+use super::der::{self, Value};
+
+/// The attributes that have a name. All others, an e-mail address among them, are written as numbers and their DER in hexadecimal.
+const KEYWORDS: [(&str, &str); 9] = [
+    ("2.5.4.3", "CN"),
+    ("2.5.4.6", "C"),
+    ("2.5.4.7", "L"),
+    ("2.5.4.8", "ST"),
+    ("2.5.4.9", "STREET"),
+    ("2.5.4.10", "O"),
+    ("2.5.4.11", "OU"),
+    ("0.9.2342.19200300.100.1.1", "UID"),
+    ("0.9.2342.19200300.100.1.25", "DC"),
+];
+
+/// The text of a name in DER: its last part first.
+pub(super) fn written(name: &[u8]) -> Option<String> {
+    let part = |part: &Value| {
+        let attributes: Option<Vec<_>> = der::all(part.content)?.iter().map(attribute).collect();
+        Some(attributes?.join("+"))
+    };
+    let parts: Option<Vec<_>> = der::all(der::first(name)?.content)?.iter().rev().map(part).collect();
+    Some(parts?.join(","))
+}
+
+fn attribute(pair: &Value) -> Option<String> {
+    let [kind, value] = der::exactly(pair.content)?;
+    let numbers = Oid::new(kind.content.into()).to_id_string();
+    let keyword = KEYWORDS.iter().find(|(known, _)| *known == numbers).map(|it| it.1);
+    Some(match (keyword, text(&value)) {
+        (Some(keyword), Some(text)) => format!("{keyword}={}", escaped(&text)),
+        _ => {
+            let mut out = format!("{}=#", keyword.unwrap_or(&numbers));
+            value.whole.iter().try_for_each(|byte| write!(out, "{byte:02x}")).ok()?;
+            out
+        }
+    })
+}
+
+/// Bytes that are not text of their type count as no text, so that two names never become one.
+fn text(value: &Value) -> Option<String> {
+    match value.tag {
+        // UTF8String.
+        0x0c => String::from_utf8(value.content.to_vec()).ok(),
+        // PrintableString, T61String, IA5String, GeneralString.
+        0x13 | 0x14 | 0x16 | 0x1b => Some(value.content.iter().copied().map(char::from).collect()),
+        // BMPString.
+        0x1e => match value.content.as_chunks() {
+            (pairs, []) => String::from_utf16(&pairs.iter().copied().map(u16::from_be_bytes).collect::<Vec<_>>()).ok(),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+fn escaped(text: &str) -> String {
+    let blank = [' ', '\r'];
+    let inner = text.len() - text.trim_start_matches(blank).len()..text.trim_end_matches(blank).len();
+    let mut out = String::new();
+    for (at, letter) in text.char_indices() {
+        if letter == '\0' {
+            out.push_str("\\00");
+            continue;
+        }
+        if ",=+<>#;\"\\".contains(letter) || !inner.contains(&at) {
+            out.push('\\');
+        }
+        out.push(letter);
+    }
+    out
+}

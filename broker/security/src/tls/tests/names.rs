@@ -1,0 +1,66 @@
+//! Subjects, and the users that rules make of them.
+
+use std::fs;
+
+use super::*;
+use crate::tls::certificate::Facts;
+use crate::tls::pem;
+use crate::tls::rules::Rules;
+
+#[test]
+fn a_subject_is_written_as_java_does() {
+    let certificate = pem::certificates(&fs::read(made("odd-name.pem")).unwrap()).unwrap();
+    // What `getSubjectX500Principal().getName()` of OpenJDK 17 gives.
+    let java = r#"1.2.840.113549.1.9.1=#16077a40782e6f7267,CN=Zoë,2.5.4.5=#130137,OU=x\+y+UID=u\\v,O=A\, \"B\" \<C\>\;,STREET=\#1,L=\ Köln\ ,ST=a\=b,C=DE,DC=org"#;
+    assert_eq!(Facts::of(&certificate[0]).unwrap().subject, java);
+}
+
+#[test]
+fn the_first_rule_that_matches_all_of_a_subject_names_its_user() {
+    let several = "RULE:^CN=(.*?),OU=Services.*$/$1/L, RULE:^CN=([^,]*),OU=(\\w+)/$1@$2/U ,DEFAULT";
+    for (rules, subject, user) in [
+        (several, "CN=Billing,OU=Services,O=X", Some("billing")),
+        (several, "CN=ann,OU=ops", Some("ANN@OPS")),
+        (several, "CN=ann,OU=ops,O=X", Some("CN=ann,OU=ops,O=X")),
+        (several, "CN=ann,OU=öps", Some("CN=ann,OU=öps")),
+        ("RULE:CN=a/b/", "CN=ab", None),
+        (r"RULE:CN=(a)\/(b)/$2\/$1/", "CN=a/b", Some("b/a")),
+        (r"RULE:CN=(a)/$1_x$12$4\$1/", "CN=a", Some("a_xa2$4$1")),
+        ("RULE:CN=(?<who>.*)/${who}/", "CN=a", Some("a")),
+        // Java replaces the empty rest, too.
+        ("RULE:.*/x/", "CN=a", Some("xx")),
+    ] {
+        assert_eq!(
+            Rules::parse(rules).unwrap().apply(subject).as_deref(),
+            user,
+            "{rules} of {subject}"
+        );
+    }
+}
+
+#[test]
+fn rules_that_do_not_read_are_refused() {
+    for rules in [
+        "default",
+        "DEFAULT/L",
+        "RULE:a/b",
+        "RULE:a/b/LU",
+        "RULE:(/b/",
+        "RULE:(?=a)/b/",
+        "DEFAULT,x",
+    ] {
+        assert_says(Rules::parse(rules).err().unwrap(), "ssl.principal.mapping.rules: at `");
+    }
+}
+
+#[test]
+fn a_client_that_no_rule_names_is_nobody() {
+    let root = Authority::new("root");
+    let rules = [
+        ("ssl.client.auth", "required"),
+        ("ssl.principal.mapping.rules", "RULE:CN=(a.*)/$1/"),
+    ];
+    let server = with(&root.end("broker", &["localhost"]), &rules);
+    assert_eq!(meet(&server, &root.end("ann", &[])).user.unwrap(), "ann");
+    assert_says(meet(&server, &root.end("bob", &[])).server_says, "applies to CN=bob");
+}

@@ -1,0 +1,89 @@
+//! Other stores for a listener that serves.
+
+use std::fs;
+
+use super::*;
+
+#[test]
+fn a_changed_file_is_taken_if_it_is_good() {
+    let (root, dir) = (Authority::new("root"), tempfile::tempdir().unwrap());
+    let file = dir.path().join("broker.pem");
+    let put = |years, name, hosts: &[&str]| {
+        let end = root.end_in(years, name, hosts);
+        let parts = ["ssl.keystore.key", "ssl.keystore.certificate.chain"].map(|it| end.exact(it).unwrap());
+        fs::write(&file, parts.concat()).unwrap();
+    };
+    put((2020, 2998), "b", &["localhost"]);
+    let server = Server::new(&Properties::from_iter([(
+        "ssl.keystore.location",
+        file.to_str().unwrap(),
+    )]))
+    .unwrap();
+    let first_end = server.expires_at();
+    assert!(!server.reload().unwrap());
+
+    let refused = |why| {
+        assert_says(server.reload().unwrap_err(), why);
+        assert_eq!(server.expires_at(), first_end);
+        assert!(meet_at(&server, &root.trusted(), "localhost").user.is_some());
+    };
+    fs::write(&file, "-----BEGIN PRIVATE KEY-----\nMIG").unwrap();
+    refused("cut off");
+    assert!(!server.reload().unwrap(), "it is said once");
+    put((2020, 2999), "c", &["localhost"]);
+    refused("ssl.allow.dn.changes");
+    put((2020, 2999), "b", &["b.example"]);
+    refused("not for localhost");
+    put((2020, 2021), "b", &["localhost"]);
+    refused("expired on 2021");
+    put((2998, 2999), "b", &["localhost"]);
+    refused("not valid before 2998");
+    refused("not valid before 2998");
+
+    put((2020, 2999), "B", &["localhost", "b.example"]);
+    assert!(server.reload().unwrap());
+    assert_eq!(server.expires_at() - first_end, 365 * 86_400_000);
+    assert!(meet_at(&server, &root.trusted(), "b.example").user.is_some());
+}
+
+#[test]
+fn a_check_changes_nothing_and_other_names_can_be_allowed() {
+    let root = Authority::new("root");
+    let allowed = [("ssl.allow.dn.changes", "true"), ("ssl.allow.san.changes", "true")];
+    let server = Server::new(&with(&root.end("b", &["localhost"]), &allowed)).unwrap();
+    let other = root.end("c", &["c.example"]);
+    server.check(&other).unwrap();
+    assert!(meet_at(&server, &root.trusted(), "c.example").user.is_none());
+    server.reconfigure(&other).unwrap();
+    assert!(meet_at(&server, &root.trusted(), "c.example").user.is_some());
+}
+
+#[test]
+fn nodes_change_their_issuer_by_way_of_trusting_both() {
+    let (old, new, trusted) = (
+        Authority::new("old"),
+        Authority::new("new"),
+        "ssl.truststore.certificates",
+    );
+    let trusting = |end: Properties, issuers: &[&Authority]| {
+        with(
+            &end,
+            &[(trusted, &issuers.iter().map(|it| it.0.pem()).collect::<String>())],
+        )
+    };
+    assert_says(
+        Server::between_nodes(&trusting(old.end("b", &[]), &[&new])).unwrap_err(),
+        "would not accept each other",
+    );
+    let server = Server::between_nodes(&old.end("b", &["localhost"])).unwrap();
+    assert!(meet_at(&server, &old.trusted(), "localhost").user.is_none());
+    let end = |issuer: &Authority| issuer.end("b", &["localhost"]);
+    assert_says(server.check(&end(&new)).unwrap_err(), "would not accept each other");
+    for step in [
+        trusting(end(&old), &[&old, &new]),
+        trusting(end(&new), &[&old, &new]),
+        end(&new),
+    ] {
+        server.reconfigure(&step).unwrap();
+    }
+}
