@@ -2,8 +2,10 @@
 
 #![forbid(unsafe_code)]
 
+pub mod access;
 pub mod admin_http;
 pub mod api;
+pub mod audit;
 pub mod cli;
 pub mod config;
 pub mod connection;

@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod acl;
 mod identity;
 mod properties;
 mod protocol;

@@ -12,6 +12,7 @@ mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
 mod answer_budget;
 mod api_versions;
+mod audit_writer;
 mod changes;
 mod consumer_groups;
 mod create_partitions;
@@ -82,6 +83,8 @@ use kafka_protocol::protocol::Encodable;
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 
+use crate::access::Access;
+use crate::audit::Audit;
 use crate::config::BrokerConfig;
 use crate::connection::{Outcome, Request, Service};
 use crate::coordinator::{CoordinatorSettings, Coordinators};
@@ -204,6 +207,12 @@ pub struct Context {
     pub node: Arc<Node>,
     /// The broker's configuration with the dynamic part that is in force.
     pub config: Arc<ArcSwap<BrokerConfig>>,
+    /// Who may do what.
+    pub access: Arc<Access>,
+    /// Who has done what, and who was refused: give it to [`crate::metrics::Metrics`], and run [`Context::write_audit`].
+    pub audit: Arc<Audit>,
+    /// One writes the audit log at a time.
+    audit_turn: Semaphore,
     /// The consumers' incremental fetch sessions.
     pub fetch_sessions: FetchSessions,
     /// The consumer groups and transactions of this node: give them to the node's observers.
@@ -239,7 +248,11 @@ impl Context {
         let limits = Arc::new(LimitCounters::default());
         let settings = CoordinatorSettings::from(&*config).counted_in(&limits);
         let coordinators = Coordinators::new(&node, settings, Arc::new(Uuid::new_v4));
+        let audit = Arc::new(Audit::new(&config.access, node.clock().clone()));
         Context {
+            access: Arc::new(Access::new(node.clone(), config.access.policy.clone(), audit.clone())),
+            audit,
+            audit_turn: Semaphore::new(1),
             node,
             fetch_sessions: FetchSessions::new(
                 config.network.max_incremental_fetch_session_cache_slots,

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use super::HostPort;
+use super::access::AccessConfig;
 use super::cluster::ClusterConfig;
 use super::listeners::Listeners;
 use super::settings::{Origin, Settings};
@@ -38,6 +39,8 @@ pub struct BrokerConfig {
     pub network: NetworkConfig,
     /// The protocols beside Kafka's.
     pub doors: DoorsConfig,
+    /// Access rules, and the audit log.
+    pub access: AccessConfig,
     /// Topics and partitions.
     pub topics: TopicsConfig,
     /// Logs, their cleaner, and the producers that they remember.
@@ -235,6 +238,7 @@ impl BrokerConfig {
                 allowed_hosts: settings.list("weir.http.allowed.hosts"),
                 allowed_origins: settings.list("weir.http.allowed.origins"),
             },
+            access: AccessConfig::new(&settings)?,
             topics: TopicsConfig {
                 num_partitions: settings.int("num.partitions"),
                 default_replication_factor: settings.int("default.replication.factor"),

@@ -5,6 +5,7 @@
 //! the strongest layer wins, each with its source) → [`BrokerConfig`] → with a topic's overrides, [`TopicConfig`].
 //! [`describe`] tells clients what holds and why. The table of properties is the node's ([`properties`]).
 
+mod access;
 mod advertised;
 pub mod broker;
 mod change;
@@ -31,6 +32,7 @@ mod warnings;
 #[cfg(test)]
 mod tests;
 
+pub use access::{AccessConfig, AuditTarget};
 pub use broker::BrokerConfig;
 pub use cluster::{ClusterConfig, Founder, TransferRates};
 pub use describe::ConfigEntry;

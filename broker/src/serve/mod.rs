@@ -32,7 +32,7 @@ use uuid::Uuid;
 use self::ephemeral::Folder;
 use crate::api::{Api, Context};
 use crate::cli::{LoadError, ServeArgs, host_name};
-use crate::config::BrokerConfig;
+use crate::config::{AuditTarget, BrokerConfig};
 use crate::connection::Limits;
 use crate::coordinator::Coordinators;
 use crate::doors::http::Http;
@@ -118,6 +118,9 @@ pub enum ServeError {
         /// The system's answer.
         source: std::io::Error,
     },
+    /// The file of the audit log.
+    #[error("cannot write the audit log to {0}: {1}: choose another file with weir.audit.to")]
+    Audit(PathBuf, std::io::Error),
     /// The folder of `--ephemeral`.
     #[error(transparent)]
     Ephemeral(#[from] ephemeral::NoFolder),
@@ -211,6 +214,9 @@ async fn serve(
     let address = listeners[0].address.to_string();
     // It is given back by the system when the last thread has ended: until then one may touch a file.
     std::mem::forget(lock_data_dir(&config)?);
+    if let Some(AuditTarget::File(path)) = &config.access.audit_to {
+        crate::audit::file::open(path).map_err(|source| ServeError::Audit(path.clone(), source))?;
+    }
     let notify = notify::Notify::from_env();
     let (opening, syncs) = (config.clone(), ephemeral.is_none());
     let cluster = match &config.cluster {
@@ -274,6 +280,8 @@ async fn serve(
     }
     metrics.register(coordinators.clone());
     metrics.register(context.telemetry.clone());
+    metrics.register(context.audit.clone());
+    tokio::spawn(context.clone().write_audit());
     tokio::spawn(coordinators.clone().run_timers());
     tokio::spawn(context.carry_out_orders());
     tokio::spawn(context.carry_out_share_orders());
@@ -364,6 +372,7 @@ async fn serve(
             "connections had requests in flight when the time was over"
         );
     }
+    context.end_audit().await;
     context.stop().await;
     // So that the next start finds nothing to look after.
     let kept = tables.clone();

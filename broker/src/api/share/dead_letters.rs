@@ -86,7 +86,12 @@ async fn write_some(context: &Arc<Context>, served: &Arc<Served>, dead: &Arc<[De
 }
 
 /// The letters of one partition stay together.
-async fn produce(context: &Arc<Context>, topic: &str, source: i32, batch: Bytes) -> Result<(), Refused> {
+pub(in crate::api) async fn produce(
+    context: &Arc<Context>,
+    topic: &str,
+    source: i32,
+    batch: Bytes,
+) -> Result<(), Refused> {
     let count = context.node.image().topic(topic).map(|topic| topic.partitions.len());
     let index = count
         .and_then(|count| source.checked_rem(count.try_into().ok()?))

@@ -15,6 +15,7 @@ pub(super) mod states;
 #[cfg(test)]
 mod tests;
 
+pub(super) use dead_letters::produce as produce_letters;
 pub(super) use queues::Queues;
 
 use super::Context;

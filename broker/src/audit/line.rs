@@ -1,0 +1,61 @@
+//! One line.
+//!
+//! Invariant: whatever a client has chosen stays within its string, and nothing in it moves a terminal's cursor, ends a line or turns
+//! the direction of writing.
+
+use std::fmt::Write;
+use std::sync::Arc;
+
+use jiff::Timestamp;
+
+/// Of each text so much is kept.
+const MOST_CHARACTERS: usize = 600;
+
+/// An object of JSON that is being written.
+pub(super) struct Line(String);
+
+impl Line {
+    pub(super) fn new(wall_ms: i64, event: &str) -> Self {
+        let time = Timestamp::from_millisecond(wall_ms).unwrap_or_default();
+        let mut line = Line(format!("{{\"time\":\"{time:.3}\""));
+        line.text("event", event);
+        line
+    }
+
+    pub(super) fn text(&mut self, name: &'static str, text: &str) {
+        self.put(format_args!(",\"{name}\":\""));
+        for (count, character) in text.chars().enumerate() {
+            match character {
+                _ if count == MOST_CHARACTERS => {
+                    self.0.push('…');
+                    break;
+                }
+                '"' | '\\' => self.0.extend(['\\', character]),
+                '\0'..='\x1f' | '\x7f'..='\u{9f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => {
+                    self.put(format_args!("\\u{:04x}", u32::from(character)));
+                }
+                _ => self.0.push(character),
+            }
+        }
+        self.0.push('"');
+    }
+
+    pub(super) fn maybe(&mut self, name: &'static str, text: Option<&str>) {
+        if let Some(text) = text {
+            self.text(name, text);
+        }
+    }
+
+    pub(super) fn number(&mut self, name: &'static str, number: u64) {
+        self.put(format_args!(",\"{name}\":{number}"));
+    }
+
+    pub(super) fn finish(mut self) -> Arc<str> {
+        self.0.push('}');
+        self.0.into()
+    }
+
+    fn put(&mut self, text: std::fmt::Arguments<'_>) {
+        self.0.write_fmt(text).expect("a String takes any text");
+    }
+}
