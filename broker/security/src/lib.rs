@@ -9,6 +9,7 @@ pub mod acl;
 mod identity;
 mod properties;
 mod protocol;
+pub mod sasl;
 pub mod tls;
 
 pub use identity::{Identity, Principal, Proof};

@@ -1,0 +1,83 @@
+//! What a token has to say, once its signature is known to be good.
+
+use std::slice;
+
+use serde_json::Value;
+
+use crate::Proof;
+use crate::sasl::Login;
+use crate::sasl::login::shown;
+
+#[derive(Debug)]
+pub(super) struct Expected {
+    pub(super) issuer: Option<String>,
+    /// One of them has to be named. Where there are none, the token may name none.
+    pub(super) audiences: Vec<String>,
+    /// How far the provider's clock may be from ours.
+    pub(super) skew_ms: i64,
+    /// The claim that names the user.
+    pub(super) subject: String,
+}
+
+impl Expected {
+    pub(super) fn user<'a>(&self, claims: &'a Value) -> Option<&'a str> {
+        claims[&self.subject].as_str().filter(|user| !user.trim().is_empty())
+    }
+
+    /// The login, or the reason for the log.
+    pub(super) fn check(&self, claims: &Value, now_ms: i64) -> Result<Login, String> {
+        if let Some(issuer) = &self.issuer
+            && claims["iss"].as_str() != Some(issuer)
+        {
+            let found = shown(&claims["iss"].to_string());
+            return Err(format!(
+                "the token's issuer is {found}, and sasl.oauthbearer.expected.issuer is {issuer}"
+            ));
+        }
+        if !self.is_for_us(&claims["aud"]) {
+            let found = shown(&claims["aud"].to_string());
+            return Err(format!(
+                "the token's audience is {found}, which is not in sasl.oauthbearer.expected.audience"
+            ));
+        }
+        let expires_ms = time(claims, "exp")?.ok_or("the token does not say when it expires")?;
+        let last_ms = expires_ms.saturating_add(self.skew_ms);
+        if now_ms >= last_ms {
+            return Err(format!(
+                "the token has expired {} s ago",
+                now_ms.saturating_sub(expires_ms) / 1000
+            ));
+        }
+        if let Some(first_ms) = time(claims, "nbf")?
+            && now_ms.saturating_add(self.skew_ms) < first_ms
+        {
+            let early = first_ms.saturating_sub(now_ms) / 1000;
+            return Err(format!("the token is good only in {early} s: compare the clocks"));
+        }
+        let user = self.user(claims);
+        let user = user.ok_or_else(|| format!("the token names no user in its claim {:?}", self.subject))?;
+        // A session must not be over before it begins.
+        let until_ms = if now_ms < expires_ms { expires_ms } else { last_ms };
+        Ok(Login::new(user, Proof::Bearer, Some(until_ms)))
+    }
+
+    fn is_for_us(&self, audience: &Value) -> bool {
+        let named = match audience {
+            Value::Null => return self.audiences.is_empty(),
+            Value::Array(many) => many.as_slice(),
+            one => slice::from_ref(one),
+        };
+        named.iter().any(|it| self.audiences.iter().any(|ours| it == ours))
+    }
+}
+
+/// A claim in seconds, as milliseconds.
+fn time(claims: &Value, name: &str) -> Result<Option<i64>, String> {
+    let Some(value) = claims.get(name) else {
+        return Ok(None);
+    };
+    let seconds = value
+        .as_f64()
+        .ok_or_else(|| format!("the token's claim {name:?} is not a number"))?;
+    Ok(Some((seconds * 1000.0) as i64))
+}

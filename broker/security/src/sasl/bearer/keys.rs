@@ -1,0 +1,175 @@
+//! A provider's public keys (RFC 7517), and the signatures made with them (RFC 7515).
+//!
+//! Invariant: the key says how a signature is checked, and the token can only choose among the ways of that key. There is no way
+//! without a signature, none with a shared secret, and no key that a token brings along or points to.
+
+use aws_lc_rs::signature::{self, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::sasl::login::shown;
+
+/// A token without a key's id is tried with each that could have signed it.
+const MAX_KEYS: usize = 256;
+/// Of a modulus of 2048 bits.
+const MIN_RSA_BYTES: usize = 256;
+
+const RSA: [(&str, &RsaParameters); 6] = [
+    ("RS256", &signature::RSA_PKCS1_2048_8192_SHA256),
+    ("RS384", &signature::RSA_PKCS1_2048_8192_SHA384),
+    ("RS512", &signature::RSA_PKCS1_2048_8192_SHA512),
+    ("PS256", &signature::RSA_PSS_2048_8192_SHA256),
+    ("PS384", &signature::RSA_PSS_2048_8192_SHA384),
+    ("PS512", &signature::RSA_PSS_2048_8192_SHA512),
+];
+/// An algorithm, the curve of its keys, and its check.
+const CURVES: [(&str, &str, &dyn VerificationAlgorithm); 5] = [
+    ("ES256", "P-256", &signature::ECDSA_P256_SHA256_FIXED),
+    ("ES384", "P-384", &signature::ECDSA_P384_SHA384_FIXED),
+    ("ES512", "P-521", &signature::ECDSA_P521_SHA512_FIXED),
+    ("EdDSA", "Ed25519", &signature::ED25519),
+    ("Ed25519", "Ed25519", &signature::ED25519),
+];
+
+/// Why a token's signature does not count.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(in crate::sasl) enum Unverified {
+    #[error("the token is not a signed JSON Web Token")]
+    Malformed,
+    #[error("the token's algorithm is {0:?}: only signatures with the provider's public keys count")]
+    Algorithm(String),
+    #[error("the token has critical extensions")]
+    Critical,
+    #[error("the provider has no key {0:?}")]
+    UnknownKey(String),
+    #[error("the token's signature is not of the provider's keys")]
+    Signature,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(in crate::sasl) struct KeySet(Vec<Key>);
+
+#[derive(Debug, PartialEq, Eq)]
+struct Key {
+    id: Option<String>,
+    /// The one that it may be used with.
+    algorithm: Option<String>,
+    public: Public,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Public {
+    Rsa { n: Vec<u8>, e: Vec<u8> },
+    Point { curve: String, point: Vec<u8> },
+}
+
+#[derive(Deserialize)]
+struct Header {
+    alg: String,
+    kid: Option<String>,
+    crit: Option<Value>,
+}
+
+impl KeySet {
+    /// Reads `{"keys": […]}`. What is not a public key for signatures is left out, so there may be none.
+    pub(in crate::sasl) fn read(json: &[u8]) -> Result<Self, String> {
+        let set: Value = serde_json::from_slice(json).map_err(|error| format!("it is not JSON: {error}"))?;
+        let keys = set["keys"]
+            .as_array()
+            .ok_or("it is not a JSON Web Key Set: it has no list \"keys\"")?;
+        if keys.len() > MAX_KEYS {
+            return Err(format!("it has more than {MAX_KEYS} keys"));
+        }
+        Ok(KeySet(keys.iter().filter_map(Key::read).collect()))
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// What `token` says, if one of the keys has signed it.
+    pub(in crate::sasl) fn verify(&self, token: &str) -> Result<Vec<u8>, Unverified> {
+        let (signed, signature) = token.rsplit_once('.').ok_or(Unverified::Malformed)?;
+        let (header, payload) = signed.split_once('.').ok_or(Unverified::Malformed)?;
+        let header = decode(header).and_then(|json| serde_json::from_slice(&json).ok());
+        let Header { alg, kid, crit } = header.ok_or(Unverified::Malformed)?;
+        if !RSA.iter().any(|it| it.0 == alg) && !CURVES.iter().any(|it| it.0 == alg) {
+            return Err(Unverified::Algorithm(shown(&alg)));
+        }
+        if crit.is_some() {
+            return Err(Unverified::Critical);
+        }
+        let signature = decode(signature).ok_or(Unverified::Malformed)?;
+        let mut named = self.0.iter().filter(|key| kid.is_none() || key.id == kid).peekable();
+        if let (None, Some(id)) = (named.peek(), &kid) {
+            return Err(Unverified::UnknownKey(shown(id)));
+        }
+        if !named.any(|key| key.has_signed(&alg, signed.as_bytes(), &signature)) {
+            return Err(Unverified::Signature);
+        }
+        decode(payload).ok_or(Unverified::Malformed)
+    }
+}
+
+impl Key {
+    fn read(key: &Value) -> Option<Self> {
+        let text = |name: &str| key[name].as_str();
+        // Some providers pad their numbers, which they should not.
+        let bytes = |name: &str| decode(text(name)?.trim_end_matches('='));
+        let number = |name: &str| {
+            Some(
+                bytes(name)?
+                    .into_iter()
+                    .skip_while(|byte| *byte == 0)
+                    .collect::<Vec<u8>>(),
+            )
+        };
+        let may_verify = |operations: &Vec<Value>| operations.iter().any(|it| it == "verify");
+        if text("use").is_some_and(|it| it != "sig") || !key["key_ops"].as_array().is_none_or(may_verify) {
+            return None;
+        }
+        let on_curve = |point: Vec<u8>| {
+            let curve = text("crv")
+                .filter(|curve| CURVES.iter().any(|it| it.1 == *curve))?
+                .to_owned();
+            Some(Public::Point { curve, point })
+        };
+        let public = match text("kty")? {
+            "RSA" => Public::Rsa {
+                n: number("n").filter(|n| n.len() >= MIN_RSA_BYTES)?,
+                e: number("e")?,
+            },
+            "EC" => on_curve([vec![4], bytes("x")?, bytes("y")?].concat())?,
+            "OKP" => on_curve(bytes("x")?)?,
+            _ => return None,
+        };
+        Some(Key {
+            id: text("kid").map(str::to_owned),
+            algorithm: text("alg").map(str::to_owned),
+            public,
+        })
+    }
+
+    fn has_signed(&self, algorithm: &str, signed: &[u8], signature: &[u8]) -> bool {
+        if self.algorithm.as_deref().is_some_and(|only| only != algorithm) {
+            return false;
+        }
+        match &self.public {
+            Public::Rsa { n, e } => RSA.iter().any(|(name, parameters)| {
+                *name == algorithm
+                    && RsaPublicKeyComponents { n, e }
+                        .verify(parameters, signed, signature)
+                        .is_ok()
+            }),
+            Public::Point { curve, point } => CURVES.iter().any(|(name, its_curve, check)| {
+                (*name, *its_curve) == (algorithm, curve)
+                    && UnparsedPublicKey::new(*check, point).verify(signed, signature).is_ok()
+            }),
+        }
+    }
+}
+
+fn decode(text: &str) -> Option<Vec<u8>> {
+    BASE64_URL_SAFE_NO_PAD.decode(text).ok()
+}

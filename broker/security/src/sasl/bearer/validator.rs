@@ -1,0 +1,82 @@
+//! Which bearer tokens a listener takes.
+
+use serde_json::Value;
+
+use super::claims::Expected;
+use super::key_source::KeySource;
+use super::keys::Unverified;
+use crate::Properties;
+use crate::sasl::endpoint::Endpoint;
+use crate::sasl::jaas::Jaas;
+use crate::sasl::mechanism::{check_class, number};
+use crate::sasl::{Login, Refusal, SaslError};
+
+const KEYS: &str = "sasl.oauthbearer.jwks.endpoint.url";
+const ISSUER: &str = "sasl.oauthbearer.expected.issuer";
+const AUDIENCE: &str = "sasl.oauthbearer.expected.audience";
+const VALIDATOR: &str = "sasl.oauthbearer.jwt.validator.class";
+
+/// RFC 7628's word for all that can be wrong with a token.
+const INVALID_TOKEN: &str = r#"{"status":"invalid_token"}"#;
+/// Tokens that list many groups reach some kilobytes.
+const MAX_TOKEN_BYTES: usize = 64 * 1024;
+
+pub(in crate::sasl) struct Validator {
+    pub(in crate::sasl) keys: KeySource,
+    expected: Expected,
+}
+
+impl Validator {
+    pub(in crate::sasl) fn new(settings: &Properties, jaas: &Jaas) -> Result<Self, SaslError> {
+        check_class(settings, VALIDATOR, &["DefaultJwtValidator", "BrokerJwtValidator"])?;
+        let endpoint = Endpoint::of(settings, KEYS, jaas)?.ok_or_else(|| {
+            let problem = "is not set, and OAUTHBEARER takes signed tokens only: name the identity provider's keys, as \
+                           https://HOST/PATH or file:/PATH";
+            SaslError::setting(KEYS, problem)
+        })?;
+        let expected = Expected {
+            issuer: settings.get(ISSUER).map(str::to_owned),
+            audiences: settings.list(AUDIENCE).into_iter().map(str::to_owned).collect(),
+            skew_ms: i64::from(number(settings, "sasl.oauthbearer.clock.skew.seconds", 30_u32)?) * 1000,
+            subject: settings
+                .get("sasl.oauthbearer.sub.claim.name")
+                .unwrap_or("sub")
+                .to_owned(),
+        };
+        // Keys in a file are the operator's own choice. A provider signs for many services, and often for many companies.
+        if !endpoint.is_file() {
+            if expected.issuer.is_none() {
+                let problem = "is not set: tokens of everybody who shares the provider's keys would be taken; set it to \
+                               the \"iss\" of your tokens";
+                return Err(SaslError::setting(ISSUER, problem));
+            }
+            if expected.audiences.is_empty() {
+                let problem = "is not set: tokens that were made for other services would be taken; set it to the \
+                               \"aud\" of your tokens";
+                return Err(SaslError::setting(AUDIENCE, problem));
+            }
+        }
+        let keys = KeySource::new(endpoint, settings)?;
+        Ok(Validator { keys, expected })
+    }
+
+    pub(in crate::sasl) fn check(&self, token: &str, now_ms: i64) -> Result<Login, Refusal> {
+        let refused = |reason: String| Refusal::new(INVALID_TOKEN, reason);
+        if token.len() > MAX_TOKEN_BYTES {
+            return Err(refused(format!("the token is longer than {MAX_TOKEN_BYTES} bytes")));
+        }
+        let payload = self.keys.current().verify(token).map_err(|unverified| {
+            // A token that names no key may be of a new one too.
+            if matches!(unverified, Unverified::UnknownKey(_) | Unverified::Signature) {
+                self.keys.doubt();
+            }
+            refused(unverified.to_string())
+        })?;
+        let claims: Value = serde_json::from_slice(&payload).map_err(|_| refused(Unverified::Malformed.to_string()))?;
+        let checked = self.expected.check(&claims, now_ms);
+        checked.map_err(|reason| match self.expected.user(&claims) {
+            Some(user) => refused(reason).of(user),
+            None => refused(reason),
+        })
+    }
+}

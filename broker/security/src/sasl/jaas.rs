@@ -1,0 +1,138 @@
+//! The text of `sasl.jaas.config`: `MODULE required name="value" … ;`.
+//!
+//! It holds passwords, so an error says what is wrong with it and quotes nothing.
+
+use std::iter::Peekable;
+use std::str::Chars;
+
+use super::mechanism::is_kafkas;
+use super::{Hash, Mechanism, SaslError};
+use crate::Properties;
+
+pub(super) const JAAS: &str = "sasl.jaas.config";
+
+const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
+const MODULES: [(&str, Mechanism); 3] = [
+    ("PlainLoginModule", Mechanism::Plain),
+    ("ScramLoginModule", Mechanism::Scram(Hash::Sha512)),
+    ("OAuthBearerLoginModule", Mechanism::Bearer),
+];
+
+/// One login module with its options.
+#[derive(Debug, Default)]
+pub(super) struct Jaas {
+    /// What the module is for; `None` where the setting is missing.
+    pub(super) mechanism: Option<Mechanism>,
+    pub(super) options: Properties,
+}
+
+impl Jaas {
+    pub(super) fn of(properties: &Properties) -> Result<Self, SaslError> {
+        let Some(text) = properties.get(JAAS) else {
+            return Ok(Self::default());
+        };
+        Self::parse(text).map_err(|problem| SaslError::setting(JAAS, problem))
+    }
+
+    fn parse(text: &str) -> Result<Self, &'static str> {
+        let tokens = tokens(text)?;
+        let [Token::Text(module), Token::Text(flag), rest @ ..] = tokens.as_slice() else {
+            return Err("has to begin with a login module and the word required");
+        };
+        if !FLAGS.iter().any(|known| known.eq_ignore_ascii_case(flag)) {
+            return Err("needs the word required behind the login module");
+        }
+        let (_, mechanism) = MODULES.iter().find(|(name, _)| is_kafkas(module, name)).ok_or(
+            "names a login module that Weir cannot load: it has those of org.apache.kafka.common.security, \
+             plain.PlainLoginModule, scram.ScramLoginModule and oauthbearer.OAuthBearerLoginModule",
+        )?;
+        let (mut options, mut rest) = (Properties::default(), rest);
+        while let [Token::Text(name), Token::Equals, Token::Text(value), more @ ..] = rest {
+            options.set(name, value);
+            rest = more;
+        }
+        match rest {
+            [Token::End] => Ok(Jaas {
+                mechanism: Some(*mechanism),
+                options,
+            }),
+            [] => Err("has to end with a semicolon"),
+            [Token::End, ..] => Err("goes on behind its semicolon: it takes one login module"),
+            _ => Err("has an option that is not written as name=\"value\""),
+        }
+    }
+
+    /// The options whose names begin with `prefix`, without it.
+    pub(super) fn behind<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
+        let options = self.options.iter();
+        options.filter_map(move |(name, value)| Some((name.strip_prefix(prefix)?, value)))
+    }
+}
+
+enum Token {
+    Text(String),
+    Equals,
+    End,
+}
+
+fn tokens(text: &str) -> Result<Vec<Token>, &'static str> {
+    let (mut chars, mut tokens) = (text.chars().peekable(), Vec::new());
+    while let Some(first) = chars.next() {
+        match first {
+            '=' => tokens.push(Token::Equals),
+            ';' => tokens.push(Token::End),
+            '"' | '\'' => tokens.push(Token::Text(quoted(&mut chars, first)?)),
+            '/' if chars.next_if_eq(&'/').is_some() => while chars.next_if(|c| *c != '\n').is_some() {},
+            '/' if chars.next_if_eq(&'*').is_some() => {
+                while chars
+                    .next()
+                    .is_some_and(|c| c != '*' || chars.next_if_eq(&'/').is_none())
+                {}
+            }
+            _ if first.is_whitespace() => {}
+            _ => {
+                let mut word = String::from(first);
+                while let Some(next) = chars.next_if(|c| !c.is_whitespace() && !"=;\"'".contains(*c)) {
+                    word.push(next);
+                }
+                tokens.push(Token::Text(word));
+            }
+        }
+    }
+    Ok(tokens)
+}
+
+/// What stands before the closing quote, with Java's escapes.
+fn quoted(chars: &mut Peekable<Chars<'_>>, quote: char) -> Result<String, &'static str> {
+    const OPEN: &str = "has a quote that is not closed";
+    let mut text = String::new();
+    loop {
+        match chars.next().ok_or(OPEN)? {
+            '\\' => text.push(match chars.next().ok_or(OPEN)? {
+                'a' => '\x07',
+                'b' => '\x08',
+                'f' => '\x0c',
+                'n' => '\n',
+                'r' => '\r',
+                't' => '\t',
+                'v' => '\x0b',
+                first @ '0'..='7' => octal(chars, first),
+                other => other,
+            }),
+            c if c == quote => return Ok(text),
+            c => text.push(c),
+        }
+    }
+}
+
+/// Up to three digits, as long as they make one byte.
+fn octal(chars: &mut Peekable<Chars<'_>>, first: char) -> char {
+    let mut value = first as u8 - b'0';
+    for _ in 0..2 {
+        let Some(digit) = chars.next_if(|c| c.is_digit(8) && value < 32) else {
+            break;
+        };
+        value = value * 8 + (digit as u8 - b'0');
+    }
+    char::from(value)
+}

@@ -1,0 +1,115 @@
+//! The server's two steps. Everybody gets a challenge, and is judged by what is stored when the proof comes.
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+
+use super::messages::{ClientFinal, ClientFirst};
+use super::{Credential, Hash, USUAL_ITERATIONS};
+use crate::Proof;
+use crate::sasl::{Credentials, Login, Mechanism, Refusal, Step, same_secret};
+
+/// The header of a client that acts for itself.
+const PLAIN_HEADER: &[u8] = b"n,,";
+
+/// A server that has sent its challenge.
+pub(in crate::sasl) struct Challenged {
+    hash: Hash,
+    user: String,
+    is_token: bool,
+    header: String,
+    client_nonce: String,
+    /// The client's part, then ours.
+    nonce: String,
+    /// The first two messages, as they are signed.
+    said: String,
+}
+
+impl Challenged {
+    /// Takes the client's first message, and gives the challenge.
+    pub(in crate::sasl) fn new(
+        stored: &dyn Credentials,
+        hash: Hash,
+        message: &[u8],
+        server_nonce: &str,
+    ) -> Result<(Self, Vec<u8>), Refusal> {
+        let first = ClientFirst::read(message).ok_or_else(|| refusal(hash, "the first message is not one of SCRAM"))?;
+        if first.acting_for.is_some_and(|other| other != first.user) {
+            return Err(Refusal::acts_for_another(&first.user));
+        }
+        let decoy = Credential::decoy(stored, hash, &first.user);
+        let (salt, iterations) = if first.is_token {
+            (decoy.salt, USUAL_ITERATIONS)
+        } else {
+            let credential = stored.scram(&first.user, hash).unwrap_or(decoy);
+            (credential.salt, credential.iterations)
+        };
+        let nonce = format!("{}{server_nonce}", first.nonce);
+        let challenge = format!("r={nonce},s={},i={iterations}", BASE64_STANDARD.encode(salt));
+        let challenged = Challenged {
+            hash,
+            user: first.user,
+            is_token: first.is_token,
+            header: first.header.to_owned(),
+            client_nonce: first.nonce.to_owned(),
+            nonce,
+            said: format!("{},{challenge}", first.bare),
+        };
+        Ok((challenged, challenge.into_bytes()))
+    }
+
+    /// Takes the client's proof.
+    pub(in crate::sasl) fn finish(
+        &self,
+        stored: &dyn Credentials,
+        message: &[u8],
+        now_ms: i64,
+    ) -> Result<Step, Refusal> {
+        let judged = self.judge(stored, message, now_ms);
+        judged.map_err(|reason| refusal(self.hash, reason).of(&self.user))
+    }
+
+    fn judge(&self, stored: &dyn Credentials, message: &[u8], now_ms: i64) -> Result<Step, &'static str> {
+        let last = ClientFinal::read(message).ok_or("the last message is not one of SCRAM")?;
+        // librdkafka before 2.6.1 writes its own part once more before the whole nonce.
+        if last.nonce != self.nonce && last.nonce.strip_prefix(&self.client_nonce) != Some(&self.nonce) {
+            return Err("the nonce is not that of this exchange");
+        }
+        // Some clients repeat the plain header whatever they have sent; it can have named nobody but the user.
+        if last.header != self.header.as_bytes() && last.header != PLAIN_HEADER {
+            return Err("the header is not that of the first message");
+        }
+        let (credential, login) = self.expected(stored, now_ms);
+        let conversation = format!("{},{}", self.said, last.signed);
+        let client_key = self.hash.masked(&last.proof, &credential.stored_key, &conversation);
+        let fits = same_secret(&self.hash.digest(&client_key), &credential.stored_key);
+        let login = login?;
+        if !fits || last.proof.len() != self.hash.length() {
+            return Err("the password is wrong");
+        }
+        let signature = self.hash.hmac(&credential.server_key, conversation.as_bytes());
+        let reply = format!("v={}", BASE64_STANDARD.encode(signature)).into_bytes();
+        Ok(Step::Done { reply, login })
+    }
+
+    /// What the proof is checked against, and what comes of it if it fits.
+    fn expected(&self, stored: &dyn Credentials, now_ms: i64) -> (Credential, Result<Login, &'static str>) {
+        let decoy = Credential::decoy(stored, self.hash, &self.user);
+        if self.is_token {
+            let token = stored.delegation_token(&self.user);
+            let password = token.as_ref().map(|token| token.password()).unwrap_or_default();
+            let credential = Credential::new(self.hash, &password, &decoy.salt, USUAL_ITERATIONS);
+            let token = token.ok_or("there is no such delegation token");
+            return (credential, token.and_then(|token| token.login(now_ms)));
+        }
+        match stored.scram(&self.user, self.hash) {
+            Some(credential) => (credential, Ok(Login::new(&self.user, Proof::Password, None))),
+            None => (
+                decoy,
+                Err("there is no such user, or none with a password for this mechanism"),
+            ),
+        }
+    }
+}
+
+fn refusal(hash: Hash, reason: &str) -> Refusal {
+    Refusal::invalid(Mechanism::Scram(hash).name(), reason)
+}

@@ -1,0 +1,178 @@
+//! Keys and tokens from an identity provider, which is a thread of the test.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpListener;
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+use rustls::crypto::aws_lc_rs::default_provider;
+use rustls::pki_types::PrivateKeyDer;
+use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use serde_json::json;
+use tempfile::NamedTempFile;
+
+use super::bearer::{Signer, trusting};
+use super::*;
+
+#[derive(Default)]
+struct Provider {
+    /// Status and body.
+    answer: Mutex<(u16, String)>,
+    asked: Mutex<Vec<String>>,
+}
+
+impl Provider {
+    /// With its address.
+    fn start(body: String, tls: Option<Arc<ServerConfig>>) -> (Arc<Self>, String) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let scheme = if tls.is_some() { "https" } else { "http" };
+        let url = format!("{scheme}://{}/path?secret", listener.local_addr().unwrap());
+        let provider = Arc::new(Provider::default());
+        *provider.answer.lock() = (200, body);
+        let serving = provider.clone();
+        thread::spawn(move || {
+            for stream in listener.incoming().flatten() {
+                // A client that does not trust us hangs up.
+                let _ = match &tls {
+                    Some(tls) => serving.serve(StreamOwned::new(ServerConnection::new(tls.clone()).unwrap(), stream)),
+                    None => serving.serve(stream),
+                };
+            }
+        });
+        (provider, url)
+    }
+
+    fn serve(&self, stream: impl Read + Write) -> Option<()> {
+        let (mut stream, mut request) = (BufReader::new(stream), String::new());
+        while stream.read_line(&mut request).ok()? > 2 {}
+        let length = request.lines().find_map(|line| line.strip_prefix("content-length: "));
+        let length = length.map_or(0, |length| length.parse().unwrap());
+        stream.by_ref().take(length).read_to_string(&mut request).ok()?;
+        self.asked.lock().push(request);
+        let (status, body) = self.answer.lock().clone();
+        let answer = format!("HTTP/1.1 {status} X\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+        stream.get_mut().write_all(answer.as_bytes()).ok()
+    }
+}
+
+fn keep_fresh(server: &Server) {
+    let server = server.clone();
+    tokio::spawn(async move { server.keep_fresh().await });
+}
+
+fn takes(server: &Server, signer: &Signer) -> bool {
+    server.check_bearer(&signer.token(json!({})), NOW_MS).is_ok()
+}
+
+async fn until(mut it_is_so: impl FnMut() -> bool) {
+    let began = Instant::now();
+    while !it_is_so() {
+        assert!(began.elapsed() < Duration::from_secs(60));
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
+#[tokio::test]
+async fn a_new_key_is_fetched_for_its_first_token_and_strangers_cannot_repeat_that() {
+    let (old, new, stranger) = (Signer::new("old"), Signer::new("new"), Signer::new("stranger"));
+    let (provider, url) = Provider::start(old.keys(), None);
+    let server = trusting(&url, &[]).unwrap();
+    keep_fresh(&server);
+    assert!(takes(&server, &old));
+    provider.answer.lock().1 = new.keys();
+    let began = Instant::now();
+    until(|| takes(&server, &new)).await;
+    assert!(!takes(&server, &old));
+    for _ in 0..20 {
+        assert!(!takes(&server, &stranger));
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+    assert!(provider.asked.lock().len() as u64 <= 2 + began.elapsed().as_secs() / 10);
+}
+
+#[tokio::test]
+async fn keys_stay_while_the_provider_fails_and_go_when_it_revokes_them() {
+    let signer = Signer::new("one");
+    let (provider, url) = Provider::start(signer.keys(), None);
+    let server = trusting(&url, &[("sasl.oauthbearer.jwks.endpoint.refresh.ms", "10")]).unwrap();
+    *provider.answer.lock() = (503, String::new());
+    let error = trusting(&url, &[]).unwrap_err().to_string();
+    assert!(error.ends_with("/path: it answers 503 Service Unavailable"), "{error}");
+    keep_fresh(&server);
+    until(|| provider.asked.lock().len() > 4).await;
+    assert!(takes(&server, &signer));
+    *provider.answer.lock() = (200, r#"{"keys": []}"#.to_owned());
+    until(|| !takes(&server, &signer)).await;
+}
+
+#[test]
+fn keys_come_by_https_only_from_who_is_trusted() {
+    let certify = || rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let (ours, other, signer) = (certify(), certify(), Signer::new("one"));
+    let key = PrivateKeyDer::try_from(ours.signing_key.serialize_der()).unwrap();
+    let tls = ServerConfig::builder_with_provider(Arc::new(default_provider()));
+    let tls = tls.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+    let tls = tls.with_single_cert(vec![ours.cert.der().clone()], key).unwrap();
+    let (_, url) = Provider::start(signer.keys(), Some(Arc::new(tls)));
+    let trusting_only = |pem: String| {
+        let file = NamedTempFile::new().unwrap();
+        fs::write(&file, pem).unwrap();
+        let jaas = format!(
+            "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required ssl.truststore.type=PEM \
+             ssl.truststore.location=\"{}\";",
+            file.path().display()
+        );
+        trusting(&url, &[("oauthbearer.sasl.jaas.config", &jaas)])
+    };
+    assert!(takes(&trusting_only(ours.cert.pem()).unwrap(), &signer));
+    let error = trusting_only(other.cert.pem()).unwrap_err().to_string();
+    assert!(error.contains("certificate"), "{error}");
+}
+
+#[tokio::test]
+async fn a_client_gets_a_token_by_its_credentials_and_keeps_it() {
+    let signer = Signer::new("one");
+    let server = trusting(&Provider::start(signer.keys(), None).1, &[]).unwrap();
+    let (provider, url) = Provider::start(String::new(), None);
+    let jaas = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required clientId=\"Aladdin\" \
+                clientSecret=\"open sesame\" scope=\"a b\" extension_cluster=\"c\";";
+    let settings = [
+        ("sasl.jaas.config", jaas),
+        ("sasl.oauthbearer.token.endpoint.url", &url),
+    ];
+    let client = Client::new(&properties(&settings)).unwrap();
+
+    *provider.answer.lock() = (401, r#"{"error": "invalid_client", "got": "open sesame"}"#.to_owned());
+    let error = client.begin().await.unwrap_err().to_string();
+    assert!(error.ends_with("401 Unauthorized (invalid_client)"), "{error}");
+
+    let answer = json!({"access_token": signer.token(json!({})), "expires_in": 3600});
+    *provider.answer.lock() = (200, answer.to_string());
+    for _ in 0..2 {
+        assert_eq!(log_in(&client, &server).await.unwrap().identity.principal.name, "alice");
+    }
+    let asked = provider.asked.lock();
+    assert_eq!(asked.len(), 2);
+    assert!(asked[1].starts_with("POST /path?secret ") && asked[1].contains("Basic QWxhZGRpbjpvcGVuIHNlc2FtZQ=="));
+    assert!(asked[1].ends_with("\r\ngrant_type=client_credentials&scope=a%20b"));
+}
+
+#[tokio::test]
+async fn files_of_keys_and_of_a_token_are_read_again() {
+    let (keys, token) = (NamedTempFile::new().unwrap(), NamedTempFile::new().unwrap());
+    let url = |file: &NamedTempFile| format!("file:{}", file.path().display());
+    fs::write(&keys, Signer::new("first").keys()).unwrap();
+    let server = trusting(&url(&keys), &[("sasl.oauthbearer.jwks.endpoint.refresh.ms", "10")]).unwrap();
+    keep_fresh(&server);
+    let settings = [
+        ("sasl.mechanism", "OAUTHBEARER"),
+        ("sasl.oauthbearer.token.endpoint.url", &url(&token)),
+    ];
+    let client = Client::new(&properties(&settings)).unwrap();
+    for signer in [Signer::new("second"), Signer::new("third")] {
+        fs::write(&keys, signer.keys()).unwrap();
+        fs::write(&token, signer.token(json!({})) + "\n").unwrap();
+        until(|| takes(&server, &signer)).await;
+        log_in(&client, &server).await.unwrap();
+    }
+}

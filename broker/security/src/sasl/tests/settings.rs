@@ -1,0 +1,105 @@
+use super::*;
+use crate::sasl::jaas::Jaas;
+
+const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
+
+fn jaas(text: &str) -> Result<Jaas, SaslError> {
+    Jaas::of(&properties(&[("sasl.jaas.config", text)]))
+}
+
+#[test]
+fn a_listener_has_scram_unless_it_names_others() {
+    let stored = Arc::default();
+    assert_eq!(server("", &stored).mechanisms(), ["SCRAM-SHA-256", "SCRAM-SHA-512"]);
+    assert_eq!(server("plain, PLAIN", &stored).mechanisms(), ["PLAIN"]);
+    assert!(server("", &stored).begin("PLAIN").is_none());
+}
+
+#[test]
+fn what_would_not_be_as_safe_as_it_reads_is_refused() {
+    let bearer = ("sasl.enabled.mechanisms", "OAUTHBEARER");
+    let keys = ("sasl.oauthbearer.jwks.endpoint.url", "http://127.0.0.1/keys");
+    let unsecured =
+        "org.apache.kafka.common.security.oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler";
+    let cases: [(&[(&str, &str)], &str); 9] = [
+        (&[("sasl.enabled.mechanisms", "GSSAPI,PLAIN")], "names GSSAPI"),
+        (
+            &[("scram-sha-512.sasl.server.callback.handler.class", "com.example.Ldap")],
+            "no Java classes",
+        ),
+        (
+            &[("sasl.jaas.config", "com.example.PlainLoginModule required;")],
+            "cannot load",
+        ),
+        (&[bearer], "jwks.endpoint.url is not set"),
+        (
+            &[bearer, ("oauthbearer.sasl.server.callback.handler.class", unsecured)],
+            "no Java classes",
+        ),
+        (&[bearer, keys], "expected.issuer is not set"),
+        (
+            &[bearer, keys, ("sasl.oauthbearer.expected.issuer", "us")],
+            "expected.audience is not set",
+        ),
+        (&[bearer, (keys.0, "keys.json")], "neither https"),
+        (
+            &[bearer, keys, ("sasl.oauthbearer.clock.skew.seconds", "-1")],
+            "zero or more",
+        ),
+    ];
+    for (settings, words) in cases {
+        let error = Server::new(&properties(settings), Arc::new(Stored::default())).unwrap_err();
+        assert!(error.to_string().contains(words), "{error}");
+    }
+}
+
+#[test]
+fn jaas_is_read_as_java_reads_it() {
+    let text =
+        format!("{MODULE} REQUIRED // one\n a=word /* two * */ b = 'it\"s; = //' \"c d\"=\"\\\"\\\\\\t\\101\\477\" ;");
+    let read = jaas(&text).unwrap();
+    assert_eq!(read.mechanism, Some(Mechanism::Plain));
+    let options: Vec<_> = read.options.iter().collect();
+    assert_eq!(options, [("a", "word"), ("b", "it\"s; = //"), ("c d", "\"\\\tA'7")]);
+}
+
+#[test]
+fn nothing_that_is_printed_has_a_password() {
+    for text in [
+        "hunter2".to_owned(),
+        "hunter2 required;".to_owned(),
+        format!("{MODULE} hunter2;"),
+        format!("{MODULE} required password=\"hunter2\""),
+        format!("{MODULE} required password=\"hunter2;"),
+        format!("{MODULE} required password=my hunter2;"),
+        format!("{MODULE} required; hunter2"),
+    ] {
+        assert!(!jaas(&text).unwrap_err().to_string().contains("hunter2"));
+    }
+    assert_eq!(
+        format!("{:?}", client("PLAIN", "alice", "hunter2")),
+        "Client(\"PLAIN\")"
+    );
+}
+
+#[test]
+fn a_client_is_told_what_it_lacks() {
+    let bearer = ("sasl.mechanism", "OAUTHBEARER");
+    let cases: [(&[(&str, &str)], &str); 5] = [
+        (&[], "has no username"),
+        (&[("sasl.username", "alice")], "has no password"),
+        (&[("sasl.mechanism", "GSSAPI")], "names GSSAPI"),
+        (&[bearer], "token.endpoint.url is not set"),
+        (
+            &[
+                bearer,
+                ("sasl.oauthbearer.token.endpoint.url", "http://127.0.0.1/token"),
+            ],
+            "client.id is not set",
+        ),
+    ];
+    for (settings, words) in cases {
+        let error = Client::new(&properties(settings)).unwrap_err();
+        assert!(error.to_string().contains(words), "{error}");
+    }
+}
