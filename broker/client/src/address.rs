@@ -53,6 +53,9 @@ fn unknown_name(host: &str, problem: Option<&Error>) -> Unreachable {
 
 /// What the system says, as people say it.
 pub fn in_words(problem: &Error) -> String {
+    if let Some(refusal) = security::tls::refusal(problem) {
+        return refusal;
+    }
     match problem.kind() {
         ErrorKind::ConnectionRefused => "the connection is refused: nothing listens there".to_owned(),
         ErrorKind::ConnectionReset => "the other side broke it off".to_owned(),

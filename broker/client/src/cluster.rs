@@ -12,7 +12,8 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{FindCoordinatorRequest, MetadataRequest, MetadataResponse};
 use kafka_protocol::protocol::StrBytes;
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep};
+use security::client::Settings;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::address::{Unreachable, dial};
 use super::connection::Connection;
@@ -46,6 +47,8 @@ pub struct Options {
     pub timeout: Duration,
     /// The name under which brokers see this client.
     pub client_id: String,
+    /// TLS and the login.
+    pub security: Settings,
     /// Is told what keeps a question waiting, once that takes longer than people expect.
     pub on_delay: Option<fn(&Delay)>,
 }
@@ -157,7 +160,7 @@ impl Cluster {
         let addresses: Vec<HostPort> = self.options.bootstrap.iter().chain(known).cloned().collect();
         let mut reasons = Vec::with_capacity(addresses.len());
         for address in &addresses {
-            match self.open(address, address.to_string()).await {
+            match self.open(address, address.to_string()).await? {
                 Ok(connection) => {
                     let connection = Arc::new(connection);
                     state.bootstrap = Some(connection.clone());
@@ -198,7 +201,7 @@ impl Cluster {
             told_by: state.told_by.clone(),
             is_wrong: is_wrong && !self.options.bootstrap.contains(&node.address),
         };
-        let opening = self.open(&node.address, name.clone()).await;
+        let opening = self.open(&node.address, name.clone()).await?;
         let connection =
             opening.map_err(|found| unreachable(found.reason, state.is_wrong(&node, found.is_unknown_name)))?;
         if state.is_foreign(&connection).await? {
@@ -359,7 +362,10 @@ impl Cluster {
             };
             if let ClientError::Lost { broker, .. } = &problem {
                 lost += 1;
-                if lost == LOGIN_WANTED && self.state.lock().await.told_by.is_empty() {
+                if lost == LOGIN_WANTED
+                    && self.options.security.sasl().is_none()
+                    && self.state.lock().await.told_by.is_empty()
+                {
                     let broker = broker.clone();
                     return Err(ClientError::WantsLogin { broker });
                 }
@@ -406,23 +412,42 @@ impl Cluster {
         }
     }
 
-    /// A connection to an address, or why there is none. What takes long is told.
-    async fn open(&self, address: &HostPort, name: String) -> Result<Connection, Unreachable> {
+    /// A connection to an address, or why there is none; an error where the login fails, which it would at other addresses, too. What
+    /// takes long is told.
+    async fn open(&self, address: &HostPort, name: String) -> Result<Result<Connection, Unreachable>, ClientError> {
+        let Options {
+            security,
+            client_id,
+            timeout: patience,
+            ..
+        } = &self.options;
+        let silent = |seconds| format!("it listens, and did not answer within {seconds} s");
         let mut opening = pin!(async {
-            let stream = dial(address, self.options.timeout.min(CONNECT_TIMEOUT)).await?;
-            let opened = Connection::open(stream, name.clone(), &self.options.client_id, self.options.timeout).await;
-            opened.map_err(|problem| Unreachable {
-                reason: match problem {
-                    ClientError::Lost { reason, .. } => {
-                        format!("it listens, and does not speak Kafka's protocol: {reason}")
+            let socket = match dial(address, CONNECT_TIMEOUT.min(*patience)).await {
+                Ok(socket) => socket,
+                Err(found) => return Ok(Err(found)),
+            };
+            let reason = match timeout(*patience, security.secure(socket, &address.host)).await {
+                Ok(Ok(stream)) => {
+                    let sasl = security.sasl().cloned();
+                    match Connection::open(stream, sasl, name.clone(), client_id, *patience).await {
+                        Ok(connection) => return Ok(Ok(connection)),
+                        Err(problem @ ClientError::Login { .. }) => return Err(problem),
+                        Err(ClientError::Lost { reason, .. }) if security.has_tls() || reason.contains("TLS") => reason,
+                        Err(ClientError::Lost { reason, .. }) => {
+                            format!("it listens, and does not speak Kafka's protocol: {reason}")
+                        }
+                        Err(ClientError::TimedOut { seconds, .. }) => silent(seconds),
+                        Err(other) => other.to_string(),
                     }
-                    ClientError::TimedOut { seconds, .. } => {
-                        format!("it listens, and did not answer within {seconds} s")
-                    }
-                    other => other.to_string(),
-                },
+                }
+                Ok(Err(problem)) => problem.to_string(),
+                Err(_) => silent(patience.as_secs()),
+            };
+            Ok(Err(Unreachable {
+                reason,
                 is_unknown_name: false,
-            })
+            }))
         });
         tokio::select! {
             opened = &mut opening => return opened,

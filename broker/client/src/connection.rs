@@ -3,6 +3,8 @@
 //! Invariant: at most [`MAX_IN_FLIGHT`] requests are under way; an answer longer than [`MAX_ANSWER_BYTES`], or to nothing
 //! that was asked, ends the connection, and all that wait on it are told why.
 
+mod login;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
@@ -13,11 +15,12 @@ use kafka_protocol::messages::api_versions_response::ApiVersionsResponse;
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes, VersionRange};
 use parking_lot::Mutex;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use security::client::Stream;
+use security::sasl;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 
 use super::address::in_words;
 use super::error::{ClientError, check};
@@ -32,6 +35,8 @@ pub const MAX_ANSWER_BYTES: usize = 256 << 20;
 const MAX_IN_FLIGHT: usize = 32;
 /// What is reserved for an answer before its bytes are there.
 const FIRST_READ_BYTES: usize = 256 << 10;
+/// So long the reader is waited for when nothing can be written any more.
+const LAST_WORDS_WITHIN: Duration = Duration::from_millis(100);
 const UNSUPPORTED_VERSION: i16 = 35;
 
 /// A connection on which versions were agreed.
@@ -41,11 +46,19 @@ pub struct Connection {
     client_id: StrBytes,
     timeout: Duration,
     versions: Versions,
-    writer: tokio::sync::Mutex<OwnedWriteHalf>,
+    sasl: Option<sasl::Client>,
+    writer: tokio::sync::Mutex<Writer>,
     waiting: Arc<Mutex<Waiting>>,
     next_correlation: AtomicI32,
     in_flight: Semaphore,
     reader: JoinHandle<()>,
+}
+
+#[derive(Debug)]
+struct Writer {
+    stream: WriteHalf<Stream>,
+    /// From when on it logs in again before it asks anything.
+    login_due: Option<Instant>,
 }
 
 /// Who waits for which answer.
@@ -63,22 +76,26 @@ impl Drop for Connection {
 }
 
 impl Connection {
-    /// Agrees on versions over a socket that is connected.
+    /// Agrees on versions over a stream that is connected, and logs in if there is something to do that with.
     pub async fn open(
-        stream: TcpStream,
+        stream: Stream,
+        sasl: Option<sasl::Client>,
         peer: String,
         client_id: &str,
         timeout: Duration,
     ) -> Result<Self, ClientError> {
-        // Without it small requests may wait; where it is refused, they only wait.
-        let _ = stream.set_nodelay(true);
-        let (reader, writer) = stream.into_split();
+        let (reader, stream) = tokio::io::split(stream);
+        let writer = Writer {
+            stream,
+            login_due: None,
+        };
         let waiting = Arc::new(Mutex::new(Waiting::default()));
         let mut connection = Connection {
             peer,
             client_id: text(client_id),
             timeout,
             versions: Versions::default(),
+            sasl,
             writer: tokio::sync::Mutex::new(writer),
             waiting: waiting.clone(),
             next_correlation: AtomicI32::new(0),
@@ -86,7 +103,11 @@ impl Connection {
             reader: tokio::spawn(read_answers(reader, waiting)),
         };
         connection.versions = connection.ask_versions().await?;
-        Ok(connection)
+        let logging_in = async { connection.log_in(&mut *connection.writer.lock().await).await };
+        match tokio::time::timeout(timeout, logging_in).await {
+            Ok(logged_in) => logged_in.map(|()| connection),
+            Err(_) => Err(connection.too_late(ApiKey::SaslAuthenticate as i16, timeout)),
+        }
     }
 
     /// The broker's address, for messages.
@@ -173,26 +194,32 @@ impl Connection {
             .await
             .map_err(|_| self.lost("it was closed".to_owned()))?;
         let (frame, correlation) = self.frame(request, version)?;
-        let (sender, receiver) = oneshot::channel();
-        {
-            let mut waiting = self.waiting.lock();
-            if let Some(reason) = &waiting.closed {
-                return Err(self.lost(reason.clone()));
-            }
-            waiting.answers.insert(correlation, sender);
-        }
+        let receiver = self.expect(correlation)?;
         let limit = self.timeout + held;
         let answered = tokio::time::timeout(limit, async {
             self.write(&frame).await?;
-            receiver.await.map_err(|_| {
-                let reason = self.waiting.lock().closed.clone();
-                self.lost(reason.unwrap_or_else(|| "it was closed".to_owned()))
-            })
+            receiver.await.map_err(|_| self.why_closed())
         });
         match answered.await {
             Ok(answer) => answer,
             Err(_) => Err(self.too_late(R::KEY, limit)),
         }
+    }
+
+    /// Where the answer of this number will come.
+    fn expect(&self, correlation: i32) -> Result<oneshot::Receiver<Bytes>, ClientError> {
+        let mut waiting = self.waiting.lock();
+        if let Some(reason) = &waiting.closed {
+            return Err(self.lost(reason.clone()));
+        }
+        let (sender, receiver) = oneshot::channel();
+        waiting.answers.insert(correlation, sender);
+        Ok(receiver)
+    }
+
+    fn why_closed(&self) -> ClientError {
+        let reason = self.waiting.lock().closed.clone();
+        self.lost(reason.unwrap_or_else(|| "it was closed".to_owned()))
     }
 
     /// Ends the connection: part of a request may be written, and nothing more can be said behind it.
@@ -225,13 +252,28 @@ impl Connection {
     }
 
     async fn write(&self, frame: &[u8]) -> Result<(), ClientError> {
-        let written = self.writer.lock().await.write_all(frame).await;
-        written.map_err(|problem| {
-            let mut waiting = self.waiting.lock();
-            waiting.close(in_words(&problem));
-            // What the reader found first says more than a broken pipe.
-            self.lost(waiting.closed.clone().unwrap_or_default())
+        let mut writer = self.writer.lock().await;
+        if writer.login_due.is_some_and(|due| due <= Instant::now()) {
+            Box::pin(self.log_in(&mut writer)).await?;
+        }
+        self.put(&mut writer, frame).await
+    }
+
+    async fn put(&self, Writer { stream, .. }: &mut Writer, frame: &[u8]) -> Result<(), ClientError> {
+        let writing = async {
+            stream.write_all(frame).await?;
+            stream.flush().await
+        };
+        let Err(problem) = writing.await else { return Ok(()) };
+        // What the reader finds says more than a broken pipe: why a certificate is refused, for one.
+        let _ = tokio::time::timeout(LAST_WORDS_WITHIN, async {
+            while !self.is_closed() {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
         })
+        .await;
+        self.waiting.lock().close(in_words(&problem));
+        Err(self.why_closed())
     }
 
     fn decode<T: Decodable + HeaderVersion>(
@@ -279,7 +321,7 @@ impl Waiting {
     }
 }
 
-async fn read_answers(mut reader: OwnedReadHalf, waiting: Arc<Mutex<Waiting>>) {
+async fn read_answers(mut reader: ReadHalf<Stream>, waiting: Arc<Mutex<Waiting>>) {
     let reason = loop {
         match read_answer(&mut reader).await {
             Ok(answer) => {
@@ -297,7 +339,7 @@ async fn read_answers(mut reader: OwnedReadHalf, waiting: Arc<Mutex<Waiting>>) {
 }
 
 /// One answer, from its correlation id on.
-async fn read_answer(reader: &mut OwnedReadHalf) -> Result<Bytes, String> {
+async fn read_answer(reader: &mut ReadHalf<Stream>) -> Result<Bytes, String> {
     let length = reader.read_i32().await.map_err(|problem| match problem.kind() {
         std::io::ErrorKind::UnexpectedEof => "the broker closed it".to_owned(),
         _ => in_words(&problem),
@@ -321,7 +363,7 @@ async fn read_answer(reader: &mut OwnedReadHalf) -> Result<Bytes, String> {
 fn not_kafka(begin: i32) -> String {
     match begin.to_be_bytes() {
         // An alert or a handshake, and the version.
-        [0x15 | 0x16, 3, ..] => "it speaks TLS, which these tools do not: name a PLAINTEXT listener".to_owned(),
+        [0x15 | 0x16, 3, ..] => "it speaks TLS, so security.protocol has to be SSL or SASL_SSL".to_owned(),
         [b'H', b'T', b'T', b'P'] => "it is an HTTP server".to_owned(),
         _ => format!(
             "it announced an answer of {begin} bytes, and 4 to {MAX_ANSWER_BYTES} are possible: is it a Kafka broker?"

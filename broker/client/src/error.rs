@@ -144,6 +144,14 @@ pub enum ClientError {
         /// Its address.
         broker: String,
     },
+    /// A login has failed.
+    #[error("cannot log in at {broker}: {reason}")]
+    Login {
+        /// Its address.
+        broker: String,
+        /// Why.
+        reason: String,
+    },
     /// No answer came in time. What was asked may have been done.
     #[error("{broker} did not answer {api} within {seconds} s")]
     TimedOut {
@@ -230,6 +238,7 @@ impl ClientError {
             | ClientError::Unreadable { .. }
             | ClientError::Unsupported { .. }
             | ClientError::WantsLogin { .. }
+            | ClientError::Login { .. }
             | ClientError::UnknownBroker { .. } => false,
             ClientError::NoBroker { .. }
             | ClientError::Lost { .. }

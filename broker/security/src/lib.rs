@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 pub mod acl;
+pub mod client;
 mod identity;
 mod properties;
 mod protocol;

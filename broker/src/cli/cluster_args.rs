@@ -1,12 +1,15 @@
 //! Which cluster a command talks to, and the runtime it runs on.
 
 use std::io::Write;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
 use clap_complete::ArgValueCandidates;
+use security::client::Settings;
 
+use super::command_config::CommandConfig;
 use super::complete;
 use super::error::{ToolError, did_you_mean, explain};
 use super::profile::Profiles;
@@ -35,18 +38,23 @@ pub(super) struct ClusterArgs {
     /// A cluster that `weir profile add` has named [env: WEIR_PROFILE] [default: that of `weir profile use`]
     #[arg(long, value_name = "NAME", help_heading = "Cluster", add = ArgValueCandidates::new(complete::profiles))]
     profile: Option<String>,
+    /// A Kafka client's properties, for TLS and the login [env: WEIR_COMMAND_CONFIG]
+    #[arg(long, aliases = ["consumer.config", "producer.config"], value_name = "FILE", help_heading = "Cluster")]
+    command_config: Option<PathBuf>,
     /// How long anything may take [default: 30]
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=86400), help_heading = "Cluster")]
     timeout: Option<u64>,
 }
 
-/// Where a cluster is, and how long anything may take.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// Where a cluster is, how to get in, and how long anything may take.
+#[derive(Debug, Clone)]
 pub(super) struct Place {
     /// Brokers to ask first.
     pub bootstrap: Vec<HostPort>,
     /// How long anything may take.
     pub timeout: Duration,
+    /// TLS and the login.
+    pub security: Settings,
 }
 
 impl ClusterArgs {
@@ -55,8 +63,13 @@ impl ClusterArgs {
         ClusterArgs {
             bootstrap_server,
             profile,
-            timeout: None,
+            ..ClusterArgs::default()
         }
+    }
+
+    /// The same with a file of a client's properties.
+    pub(super) fn with_command_config(self, command_config: Option<PathBuf>) -> Self {
+        ClusterArgs { command_config, ..self }
     }
 
     /// Connects.
@@ -66,6 +79,7 @@ impl ClusterArgs {
             bootstrap: place.bootstrap,
             timeout: place.timeout,
             client_id: "weir".to_owned(),
+            security: place.security,
             on_delay: Some(tell_delay),
         };
         Ok(Cluster::connect(options).await?)
@@ -77,7 +91,8 @@ impl ClusterArgs {
         self.choose(variable, Profiles::read)
     }
 
-    /// What is nearest to the command wins: --bootstrap-server, --profile, WEIR_BOOTSTRAP, WEIR_PROFILE, the profile in use.
+    /// What is nearest to the command wins: --bootstrap-server, --profile, the brokers in --command-config, WEIR_BOOTSTRAP,
+    /// WEIR_PROFILE, the profile in use, the brokers in WEIR_COMMAND_CONFIG.
     fn choose(
         &self,
         variable: impl Fn(&str) -> Option<String>,
@@ -101,8 +116,24 @@ impl ClusterArgs {
             });
             parsed.collect::<Result<Vec<_>, _>>()
         };
+        let of_profile = profile.as_ref().and_then(|profile| profile.command_config.clone());
+        let file = match (&self.command_config, variable("WEIR_COMMAND_CONFIG")) {
+            (Some(file), _) => Some(file.clone()),
+            (None, Some(file)) if self.profile.is_none() || of_profile.is_none() => Some(file.into()),
+            _ => of_profile,
+        };
+        let config = file
+            .as_deref()
+            .map(CommandConfig::read)
+            .transpose()?
+            .unwrap_or_default();
+        let is_nearest = self.command_config.is_some() && self.profile.is_none();
+        let in_file = config
+            .bootstrap
+            .filter(|_| is_nearest || (profile.is_none() && from_variable.is_none()));
         let bootstrap = match (&profile, from_variable) {
             _ if !self.bootstrap_server.is_empty() => self.bootstrap_server.clone(),
+            _ if let Some(text) = in_file => parse(&mut text.split(','), "bootstrap.servers")?,
             (Some(profile), _) if !profile.bootstrap_server.is_empty() => {
                 parse(&mut profile.bootstrap_server.iter().map(String::as_str), "the profile")?
             }
@@ -115,6 +146,7 @@ impl ClusterArgs {
         let timeout = self.timeout.or(profile.and_then(|profile| profile.timeout));
         Ok(Place {
             bootstrap,
+            security: config.security,
             timeout: Duration::from_secs(timeout.unwrap_or(DEFAULT_TIMEOUT).max(1)),
         })
     }
@@ -208,6 +240,7 @@ mod tests {
         let profile = |port: u16, timeout| Profile {
             bootstrap_server: vec![format!("h:{port}")],
             timeout,
+            command_config: None,
         };
         let all = [("a", profile(1, Some(7))), ("b", profile(2, None))];
         Ok(Profiles {
@@ -223,7 +256,7 @@ mod tests {
             let args = ClusterArgs {
                 bootstrap_server: some(flag).iter().map(|text| address(text).unwrap()).collect(),
                 profile: some(profile),
-                timeout: None,
+                ..ClusterArgs::default()
             };
             let variable = |name: &str| {
                 variables

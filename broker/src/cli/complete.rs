@@ -55,6 +55,7 @@ fn names(begin: &OsStr, ask: impl AsyncFn(&Cluster) -> Result<Vec<String>, Clien
             bootstrap: place.bootstrap,
             timeout: PATIENCE,
             client_id: "weir-completion".to_owned(),
+            security: place.security,
             on_delay: None,
         };
         let cluster = Cluster::connect(options).await?;
@@ -83,7 +84,8 @@ fn cluster_of(words: impl Iterator<Item = OsString>) -> ClusterArgs {
     };
     let bootstrap = value(["--bootstrap-server", "-b"]).unwrap_or_default();
     let addresses = bootstrap.split(',').filter_map(|text| address(text).ok());
-    ClusterArgs::new(addresses.collect(), value(["--profile", "--profile"]))
+    let command_config = value(["--command-config"; 2]).map(Into::into);
+    ClusterArgs::new(addresses.collect(), value(["--profile"; 2])).with_command_config(command_config)
 }
 
 /// Bash takes words apart at colons and equals signs, which then are words of their own.

@@ -167,7 +167,8 @@ pub(super) fn run(args: &DemoArgs) -> Result<(), ToolError> {
         list.join(","),
         AWAY.as_secs()
     ));
-    let cluster = ClusterArgs::new(addresses, None);
+    // Its nodes speak plain text, whatever WEIR_COMMAND_CONFIG says of another cluster.
+    let cluster = ClusterArgs::new(addresses, None).with_command_config(Some("/dev/null".into()));
     let watched = block_on(async {
         for node in &mut nodes {
             node.start()?;

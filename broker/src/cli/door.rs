@@ -1,20 +1,23 @@
 //! Asks a broker for rows.
 
+use std::fmt::Display;
 use std::pin::Pin;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::{HeaderMap, Method, Request, Response, header};
+use axum::http::{HeaderMap, Method, Request, Response, StatusCode, header};
 use bytes::Bytes;
 use hyper::body::{Body as _, Incoming};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
+use security::client::Settings;
+use security::tls;
 use serde::Deserialize;
 use tokio::net::TcpStream;
 
 use crate::cli::cluster_args::ClusterArgs;
-use crate::cli::error::ToolError;
+use crate::cli::error::{SECURITY_ADVICE, ToolError};
 use crate::config::HostPort;
 
 /// The most bytes of an answer.
@@ -24,6 +27,7 @@ const MOST_BYTES: usize = 1 << 30;
 pub(in crate::cli) struct Door {
     brokers: Vec<HostPort>,
     timeout: Duration,
+    security: Settings,
 }
 
 /// A question.
@@ -53,6 +57,7 @@ impl Door {
         Ok(Door {
             brokers: place.bootstrap,
             timeout: place.timeout,
+            security: place.security,
         })
     }
 
@@ -99,7 +104,7 @@ impl Door {
         let mut problems = Vec::new();
         for broker in &self.brokers {
             match TcpStream::connect((broker.host.as_str(), broker.port)).await {
-                Ok(stream) => return send(stream, broker, asked).await,
+                Ok(stream) => return send(stream, broker, &self.security, asked).await,
                 Err(problem) => problems.push(format!("{broker}: {problem}")),
             }
         }
@@ -111,16 +116,39 @@ impl Door {
     }
 }
 
-async fn send(stream: TcpStream, broker: &HostPort, asked: Asked) -> Result<Response<Incoming>, ToolError> {
-    let no_http = |problem: hyper::Error| {
-        ToolError::Failed(format!(
+async fn send(
+    socket: TcpStream,
+    broker: &HostPort,
+    security: &Settings,
+    asked: Asked,
+) -> Result<Response<Incoming>, ToolError> {
+    let not_in = |problem: &dyn Display| ToolError::Failed(format!("{broker}: {problem}\n  {SECURITY_ADVICE}"));
+    let no_http = |problem: hyper::Error| match tls::refusal(&problem) {
+        Some(refusal) => not_in(&refusal),
+        None if problem.is_parse() && !security.has_tls() => {
+            not_in(&"its answer is no HTTP; if it speaks TLS, security.protocol has to be SSL or SASL_SSL")
+        }
+        None => ToolError::Failed(format!(
             "{broker} gave no answer over HTTP: {problem}\n  rows are served by Weir alone, where weir.doors has http"
-        ))
+        )),
     };
+    let server = socket.peer_addr().map_err(|problem| not_in(&problem))?.ip();
+    let authorization = security
+        .authorization(server)
+        .await
+        .map_err(|problem| not_in(&problem))?;
+    let stream = security
+        .secure(socket, &broker.host)
+        .await
+        .map_err(|problem| not_in(&problem))?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(no_http)?;
     // It ends with the answer.
     tokio::spawn(connection);
-    let mut request = Request::builder()
+    let mut request = Request::builder();
+    if let Some(authorization) = authorization {
+        request = request.header(header::AUTHORIZATION, authorization);
+    }
+    let mut request = request
         .method(asked.method)
         .uri(&asked.path)
         .header(header::HOST, broker.to_string())
@@ -131,6 +159,12 @@ async fn send(stream: TcpStream, broker: &HostPort, asked: Asked) -> Result<Resp
     let status = response.status();
     if status.is_success() {
         return Ok(response);
+    }
+    if status == StatusCode::UNAUTHORIZED {
+        return Err(not_in(match security.sasl() {
+            Some(_) => &"it refuses the login: name, password or token are wrong",
+            None => &"it wants a login, so security.protocol has to be SASL_SSL or SASL_PLAINTEXT",
+        }));
     }
     let body = axum::body::to_bytes(Body::new(response.into_body()), MOST_BYTES).await;
     let refusal = body.ok().and_then(|body| serde_json::from_slice::<Refusal>(&body).ok());

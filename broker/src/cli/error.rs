@@ -5,6 +5,9 @@ use std::process::ExitCode;
 
 use client::{ClientError, ErrorCode};
 
+/// Where TLS or a login has failed.
+pub(super) const SECURITY_ADVICE: &str = "security.protocol, ssl.* and sasl.* are read from the file of --command-config, as Kafka's tools have it: see docs/tls.md";
+
 /// How a command ends that does not succeed.
 #[derive(Debug)]
 pub enum ToolError {
@@ -75,12 +78,15 @@ pub(super) fn advice(problem: &ClientError) -> Option<String> {
     }
     let text = match problem {
         ClientError::OutOfService { trouble, .. } => return Some(trouble.step()),
+        ClientError::NoBroker { reason, .. } if reason.contains("TLS") => SECURITY_ADVICE,
+        ClientError::Login { .. } => SECURITY_ADVICE,
         ClientError::NoBroker { .. } => {
             "start a broker there (`weir serve`), or name another address with --bootstrap-server HOST:PORT or WEIR_BOOTSTRAP"
         }
         ClientError::Lost { .. } => "look whether a change was made, and run the command again",
         ClientError::WantsLogin { .. } => {
-            "that is what a listener does which wants a login (SASL): name one of PLAINTEXT, for these tools have no login"
+            "that is what a listener does which wants a login (SASL): give --command-config a file with security.protocol \
+             (SASL_SSL or SASL_PLAINTEXT), sasl.mechanism, sasl.username and sasl.password"
         }
         ClientError::TimedOut { .. } => "look whether the broker is overloaded, or wait longer with --timeout",
         ClientError::Unsupported { .. } => "a broker of another release may serve it",

@@ -15,6 +15,9 @@ pub(super) struct LeadingArgs {
     /// A cluster that `weir profile add` has named
     #[arg(long, value_name = "NAME", help_heading = HEADING)]
     profile: Option<String>,
+    /// A Kafka client's properties, for TLS and the login
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
+    command_config: Option<String>,
     /// How long anything may take
     #[arg(long, value_name = "SECONDS", help_heading = HEADING)]
     timeout: Option<String>,
@@ -34,6 +37,7 @@ impl LeadingArgs {
         let given = [
             ("--bootstrap-server", &self.bootstrap_server),
             ("--profile", &self.profile),
+            ("--command-config", &self.command_config),
             ("--timeout", &self.timeout),
             ("--output", &self.output),
             ("--color", &self.color),

@@ -12,6 +12,7 @@ mod assignment;
 mod bench;
 mod cluster;
 mod cluster_args;
+mod command_config;
 mod complete;
 mod config;
 mod confirm;

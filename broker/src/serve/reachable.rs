@@ -81,6 +81,7 @@ async fn anothers(address: &HostPort, cluster_id: &str) -> Option<String> {
         bootstrap: vec![address.clone()],
         timeout: PATIENCE,
         client_id: "weir".to_owned(),
+        security: Default::default(),
         on_delay: None,
     };
     let cluster = Cluster::connect(options).await.ok()?;

@@ -96,6 +96,7 @@ fn call<R: Request>(weir: &Weir, request: &R) -> R::Response {
         bootstrap: vec![weir.kafka.parse().unwrap()],
         timeout: Duration::from_secs(60),
         client_id: "app".to_owned(),
+        security: Default::default(),
         on_delay: None,
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

@@ -31,6 +31,7 @@ pub(crate) struct Said {
 pub(crate) fn weir() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
     command.env_remove("WEIR_BOOTSTRAP").env_remove("WEIR_PROFILE");
+    command.env_remove("WEIR_COMMAND_CONFIG");
     command.env("XDG_CONFIG_HOME", "/nonexistent");
     command
 }

@@ -18,6 +18,7 @@ async fn begin(weir: &Weir, id: &'static str) {
         bootstrap: vec![weir.connect().peer_addr().unwrap().to_string().parse().unwrap()],
         timeout: Duration::from_secs(120),
         client_id: "test".to_owned(),
+        security: Default::default(),
         on_delay: None,
     };
     let cluster = Cluster::connect(options).await.unwrap();

@@ -30,14 +30,36 @@ enum Side {
 
 impl Weir {
     /// Finds the tables of a broker at `HOST:PORT`, as in `localhost:9092`; several addresses have commas between them. All methods
-    /// are those of a database in this process.
+    /// are those of a database in this process. With `https://` before the addresses it speaks TLS, and trusts the system's roots.
     ///
     /// A read is sent again when a connection breaks. A write is, too, if it surely did not reach the broker; else the answer is
     /// [`Error::Unavailable`](crate::Error::Unavailable) or [`Error::Timeout`](crate::Error::Timeout), and it may have been done.
     #[cfg(feature = "client")]
     pub async fn connect(addresses: impl AsRef<str>) -> Result<Weir> {
+        Self::connect_with(addresses, [("", ""); 0]).await
+    }
+
+    /// As [`Weir::connect`], with the properties of a Kafka client: `security.protocol`, `ssl.*` and `sasl.*`.
+    ///
+    /// ```no_run
+    /// # async fn run(password: &str) -> weir::Result<()> {
+    /// let properties = [
+    ///     ("security.protocol", "SASL_SSL"),
+    ///     ("ssl.truststore.location", "ca.pem"),
+    ///     ("sasl.username", "ana"),
+    ///     ("sasl.password", password),
+    /// ];
+    /// let db = weir::Weir::connect_with("kafka.example:9093", properties).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[cfg(feature = "client")]
+    pub async fn connect_with(
+        addresses: impl AsRef<str>,
+        properties: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
+    ) -> Result<Weir> {
         Ok(Weir {
-            side: Side::Remote(Client::connect(addresses.as_ref()).await?),
+            side: Side::Remote(Client::connect(addresses.as_ref(), properties.into_iter().collect()).await?),
         })
     }
 

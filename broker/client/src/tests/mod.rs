@@ -36,6 +36,7 @@ async fn cluster_with(broker: &FakeBroker, timeout: Duration) -> std::sync::Arc<
         bootstrap: vec![broker.address.clone()],
         timeout,
         client_id: "test".to_owned(),
+        security: Default::default(),
         on_delay: None,
     };
     Cluster::connect(options).await.unwrap()

@@ -1,6 +1,7 @@
 //! A handshake that failed, in words for the person at either end. "It" is the other end.
 
 use std::io::{self, ErrorKind};
+use std::iter::successors;
 
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage, PeerIncompatible};
 
@@ -21,6 +22,13 @@ pub fn explain(error: &io::Error) -> String {
         }
         _ => error.to_string(),
     }
+}
+
+/// What TLS has refused, if that is behind an error.
+pub fn refusal(error: &(dyn std::error::Error + 'static)) -> Option<String> {
+    let mut causes = successors(Some(error), |error| error.source());
+    let refusal = causes.find_map(|cause| cause.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref())?;
+    Some(format!("TLS has failed: {}", in_words(refusal)))
 }
 
 /// Whether these first bytes of a stream are a handshake or an alert of TLS. As the length of a Kafka frame they would be 350 MB.

@@ -21,5 +21,5 @@ mod trust;
 
 pub use client::{client_config, server_name};
 pub use error::{StoreError, TlsError};
-pub use explain::{begins_a_record, explain};
+pub use explain::{begins_a_record, explain, refusal};
 pub use server::Server;

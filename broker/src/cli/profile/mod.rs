@@ -2,10 +2,13 @@
 
 mod store;
 
+use std::path::PathBuf;
+
 use clap::{ArgGroup, Args, Subcommand};
 use serde::Serialize;
 
 use super::cluster_args::address;
+use super::command_config::CommandConfig;
 use super::error::ToolError;
 use super::output::{Cell, OutputArgs, Page, Report};
 use crate::config::HostPort;
@@ -41,6 +44,9 @@ struct AddArgs {
     /// How long anything may take there
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=86400))]
     timeout: Option<u64>,
+    /// A Kafka client's properties, for TLS and the login there; the profile keeps the file's name alone
+    #[arg(long, value_name = "FILE")]
+    command_config: Option<PathBuf>,
     /// Put it in the place of a profile of that name
     #[arg(long)]
     replace: bool,
@@ -76,6 +82,8 @@ struct Listed {
     bootstrap_server: Vec<String>,
     timeout: Option<u64>,
     current: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    command_config: Option<PathBuf>,
 }
 
 #[derive(Debug, Serialize)]
@@ -134,9 +142,14 @@ fn add(all: &mut Profiles, args: &AddArgs) -> Result<(), ToolError> {
             args.name
         )));
     }
+    let from_anywhere = |file: &PathBuf| {
+        CommandConfig::read(file)?;
+        std::path::absolute(file).map_err(|problem| ToolError::Failed(format!("{}: {problem}", file.display())))
+    };
     let profile = Profile {
         bootstrap_server: args.bootstrap_server.iter().map(HostPort::to_string).collect(),
         timeout: args.timeout,
+        command_config: args.command_config.as_ref().map(from_anywhere).transpose()?,
     };
     all.profiles.insert(args.name.clone(), profile);
     Ok(())
@@ -149,6 +162,7 @@ fn list(all: Profiles, output: &OutputArgs) -> Result<(), ToolError> {
         name,
         bootstrap_server: profile.bootstrap_server,
         timeout: profile.timeout,
+        command_config: profile.command_config,
     });
     let listed = AllListed(listed.collect());
     if listed.0.is_empty() {

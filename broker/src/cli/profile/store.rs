@@ -30,6 +30,9 @@ pub(in crate::cli) struct Profile {
     /// How long anything may take, in seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout: Option<u64>,
+    /// The file with a client's properties.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub command_config: Option<PathBuf>,
 }
 
 impl Profiles {
@@ -128,6 +131,7 @@ mod tests {
         let profile = Profile {
             bootstrap_server: vec!["h:1".to_owned(), "[::1]:2".to_owned()],
             timeout: Some(5),
+            command_config: None,
         };
         profiles.profiles.insert("a".to_owned(), profile);
         profiles.write_to(&path).unwrap();

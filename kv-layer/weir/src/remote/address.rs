@@ -3,9 +3,28 @@
 use std::fmt;
 
 use model::{Error, Result};
+use security::client::{PROTOCOL, Settings};
+use security::{Properties, Protocol};
 
 /// The port of brokers where none is said.
 const PORT: u16 = 9092;
+
+/// Before an address: it speaks TLS.
+const HTTPS: &str = "https://";
+
+/// What the servers at these addresses are connected with. If one is to speak TLS, all are.
+pub(super) fn settings(addresses: &str, mut properties: Properties) -> Result<Settings> {
+    let is_https = addresses.contains(HTTPS);
+    if is_https && properties.get(PROTOCOL).is_none() {
+        let logs_in = properties.iter().any(|(name, _)| name.starts_with("sasl."));
+        properties.set(PROTOCOL, if logs_in { Protocol::SaslSsl } else { Protocol::Ssl }.name());
+    }
+    let settings = Settings::new(&properties).map_err(|error| Error::invalid(error.to_string()))?;
+    match is_https && !settings.has_tls() {
+        true => Err(Error::invalid(format!("with {HTTPS} {PROTOCOL} is SSL or SASL_SSL"))),
+        false => Ok(settings),
+    }
+}
 
 /// Where a server is.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,6 +41,7 @@ impl Address {
 
     fn read(text: &str) -> Result<Self> {
         let wrong = || Error::invalid(format!("'{text}' is no address: write HOST:PORT, as in localhost:9092"));
+        let text = text.strip_prefix(HTTPS).map_or(text, |rest| rest.trim_end_matches('/'));
         let (host, port) = match text.rsplit_once(':') {
             // An address of IPv6 without a port has colons, too.
             Some((host, port)) if !host.contains(':') || host.ends_with(']') => {
@@ -69,6 +89,7 @@ mod tests {
             ("localhost", vec!["localhost:9092"]),
             ("a:1, b.example.org:2", vec!["a:1", "b.example.org:2"]),
             ("[::1]:7", vec!["[::1]:7"]),
+            ("https://a:1/,https://b", vec!["a:1", "b:9092"]),
             ("::1", vec!["[::1]:9092"]),
         ] {
             assert_eq!(read(text), Ok(expected.into_iter().map(str::to_owned).collect()));

@@ -8,12 +8,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::StatusCode;
 use model::{Error, Result, Values};
+use security::Properties;
 use serde_json::{Map, Value};
 use tokio::runtime::{self, Handle};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use super::address::Address;
+use super::address::{self, Address};
 use super::pool::{GivenTo, Pool, Question};
 use crate::given::Given;
 
@@ -34,14 +35,17 @@ pub(crate) struct Client {
 
 impl Client {
     /// Finds a server at one of these addresses that has tables.
-    pub(crate) async fn connect(addresses: &str) -> Result<Arc<Self>> {
-        let client = Self::start(Address::list(addresses)?)?;
+    pub(crate) async fn connect(addresses: &str, properties: Properties) -> Result<Arc<Self>> {
+        let client = Self::start(Pool::new(
+            Address::list(addresses)?,
+            address::settings(addresses, properties)?,
+        ))?;
         let pool = client.pool.clone();
         client.run(async move { pool.greet().await }).await?;
         Ok(Arc::new(client))
     }
 
-    fn start(addresses: Vec<Address>) -> Result<Self> {
+    fn start(pool: Pool) -> Result<Self> {
         let failed = |error: std::io::Error| Error::Unavailable(format!("no thread for the network: {error}"));
         let runtime = runtime::Builder::new_current_thread()
             .enable_io()
@@ -58,7 +62,7 @@ impl Client {
             .spawn(run)
             .map_err(failed)?;
         Ok(Client {
-            pool: Arc::new(Pool::new(addresses)),
+            pool: Arc::new(pool),
             thread,
             known: Mutex::default(),
             given: Given::default(),

@@ -2,6 +2,8 @@
 //!
 //! A request is sent again only where that cannot do anything twice: if it surely did not reach a server, or only reads.
 
+use std::error::Error as StdError;
+use std::net::IpAddr;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -14,6 +16,8 @@ use hyper::client::conn::http1::{self, SendRequest};
 use hyper::{Method, Request, Response, StatusCode, header};
 use hyper_util::rt::TokioIo;
 use model::{Error, Result};
+use security::client::Settings;
+use security::tls;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
@@ -68,6 +72,7 @@ impl GivenTo {
 #[derive(Debug)]
 pub(super) struct Pool {
     addresses: Vec<Address>,
+    security: Settings,
     /// The place of the one that was reached last.
     reached: AtomicUsize,
     idle: Mutex<Vec<Idle>>,
@@ -87,6 +92,7 @@ struct Connection {
     sender: Sender,
     /// The place of its address.
     to: usize,
+    server: IpAddr,
 }
 
 /// The head of an answer whose rest is still to come.
@@ -103,9 +109,10 @@ struct Failure {
 }
 
 impl Pool {
-    pub(super) fn new(addresses: Vec<Address>) -> Self {
+    pub(super) fn new(addresses: Vec<Address>, security: Settings) -> Self {
         Pool {
             addresses,
+            security,
             reached: AtomicUsize::new(0),
             idle: Mutex::default(),
             turns: Semaphore::new(MOST_CONNECTIONS),
@@ -115,9 +122,10 @@ impl Pool {
     /// Looks once whether a server answers that has tables.
     pub(super) async fn greet(&self) -> Result<()> {
         let connection = self.connect().await.map_err(|reason| {
-            Error::Unavailable(format!(
-                "{reason}: start one there (`weir serve`), or name another address"
-            ))
+            Error::Unavailable(match reason.contains("TLS") {
+                true => reason,
+                false => format!("{reason}: start one there (`weir serve`), or name another address"),
+            })
         })?;
         let address = &self.addresses[connection.to];
         let question = Question {
@@ -132,8 +140,20 @@ impl Pool {
                 "{address} has no tables: Weir alone has, where its setting weir.doors has http"
             ))
         };
-        let answer = self.send_on(connection, &question).await.map_err(|_| no_tables())?;
+        let authorization = self.security.authorization(connection.server).await;
+        authorization.map_err(|error| Error::invalid(error.to_string()))?;
+        let answer = match self.send_on(connection, &question).await {
+            Ok(answer) => answer,
+            Err(failure) if failure.reason.contains("TLS") => return Err(Error::Unavailable(failure.reason)),
+            Err(_) => return Err(no_tables()),
+        };
         let status = answer.response.status();
+        if status == StatusCode::UNAUTHORIZED {
+            return Err(Error::invalid(match self.security.sasl() {
+                Some(_) => format!("{address} refuses the login: name, password or token are wrong"),
+                None => format!("{address} wants a login: give security.protocol and sasl.* to Weir::connect_with"),
+            }));
+        }
         let body = answer.response.into_body().collect().await.map_err(|_| no_tables())?;
         let body = body.to_bytes();
         match serde_json::from_slice::<serde_json::Map<_, serde_json::Value>>(&body) {
@@ -205,14 +225,19 @@ impl Pool {
     async fn send_on(&self, mut connection: Connection, question: &Question) -> Result<Begun, Failure> {
         let address = &self.addresses[connection.to];
         let failure = |was_sent, reason: String| Failure { was_sent, reason };
-        let request = Request::builder()
+        let mut request = Request::builder();
+        let authorization = self.security.authorization(connection.server).await;
+        if let Some(authorization) = authorization.map_err(|error| failure(false, error.to_string()))? {
+            request = request.header(header::AUTHORIZATION, authorization);
+        }
+        let request = request
             .method(question.method.clone())
             .uri(&question.path)
             .header(header::HOST, address.to_string())
             .body(Full::new(question.body.clone()))
             .map_err(|error| failure(true, error.to_string()))?;
         if let Err(error) = connection.sender.ready().await {
-            return Err(failure(false, format!("{address}: {error}")));
+            return Err(failure(false, format!("{address}: {}", self.in_words(&error))));
         }
         match connection.sender.try_send_request(request).await {
             Ok(response) => Ok(Begun { response, connection }),
@@ -220,7 +245,7 @@ impl Pool {
                 let was_sent = error.take_message().is_none();
                 Err(failure(
                     was_sent,
-                    format!("{address} gave no answer: {}", error.error()),
+                    format!("{address} gave no answer: {}", self.in_words(error.error())),
                 ))
             }
         }
@@ -232,24 +257,36 @@ impl Pool {
         for turn in 0..self.addresses.len() {
             let to = (first + turn) % self.addresses.len();
             let address = &self.addresses[to];
-            match timeout(CONNECT_TIME, TcpStream::connect((address.host(), address.port()))).await {
-                Ok(Ok(stream)) => {
-                    // Else small requests wait for each other's acknowledgements.
-                    let _ = stream.set_nodelay(true);
-                    match http1::handshake(TokioIo::new(stream)).await {
-                        Ok((sender, driver)) => {
-                            tokio::spawn(driver);
-                            self.reached.store(to, Relaxed);
-                            return Ok(Connection { sender, to });
-                        }
-                        Err(error) => problems.push(format!("{address}: {error}")),
-                    }
+            match timeout(CONNECT_TIME, self.connect_to(to)).await {
+                Ok(Ok(connection)) => {
+                    self.reached.store(to, Relaxed);
+                    return Ok(connection);
                 }
                 Ok(Err(error)) => problems.push(format!("{address}: {error}")),
                 Err(_) => problems.push(format!("{address}: no connection within {} s", CONNECT_TIME.as_secs())),
             }
         }
         Err(format!("no server can be reached: {}", problems.join("; ")))
+    }
+
+    async fn connect_to(&self, to: usize) -> Result<Connection, Box<dyn StdError + Send + Sync>> {
+        let address = &self.addresses[to];
+        let socket = TcpStream::connect((address.host(), address.port())).await?;
+        let server = socket.peer_addr()?.ip();
+        let stream = self.security.secure(socket, address.host()).await?;
+        let (sender, driver) = http1::handshake(TokioIo::new(stream)).await?;
+        tokio::spawn(driver);
+        Ok(Connection { sender, to, server })
+    }
+
+    fn in_words(&self, error: &hyper::Error) -> String {
+        match tls::refusal(error) {
+            Some(refusal) => refusal,
+            None if error.is_parse() && !self.security.has_tls() => {
+                format!("{error}; if it speaks TLS, write https:// before it")
+            }
+            None => error.to_string(),
+        }
     }
 
     fn idle(&self) -> Option<Connection> {
