@@ -15,7 +15,7 @@ use crate::connection::foreign::Foreign;
 use node::Repeats;
 
 /// How long accepting rests after it failed.
-const ACCEPT_BACK_OFF: Duration = Duration::from_millis(100);
+pub(super) const ACCEPT_BACK_OFF: Duration = Duration::from_millis(100);
 
 /// A listener whose connections are looked at.
 pub(super) struct Looking {

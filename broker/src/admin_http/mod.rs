@@ -4,6 +4,7 @@
 //! those with one in either case, one a line.
 
 mod first_bytes;
+mod secured;
 
 use std::fmt;
 use std::io;
@@ -16,6 +17,8 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use tokio::net::TcpListener;
 
+use crate::doors::Rights;
+use crate::entrance::Entrance;
 use crate::metrics::Metrics;
 use first_bytes::Looking;
 
@@ -72,9 +75,18 @@ struct Admin {
     metrics: Arc<Metrics>,
 }
 
-/// Serves the admin listener until the future is dropped.
-pub async fn serve(listener: TcpListener, readiness: Arc<dyn Readiness>, metrics: Arc<Metrics>) -> io::Result<()> {
-    axum::serve(Looking::new(listener), router(readiness, metrics)).await
+/// Serves the admin listener until the future is dropped; `secured`: with the TLS and login of this entrance, by these rules.
+pub async fn serve(
+    listener: TcpListener,
+    readiness: Arc<dyn Readiness>,
+    metrics: Arc<Metrics>,
+    secured: Option<(Arc<Entrance>, Arc<Rights>)>,
+) -> io::Result<()> {
+    let router = router(readiness, metrics);
+    match secured {
+        Some((entrance, rights)) => secured::serve(listener, router, entrance, rights).await,
+        None => axum::serve(Looking::new(listener), router).await,
+    }
 }
 
 fn router(readiness: Arc<dyn Readiness>, metrics: Arc<Metrics>) -> Router {

@@ -44,8 +44,16 @@ impl Context {
     }
 }
 
+/// Has a request answered: by the controller if it is for that, else by its handler here.
+pub(super) fn where_it_belongs(context: &Arc<Context>, request: Request, handler: Handler) -> Outcome {
+    match is_for_other(context, &request) {
+        true => forward(context, request, handler),
+        false => handler(context, request),
+    }
+}
+
 /// Whether this request is for the controller, which is elsewhere.
-pub(super) fn is_for_other(context: &Context, request: &Request) -> bool {
+fn is_for_other(context: &Context, request: &Request) -> bool {
     let of_controller = |_| OF_CONTROLLER.iter().find(|key| request.header.api.is(**key));
     let Some(key) = context.controlled_by_other().and_then(of_controller) else {
         return false;

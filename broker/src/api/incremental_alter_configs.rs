@@ -27,10 +27,10 @@ use crate::loggers::{Change, LoggerError};
 use node::metadata::image::ResourceType;
 
 /// What is done with a property (`AlterConfigOp.OpType`).
-const SET: i8 = 0;
-const DELETE: i8 = 1;
-const APPEND: i8 = 2;
-const SUBTRACT: i8 = 3;
+pub(super) const SET: i8 = 0;
+pub(super) const DELETE: i8 = 1;
+pub(super) const APPEND: i8 = 2;
+pub(super) const SUBTRACT: i8 = 3;
 
 const PER_IP_OVERRIDES: &str = "max.connections.per.ip.overrides";
 /// How long the look-up of all hosts may take.

@@ -47,6 +47,7 @@ mod list_config_resources;
 mod list_groups;
 mod list_offsets;
 mod list_partition_reassignments;
+mod listener_settings;
 mod located;
 mod metadata;
 mod offset_commit;
@@ -65,6 +66,7 @@ mod transactions;
 mod unregister_broker;
 mod update_features;
 mod view;
+mod without_sasl;
 mod without_security;
 
 #[cfg(test)]
@@ -74,7 +76,7 @@ pub(crate) mod test_node;
 #[cfg(test)]
 mod whole_node;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use client::streams::{STREAMS_GROUP_DESCRIBE, STREAMS_GROUP_HEARTBEAT};
@@ -88,6 +90,7 @@ use crate::audit::Audit;
 use crate::config::BrokerConfig;
 use crate::connection::{Outcome, Request, Service};
 use crate::coordinator::{CoordinatorSettings, Coordinators};
+use crate::entrance::renew::Entrances;
 use crate::fetch_session::FetchSessions;
 use crate::loggers::Loggers;
 use crate::metrics::LimitCounters;
@@ -119,7 +122,7 @@ const HANDLERS: &[(ApiKey, Handler)] = &[
     (ApiKey::SyncGroup, sync_group::handle),
     (ApiKey::DescribeGroups, describe_groups::handle),
     (ApiKey::ListGroups, list_groups::handle),
-    (ApiKey::SaslHandshake, without_security::sasl_handshake),
+    (ApiKey::SaslHandshake, without_sasl::handshake),
     (ApiKey::ApiVersions, api_versions::handle),
     (ApiKey::CreateTopics, create_topics::handle),
     (ApiKey::DeleteTopics, delete_topics::handle),
@@ -138,7 +141,7 @@ const HANDLERS: &[(ApiKey, Handler)] = &[
     (ApiKey::AlterConfigs, alter_configs::handle),
     (ApiKey::AlterReplicaLogDirs, alter_replica_log_dirs::handle),
     (ApiKey::DescribeLogDirs, describe_log_dirs::handle),
-    (ApiKey::SaslAuthenticate, without_security::sasl_authenticate),
+    (ApiKey::SaslAuthenticate, without_sasl::authenticate),
     (ApiKey::CreatePartitions, create_partitions::handle),
     (ApiKey::CreateDelegationToken, without_security::create_delegation_token),
     (ApiKey::RenewDelegationToken, without_security::renew_delegation_token),
@@ -225,6 +228,8 @@ pub struct Context {
     pub loggers: Loggers,
     /// The other nodes, where there are any.
     pub cluster: Option<Arc<Cluster>>,
+    /// The listeners' TLS and logins, once they are made.
+    pub entrances: OnceLock<Arc<Entrances>>,
     /// Ends the waiting of fetches.
     patience: Patience,
     producer_ids: ProducerIds,
@@ -270,6 +275,7 @@ impl Context {
             limits,
             loggers: Loggers::default(),
             cluster: None,
+            entrances: OnceLock::new(),
             patience: Patience::default(),
             producer_ids: ProducerIds::default(),
             heavy_batches: Arc::default(),
@@ -323,10 +329,10 @@ impl Service for Api {
     fn call(&self, request: Request) -> Outcome {
         let api = request.header.api;
         match self.handlers.get(api.key as usize).copied().flatten() {
-            Some(handler) if forward::is_for_other(&self.context, &request) => {
-                forward::forward(&self.context, request, handler)
-            }
-            Some(handler) => handler(&self.context, request),
+            Some(handler) => match listener_settings::changed_by(&self.context, &request) {
+                Some(body) => listener_settings::try_out(&self.context, request, body, handler),
+                None => forward::where_it_belongs(&self.context, request, handler),
+            },
             None => Outcome::Close(format!("{} is not served", api.name).into()),
         }
     }

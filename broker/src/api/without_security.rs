@@ -14,8 +14,7 @@ use kafka_protocol::messages::{
     DeleteAclsRequest, DeleteAclsResponse, DescribeAclsRequest, DescribeAclsResponse, DescribeDelegationTokenRequest,
     DescribeDelegationTokenResponse, DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
     ExpireDelegationTokenRequest, ExpireDelegationTokenResponse, RenewDelegationTokenRequest,
-    RenewDelegationTokenResponse, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
-    SaslHandshakeResponse,
+    RenewDelegationTokenResponse,
 };
 use kafka_protocol::protocol::{Encodable, Request as CodecRequest, StrBytes};
 
@@ -24,13 +23,10 @@ use super::{Context, answer};
 use crate::connection::{Outcome, Request};
 
 const NO_AUTHORIZER: StrBytes = StrBytes::from_static_str("No Authorizer is configured: there are no ACLs.");
-const NO_SASL: StrBytes =
-    StrBytes::from_static_str("This listener has no SASL: connect with security.protocol=PLAINTEXT.");
 const NO_CREDENTIALS: StrBytes = StrBytes::from_static_str("This user has no SCRAM credentials: it does not exist.");
 const NAMED_TWICE: StrBytes = StrBytes::from_static_str("The request names the same user twice.");
 
 const SECURITY_DISABLED: i16 = ResponseError::SecurityDisabled.code();
-const ILLEGAL_SASL_STATE: i16 = ResponseError::IllegalSaslState.code();
 /// Kafka gives tokens only to clients that have authenticated.
 const NO_TOKENS: i16 = ResponseError::DelegationTokenRequestNotAllowed.code();
 /// Of what has no time.
@@ -86,30 +82,6 @@ pub(super) fn delete_acls(context: &Arc<Context>, request: Request) -> Outcome {
         &DeleteAclsResponse::default().with_filter_results(results),
         failed,
     )
-}
-
-pub(super) fn sasl_handshake(context: &Arc<Context>, request: Request) -> Outcome {
-    // Most clients say no more than that the login failed.
-    let peer = request.connection.peer;
-    if let Some(repeated) = context.node.may_say("SASL", &peer.ip()) {
-        tracing::warn!(
-            %peer,
-            repeated,
-            "a client wants to log in with SASL, which this listener does not have: it has to connect with \
-             security.protocol=PLAINTEXT"
-        );
-    }
-    refuse(&request, |_: SaslHandshakeRequest| {
-        SaslHandshakeResponse::default().with_error_code(ILLEGAL_SASL_STATE)
-    })
-}
-
-pub(super) fn sasl_authenticate(_: &Arc<Context>, request: Request) -> Outcome {
-    refuse(&request, |_: SaslAuthenticateRequest| {
-        SaslAuthenticateResponse::default()
-            .with_error_code(ILLEGAL_SASL_STATE)
-            .with_error_message(Some(NO_SASL))
-    })
 }
 
 pub(super) fn create_delegation_token(_: &Arc<Context>, request: Request) -> Outcome {

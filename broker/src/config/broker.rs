@@ -9,6 +9,7 @@ use super::HostPort;
 use super::access::AccessConfig;
 use super::cluster::ClusterConfig;
 use super::listeners::Listeners;
+use super::secured::{self, HandshakeConfig};
 use super::settings::{Origin, Settings};
 use super::topic::{TopicConfig, TopicKind};
 use super::{ConfigError, InvalidValue};
@@ -35,6 +36,10 @@ pub struct BrokerConfig {
     pub listeners: Listeners,
     /// `weir.admin.listen`.
     pub admin_listen: HostPort,
+    /// The listener whose TLS and login the admin listener has, if it has any: see `weir.admin.listener.name`.
+    pub admin_security: Option<String>,
+    /// Connections that have not shown yet who they are.
+    pub handshakes: HandshakeConfig,
     /// Connections and requests.
     pub network: NetworkConfig,
     /// The protocols beside Kafka's.
@@ -224,13 +229,17 @@ impl BrokerConfig {
         let node_id = node_id::of(&settings)?;
         let cluster = ClusterConfig::new(&settings, node_id)?;
         let defaults = TopicConfig::resolve(&settings, &Overrides::new(), TopicKind::User);
+        let data_dir = data_dir(&settings)?;
+        let (listeners, admin_listen) = (Listeners::new(&settings, host_name)?, admin_listen(&settings)?);
         let config = BrokerConfig {
             node_id,
             cluster,
             rack: settings.text("broker.rack"),
-            data_dir: data_dir(&settings)?,
-            listeners: Listeners::new(&settings, host_name)?,
-            admin_listen: admin_listen(&settings)?,
+            data_dir,
+            admin_security: secured::of_admin(&settings, &listeners.clients, &admin_listen)?,
+            listeners,
+            admin_listen,
+            handshakes: HandshakeConfig::new(&settings),
             network: NetworkConfig::new(&settings)?,
             doors: DoorsConfig {
                 http: settings.list("weir.doors").iter().any(|door| door == "http"),

@@ -1,21 +1,22 @@
 //! Addresses: which ones to listen on, and what to tell the clients of each.
 //!
-//! Invariants: there is at least one listener for clients, and each is PLAINTEXT; names are in upper case and differ.
+//! Invariants: there is at least one listener for clients, and each has a protocol; names are in upper case and differ.
 //! Those of the metadata quorum are recognised and left alone, for the quorum is part of the node.
 
 use std::collections::BTreeMap;
+
+use security::{Properties, Protocol};
 
 use super::HostPort;
 use super::advertised::Advertised;
 use super::hint;
 use super::outdated::KAFKA_PORT;
+use super::secured;
 use super::settings::{Origin, Settings};
 use super::{ConfigError, InvalidValue};
 
-const PLAINTEXT: &str = "PLAINTEXT";
 /// What every file that comes with a Kafka sets, of one release or another.
 const OF_KAFKAS_FILES: [&str; 3] = ["broker.id", "process.roles", "zookeeper.connect"];
-pub(super) const PROTOCOLS: [&str; 4] = [PLAINTEXT, "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 
 /// A listener for clients.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,6 +27,10 @@ pub struct Listener {
     pub listen: HostPort,
     /// What to tell its clients; port 0 stands for the port that is really listened on.
     pub advertised: HostPort,
+    /// What it speaks before Kafka's requests.
+    pub protocol: Protocol,
+    /// Its settings of TLS and SASL.
+    pub security: Properties,
 }
 
 /// The addresses of a broker.
@@ -49,21 +54,22 @@ impl Listeners {
                 "listeners has none for clients: add PLAINTEXT://HOST:PORT",
             );
         }
-        check_protocols(settings, &clients)?;
+        let protocols = protocols(settings, &clients)?;
         check_ports(settings, &clients)?;
         let advertised = Advertised::new(settings, &clients, of_clients(settings, "advertised.listeners")?)?;
         let mut warnings = advertised.warnings.clone();
         warnings.extend(doubt_inter_broker(settings, &clients));
         warnings.extend(doubt_default(settings, &clients));
-        let listener = |(name, listen): (String, HostPort)| Listener {
+        let listener = |((name, listen), protocol): ((String, HostPort), Protocol)| Listener {
+            protocol,
+            security: secured::of_listener(settings, &name),
             advertised: advertised.of(&name, &listen, host_name),
             name,
             listen,
         };
-        Ok(Listeners {
-            clients: clients.into_iter().map(listener).collect(),
-            warnings,
-        })
+        let clients: Vec<Listener> = clients.into_iter().zip(protocols).map(listener).collect();
+        secured::check_principals(settings, &clients)?;
+        Ok(Listeners { clients, warnings })
     }
 
     /// The first of them: what tools are told that want one address.
@@ -80,36 +86,14 @@ fn of_clients(settings: &Settings, property: &str) -> Result<Vec<(String, HostPo
     Ok(all)
 }
 
-/// Nobody is to believe that a listener is encrypted, or asks who comes.
-fn check_protocols(settings: &Settings, clients: &[(String, HostPort)]) -> Result<(), ConfigError> {
-    let protocols = protocol_map(settings)?;
-    let mut secured = Vec::new();
-    for (name, _) in clients {
-        match protocols.get(name).map_or(name.as_str(), String::as_str) {
-            PLAINTEXT => {}
-            protocol if PROTOCOLS.contains(&protocol) => secured.push((name, protocol)),
-            _ => return conflict(settings, "listeners", without_protocol(settings, name)),
-        }
-    }
-    match secured.as_slice() {
-        [] => Ok(()),
-        [(name, protocol)] => Err(ConfigError::Protocol {
-            origin: settings.origin("listeners"),
-            listener: (*name).clone(),
-            protocol: (*protocol).to_owned(),
-        }),
-        several => {
-            let named: Vec<String> = several
-                .iter()
-                .map(|(name, protocol)| format!("{name} uses {protocol}"))
-                .collect();
-            let problem = format!(
-                "of the listeners, {}, and only PLAINTEXT is spoken: map them to PLAINTEXT or remove them",
-                named.join(", ")
-            );
-            conflict(settings, "listeners", problem)
-        }
-    }
+/// The protocol of each listener: that of the map, or the one that it is named after.
+fn protocols(settings: &Settings, clients: &[(String, HostPort)]) -> Result<Vec<Protocol>, ConfigError> {
+    let map = protocol_map(settings)?;
+    let of = |(name, _): &(String, HostPort)| match Protocol::named(map.get(name).unwrap_or(name)) {
+        Some(protocol) => Ok(protocol),
+        None => conflict(settings, "listeners", without_protocol(settings, name)),
+    };
+    clients.iter().map(of).collect()
 }
 
 /// What to do about a listener whose protocol nobody names. That of the metadata quorum is not for clients.
@@ -218,7 +202,7 @@ pub(super) fn protocol_map(settings: &Settings) -> Result<BTreeMap<String, Strin
     let entry = |entry: &str| {
         let (listener, protocol) = entry.split_once(':')?;
         let protocol = protocol.trim().to_ascii_uppercase();
-        let known = PROTOCOLS.contains(&protocol.as_str());
+        let known = Protocol::named(&protocol).is_some();
         known.then(|| (listener.trim().to_ascii_uppercase(), protocol))
     };
     let map: Option<BTreeMap<_, _>> = text
@@ -265,7 +249,7 @@ fn parse_all(settings: &Settings, property: &str) -> Result<Vec<(String, HostPor
     Ok(all)
 }
 
-fn conflict<T>(settings: &Settings, name: &str, problem: impl Into<String>) -> Result<T, ConfigError> {
+pub(super) fn conflict<T>(settings: &Settings, name: &str, problem: impl Into<String>) -> Result<T, ConfigError> {
     Err(ConfigError::Conflict {
         origin: settings.origin(name),
         problem: problem.into(),

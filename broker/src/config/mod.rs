@@ -42,5 +42,6 @@ pub use node::config::{
     TopicConfig, Value, properties, topic,
 };
 pub use problems::Problems;
+pub use secured::HandshakeConfig;
 
 use node::config::{hint, settings, source, typing_error};

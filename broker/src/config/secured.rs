@@ -1,11 +1,45 @@
 //! The settings of TLS and SASL, as one listener has them.
 
-use security::Properties;
+use std::time::Duration;
 
+use security::{Properties, Protocol};
+
+use super::listeners::{Listener, conflict, protocol_map};
 use super::settings::Settings;
+use super::{ConfigError, HostPort};
 
 /// Beside `ssl.*` and `sasl.*`, what a listener's security goes by.
-const OTHERS: [&str; 2] = ["connections.max.reauth.ms", "principal.builder.class"];
+const OTHERS: [&str; 2] = ["connections.max.reauth.ms", PRINCIPALS];
+const PRINCIPALS: &str = "principal.builder.class";
+/// The one way to make principals that is served.
+const KAFKAS_PRINCIPALS: &str = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
+/// Names the listener whose security the admin listener has.
+const OF_ADMIN: &str = "weir.admin.listener.name";
+
+/// The limits of connections that have not shown yet who they are.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HandshakeConfig {
+    /// `weir.max.handshakes`.
+    pub max_handshakes: usize,
+    /// `weir.handshake.timeout.ms`.
+    pub timeout: Duration,
+    /// `sasl.server.max.receive.size`.
+    pub max_frame_bytes: usize,
+    /// `connection.failed.authentication.delay.ms`.
+    pub failure_delay: Duration,
+}
+
+impl HandshakeConfig {
+    pub(super) fn new(settings: &Settings) -> Self {
+        let millis = |name| Duration::from_millis(settings.long(name).unsigned_abs());
+        HandshakeConfig {
+            max_handshakes: settings.count("weir.max.handshakes"),
+            timeout: millis("weir.handshake.timeout.ms"),
+            max_frame_bytes: usize::try_from(settings.long("sasl.server.max.receive.size")).unwrap_or(0),
+            failure_delay: millis("connection.failed.authentication.delay.ms"),
+        }
+    }
+}
 
 /// What was set for all listeners, and over it what was for this one. Behind `listener.name.<listener>.` a mechanism may stand, which
 /// stays: `plain.sasl.jaas.config`.
@@ -20,4 +54,87 @@ pub fn of_listener(settings: &Settings, listener: &str) -> Properties {
     });
     let value = |(name, short)| Some((short, settings.value(name).to_text()?));
     common.chain(own).filter_map(value).collect()
+}
+
+/// Refuses a class that would name users otherwise than they are named here: rules would be about others than they are meant for.
+pub(super) fn check_principals(settings: &Settings, listeners: &[Listener]) -> Result<(), ConfigError> {
+    let secured = listeners
+        .iter()
+        .filter(|listener| listener.protocol != Protocol::Plaintext);
+    let mut classes = secured.filter_map(|listener| listener.security.get(PRINCIPALS));
+    match classes.find(|class| *class != KAFKAS_PRINCIPALS) {
+        Some(class) => {
+            let problem = format!(
+                "{PRINCIPALS} is {class}, and Java classes cannot be loaded: remove it, and name the users of certificates by \
+                 ssl.principal.mapping.rules"
+            );
+            conflict(settings, PRINCIPALS, problem)
+        }
+        None => Ok(()),
+    }
+}
+
+/// The listener whose TLS and login the admin listener has. Where nothing is said, it is as open as this machine, or as the most open of
+/// the listeners that others reach.
+pub(super) fn of_admin(
+    settings: &Settings,
+    listeners: &[Listener],
+    admin: &HostPort,
+) -> Result<Option<String>, ConfigError> {
+    let is_secured = |listener: &&Listener| listener.protocol != Protocol::Plaintext;
+    let Some(name) = settings.text(OF_ADMIN) else {
+        let mut reached = listeners.iter().filter(|listener| !listener.listen.is_loopback());
+        let is_open = admin.is_loopback() || reached.any(|listener| !is_secured(&listener));
+        let first = listeners.iter().find(is_secured).filter(|_| !is_open);
+        return Ok(first.map(|listener| listener.name.clone()));
+    };
+    match listeners
+        .iter()
+        .find(|listener| listener.name.eq_ignore_ascii_case(&name))
+    {
+        Some(listener) => Ok(Some(listener).filter(is_secured).map(|listener| listener.name.clone())),
+        None if name.eq_ignore_ascii_case("none") => Ok(None),
+        None => {
+            let names: Vec<_> = listeners.iter().map(|listener| listener.name.as_str()).collect();
+            let problem = format!(
+                "{OF_ADMIN} is {name}, which is no listener: give one of {}, or none",
+                names.join(", ")
+            );
+            conflict(settings, OF_ADMIN, problem)
+        }
+    }
+}
+
+/// Why a setting of TLS or SASL that is served has no effect, if it has none: no listener that it is for speaks that.
+pub(super) fn unused(settings: &Settings, name: &str) -> Option<&'static str> {
+    let (only, rest) = match name
+        .strip_prefix("listener.name.")
+        .and_then(|rest| rest.split_once('.'))
+    {
+        Some((listener, rest)) => (Some(listener), rest),
+        None => (None, name),
+    };
+    let (speaks, why): (fn(Protocol) -> bool, _) = match rest {
+        _ if rest.starts_with("ssl.") => (
+            Protocol::has_tls,
+            "no listener that it is for has the protocol SSL or SASL_SSL",
+        ),
+        _ if rest.starts_with("sasl.") || rest.contains(".sasl.") || rest.ends_with(OTHERS[0]) => (
+            Protocol::has_sasl,
+            "no listener that it is for has the protocol SASL_SSL or SASL_PLAINTEXT",
+        ),
+        PRINCIPALS => (
+            |protocol| protocol != Protocol::Plaintext,
+            "no listener that it is for asks who comes",
+        ),
+        _ => return None,
+    };
+    let map = protocol_map(settings).unwrap_or_default();
+    let listeners = settings.list("listeners");
+    let names = listeners
+        .iter()
+        .filter_map(|listener| Some(listener.split_once("://")?.0.to_ascii_uppercase()));
+    let mut names = names.filter(|name| only.is_none_or(|only| only.eq_ignore_ascii_case(name)));
+    let is_used = names.any(|name| Protocol::named(map.get(&name).unwrap_or(&name)).is_some_and(speaks));
+    (!is_used).then_some(why)
 }

@@ -4,15 +4,16 @@ use std::collections::BTreeMap;
 
 use super::Value;
 use super::properties::{self, BrokerName, Class, Property, Reason};
+use super::secured;
 use super::settings::{Origin, Settings};
 use super::topic::SYNONYMS;
 use super::typing_error::typing_error;
 
 /// A sentence for each reason why something that was set has no effect, and each file, or other place, that sets it.
 pub(super) fn without_effect(settings: &Settings) -> Vec<String> {
-    let mut groups: BTreeMap<(String, Reason), Vec<(&Origin, &str)>> = BTreeMap::new();
+    let mut groups: BTreeMap<(String, &str), Vec<(&Origin, &str)>> = BTreeMap::new();
     for (name, value, origin) in settings.set_at_start() {
-        if let Some(reason) = reason(name, value) {
+        if let Some(reason) = reason(settings, name, value) {
             groups.entry((place(origin), reason)).or_default().push((origin, name));
         }
     }
@@ -23,24 +24,22 @@ pub(super) fn without_effect(settings: &Settings) -> Vec<String> {
     groups.sort_by(|(_, one), (_, other)| one.cmp(other));
     groups
         .iter()
-        .map(|((place, reason), names)| sentence(place, *reason, names))
+        .map(|((place, reason), names)| sentence(place, reason, names))
         .collect()
 }
 
-fn reason(name: &str, value: &Value) -> Option<Reason> {
-    let ignored = |property: &Property| match property.class {
-        // A wrong value is none.
-        Class::Ignored(reason) if *value == Value::Null || *value != property.default_value() => Some(reason),
-        _ => None,
-    };
+fn reason(settings: &Settings, name: &str, value: &Value) -> Option<&'static str> {
+    // A wrong value is none.
+    let differs = |property: &Property| *value == Value::Null || *value != property.default_value();
     match properties::find_broker_name(name) {
-        Some(BrokerName::Property(property)) => ignored(property),
-        Some(BrokerName::OfListener(property)) => Some(match property.class {
-            Class::Ignored(reason) | Class::Refused(reason) => reason,
-            Class::Served => Reason::OneListener,
-        }),
-        Some(BrokerName::OfPlugin(reason)) => Some(reason),
-        None => Some(Reason::Unknown),
+        Some(BrokerName::Property(property)) if !differs(property) => None,
+        Some(BrokerName::Property(property) | BrokerName::OfListener(property)) => match property.class {
+            Class::Ignored(reason) => Some(reason.text()),
+            Class::Refused(_) => None,
+            Class::Served => secured::unused(settings, name),
+        },
+        Some(BrokerName::OfPlugin(reason)) => Some(reason.text()),
+        None => Some(Reason::Unknown.text()),
     }
 }
 
@@ -52,8 +51,7 @@ fn place(origin: &Origin) -> String {
     }
 }
 
-fn sentence(place: &str, reason: Reason, names: &[(&Origin, &str)]) -> String {
-    let text = reason.text();
+fn sentence(place: &str, text: &str, names: &[(&Origin, &str)]) -> String {
     if let [(origin, name)] = names {
         let note = note(origin, name).map_or(String::new(), |note| format!(" ({note})"));
         return format!("{origin}: {name}{note} has no effect: {text}");

@@ -3,8 +3,9 @@
 //! Each time it is woken it goes round: take requests that have arrived and call them, move answers that are ready to
 //! the output, write; until nothing moves any more. So all requests of one read are answered by one write, and a request
 //! whose answer is known at once costs no task, channel or wake-up. [`intake`] is the first part of a round, [`timer`] what
-//! ends a connection that nothing comes from.
+//! ends a connection that nothing comes from. Where a listener has SASL, [`first_login`] comes before all of that.
 
+mod first_login;
 mod intake;
 mod timer;
 
@@ -20,7 +21,6 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::task::AtomicWaker;
-use tokio::net::TcpStream;
 use tokio::time::Sleep;
 
 use super::budget::{Budget, Charge, Wait};
@@ -31,6 +31,8 @@ use super::limits::Limits;
 use super::output::Output;
 use super::response_memory::{ResponseMemory, ResponseShare};
 use super::service::{ConnectionInfo, Outcome, Service};
+use super::stream::Stream;
+use crate::entrance::{Guest, Session};
 use crate::metrics::{Limit, Metrics};
 use crate::wire::{Part, Response};
 use timer::tick;
@@ -100,6 +102,9 @@ pub enum Ended {
     /// A request that cannot be answered.
     #[error("{0}")]
     Refused(String),
+    /// It has not shown who it is, and the log has been told.
+    #[error("it has not logged in")]
+    NotLetIn,
     /// It goes on at this door, as [`Connection::hand_over`] gives it.
     #[error("it speaks another protocol")]
     Elsewhere(Arc<dyn Door>),
@@ -176,7 +181,10 @@ struct Pending {
 
 /// One connection.
 pub struct Connection<S> {
-    stream: TcpStream,
+    stream: Stream,
+    guest: Guest,
+    /// Its login, where the listener has SASL.
+    session: Option<Arc<Session>>,
     shared: Arc<Shared<S>>,
     info: Arc<ConnectionInfo>,
     control: Arc<Control>,
@@ -228,13 +236,16 @@ pub struct Connection<S> {
 
 impl<S: Service> Connection<S> {
     /// A connection over a socket that was just accepted.
-    pub fn new(stream: TcpStream, shared: Arc<Shared<S>>, info: Arc<ConnectionInfo>, control: Arc<Control>) -> Self {
+    pub fn new(stream: Stream, shared: Arc<Shared<S>>, guest: Guest, control: Arc<Control>) -> Self {
+        let info = guest.info().clone();
         let now = Instant::now();
         let limits = &shared.limits;
         let first_tick = tick(limits, 1);
         let address = info.peer.ip().to_canonical();
         Self {
             stream,
+            session: Session::of(&guest),
+            guest,
             frames: FrameReader::new(limits.max_frame_bytes, limits.max_request_bytes),
             address,
             responses: ResponseShare::new(shared.responses.clone(), address),
@@ -273,6 +284,7 @@ impl<S: Service> Connection<S> {
     pub fn hand_over(self) -> HandedOver {
         let Connection {
             stream,
+            guest,
             shared,
             frames,
             address,
@@ -280,6 +292,7 @@ impl<S: Service> Connection<S> {
         } = self;
         let network = &shared.metrics.network;
         HandedOver {
+            guest,
             address,
             memory: SharedMemory {
                 requests: shared.budget.clone(),
@@ -296,7 +309,17 @@ impl<S: Service> Connection<S> {
 
     /// Serves the connection until it ends.
     pub async fn run(&mut self) -> Ended {
-        let ended = poll_fn(|cx| self.poll(cx)).await;
+        let logged_in = match self.session.clone() {
+            Some(session) => Box::pin(self.log_in(&session)).await,
+            None => Ok(()),
+        };
+        let ended = match logged_in {
+            Ok(()) => poll_fn(|cx| self.poll(cx)).await,
+            Err(ended) => ended,
+        };
+        if !matches!(ended, Ended::Elsewhere(_)) {
+            self.stream.take_leave();
+        }
         let (network, limits) = (&self.shared.metrics.network, &self.shared.metrics.limits);
         match &ended {
             Ended::Refused(reason) => {
@@ -380,6 +403,9 @@ impl<S: Service> Connection<S> {
         }
         if let Some(reason) = self.refusal.take() {
             return Some(Ended::Refused(reason));
+        }
+        if self.pending.is_empty() && self.session.as_ref().is_some_and(|session| session.has_failed()) {
+            return Some(Ended::NotLetIn);
         }
         // What is still pending is not ready, and nobody is there to read it.
         if self.eof {

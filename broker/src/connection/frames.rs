@@ -81,6 +81,11 @@ impl FrameReader {
         }
     }
 
+    /// From now on these are the limits, as in [`FrameReader::new`].
+    pub(super) fn set_limits(&mut self, max_frame: usize, max_request: usize) {
+        (self.max_frame, self.max_request) = (max_frame, max_request);
+    }
+
     /// The next frame without its size, if it has arrived whole.
     pub fn next_frame(&mut self) -> Result<Option<Bytes>, FrameError> {
         let Some(size) = self.declared()? else { return Ok(None) };

@@ -7,13 +7,11 @@ use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
-use std::time::Duration;
 use std::{fmt, io};
 
 use bytes::{Buf, BytesMut};
 use metrics::Counter;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep};
 
 use super::Control;
@@ -21,6 +19,8 @@ use super::budget::Budget;
 use super::foreign::Foreign;
 use super::limits::Limits;
 use super::response_memory::ResponseMemory;
+use super::stream::Stream;
+use crate::entrance::Guest;
 
 /// Serves connections of another protocol.
 pub trait Door: Send + Sync + 'static {
@@ -56,6 +56,8 @@ impl Doors {
 
 /// A connection, with what was read of it.
 pub struct HandedOver {
+    /// Who it is, or how that is found out: a door lets nobody in who has not logged in where the listener asks for that.
+    pub guest: Guest,
     /// Where it comes from.
     pub address: IpAddr,
     /// What all connections may hold together.
@@ -63,7 +65,7 @@ pub struct HandedOver {
     /// The limits of each.
     pub limits: Limits,
     pub(super) read: BytesMut,
-    pub(super) stream: TcpStream,
+    pub(super) stream: Stream,
     pub(super) bytes_in: Counter,
     pub(super) bytes_out: Counter,
     /// Runs while the client does not read.
@@ -80,8 +82,17 @@ pub struct SharedMemory {
 }
 
 impl HandedOver {
-    fn must_be_read_within(&self) -> Duration {
-        self.limits.frame_timeout
+    /// Ends a wait for the client to read that has taken too long.
+    fn in_time<T>(&mut self, polled: Poll<io::Result<T>>, cx: &mut Context<'_>) -> Poll<io::Result<T>> {
+        if polled.is_ready() {
+            self.unread = None;
+            return polled;
+        }
+        let end = Instant::now() + self.limits.frame_timeout;
+        let unread = self
+            .unread
+            .get_or_insert_with(|| Box::pin(tokio::time::sleep_until(end)));
+        unread.as_mut().poll(cx).map(|()| Err(io::ErrorKind::TimedOut.into()))
     }
 }
 
@@ -103,29 +114,21 @@ impl AsyncRead for HandedOver {
 impl AsyncWrite for HandedOver {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let polled = Pin::new(&mut self.stream).poll_write(cx, bytes);
-        match &polled {
-            Poll::Ready(written) => {
-                self.unread = None;
-                self.bytes_out.increment(*written.as_ref().unwrap_or(&0) as u64);
-            }
-            Poll::Pending => {
-                let end = Instant::now() + self.must_be_read_within();
-                let unread = self
-                    .unread
-                    .get_or_insert_with(|| Box::pin(tokio::time::sleep_until(end)));
-                if unread.as_mut().poll(cx).is_ready() {
-                    return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
-                }
-            }
+        if let Poll::Ready(Ok(written)) = polled {
+            self.bytes_out.increment(written as u64);
         }
-        polled
+        self.in_time(polled, cx)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
+        match Pin::new(&mut self.stream).poll_flush(cx) {
+            Poll::Pending => self.in_time(Poll::Pending, cx),
+            flushed => flushed,
+        }
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
+        let polled = Pin::new(&mut self.stream).poll_shutdown(cx);
+        self.in_time(polled, cx)
     }
 }

@@ -6,7 +6,7 @@
 //!
 //! Reading order: [`service`] is the seam to the handlers, [`driver`] the task, [`frames`] its input, [`output`] its
 //! output, [`budget`] and [`response_memory`] what all connections together may hold. [`handover`] is for connections that turn out
-//! to speak another protocol, which this port serves, too.
+//! to speak another protocol, which this port serves, too. Who may come in is decided by [`crate::entrance`].
 
 mod astray;
 pub mod budget;
@@ -21,6 +21,7 @@ pub mod response_memory;
 mod sending;
 mod sequence;
 pub mod service;
+pub mod stream;
 
 pub use astray::Astray;
 pub use driver::{Connection, Control, Order, Shared};

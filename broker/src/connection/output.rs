@@ -1,8 +1,9 @@
-//! Writes responses: bytes gathered into few system calls, file ranges by `sendfile`.
+//! Writes responses: bytes gathered into few system calls, file ranges by `sendfile` unless they are encrypted.
 //!
 //! Invariant: parts leave in the order in which they were pushed, each whole; when that is impossible (a file cannot be
 //! read, or has become shorter) the connection must end, because a frame's size has been promised already.
 
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::os::fd::OwnedFd;
@@ -18,6 +19,7 @@ use tokio::net::TcpStream;
 
 use super::fault_in::{FaultIn, Reading};
 use super::sending::{send_file, send_some};
+use super::stream::{BATCH, Encrypted, Stream};
 use crate::metrics::NetworkMetrics;
 use crate::wire::{Part, Response};
 
@@ -30,6 +32,11 @@ const FILE_STEP: u64 = 512 * 1024;
 /// Bytes copied at a time from a file that has no descriptor.
 const COPY_STEP: u64 = 64 * 1024;
 
+thread_local! {
+    /// What is read of a file to be encrypted.
+    static READ: RefCell<Vec<u8>> = RefCell::new(vec![0; BATCH]);
+}
+
 #[derive(Default)]
 pub(super) struct Output {
     parts: VecDeque<Part>,
@@ -41,6 +48,8 @@ pub(super) struct Output {
     descriptor: Option<Option<Arc<OwnedFd>>>,
     reading: Option<Reading>,
     written: u64,
+    /// The stream has some of it still.
+    is_unsent: bool,
 }
 
 impl Output {
@@ -60,7 +69,7 @@ impl Output {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.parts.is_empty()
+        self.parts.is_empty() && !self.is_unsent
     }
 
     /// Bytes in memory that wait to be written.
@@ -76,7 +85,24 @@ impl Output {
     /// Writes until nothing is left (`Ready`), or the socket or a device has to be waited for.
     pub(super) fn poll_write(
         &mut self,
-        stream: &mut TcpStream,
+        stream: &mut Stream,
+        fault_in: &FaultIn,
+        metrics: &NetworkMetrics,
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<()>> {
+        let mut wrote = self.poll_write_parts(stream, fault_in, metrics, cx)?;
+        if let Stream::Encrypted(encrypted) = stream
+            && encrypted.poll_send(cx)?.is_pending()
+        {
+            wrote = Poll::Pending;
+        }
+        self.is_unsent = !stream.has_sent_all();
+        wrote.map(Ok)
+    }
+
+    fn poll_write_parts(
+        &mut self,
+        stream: &mut Stream,
         fault_in: &FaultIn,
         metrics: &NetworkMetrics,
         cx: &mut Context<'_>,
@@ -92,13 +118,16 @@ impl Output {
                     let (file, position, len) = (file.clone(), *position, *len);
                     ready!(self.poll_warm(&file, position, len, fault_in, metrics, cx))?;
                     let step = len.min(self.warm_to - position);
-                    ready!(self.poll_write_file(stream, file, position, step, cx))?;
+                    ready!(match stream {
+                        Stream::Plain(socket) => self.poll_write_file(socket, file, position, step, cx),
+                        Stream::Encrypted(encrypted) => self.poll_encrypt_file(encrypted, &*file, position, step, cx),
+                    })?;
                 }
             }
         }
     }
 
-    fn poll_write_bytes(&self, stream: &mut TcpStream, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+    fn poll_write_bytes(&self, stream: &mut Stream, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         let mut slices = [IoSlice::new(&[]); GATHERED];
         let mut count = 0;
         for (slice, part) in slices.iter_mut().zip(&self.parts) {
@@ -107,10 +136,14 @@ impl Output {
             count += 1;
         }
         let slices = &slices[..count];
-        if self.parts.len() == count {
-            return Pin::new(stream).poll_write_vectored(cx, slices);
+        match stream {
+            Stream::Plain(socket) if self.parts.len() == count => Pin::new(socket).poll_write_vectored(cx, slices),
+            Stream::Plain(socket) => poll_io(socket, cx, |socket| Ok(send_some(socket, slices)?)),
+            Stream::Encrypted(encrypted) => {
+                ready!(encrypted.poll_room(cx))?;
+                Poll::Ready(encrypted.put(slices))
+            }
         }
-        poll_io(stream, cx, |stream| Ok(send_some(stream, slices)?))
     }
 
     fn advance_bytes(&mut self, mut n: usize) {
@@ -197,6 +230,28 @@ impl Output {
                 Poll::Ready(Ok(()))
             }
         }
+    }
+
+    /// Encrypts the next bytes of the file at the front, which are in memory.
+    fn poll_encrypt_file(
+        &mut self,
+        encrypted: &mut Encrypted,
+        file: &dyn DiskFile,
+        position: u64,
+        step: u64,
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<()>> {
+        ready!(encrypted.poll_room(cx))?;
+        let taken =
+            READ.with_borrow_mut(
+                |buffer| match file.read_at(&mut buffer[..BATCH.min(step as usize)], position)? {
+                    0 => Err(io::ErrorKind::UnexpectedEof.into()),
+                    read => encrypted.put(&[IoSlice::new(&buffer[..read])]),
+                },
+            )?;
+        self.written += taken as u64;
+        self.advance_file(taken as u64);
+        Poll::Ready(Ok(()))
     }
 
     /// Puts the next bytes of the file at the front, which are in memory, before it as a part of their own.

@@ -135,7 +135,7 @@ async fn start(limits: Limits, quotas: ConnectionQuotas) -> Fixture {
     );
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    server.listen(listener, "PLAINTEXT".into());
+    server.listen(listener, crate::entrance::Entrance::open("PLAINTEXT"));
     Fixture {
         server,
         service,

@@ -1,6 +1,10 @@
 //! The other protocols that the ports for clients speak: tables over HTTP, and over Redis' protocol.
 //!
-//! A connection says by its first bytes what it speaks. `weir.doors` closes doors.
+//! A connection says by its first bytes what it speaks. `weir.doors` closes doors. They have the TLS and the users of their listener, and
+//! the rules of Kafka's clients ([`Rights`]).
 
 pub mod http;
 pub mod redis;
+mod rights;
+
+pub use rights::Rights;

@@ -11,20 +11,25 @@ mod places;
 mod workers;
 
 use std::collections::BTreeMap;
+use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
+use security::Identity;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, watch};
 use tracing::{debug, info, warn};
 
 use crate::connection::driver::Ended;
 use crate::connection::handover::Door;
-use crate::connection::{Connection, ConnectionInfo, Control, Limits, Service, Shared};
+use crate::connection::{Connection, ConnectionInfo, Control, Limits, Order, Service, Shared};
+use crate::entrance::{Entrance, Guest};
 use crate::metrics::{Limit, Metrics};
 use node::Repeats;
 use places::{Full, Places};
@@ -95,14 +100,13 @@ impl<S: Service> Server<S> {
         })
     }
 
-    /// Accepts connections until [`Server::stop`], in a task of its own. `name` is the listener's; it may have several
-    /// sockets.
-    pub fn listen(self: &Arc<Self>, socket: TcpListener, name: Arc<str>) {
+    /// Accepts connections until [`Server::stop`], in a task of its own. A listener may have several sockets.
+    pub fn listen(self: &Arc<Self>, socket: TcpListener, entrance: Arc<Entrance>) {
         let server = self.clone();
         let mut stopping = self.stopping.subscribe();
         tokio::spawn(async move {
             tokio::select! {
-                () = server.accept_all(socket, name) => {}
+                () = server.accept_all(socket, entrance) => {}
                 // An error means that the sender is gone, with the server.
                 _ = stopping.wait_for(|stopping| *stopping) => {}
             }
@@ -116,7 +120,7 @@ impl<S: Service> Server<S> {
             let taken = stream.set_nonblocking(true).and_then(|()| TcpStream::from_std(stream));
             let taken = taken.and_then(|stream| Ok((stream.peer_addr()?, stream)));
             match taken {
-                Ok((peer, stream)) => server.admit(stream, peer, &"".into()).await,
+                Ok((peer, stream)) => server.admit(stream, peer, &Entrance::open("")).await,
                 Err(error) => debug!(target: LOGGER, %error, "a connection of another node ended"),
             }
         });
@@ -179,12 +183,12 @@ impl<S: Service> Server<S> {
         }
     }
 
-    async fn accept_all(self: &Arc<Self>, socket: TcpListener, name: Arc<str>) {
+    async fn accept_all(self: &Arc<Self>, socket: TcpListener, entrance: Arc<Entrance>) {
         let network = &self.shared.metrics.network;
         loop {
             self.room().await;
             match socket.accept().await {
-                Ok((stream, peer)) => self.admit(stream, peer, &name).await,
+                Ok((stream, peer)) => self.admit(stream, peer, &entrance).await,
                 Err(error) => {
                     network.accept_errors.increment(1);
                     // The peer that gave up before it was accepted is no reason to rest.
@@ -215,7 +219,7 @@ impl<S: Service> Server<S> {
         }
     }
 
-    async fn admit(self: &Arc<Self>, stream: TcpStream, peer: SocketAddr, listener: &Arc<str>) {
+    async fn admit(self: &Arc<Self>, stream: TcpStream, peer: SocketAddr, entrance: &Arc<Entrance>) {
         let ip = peer.ip().to_canonical();
         let place = loop {
             match self.place(ip) {
@@ -239,12 +243,13 @@ impl<S: Service> Server<S> {
             // The peer is gone already.
             Err(error) => return debug!(target: LOGGER, %peer, %error, "connection ended"),
         };
-        let info = ConnectionInfo::new(place.id, peer, local, listener.clone());
-        let info = Arc::new(match listener.is_empty() {
-            true => info.of(security::Identity::node()),
-            false => info,
-        });
-        let shared = self.shared.clone();
+        let mut info = ConnectionInfo::new(place.id, peer, local, entrance.name().clone());
+        if entrance.name().is_empty() {
+            info = info.of(Identity::node());
+        }
+        let Ok(guest) = Guest::new(entrance.clone(), info) else {
+            return;
+        };
         // Its reactor is another one from now on.
         let stream = match stream.into_std() {
             Ok(stream) => stream,
@@ -256,19 +261,11 @@ impl<S: Service> Server<S> {
                 Ok(stream) => stream,
                 Err(error) => return warn!(target: LOGGER, id, %peer, %error, "connection closed"),
             };
-            let mut connection = Connection::new(stream, shared, info, place.control.clone());
-            match connection.run().await {
-                Ended::Elsewhere(door) => door.serve(connection.hand_over(), place.control.clone()).await,
-                Ended::Refused(reason) => match place.server.repeats.lock().say(ip, &reason, Instant::now()) {
-                    Some(repeated) => warn!(target: LOGGER, id, %peer, reason, repeated, "connection closed"),
-                    None => debug!(target: LOGGER, id, %peer, reason, "connection closed"),
-                },
-                reason @ (Ended::Idle | Ended::FrameTimeout) => {
-                    info!(target: LOGGER, id, %peer, %reason, "connection closed")
-                }
-                reason => debug!(target: LOGGER, id, %peer, %reason, "connection ended"),
-            }
-            drop(place);
+            let stop = poll_fn(|cx| match place.control.order(cx) {
+                Order::GoOn => Poll::Pending,
+                Order::Drain | Order::Abort => Poll::Ready(()),
+            });
+            let _ = guest.beside(pin!(place.serve(stream, &guest)), stop).await;
         });
     }
 
@@ -305,6 +302,26 @@ struct Place<S> {
     id: u64,
     ip: IpAddr,
     control: Arc<Control>,
+}
+
+impl<S: Service> Place<S> {
+    /// Serves the connection until it ends, and says why it did.
+    async fn serve(&self, socket: TcpStream, guest: &Guest) {
+        let Ok(stream) = guest.greet(socket).await else { return };
+        let (id, peer, server) = (self.id, guest.info().peer, &self.server);
+        let mut connection = Connection::new(stream, server.shared.clone(), guest.clone(), self.control.clone());
+        match connection.run().await {
+            Ended::Elsewhere(door) => door.serve(connection.hand_over(), self.control.clone()).await,
+            Ended::Refused(reason) => match server.repeats.lock().say(self.ip, &reason, Instant::now()) {
+                Some(repeated) => warn!(target: LOGGER, id, %peer, reason, repeated, "connection closed"),
+                None => debug!(target: LOGGER, id, %peer, reason, "connection closed"),
+            },
+            reason @ (Ended::Idle | Ended::FrameTimeout) => {
+                info!(target: LOGGER, id, %peer, %reason, "connection closed")
+            }
+            reason => debug!(target: LOGGER, id, %peer, %reason, "connection ended"),
+        }
+    }
 }
 
 impl<S> Drop for Place<S> {

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use security::Protocol;
 use tokio::net::TcpListener;
 use uuid::Uuid;
 
@@ -11,17 +12,16 @@ use super::sockets::{SocketOptions, bind};
 use crate::config::{BrokerConfig, HostPort, Origin};
 use crate::connection::Service;
 use crate::doors::http::Guard;
+use crate::entrance::renew::Entrances;
 use crate::front_end::Server;
 use node::Node;
 use node::metadata::decide::{Registration, register_broker};
 use node::metadata::record::BrokerEndpoint;
 
-/// Kafka's number of the protocol PLAINTEXT.
-const PLAINTEXT: i16 = 0;
-
 /// A listener with its sockets.
 pub(super) struct Bound {
     pub(super) name: Arc<str>,
+    pub(super) protocol: Protocol,
     /// Where it listens: of several addresses the first.
     pub(super) address: SocketAddr,
     /// What its clients are told, with the port that it really has.
@@ -48,6 +48,7 @@ pub(super) async fn bind_all(config: &BrokerConfig) -> Result<Vec<Bound>, ServeE
         }
         all.push(Bound {
             name: listener.name.as_str().into(),
+            protocol: listener.protocol,
             address: sockets.address,
             advertised,
             sockets: sockets.listeners,
@@ -77,9 +78,10 @@ pub(super) fn guard(config: &BrokerConfig, listeners: &[Bound]) -> Guard {
 
 impl Bound {
     /// Accepts connections from now on.
-    pub(super) fn serve(self, server: &Arc<Server<impl Service>>) {
+    pub(super) fn serve(self, server: &Arc<Server<impl Service>>, entrances: &Entrances) {
+        let entrance = entrances.of(&self.name).expect("every listener has one");
         for socket in self.sockets {
-            server.listen(socket, self.name.clone());
+            server.listen(socket, entrance.clone());
         }
     }
 }
@@ -90,7 +92,7 @@ pub(super) fn registration(config: &BrokerConfig, listeners: &[Bound]) -> Regist
         name: listener.name.to_string(),
         host: listener.advertised.host.clone(),
         port: listener.advertised.port,
-        security_protocol: PLAINTEXT,
+        security_protocol: listener.protocol.id(),
     };
     Registration {
         node_id: config.node_id,

@@ -17,6 +17,7 @@ mod quotas;
 mod reachable;
 mod readiness;
 mod ready_line;
+mod secure;
 mod signals;
 mod sockets;
 
@@ -35,8 +36,10 @@ use crate::cli::{LoadError, ServeArgs, host_name};
 use crate::config::{AuditTarget, BrokerConfig};
 use crate::connection::Limits;
 use crate::coordinator::Coordinators;
+use crate::doors::Rights;
 use crate::doors::http::Http;
 use crate::doors::redis::Redis;
+use crate::entrance::EntranceError;
 use crate::front_end::{Server, Workers};
 use crate::loggers::Loggers;
 use crate::metrics::{Limit, Metrics};
@@ -130,6 +133,9 @@ pub enum ServeError {
     /// A host in the limits of connections.
     #[error(transparent)]
     Host(#[from] quotas::UnknownHost),
+    /// A listener's TLS or login.
+    #[error(transparent)]
+    Entrance(#[from] EntranceError),
     /// The node.
     #[error(transparent)]
     Node(#[from] StartError),
@@ -204,8 +210,10 @@ async fn serve(
     let mut stop = signals::Stop::install(stop_with_stdin).map_err(ServeError::Threads)?;
     signals::outlive_file_size_limit().map_err(ServeError::Threads)?;
     let quotas = quotas::of(&config.network).await?;
+    let keys = secure::Keys::read(&config)?;
     let listeners = listen::bind_all(&config).await?;
     let admin = bind(&config.admin_listen, "--admin-listen", &SocketOptions::default()).await?;
+    secure::warn_of_open(&config, &listeners, admin.address);
     let ready = ReadyLine::new(&listeners, admin.address, &config.data_dir);
     let told = listeners
         .iter()
@@ -268,6 +276,8 @@ async fn serve(
         cluster.join_tables(&tables).map_err(ServeError::Threads)?;
     }
     node.set_observer(Arc::new(Observers::new(observers)));
+    let entrances = keys.into_entrances(&config, &context, &metrics).await?;
+    let rights = Arc::new(Rights::new(&context));
     tokio::spawn(quotas::follow(watch, context.config.clone(), server.clone()));
     let readiness = Arc::new(readiness::NodeReadiness::new(node.clone(), coordinators.clone()));
     metrics.register(Arc::new(collect::NodeCollector::new(
@@ -296,6 +306,7 @@ async fn serve(
             node.clone(),
             tables.clone(),
             guard,
+            rights.clone(),
             creates,
             admin.address,
             cluster.clone(),
@@ -303,17 +314,29 @@ async fn serve(
     }
     if config.doors.redis {
         let creates = config.topics.auto_create_topics_enable;
-        server.open_redis(Arc::new(Redis::new(tables.clone(), creates, cluster.clone())));
+        server.open_redis(Arc::new(Redis::new(
+            tables.clone(),
+            rights.clone(),
+            creates,
+            cluster.clone(),
+        )));
     }
     if let Some(cluster) = &cluster {
         let door = server.clone();
         cluster.serve_tables(&tables, move |stream| door.take(stream));
     }
     for listener in listeners {
-        listener.serve(&server);
+        listener.serve(&server, &entrances);
     }
+    let of_admin = config.admin_security.as_ref().and_then(|name| entrances.of(name));
     for socket in admin.listeners {
-        tokio::spawn(crate::admin_http::serve(socket, readiness.clone(), metrics.clone()));
+        let secured = of_admin.map(|entrance| (entrance.clone(), rights.clone()));
+        tokio::spawn(crate::admin_http::serve(
+            socket,
+            readiness.clone(),
+            metrics.clone(),
+            secured,
+        ));
     }
     let ending = watch::Sender::new(false);
     let housekeeping = tokio::spawn(housekeep(node.clone(), coordinators.clone(), ending.subscribe()));

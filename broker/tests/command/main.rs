@@ -17,6 +17,7 @@ mod redis;
 mod released;
 mod remote;
 mod remote_cluster;
+mod secured;
 mod serve;
 #[path = "../../../kv-layer/weir/tests/shared/mod.rs"]
 mod shared;

@@ -84,6 +84,11 @@ impl Weir {
     pub(crate) fn start_as(data: tempfile::TempDir, configure: impl FnOnce(&mut Command)) -> Self {
         let mut command = serve(data.path());
         configure(&mut command);
+        Weir::spawn(command, data)
+    }
+
+    /// By a command that serves this directory.
+    pub(crate) fn spawn(mut command: Command, data: tempfile::TempDir) -> Self {
         let mut process = command.stdout(Stdio::piped()).spawn().unwrap();
         let (ready, output) = ready_line(&mut process);
         Weir {

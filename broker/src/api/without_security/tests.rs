@@ -25,16 +25,8 @@ async fn acls_are_answered_as_without_an_authorizer() {
 }
 
 #[tokio::test]
-async fn sasl_and_tokens_are_refused_at_every_version() {
+async fn tokens_are_refused_at_every_version() {
     let node = TestNode::start(&[]);
-    for version in 0..=1 {
-        let answer = node.call(version, &SaslHandshakeRequest::default()).await;
-        assert_eq!((answer.error_code, answer.mechanisms), (34, vec![]));
-    }
-    for version in 0..=2 {
-        let answer = node.call(version, &SaslAuthenticateRequest::default()).await;
-        assert_eq!(answer.error_code, 34);
-    }
     for version in 1..=3 {
         let answer = node.call(version, &CreateDelegationTokenRequest::default()).await;
         assert_eq!((answer.error_code, &*answer.principal_name), (64, "ANONYMOUS"));

@@ -163,8 +163,8 @@ fn all_problems_are_told_at_once_in_the_order_of_the_file() {
         ("log.retention.hours", "0"),
         ("log.roll.ms", "0"),
         ("authorizer.class.name", "Acl"),
-        ("listeners", "SASL_SSL://:9092"),
-        ("advertised.listeners", "SASL_SSL://host:9092"),
+        ("listeners", "OUTSIDE://:9092"),
+        ("advertised.listeners", "OUTSIDE://host:9092"),
         ("log.dirs", "/a,/b"),
         ("num.partitions", "x"),
     ]));
@@ -246,7 +246,6 @@ fn what_would_give_false_safety_is_refused() {
         ("create.topic.policy.class.name", "Policy"),
         ("config.providers", "file"),
         ("log.dirs", "/a,/b"),
-        ("listeners", "SSL://:9092"),
         ("process.roles", "controller"),
     ] {
         let sentence = refusal(&[(name, value)]);
@@ -281,14 +280,14 @@ fn what_has_no_effect_is_warned_about_once_it_differs() {
         ]
     );
     for (name, value) in [
-        // They are for listeners that would be refused; Kafka does not apply them to PLAINTEXT either.
+        // Kafka does not apply them to PLAINTEXT either.
+        ("ssl.client.auth", "required"),
         ("sasl.enabled.mechanisms", "SCRAM-SHA-512"),
         ("security.inter.broker.protocol", "SASL_SSL"),
         ("principal.builder.class", "Own"),
     ] {
         assert_eq!(broker(&[(name, value)]).warnings().len(), 1, "{name}");
     }
-    assert_eq!(broker(&[("listener.name.x.max.connections", "5")]).warnings().len(), 1);
 }
 
 #[test]
@@ -296,7 +295,7 @@ fn a_wrong_value_of_what_has_no_effect_stops_nobody() {
     let config = broker(&[
         ("num.io.threads", "x"),
         ("sasl.login.read.timeout.ms", "soon"),
-        ("listener.name.x.max.connections", "many"),
+        ("listener.name.x.num.network.threads", "many"),
         ("remote.log.reader.threads", "0"),
     ]);
     assert_eq!(config.warnings().len(), 4, "{:?}", config.warnings());

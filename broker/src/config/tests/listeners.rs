@@ -264,12 +264,6 @@ fn a_listener_is_found_among_those_of_the_quorum() {
     assert_eq!(config.listeners.first().name, "CLIENTS");
     assert_eq!(config.listeners.first().advertised, address("127.0.0.1:0"));
     assert!(refusal(&[("listeners", "A://:1")]).contains("add A:PLAINTEXT to listener.security.protocol.map"));
-    assert!(refusal(&[("listeners", "PLAINTEXT://:1,SSL://:2")]).contains("the listener SSL uses SSL"));
-    let several = refusal(&[
-        ("listeners", "A://:1,B://:2,C://:3"),
-        ("listener.security.protocol.map", "A:SSL,B:SASL_SSL,C:PLAINTEXT"),
-    ]);
-    assert!(several.contains("A uses SSL, B uses SASL_SSL, and only"), "{several}");
     assert!(
         refusal(&[
             ("listeners", "PLAINTEXT://:1"),
@@ -277,11 +271,6 @@ fn a_listener_is_found_among_those_of_the_quorum() {
         ])
         .contains("none")
     );
-    let secured = [
-        ("listeners", "A://:1"),
-        ("listener.security.protocol.map", "A:SASL_PLAINTEXT"),
-    ];
-    assert!(refusal(&secured).contains("the listener A uses SASL_PLAINTEXT"));
     for bad in [
         "PLAINTEXT",
         "PLAINTEXT://x",
@@ -399,4 +388,51 @@ fn a_free_port_on_top_of_a_file_drops_the_files_advertised_port() {
         broker_of(assignments).unwrap().listeners.first().advertised,
         address("h:1")
     );
+}
+
+#[test]
+fn a_listener_has_its_protocol_and_its_own_settings_over_those_of_all() {
+    let config = broker(&[
+        ("listeners", "A://:1,SSL://:2"),
+        ("listener.security.protocol.map", "a:sasl_ssl"),
+        ("ssl.keystore.location", "/all"),
+        ("listener.name.a.ssl.keystore.location", "/own"),
+        ("listener.name.a.plain.sasl.jaas.config", "secret"),
+    ]);
+    let [a, ssl] = &config.listeners.clients[..] else {
+        panic!("there are two")
+    };
+    assert_eq!([a.protocol.name(), ssl.protocol.name()], ["SASL_SSL", "SSL"]);
+    assert_eq!(
+        [a, ssl].map(|it| it.security.get("ssl.keystore.location")),
+        [Some("/own"), Some("/all")]
+    );
+    assert_eq!(
+        [a, ssl].map(|it| it.security.get("plain.sasl.jaas.config")),
+        [Some("secret"), None]
+    );
+    let own_principals = refusal(&[("listeners", "SSL://:2"), ("principal.builder.class", "Own")]);
+    assert!(
+        own_principals.contains("ssl.principal.mapping.rules"),
+        "{own_principals}"
+    );
+}
+
+#[test]
+fn the_admin_listener_is_no_more_open_than_the_others() {
+    let of = |listeners, admin, name| {
+        let settings = [
+            ("listeners", listeners),
+            ("weir.admin.listen", admin),
+            ("weir.admin.listener.name", name),
+        ];
+        broker(&settings).admin_security.unwrap_or_default()
+    };
+    assert_eq!(of("SASL_SSL://:1", "0.0.0.0:2", ""), "SASL_SSL");
+    assert_eq!(of("PLAINTEXT://127.0.0.1:3,SSL://:1", "0.0.0.0:2", ""), "SSL");
+    assert_eq!(of("PLAINTEXT://:3,SSL://:1", "0.0.0.0:2", ""), "");
+    assert_eq!(of("SASL_SSL://:1", "127.0.0.1:2", ""), "");
+    assert_eq!(of("SASL_SSL://:1", "127.0.0.1:2", "sasl_ssl"), "SASL_SSL");
+    assert_eq!(of("SASL_SSL://:1", "0.0.0.0:2", "none"), "");
+    assert!(refusal(&[("weir.admin.listener.name", "X")]).contains("give one of PLAINTEXT, or none"));
 }

@@ -301,6 +301,7 @@ impl<S: Service> Connection<S> {
             charge.settle(len, false);
         }
         let received_at = self.received_at;
+        let mut is_of_login = false;
         let (outcome, api) = match RequestHeader::decode(&mut frame) {
             Ok(header) => {
                 let api = versions::position(header.api.key).unwrap_or(usize::MAX);
@@ -311,7 +312,10 @@ impl<S: Service> Connection<S> {
                     connection: self.info.clone(),
                     received_at,
                 };
-                let outcome = if is_large {
+                let outcome = if let Some(outcome) = self.session.as_ref().and_then(|session| session.take(&request)) {
+                    is_of_login = true;
+                    outcome
+                } else if is_large {
                     let service = self.shared.service.clone();
                     Outcome::large(move || service.call(request))
                 } else {
@@ -321,7 +325,7 @@ impl<S: Service> Connection<S> {
             }
             Err(error) => (Outcome::Close(error.to_string().into()), usize::MAX),
         };
-        let is_large = matches!(outcome, Outcome::Large(_));
+        let is_large = is_of_login || matches!(outcome, Outcome::Large(_));
         let outcome = in_turn(outcome, &self.responses);
         self.refused = matches!(outcome, Outcome::Close(_));
         let mut waits = 0;

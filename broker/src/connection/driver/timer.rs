@@ -133,7 +133,7 @@ impl<S: Service> Connection<S> {
         if self.wait.is_none() && self.held_back.is_none() {
             return false;
         }
-        let ready = pin!(self.stream.ready(Interest::READABLE | Interest::WRITABLE));
+        let ready = pin!(self.stream.socket().ready(Interest::READABLE | Interest::WRITABLE));
         let Poll::Ready(Ok(ready)) = ready.poll(&mut Context::from_waker(Waker::noop())) else {
             return false;
         };

@@ -21,6 +21,7 @@ use super::answer::{self, Refusal};
 use super::memory::Room;
 use super::search;
 use super::write::{Change, Key, Write};
+use crate::doors::rights::{Need, TO_CHANGE, TO_PUT};
 
 /// The most bytes of a request.
 pub(super) const MOST_BYTES: usize = 24 << 20;
@@ -126,6 +127,18 @@ impl Asked {
             _ if self.get.is_some() => Touched::Read,
             _ if self.settings.is_some() => Touched::Nothing,
             _ => Touched::Whole,
+        }
+    }
+
+    /// What it needs, but for the indexes that it names.
+    pub(super) fn needs(&self) -> &'static [Need] {
+        let reads = self.get.is_some() || self.find.is_some();
+        match &self.writes {
+            _ if self.settings.is_some() || self.drop_index.is_some() => &[Need::Configure],
+            Some(writes) if !reads && writes.iter().all(Write::is_blind) => TO_PUT,
+            Some(_) => TO_CHANGE,
+            None if reads => &[Need::Read],
+            None => &[Need::Describe, Need::Create],
         }
     }
 

@@ -85,7 +85,7 @@ pub(super) fn preflight(origin: Option<&HeaderValue>) -> Response {
     );
     headers.insert(
         header::ACCESS_CONTROL_ALLOW_HEADERS,
-        HeaderValue::from_static("content-type, if-match, if-none-match"),
+        HeaderValue::from_static("authorization, content-type, if-match, if-none-match"),
     );
     headers.insert(header::ACCESS_CONTROL_MAX_AGE, REMEMBERED);
     allow(&mut response, origin.cloned());

@@ -1,6 +1,7 @@
 //! Tables over HTTP: rows at `/kv/TOPIC/KEY`, searches at `/kv/TOPIC`; and how the [`cluster`] stands.
 //!
-//! [`guard`] keeps web pages out that nobody has let in, [`request`] reads what is asked, [`row`], [`each`], [`search`], [`all`],
+//! [`guard`] keeps web pages out that nobody has let in, [`login`] finds out who asks and [`permit`] whether they may,
+//! [`request`] reads what is asked, [`row`], [`each`], [`search`], [`all`],
 //! [`transaction`] and [`watch`] do it, and [`answer`] says how it went. In a cluster [`route`] finds the node that has to, and [`others`]
 //! passes it on.
 
@@ -9,8 +10,10 @@ mod answer;
 mod cluster;
 mod each;
 mod guard;
+mod login;
 mod memory;
 mod others;
+mod permit;
 mod request;
 mod route;
 mod row;
@@ -45,13 +48,17 @@ use tokio::sync::{oneshot, watch as watch_value};
 
 use crate::connection::handover::{Door, HandedOver};
 use crate::connection::{Control, Order};
+use crate::doors::Rights;
+use crate::entrance::Visitor;
 use crate::peers::Cluster;
 use answer::Refusal;
 use memory::{Client, Sent};
 use others::Others;
 use request::Path;
+use route::Whole;
 
 pub use guard::Guard;
+pub use login::Login;
 
 /// How long a request may take once it has arrived. What it has written by then stays.
 const TIME_ALLOWED: Duration = Duration::from_secs(30);
@@ -69,6 +76,7 @@ struct Inner {
     node: Arc<Node>,
     tables: Arc<Tables>,
     guard: Guard,
+    rights: Arc<Rights>,
     /// Whether a write makes a topic that does not exist.
     creates: bool,
     admin: SocketAddr,
@@ -84,6 +92,7 @@ impl Http {
         node: Arc<Node>,
         tables: Arc<Tables>,
         guard: Guard,
+        rights: Arc<Rights>,
         creates: bool,
         admin: SocketAddr,
         cluster: Option<Arc<Cluster>>,
@@ -92,6 +101,7 @@ impl Http {
             node,
             tables,
             guard,
+            rights,
             creates,
             admin,
             searches: Arc::default(),
@@ -107,9 +117,10 @@ impl Door for Http {
         Box::pin(async move {
             let ending = watch_value::Sender::new(false);
             let client = Client::new(&stream, ending.subscribe());
+            let login = Arc::new(Login::new(stream.guest.clone()));
             let service = service_fn(|request| {
-                let (inner, client) = (inner.clone(), client.clone());
-                async move { Ok::<_, Infallible>(inner.answer(request, client).await) }
+                let (inner, client, login) = (inner.clone(), client.clone(), login.clone());
+                async move { Ok::<_, Infallible>(inner.answer(request, client, &login).await) }
             });
             let mut builder = http1::Builder::new();
             builder.timer(TokioTimer::new()).max_buf_size(HEAD_BYTES);
@@ -136,7 +147,7 @@ impl Door for Http {
 }
 
 impl Inner {
-    async fn answer(self: Arc<Self>, request: Request<Incoming>, client: Client) -> Response {
+    async fn answer(self: Arc<Self>, request: Request<Incoming>, client: Client, login: &Login) -> Response {
         if request.version() == Version::HTTP_11 && !request.headers().contains_key(header::HOST) {
             return Refusal::from(Error::invalid("HTTP/1.1 needs the header Host")).into_response();
         }
@@ -147,13 +158,42 @@ impl Inner {
         if request.method() == Method::OPTIONS {
             return guard::preflight(origin.as_ref());
         }
-        let answered = match self.others.is_some() {
-            true => self.answer_in_cluster(request, client).await,
-            false => self.dispatch(request, client).await,
+        let mut response = match login.visitor(request.headers()).await {
+            Some(visitor) => {
+                let answered = self.answer_visitor(request, client, visitor).await;
+                answered.unwrap_or_else(Refusal::into_response)
+            }
+            None => {
+                Login::challenge(Refusal::new(StatusCode::UNAUTHORIZED, "unauthorized", Login::ASKED).into_response())
+            }
         };
-        let mut response = answered.unwrap_or_else(Refusal::into_response);
         guard::allow(&mut response, origin);
         response
+    }
+
+    async fn answer_visitor(self: Arc<Self>, request: Request<Incoming>, client: Client, visitor: Visitor) -> Answer {
+        let is_asked_about = self.rights.restrict(&visitor) || visitor.has_logged_in();
+        if self.others.is_none() && !is_asked_about {
+            return self.dispatch(request, client).await;
+        }
+        let path = Path::read(request.uri().path())?;
+        let (whole, _held) = Whole::read(request, &path, &client, &self.tables).await?;
+        let mut watched = None;
+        if is_asked_about {
+            self.permit(&path, &whole, &visitor).await?;
+            if let Path::Table(topic) = &path {
+                watched = Some((self.rights.clone(), topic.clone()));
+            }
+        }
+        let client = client.with_counted_body();
+        let response = match self.others.is_some() {
+            true => self.answer_in_cluster(path, &whole, client).await?,
+            false => self.dispatch(whole.request(), client).await?,
+        };
+        Ok(match watched {
+            Some((rights, topic)) => permit::while_allowed(response, rights, visitor, topic),
+            None => response,
+        })
     }
 
     async fn dispatch<B: Sent>(self: Arc<Self>, request: Request<B>, client: Client) -> Result<Response, Refusal> {

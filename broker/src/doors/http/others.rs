@@ -24,7 +24,9 @@ const HOST: HeaderValue = HeaderValue::from_static("weir");
 /// A connection that was not used for so long is not used again: the other node may be about to close it.
 const KEPT: Duration = Duration::from_secs(30);
 /// What is about one connection, and not about what is asked.
-const OF_CONNECTION: [HeaderName; 6] = [
+const OF_CONNECTION: [HeaderName; 7] = [
+    // Who asks, and whether they may, this node has decided.
+    header::AUTHORIZATION,
     header::CONNECTION,
     header::CONTENT_LENGTH,
     header::EXPECT,

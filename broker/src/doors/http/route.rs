@@ -24,6 +24,7 @@ use super::memory::Client;
 use super::others::PASSED_ON;
 use super::request::{Path, query};
 use super::{Inner, TIME_ALLOWED, answer, each, parsed, transaction};
+use crate::connection::budget::Held;
 
 /// Before it is looked again who has the rows.
 const PAUSE: Duration = Duration::from_millis(25);
@@ -53,7 +54,27 @@ pub(super) struct Whole {
 }
 
 impl Whole {
-    fn request(&self) -> Request<Body> {
+    /// Reads the body, which is counted as long as the second part of the answer is there.
+    pub(super) async fn read(
+        request: Request<Incoming>,
+        path: &Path,
+        client: &Client,
+        tables: &Tables,
+    ) -> Result<(Self, Option<Held>), Refusal> {
+        let most = match (path, request.method()) {
+            (_, &Method::POST) => each::MOST_BYTES.max(transaction::MOST_BYTES),
+            (Path::Row(topic, _), &Method::PUT | &Method::PATCH) => tables.most_bytes(topic),
+            _ => 0,
+        };
+        let (head, body) = request.into_parts();
+        let (body, held) = match most {
+            0 => (Bytes::new(), None),
+            _ => client.body(Request::from_parts(head.clone(), body), most).await?,
+        };
+        Ok((Whole { head, body }, held))
+    }
+
+    pub(super) fn request(&self) -> Request<Body> {
         Request::from_parts(self.head.clone(), Body::from(self.body.clone()))
     }
 
@@ -66,32 +87,20 @@ impl Whole {
 impl Inner {
     pub(super) async fn answer_in_cluster(
         self: Arc<Self>,
-        request: Request<Incoming>,
+        path: Path,
+        whole: &Whole,
         client: Client,
     ) -> Result<Response, Refusal> {
-        let path = Path::read(request.uri().path())?;
-        let most = match (&path, request.method()) {
-            (_, &Method::POST) => each::MOST_BYTES.max(transaction::MOST_BYTES),
-            (Path::Row(topic, _), &Method::PUT | &Method::PATCH) => self.tables.most_bytes(topic),
-            _ => 0,
-        };
-        let (head, body) = request.into_parts();
-        let (body, _held) = match most {
-            0 => (Bytes::new(), None),
-            _ => client.body(Request::from_parts(head.clone(), body), most).await?,
-        };
-        let whole = Whole { head, body };
         // Who does it says what is wrong.
-        let route = Route::of(path, &whole).await.unwrap_or(Route::Any);
-        let client = client.with_counted_body();
+        let route = Route::of(path, whole).await.unwrap_or(Route::Any);
         if let Route::Written(topic, keys) = &route {
             let written_at = |key: &Bytes| self.tables.written_at(topic, key).unwrap_or(ServedAt::Here);
             let places: Vec<_> = keys.iter().map(written_at).collect();
             if places.windows(2).any(|pair| pair[0] != pair[1]) {
-                return self.in_parts(&whole, (topic, keys), &places, &client).await;
+                return self.in_parts(whole, (topic, keys), &places, &client).await;
             }
         }
-        self.find_who_answers(&whole, &route, &client).await
+        self.find_who_answers(whole, &route, &client).await
     }
 
     async fn find_who_answers(

@@ -19,6 +19,7 @@ use super::answer::{self, Refusal};
 use super::each::few;
 use super::searched::{Search, revision};
 use super::write::{self, Key};
+use crate::doors::rights::{Need, TO_CHANGE, TO_PUT};
 
 /// The most bytes of a request. What is written in it can have 16 MiB.
 pub(super) const MOST_BYTES: usize = 24 << 20;
@@ -92,6 +93,18 @@ impl Asked {
             .map(|write| (&*write.topic, Some(write.key.as_bytes())));
         let searches = self.searches.iter().flatten().map(|search| (&*search.topic, None));
         reads.chain(writes).chain(searches)
+    }
+
+    /// What it needs of each table.
+    pub(super) fn needs(&self) -> impl Iterator<Item = (&str, Need)> {
+        let searched = self.searches.iter().flatten().map(|search| &*search.topic);
+        let read = self.reads.iter().map(|read| &*read.topic).chain(searched);
+        let written = self.writes.iter().flat_map(|write| {
+            let is_blind = write.merge.is_none() && write.add.is_none() && write.only_if.is_none();
+            let needs = if is_blind { TO_PUT } else { TO_CHANGE };
+            needs.iter().map(|need| (&*write.topic, *need))
+        });
+        read.map(|topic| (topic, Need::Read)).chain(written)
     }
 
     /// The tables that it is over.

@@ -89,6 +89,11 @@ impl Write {
         self.key.0.clone()
     }
 
+    /// Whether neither it nor its answer depends on what the row has.
+    pub(super) fn is_blind(&self) -> bool {
+        self.merge.is_none() && self.add.is_none() && !self.touch && self.only_if.is_none()
+    }
+
     /// What becomes of the row, in a table with these values.
     pub(super) fn change(&self, values: Values) -> Result<Change> {
         let json = |value: &RawValue| Bytes::copy_from_slice(value.get().as_bytes());

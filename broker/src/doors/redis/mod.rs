@@ -1,12 +1,13 @@
 //! Tables over Redis' protocol: strings by their keys, in the database that a client has selected.
 //!
-//! [`parse`] cuts what arrives into commands, [`run`] has them done in turns, and [`serve`] reads and writes. What a command does
+//! [`parse`] cuts what arrives into commands, [`gate`] lets those pass that are allowed, [`run`] has them done in turns, and [`serve`] reads and writes. What a command does
 //! stands in [`strings`], [`keys`], [`whole`] and [`talk`], as a decision on the [`rows`] that it sees. In a cluster [`route`] finds the node
 //! that has to do it, and [`others`] passes it on.
 
 mod apart;
 mod commands;
 mod expiry;
+mod gate;
 mod glob;
 mod keys;
 mod number;
@@ -33,6 +34,7 @@ use tables::{Tables, Topic, Values};
 
 use crate::connection::Control;
 use crate::connection::handover::{Door, HandedOver};
+use crate::doors::Rights;
 use crate::peers::Cluster;
 use talk::{Client, Talker};
 
@@ -46,6 +48,7 @@ pub struct Redis {
 
 struct Inner {
     tables: Arc<Tables>,
+    rights: Arc<Rights>,
     /// Whether a write makes a topic that does not exist.
     creates: bool,
     /// The other nodes, if there are any.
@@ -57,9 +60,10 @@ struct Inner {
 
 impl Redis {
     /// Serves these tables. `creates`: a write makes a topic that does not exist. `cluster`: the nodes that write what this one does not.
-    pub fn new(tables: Arc<Tables>, creates: bool, cluster: Option<Arc<Cluster>>) -> Self {
+    pub fn new(tables: Arc<Tables>, rights: Arc<Rights>, creates: bool, cluster: Option<Arc<Cluster>>) -> Self {
         let inner = Inner {
             tables,
+            rights,
             creates,
             cluster,
             began: Instant::now(),

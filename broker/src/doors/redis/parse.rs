@@ -35,6 +35,9 @@ pub enum Malformed {
     /// The command is too long.
     #[error("Protocol error: a command has {MOST_BYTES} bytes at most")]
     TooLong,
+    /// It is too long for somebody who has not logged in.
+    #[error("Protocol error: before AUTH a command has 64 KiB at most")]
+    BeforeLogin,
     /// A word does not end where it was said to.
     #[error("Protocol error: a word is longer than its length says")]
     NoEnd,
@@ -68,12 +71,19 @@ pub struct Parser {
 pub struct Commands {
     words: Vec<Bytes>,
     ends: Vec<usize>,
+    /// Only so many count for now.
+    shown: Option<usize>,
 }
 
 impl Commands {
     /// How many there are.
     pub fn len(&self) -> usize {
-        self.ends.len()
+        self.shown.unwrap_or(self.ends.len())
+    }
+
+    /// Lets it seem as if there were only those before this one; `None`: all.
+    pub(super) fn hide_from(&mut self, number: Option<usize>) {
+        self.shown = number;
     }
 
     /// Whether there are none.
@@ -172,6 +182,7 @@ impl Parser {
             *word = word.start - before..word.end - before;
         }
         Commands {
+            shown: None,
             words: whole.into_iter().map(|word| bytes.slice(word)).collect(),
             ends: std::mem::take(&mut self.ends),
         }

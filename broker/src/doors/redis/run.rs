@@ -125,8 +125,7 @@ impl Runner {
         let command = match Command::of(words) {
             Ok(command) => command,
             Err(halt) => {
-                self.spoil();
-                answer(Err(halt), out);
+                self.refuse_command(halt, out);
                 return 1;
             }
         };
@@ -202,8 +201,14 @@ impl Runner {
         true
     }
 
+    /// Answers a command that is not done.
+    pub(super) fn refuse_command(&mut self, halt: Halt, out: &mut Replies) {
+        self.spoil();
+        answer(Err(halt), out);
+    }
+
     /// A command that is wrong spoils the transaction that it was to be in.
-    fn spoil(&mut self) {
+    pub(super) fn spoil(&mut self) {
         if let Some(queue) = &mut self.session.queue {
             queue.is_spoilt = true;
         }

@@ -16,6 +16,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, Sleep};
 
 use super::Inner;
+use super::gate::Gate;
 use super::parse::{Malformed, Parser};
 use super::reply::Replies;
 use super::run::Runner;
@@ -68,6 +69,7 @@ struct Connection {
     stream: HandedOver,
     buffer: BytesMut,
     parser: Parser,
+    gate: Option<Gate>,
     runner: Runner,
     out: Replies,
     /// What the command takes that is arriving, or done, and what waits for `EXEC`. It is one part, which can always grow to its
@@ -85,6 +87,7 @@ impl Connection {
         let id = inner.next_id.fetch_add(1, Relaxed);
         let client = Client::new(id, stream.address, "0".to_owned());
         Connection {
+            gate: Gate::new(&stream.guest, &inner.rights),
             answers: ResponseShare::new(stream.memory.answers.clone(), stream.address),
             stream,
             buffer: BytesMut::new(),
@@ -112,14 +115,17 @@ impl Connection {
     /// Answers what has arrived; else waits for more.
     async fn turn(&mut self, control: &Control) -> Result<(), Ended> {
         let looked = self.parser.look(&self.buffer);
-        let commands = self.parser.take(&mut self.buffer);
+        let mut commands = self.parser.take(&mut self.buffer);
         if !commands.is_empty() {
             self.command_since = None;
             let begun = Instant::now();
             let mut next = 0;
             while next < commands.len() && !self.runner.session.quits {
                 self.answers.room().free().await;
-                next = self.runner.run(&commands, next, &mut self.out).await;
+                next = match &mut self.gate {
+                    Some(gate) => Box::pin(gate.run(&mut self.runner, &mut commands, next, &mut self.out)).await,
+                    None => self.runner.run(&commands, next, &mut self.out).await,
+                };
                 self.send().await?;
             }
             if self.runner.session.quits {
@@ -146,6 +152,9 @@ impl Connection {
 
     async fn read(&mut self, control: &Control) -> Result<(), Ended> {
         let expected = self.parser.expected();
+        if expected > FREE_BYTES && self.gate.as_ref().is_some_and(|gate| !gate.is_open()) {
+            return Err(Malformed::BeforeLogin.into());
+        }
         if expected > FREE_BYTES {
             self.hold(expected).await;
         }
@@ -228,7 +237,7 @@ impl Connection {
         if rest.len() <= PIECE {
             self.stream.write_all(rest).await?;
             self.out.clear();
-            return Ok(());
+            return Ok(self.stream.flush().await?);
         }
         while !rest.is_empty() {
             self.answers.set(rest.len() as u64);
@@ -236,6 +245,7 @@ impl Connection {
             self.stream.write_all(piece).await?;
             rest = others;
         }
+        self.stream.flush().await?;
         self.answers.set(0);
         self.out.clear();
         Ok(())

@@ -91,7 +91,7 @@ pub(super) fn time(_: &mut Talker<'_>, _: &[Bytes], out: &mut Replies) -> Done {
     Ok(())
 }
 
-/// There are no passwords: whoever reaches the port may ask.
+/// Where the listener asks nobody for a password. Else the gate has answered.
 pub(super) fn auth(_: &mut Talker<'_>, words: &[Bytes], out: &mut Replies) -> Done {
     match words {
         [_, _] => Err(

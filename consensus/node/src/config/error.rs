@@ -128,18 +128,6 @@ pub enum ConfigError {
         /// What is not there.
         reason: Reason,
     },
-    /// A listener that clients would use, of a protocol that is not spoken.
-    #[error(
-        "{origin}: the listener {listener} uses {protocol}, and only PLAINTEXT is spoken: map it to PLAINTEXT or remove it"
-    )]
-    Protocol {
-        /// Where the listeners stand.
-        origin: Origin,
-        /// The listener's name.
-        listener: String,
-        /// Its protocol.
-        protocol: String,
-    },
     /// A value that does not fit the others.
     #[error("{origin}: {problem}")]
     Conflict {
@@ -166,7 +154,6 @@ impl ConfigError {
             | ConfigError::Unknown { origin, .. }
             | ConfigError::Invalid { origin, .. }
             | ConfigError::Refused { origin, .. }
-            | ConfigError::Protocol { origin, .. }
             | ConfigError::Conflict { origin, .. } => Some(origin),
             ConfigError::NotDynamic { .. } => None,
         }

@@ -129,10 +129,10 @@ pub fn find_broker_name(name: &str) -> Option<BrokerName> {
 /// Whether anything here depends on what a name is set to; an unknown one may be a slip for one that has an effect.
 pub fn has_effect(name: &str) -> bool {
     match find_broker_name(name) {
-        Some(BrokerName::Property(property)) => {
+        Some(BrokerName::Property(property) | BrokerName::OfListener(property)) => {
             !matches!(property.class, Class::Ignored(_)) || COUNTED.contains(&property.name)
         }
-        Some(BrokerName::OfListener(_) | BrokerName::OfPlugin(_)) => false,
+        Some(BrokerName::OfPlugin(_)) => false,
         None => true,
     }
 }

@@ -142,7 +142,6 @@ reasons! {
     MetadataQuorum = "metadata-quorum", "the metadata quorum is part of the node and has no settings of its own";
     Metrics = "metrics", "metrics are read at /metrics of the admin listener";
     OldAddress = "old-address", "removed in Kafka 3, where listeners and advertised.listeners say it";
-    OneListener = "one-listener", "listeners have no settings of their own, those without this prefix are for all";
     OneLogDir = "one-log-dir", "a node has one data directory";
     Policy = "policy", "Java classes cannot be loaded, so the policy would not be enforced";
     Preallocate = "preallocate", "segments are never preallocated";

@@ -364,10 +364,7 @@ fn invalid(property: &Property, name: &str, text: &str, origin: &Origin, problem
 /// Reads the value of a broker's property, unless it is unknown, wrong or refused.
 fn checked(name: &str, text: &str, origin: &Origin) -> Result<Value, ConfigError> {
     let property = match properties::find_broker_name(name) {
-        Some(BrokerName::Property(property)) => property,
-        // It promises nothing: a listener of another protocol than PLAINTEXT is refused, and in Kafka, too, such a one
-        // has no use for it.
-        Some(BrokerName::OfListener(property)) => return parsed(property, name, text, origin),
+        Some(BrokerName::Property(property) | BrokerName::OfListener(property)) => property,
         Some(BrokerName::OfPlugin(_)) => return Ok(Value::Text(text.to_owned())),
         None => {
             let nearest = properties::nearest_broker_name(name);

@@ -1,0 +1,118 @@
+//! What a request needs of whom the rules are for. It is found out from the request as a whole, before anything is done or passed on.
+
+use std::collections::BTreeSet;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use axum::body::Body;
+use axum::http::{Method, header};
+use axum::response::Response;
+use bytes::Bytes;
+use hyper::body::{Body as HttpBody, Frame};
+use tables::{Topic, Values};
+
+use super::answer::Refusal;
+use super::request::Path;
+use super::route::Whole;
+use super::{Inner, each, parsed, transaction};
+use crate::doors::Rights;
+use crate::doors::rights::{Denied, Need, TO_CHANGE, TO_PUT};
+use crate::entrance::Visitor;
+
+impl Inner {
+    /// Refuses a request unless all that it needs is allowed.
+    pub(super) async fn permit(&self, path: &Path, whole: &Whole, visitor: &Visitor) -> Result<(), Refusal> {
+        let forbidden = |denied: Denied| Refusal::of_guard(denied.to_string());
+        if *path == Path::Cluster {
+            return self.rights.of_cluster(visitor, true).map_err(forbidden);
+        }
+        let needs = self.needs(path, whole).await?;
+        for (topic, need) in &needs {
+            self.rights.of_table(visitor, *need, topic, true).map_err(forbidden)?;
+        }
+        needs
+            .iter()
+            .for_each(|(topic, need)| self.rights.note(visitor, *need, topic));
+        Ok(())
+    }
+
+    async fn needs(&self, path: &Path, whole: &Whole) -> Result<BTreeSet<(String, Need)>, Refusal> {
+        let (method, headers) = (&whole.head.method, &whole.head.headers);
+        let is_asked_first = headers.contains_key(header::IF_MATCH) || headers.contains_key(header::IF_NONE_MATCH);
+        let (topic, needs) = match (path, method) {
+            (Path::Tables, &Method::POST) => {
+                let asked = parsed(whole.body.clone(), transaction::Asked::read).await?;
+                let needs: BTreeSet<_> = asked.needs().collect();
+                return Ok(needs
+                    .into_iter()
+                    .map(|(topic, need)| (topic.to_owned(), need))
+                    .collect());
+            }
+            (Path::Tables | Path::Cluster | Path::Elsewhere, _) => return Ok(BTreeSet::new()),
+            (Path::Table(topic), &Method::POST) => {
+                let asked = parsed(whole.body.clone(), each::Asked::read).await?;
+                let mut needs = asked.needs().to_vec();
+                needs.extend(self.adds_indexes(topic, &asked)?.then_some(Need::Configure));
+                (topic, needs)
+            }
+            (Path::Row(topic, _), &Method::PUT | &Method::DELETE) if !is_asked_first => (topic, TO_PUT.to_vec()),
+            (Path::Table(topic) | Path::Row(topic, _), &Method::GET | &Method::HEAD) => (topic, vec![Need::Read]),
+            (Path::Table(topic) | Path::Row(topic, _), _) => (topic, TO_CHANGE.to_vec()),
+        };
+        Ok(needs.into_iter().map(|need| (topic.clone(), need)).collect())
+    }
+
+    /// Whether a request gives an existing table indexes, which even one that only reads may do.
+    fn adds_indexes(&self, name: &str, asked: &each::Asked) -> Result<bool, Refusal> {
+        let wanted = asked.indexes()?;
+        let id = self.node.image().topic(name).map(|topic| topic.id);
+        if wanted.is_empty() || id.is_none() || asked.given().id() == id {
+            return Ok(false);
+        }
+        let has = Topic::new(self.tables.clone(), name, Values::Json, Vec::new()).indexes();
+        Ok(!wanted.iter().all(|index| has.contains(index)))
+    }
+}
+
+/// Has an answer that goes on and on, such as the changes of a table, break off when its reader may read no longer.
+pub(super) fn while_allowed(response: Response, rights: Arc<Rights>, visitor: Visitor, topic: String) -> Response {
+    if response.body().size_hint().exact().is_some() {
+        return response;
+    }
+    response.map(|body| {
+        Body::new(Watched {
+            body,
+            rights,
+            visitor,
+            topic,
+        })
+    })
+}
+
+struct Watched {
+    body: Body,
+    rights: Arc<Rights>,
+    visitor: Visitor,
+    topic: String,
+}
+
+impl HttpBody for Watched {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        let allowed = || {
+            self.rights
+                .of_table(&self.visitor, Need::Read, &self.topic, true)
+                .is_ok()
+        };
+        Poll::Ready(match frame {
+            Some(_) if !self.visitor.holds() || !allowed() => {
+                Some(Err(axum::Error::new("its reader may read no longer")))
+            }
+            frame => frame,
+        })
+    }
+}

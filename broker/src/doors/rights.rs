@@ -1,0 +1,125 @@
+//! What somebody may do with a table: what Kafka's clients may do with its topic.
+//!
+//! Invariant: it is decided by the node that the client is connected to. What that passes on comes as a node's, and is not asked about again.
+
+use std::sync::Arc;
+
+use node::Node;
+
+use crate::access::{Access, CLUSTER, Operation, ResourceType};
+use crate::api::Context;
+use crate::audit::Audit;
+use crate::entrance::Visitor;
+
+/// What is to be done with a table.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Need {
+    /// To know whether it exists.
+    Describe,
+    /// To see rows, or anything that depends on what they have.
+    Read,
+    /// To write and delete rows.
+    Write,
+    /// To make it, if it does not exist.
+    Create,
+    /// To change its settings or indexes.
+    Configure,
+}
+
+/// What a write needs that does not depend on the row.
+pub(super) const TO_PUT: &[Need] = &[Need::Write, Need::Create];
+/// What any other needs.
+pub(super) const TO_CHANGE: &[Need] = &[Need::Read, Need::Write, Need::Create];
+
+/// No rule allows it.
+#[derive(Debug, thiserror::Error)]
+#[error("{principal} is not allowed to {operation} {resource}: `weir acl check` says which rule decides")]
+pub struct Denied {
+    principal: String,
+    operation: &'static str,
+    resource: String,
+}
+
+/// The rules, as doors ask them.
+pub struct Rights {
+    access: Arc<Access>,
+    audit: Arc<Audit>,
+    node: Arc<Node>,
+}
+
+impl Rights {
+    /// Those of Kafka's clients.
+    pub fn new(context: &Context) -> Self {
+        Rights {
+            access: context.access.clone(),
+            audit: context.audit.clone(),
+            node: context.node.clone(),
+        }
+    }
+
+    /// Whether anything may be refused to somebody.
+    pub(super) fn restrict(&self, visitor: &Visitor) -> bool {
+        self.access.is_on() && !visitor.info().identity().is_node()
+    }
+
+    /// Whether somebody may describe the cluster; `audits`: a refusal is noted.
+    pub fn of_cluster(&self, visitor: &Visitor, audits: bool) -> Result<(), Denied> {
+        match self.decide(visitor, Operation::Describe, (ResourceType::Cluster, CLUSTER), audits) {
+            true => Ok(()),
+            false => Err(denied(visitor, "describe", "the cluster".to_owned())),
+        }
+    }
+
+    /// Whether somebody may do something with a table; `audits`: a refusal is noted.
+    pub(super) fn of_table(&self, visitor: &Visitor, need: Need, topic: &str, audits: bool) -> Result<(), Denied> {
+        let makes_any = || self.decide(visitor, Operation::Create, (ResourceType::Cluster, CLUSTER), false);
+        let (operation, word) = match need {
+            Need::Describe => (Operation::Describe, "describe"),
+            Need::Read => (Operation::Read, "read"),
+            Need::Write => (Operation::Write, "write"),
+            Need::Create if self.exists(topic) || makes_any() => return Ok(()),
+            Need::Create => (Operation::Create, "create"),
+            Need::Configure => (Operation::AlterConfigs, "alter the settings or indexes of"),
+        };
+        match self.decide(visitor, operation, (ResourceType::Topic, topic), audits) {
+            true => Ok(()),
+            false => Err(denied(visitor, word, format!("the topic '{topic}'"))),
+        }
+    }
+
+    /// Notes in the audit log that somebody is let change more than rows: make a table that does not exist, or configure one.
+    pub(super) fn note(&self, visitor: &Visitor, need: Need, topic: &str) {
+        let what = match need {
+            _ if visitor.info().identity().is_node() => return,
+            Need::Create if !self.exists(topic) => "CreateTable",
+            Need::Configure => "AlterTable",
+            _ => return,
+        };
+        self.audit.act(visitor.info(), what, &format!("Topic:{topic}"));
+    }
+
+    fn exists(&self, topic: &str) -> bool {
+        self.node.image().topic(topic).is_some()
+    }
+
+    fn decide(
+        &self,
+        visitor: &Visitor,
+        operation: Operation,
+        (kind, name): (ResourceType, &str),
+        audits: bool,
+    ) -> bool {
+        match audits {
+            true => self.access.allows(visitor.info(), operation, kind, name),
+            false => self.access.may(visitor.info(), operation, kind, name),
+        }
+    }
+}
+
+fn denied(visitor: &Visitor, operation: &'static str, resource: String) -> Denied {
+    Denied {
+        principal: visitor.info().identity().principal.to_string(),
+        operation,
+        resource,
+    }
+}

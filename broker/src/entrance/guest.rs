@@ -1,0 +1,187 @@
+//! One connection at a listener's entrance: its time as a stranger, and its handshake of TLS.
+
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+
+use security::tls;
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio_rustls::TlsAcceptor;
+
+use super::hall::{Fate, Stranger};
+use super::{Entrance, Hall};
+use crate::connection::ConnectionInfo;
+use crate::connection::foreign::Foreign;
+use crate::connection::stream::{ReadAhead, Stream};
+use crate::metrics::Limit;
+
+/// What every handshake of TLS begins with.
+const HANDSHAKE: u8 = 0x16;
+const FULL: &str = "too many connections have not shown yet who they are (weir.max.handshakes)";
+const LATE: &str = "it has not shown in time who it is (weir.handshake.timeout.ms)";
+const USE_HTTPS: &str = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nContent-Length: 36\r\nConnection: close\r\n\r\n\
+                         This port speaks TLS: use https://.\n";
+const USE_REDISS: &str = "-ERR this port speaks TLS: use rediss://, or --tls\r\n";
+
+/// A connection that is not let in. The log has been told why, where that is worth it.
+#[derive(Debug)]
+pub struct TurnedAway;
+
+/// A connection, and what its listener asks of it.
+#[derive(Clone)]
+pub struct Guest {
+    pub(super) entrance: Arc<Entrance>,
+    info: Arc<ConnectionInfo>,
+    /// Where the listener asks anything.
+    stranger: Option<Arc<Stranger>>,
+}
+
+impl Guest {
+    /// One that was just accepted, if there is a place for it.
+    pub fn new(entrance: Arc<Entrance>, info: ConnectionInfo) -> Result<Self, TurnedAway> {
+        let enter = |hall: &Arc<Hall>| {
+            hall.enter(info.peer).map(Arc::new).ok_or_else(|| {
+                hall.closed(&info, FULL);
+                TurnedAway
+            })
+        };
+        let stranger = entrance.checks.as_ref().map(|checks| enter(&checks.hall));
+        Ok(Guest {
+            stranger: stranger.transpose()?,
+            entrance,
+            info: Arc::new(info),
+        })
+    }
+
+    /// The connection. Its identity is that of a login by Kafka's protocol, or of a certificate.
+    pub fn info(&self) -> &Arc<ConnectionInfo> {
+        &self.info
+    }
+
+    /// Does all that is done for the connection, and breaks it off if that is a stranger for too long, loses its place as one, or is one
+    /// when `stop` comes.
+    pub async fn beside<T>(
+        &self,
+        work: impl Future<Output = T>,
+        stop: impl Future<Output = ()>,
+    ) -> Result<T, TurnedAway> {
+        let mut work = pin!(work);
+        if let Some(stranger) = &self.stranger {
+            let (hall, mut fate) = (self.hall(), stranger.fate.subscribe());
+            let decided = async { fate.wait_for(|fate| *fate != Fate::Open).await.map(|fate| *fate) };
+            let reason = tokio::select! {
+                biased;
+                decided = tokio::time::timeout(hall.config.timeout, decided) => match decided {
+                    Ok(Ok(Fate::Known)) => None,
+                    Ok(_) => Some(FULL),
+                    Err(_) => {
+                        hall.limits.reached(Limit::HandshakeTimeoutMs);
+                        Some(LATE)
+                    }
+                },
+                done = &mut work => return Ok(done),
+                () = stop, if !stranger.is_known() => match stranger.is_known() {
+                    true => None,
+                    false => return Err(TurnedAway),
+                },
+            };
+            if let Some(reason) = reason {
+                hall.closed(&self.info, reason);
+                return Err(TurnedAway);
+            }
+        }
+        Ok(work.await)
+    }
+
+    /// Does the handshake of TLS, where the listener has that.
+    pub async fn greet(&self, socket: TcpStream) -> Result<Stream, TurnedAway> {
+        match self.entrance.tls() {
+            // It is large, and other connections are not to have room for it.
+            Some(tls) => Box::pin(self.shake_hands(tls, socket)).await,
+            None => Ok(Stream::Plain(socket)),
+        }
+    }
+
+    /// Whether the listener has TLS, and the client does not begin with that.
+    pub async fn comes_unencrypted(&self, socket: &TcpStream) -> bool {
+        let mut first = [0];
+        self.entrance.tls().is_some() && matches!(socket.peek(&mut first).await, Ok(1)) && first != [HANDSHAKE]
+    }
+
+    async fn shake_hands(&self, tls: &tls::Server, mut socket: TcpStream) -> Result<Stream, TurnedAway> {
+        let mut first = [0; 12];
+        // Who only looks whether the port is open is no news.
+        let length = socket.peek(&mut first).await.ok().filter(|length| *length > 0);
+        let first = &first[..length.ok_or(TurnedAway)?];
+        let failed = |reason: &str| {
+            self.hall().failed(&self.info, reason);
+            TurnedAway
+        };
+        let advice = match Foreign::of(first) {
+            Some(Foreign::Http) => Some(USE_HTTPS),
+            Some(Foreign::Redis) => Some(USE_REDISS),
+            _ => None,
+        };
+        if let Some(advice) = advice {
+            // What is unread when a socket is closed makes the client lose what it was told.
+            let _ = socket.try_read(&mut vec![0; 16 << 10]);
+            let _ = socket.write_all(advice.as_bytes()).await;
+            return Err(failed(
+                "the client speaks HTTP or Redis' protocol without TLS, which this listener has",
+            ));
+        }
+        let accepted = TlsAcceptor::from(tls.config()).accept(ReadAhead::new(socket)).await;
+        let stream = accepted.map_err(|error| failed(&self.explain(first, &error)))?;
+        if self.entrance.logins().is_none() {
+            let identity = tls.identity(stream.get_ref().1.peer_certificates());
+            let _ = self
+                .info
+                .shown
+                .set(identity.map_err(|error| failed(&error.to_string()))?);
+            self.become_known();
+        }
+        Ok(stream.into())
+    }
+
+    fn explain(&self, first: &[u8], error: &io::Error) -> String {
+        let protocol = if self.asks_for_login() { "SASL_SSL" } else { "SSL" };
+        match Foreign::of(first) {
+            _ if first[0] == HANDSHAKE => tls::explain(error),
+            Some(foreign @ Foreign::Proxy(_)) => foreign.at_kafka_port(),
+            _ => format!(
+                "the client does not speak TLS, this listener is {protocol}: set security.protocol to that in the client"
+            ),
+        }
+    }
+
+    /// Whether the listener has SASL.
+    pub fn asks_for_login(&self) -> bool {
+        self.entrance.logins().is_some()
+    }
+
+    /// `sasl.server.max.receive.size`.
+    pub fn most_login_bytes(&self) -> usize {
+        self.hall().config.max_frame_bytes
+    }
+
+    /// Waits until a stranger may send a frame of this size; the room is taken as long as the answer is kept.
+    pub async fn room_for(&self, size: usize) -> Option<OwnedSemaphorePermit> {
+        self.hall().room_for(size).await
+    }
+
+    /// Whether it has shown who it is, at any time.
+    pub(super) fn is_known(&self) -> bool {
+        self.stranger.as_ref().is_none_or(|stranger| stranger.is_known())
+    }
+
+    pub(super) fn become_known(&self) {
+        self.stranger.iter().for_each(|stranger| stranger.become_known());
+    }
+
+    pub(super) fn hall(&self) -> &Hall {
+        let checks = self.entrance.checks.as_ref();
+        &checks.expect("only a listener that asks something has strangers").hall
+    }
+}

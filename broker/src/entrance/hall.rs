@@ -1,0 +1,182 @@
+//! What the strangers of all listeners share: places, memory and processors; and what is counted and said of them.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Instant;
+
+use node::Repeats;
+use parking_lot::Mutex;
+use security::sasl::Refusal;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+
+use super::strangers::{Place, Strangers};
+use crate::audit::Audit;
+use crate::config::HandshakeConfig;
+use crate::connection::ConnectionInfo;
+use crate::metrics::{Collector, Kind, Limit, LimitCounters, TextWriter};
+
+/// A stranger's frame may have so many bytes without a wait for room.
+const SMALL_FRAME: usize = 16 << 10;
+/// Bytes of all larger ones together.
+const LARGE_FRAMES: u32 = 16 << 20;
+
+/// What all secured listeners share.
+pub struct Hall {
+    pub(super) config: HandshakeConfig,
+    strangers: Mutex<Strangers<watch::Sender<Fate>>>,
+    large_frames: Arc<Semaphore>,
+    /// Turns at checking passwords: for strangers, and for those who log in again.
+    turns: [Arc<Semaphore>; 2],
+    audit: Arc<Audit>,
+    pub(super) limits: Arc<LimitCounters>,
+    repeats: Mutex<Repeats>,
+    logins: AtomicU64,
+    refused_logins: AtomicU64,
+    failed_handshakes: AtomicU64,
+}
+
+/// What has become of a stranger.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fate {
+    Open,
+    Known,
+    PutOut,
+}
+
+/// A place among the strangers, until it is dropped.
+pub(super) struct Stranger {
+    hall: Arc<Hall>,
+    place: Place,
+    pub(super) fate: watch::Sender<Fate>,
+}
+
+impl Hall {
+    /// Without strangers. Checking passwords takes half of the processors at most.
+    pub fn new(config: HandshakeConfig, audit: Arc<Audit>, limits: Arc<LimitCounters>) -> Arc<Self> {
+        let processors = std::thread::available_parallelism().map_or(1, usize::from);
+        Arc::new(Hall {
+            strangers: Mutex::new(Strangers::new(config.max_handshakes)),
+            config,
+            large_frames: Arc::new(Semaphore::new(LARGE_FRAMES as usize)),
+            turns: [2, 4].map(|part| Arc::new(Semaphore::new((processors / part).max(1)))),
+            audit,
+            limits,
+            repeats: Mutex::default(),
+            logins: AtomicU64::new(0),
+            refused_logins: AtomicU64::new(0),
+            failed_handshakes: AtomicU64::new(0),
+        })
+    }
+
+    /// A place for one more, if there is one.
+    pub(super) fn enter(self: &Arc<Self>, peer: SocketAddr) -> Option<Stranger> {
+        let fate = watch::Sender::new(Fate::Open);
+        let entered = self.strangers.lock().enter(peer.ip(), fate.clone(), Instant::now());
+        if !matches!(entered, Some((_, None))) {
+            self.limits.reached(Limit::MaxHandshakes);
+        }
+        let (place, put_out) = entered?;
+        if let Some(put_out) = put_out {
+            put_out.send_replace(Fate::PutOut);
+        }
+        let hall = self.clone();
+        Some(Stranger { hall, place, fate })
+    }
+
+    /// Waits until a stranger may send a frame of this size; the room is taken as long as the answer is kept.
+    pub(super) async fn room_for(&self, size: usize) -> Option<OwnedSemaphorePermit> {
+        if size <= SMALL_FRAME {
+            return None;
+        }
+        let bytes = u32::try_from(size).map_or(LARGE_FRAMES, |size| size.min(LARGE_FRAMES));
+        self.large_frames.clone().acquire_many_owned(bytes).await.ok()
+    }
+
+    /// Checks a password or a token in its turn, on a thread that may take its time.
+    pub(super) async fn check<T: Send + 'static>(
+        &self,
+        is_known: bool,
+        work: impl FnOnce() -> Result<T, Refusal> + Send + 'static,
+    ) -> Result<T, Refusal> {
+        let turn = self.turns[usize::from(is_known)].clone().acquire_owned().await;
+        let done = tokio::task::spawn_blocking(move || {
+            let _turn = turn;
+            work()
+        });
+        done.await.unwrap_or_else(|error| {
+            Err(Refusal {
+                told: "Authentication failed: see the broker's log".to_owned(),
+                reason: error.to_string(),
+                user: None,
+            })
+        })
+    }
+
+    pub(super) fn logged_in(&self) {
+        self.logins.fetch_add(1, Relaxed);
+    }
+
+    /// Notes that a login has failed, and lets the client wait before it hears so: guessing is to be slow.
+    pub(super) async fn refused(&self, info: &ConnectionInfo, refusal: &Refusal) {
+        self.refused_logins.fetch_add(1, Relaxed);
+        let (user, reason) = (refusal.user.as_deref(), refusal.reason.as_str());
+        self.audit.login_refused(info, user, reason);
+        if let Some(repeated) = self.may_say(info, "login") {
+            let (peer, listener) = (info.peer, &*info.listener);
+            tracing::warn!(%peer, listener, user, reason, repeated, "login refused");
+        }
+        tokio::time::sleep(self.config.failure_delay).await;
+    }
+
+    /// Notes that a handshake of TLS has failed.
+    pub(super) fn failed(&self, info: &ConnectionInfo, reason: &str) {
+        self.failed_handshakes.fetch_add(1, Relaxed);
+        self.audit.login_refused(info, None, reason);
+        self.closed(info, reason);
+    }
+
+    /// Says why a stranger's connection is closed.
+    pub(super) fn closed(&self, info: &ConnectionInfo, reason: &str) {
+        if let Some(repeated) = self.may_say(info, reason) {
+            let (peer, listener) = (info.peer, &*info.listener);
+            tracing::warn!(%peer, listener, reason, repeated, "connection closed");
+        }
+    }
+
+    fn may_say(&self, info: &ConnectionInfo, what: &str) -> Option<Option<u64>> {
+        let address = info.peer.ip().to_canonical();
+        self.repeats.lock().say(address, what, Instant::now())
+    }
+}
+
+impl Collector for Hall {
+    fn collect(&self, out: &mut TextWriter) {
+        let help = "Connections that have not shown yet who they are.";
+        out.single("weir_handshakes", Kind::Gauge, help, self.strangers.lock().count());
+        let (name, help) = ("weir_tls_handshakes_failed_total", "Handshakes of TLS that failed.");
+        out.single(name, Kind::Counter, help, self.failed_handshakes.load(Relaxed));
+        out.family("weir_logins_total", Kind::Counter, "Logins, by how they ended.");
+        out.sample(&[("outcome", "accepted")], self.logins.load(Relaxed));
+        out.sample(&[("outcome", "refused")], self.refused_logins.load(Relaxed));
+    }
+}
+
+impl Stranger {
+    /// It has shown who it is, and needs its place no longer.
+    pub(super) fn become_known(&self) {
+        if self.hall.strangers.lock().leave(self.place).is_some() {
+            self.fate.send_replace(Fate::Known);
+        }
+    }
+
+    pub(super) fn is_known(&self) -> bool {
+        *self.fate.borrow() == Fate::Known
+    }
+}
+
+impl Drop for Stranger {
+    fn drop(&mut self) {
+        self.hall.strangers.lock().leave(self.place);
+    }
+}

@@ -1,0 +1,74 @@
+//! Gives the listeners their TLS and logins, and says which have none.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use security::{Protocol, tls};
+
+use super::listen::Bound;
+use crate::api::Context;
+use crate::config::BrokerConfig;
+use crate::entrance::renew::Entrances;
+use crate::entrance::{Entrance, EntranceError, Hall};
+use crate::metrics::Metrics;
+
+/// The certificates and keys of each listener. They are read before the data directory is opened, which may take long.
+pub(super) struct Keys(Vec<Option<tls::Server>>);
+
+impl Keys {
+    pub(super) fn read(config: &BrokerConfig) -> Result<Self, EntranceError> {
+        let each = config.listeners.clients.iter().map(Entrance::tls_of);
+        each.collect::<Result<_, _>>().map(Keys)
+    }
+
+    /// The entrances, with what requests have changed since `config` was read, and kept up to date from now on.
+    pub(super) async fn into_entrances(
+        self,
+        config: &BrokerConfig,
+        context: &Context,
+        metrics: &Metrics,
+    ) -> Result<Arc<Entrances>, EntranceError> {
+        let hall = Hall::new(config.handshakes.clone(), context.audit.clone(), context.limits.clone());
+        let credentials = crate::users::credentials(&context.node, config);
+        let each = config.listeners.clients.iter().zip(self.0);
+        let each = each.map(|(listener, tls)| Entrance::new(listener, tls, &credentials, &hall));
+        let all: Vec<_> = each.collect::<Result<_, _>>()?;
+        for closed in all.iter().filter(|entrance| entrance.admits_nobody()) {
+            let name = closed.name();
+            tracing::warn!("nobody can log in at the listener {name}, for there are no users: start with --admin-user");
+        }
+        let entrances = Entrances::new(all, credentials);
+        entrances.follow(config, context.config.clone()).await;
+        let _ = context.entrances.set(entrances.clone());
+        metrics.register(hall);
+        metrics.register(entrances.clone());
+        Ok(entrances)
+    }
+}
+
+/// Says in one line what other machines reach, and nothing protects.
+pub(super) fn warn_of_open(config: &BrokerConfig, listeners: &[Bound], admin: SocketAddr) {
+    let is_reached = |address: &SocketAddr| !address.ip().to_canonical().is_loopback();
+    let mut open = Vec::new();
+    for (bound, listener) in listeners.iter().zip(&config.listeners.clients) {
+        let asks_for_certificate = listener.security.get("ssl.client.auth") == Some("required");
+        let lacks = match bound.protocol {
+            Protocol::Plaintext => "neither encrypts nor asks who comes",
+            Protocol::SaslPlaintext => "does not encrypt",
+            Protocol::Ssl if !asks_for_certificate => "does not ask who comes",
+            Protocol::Ssl | Protocol::SaslSsl => continue,
+        };
+        if is_reached(&bound.address) {
+            open.push(format!("{} at {} {lacks}", bound.name, bound.address));
+        }
+    }
+    if is_reached(&admin) && config.admin_security.is_none() {
+        open.push(format!("the admin listener at {admin} shows its metrics to everybody"));
+    }
+    if !open.is_empty() {
+        tracing::warn!(
+            "OPEN TO THE NETWORK: {}. docs/security.md says how to close that",
+            open.join("; ")
+        );
+    }
+}

@@ -1,0 +1,142 @@
+//! TLS: what passes through it, whom it keeps out, and certificates that change.
+
+use std::fs;
+use std::io::{Read, Write};
+
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_protocol::messages::{FetchRequest, FetchResponse, ProduceRequest, TopicName};
+use kafka_protocol::protocol::StrBytes;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+
+use super::wire::{Wire, frame};
+use super::{Authority, Secured, eventually};
+
+fn topic(name: &'static str) -> TopicName {
+    TopicName(StrBytes::from_static_str(name))
+}
+
+fn fetch(name: &'static str, most: i32) -> FetchRequest {
+    let partition = FetchPartition::default().with_partition_max_bytes(most);
+    let topic = FetchTopic::default()
+        .with_topic(topic(name))
+        .with_partitions(vec![partition]);
+    FetchRequest::default().with_max_bytes(most).with_topics(vec![topic])
+}
+
+#[test]
+fn records_pass_through_tls_as_they_are() {
+    let broker = Secured::start(&[]);
+    let lines: String = (0..3_000)
+        .map(|number| format!("{number:07}").repeat(150) + "\n")
+        .collect();
+    for name in ["first", "copy"] {
+        broker.weir.ok(&["topic", "create", name, "--partitions", "1"], "");
+    }
+    broker.weir.ok(&["produce", "first"], &lines);
+    let records = |answer: FetchResponse| answer.responses[0].partitions[0].records.clone().unwrap();
+    let all = records(broker.plain("OPEN").ask(12, &fetch("first", 50 << 20)).unwrap());
+    assert!(all.len() > 3_000_000);
+
+    // More is asked for than the socket holds before anything is read.
+    let mut wire = broker.encrypted("CERTS", Some(&broker.authority.issue("carol", 2100)));
+    wire.write_all(&frame(12, &fetch("first", 50 << 20)).repeat(8)).unwrap();
+    for _ in 0..8 {
+        assert!(records(wire.answer::<FetchRequest>(12).unwrap()) == all);
+    }
+
+    let mut rest = all;
+    while !rest.is_empty() {
+        let length = 12 + u32::from_be_bytes(rest[8..12].try_into().unwrap()) as usize;
+        let mut batch = rest.split_to(length).to_vec();
+        batch[..8].fill(0);
+        let partition = PartitionProduceData::default().with_records(Some(batch.into()));
+        let data = TopicProduceData::default()
+            .with_name(topic("copy"))
+            .with_partition_data(vec![partition]);
+        let request = ProduceRequest::default()
+            .with_acks(-1)
+            .with_timeout_ms(60_000)
+            .with_topic_data(vec![data]);
+        assert_eq!(
+            wire.ask(9, &request).unwrap().responses[0].partition_responses[0].error_code,
+            0
+        );
+    }
+    assert!(broker.weir.ok(&["consume", "copy", "--exit"], "") == lines);
+}
+
+#[test]
+fn who_is_kept_out_is_named_in_the_log_with_the_reason() {
+    let broker = Secured::start(&[]);
+    let expired = broker.authority.issue("carol", 2001);
+    let foreign = Authority::new("theirs").issue("carol", 2100);
+    for (own, said) in [
+        (None, "certificate"),
+        (Some(&expired), "expired"),
+        (Some(&foreign), "issuer"),
+    ] {
+        assert!(!broker.encrypted("CERTS", own.map(String::as_str)).is_served());
+        broker.await_log(said);
+    }
+    let mut alert = broker.plain("BOTH");
+    alert.write_all(&frame(12, &fetch("first", 1))).unwrap();
+    broker.await_log("the client does not speak TLS, this listener is SASL_SSL");
+    assert!(!Wire::encrypted(&broker.address("LOGIN"), &broker.authority.0.pem(), None).is_served());
+    broker.await_log("the client speaks TLS, this listener is SASL_PLAINTEXT");
+
+    for (sent, told) in [
+        ("GET /kv/a/b HTTP/1.1\r\n\r\n", "use https://.\n"),
+        ("*1\r\n$4\r\nPING\r\n", "--tls\r\n"),
+    ] {
+        let (mut wire, mut answer) = (broker.plain("BOTH"), String::new());
+        wire.write_all(sent.as_bytes()).unwrap();
+        wire.read_to_string(&mut answer).unwrap();
+        assert!(answer.ends_with(told), "{answer}");
+    }
+}
+
+#[test]
+fn a_new_certificate_is_for_new_connections_and_a_bad_one_for_none() {
+    let broker = Secured::start(&[]);
+    let mut before = broker.encrypted("BOTH", None);
+    before.log_in("alice", "alice-secret");
+    let shows =
+        |pem: &str| broker.encrypted("BOTH", None).shown() == CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
+
+    let second = broker.authority.issue("broker", 2101);
+    fs::write(broker.file("next.pem"), &second).unwrap();
+    fs::rename(broker.file("next.pem"), broker.file("broker.pem")).unwrap();
+    eventually(|| shows(&second), || broker.log());
+    assert!(
+        broker
+            .weir
+            .metrics()
+            .contains("seconds{listener=\"BOTH\"} 4133980800\n")
+    );
+
+    fs::write(broker.file("broker.pem"), "half a file").unwrap();
+    broker.await_log("it goes on with what it had");
+    assert!(shows(&second));
+
+    let set = |file: &str| {
+        let setting = format!(
+            "listener.name.both.ssl.keystore.location={}",
+            broker.file(file).display()
+        );
+        broker.weir.say(&["config", "set", "--broker", "1", &setting])
+    };
+    let refused = set("third.pem");
+    assert!(
+        refused.code != Some(0) && refused.err.contains("third.pem"),
+        "{}",
+        refused.err
+    );
+    let third = broker.authority.issue("broker", 2102);
+    fs::write(broker.file("third.pem"), &third).unwrap();
+    let taken = set("third.pem");
+    assert_eq!(taken.code, Some(0), "{}", taken.err);
+    eventually(|| shows(&third), || broker.log());
+    assert!(before.is_served());
+}

@@ -1,0 +1,125 @@
+//! A broker with TLS, logins and rules, as clients of all its doors meet it.
+
+mod certificates;
+mod logins;
+mod strangers;
+mod wire;
+
+use std::fs::{self, File};
+use std::path::PathBuf;
+use std::process::Stdio;
+use std::time::{Duration, Instant};
+
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+
+use crate::starter::{Weir, weir, word};
+use wire::Wire;
+
+const USERS: &str = r#"org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="alice-secret" user_bob="bob-secret";"#;
+
+/// Signs certificates.
+struct Authority(CertifiedIssuer<'static, KeyPair>);
+
+impl Authority {
+    fn new(name: &str) -> Self {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        Authority(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
+    }
+
+    /// A key and its certificate as PEM, which ends with the beginning of this year.
+    fn issue(&self, name: &str, ends: i32) -> String {
+        let mut params = CertificateParams::new(["localhost".to_owned()]).unwrap();
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.not_after = rcgen::date_time_ymd(ends, 1, 1);
+        let key = KeyPair::generate().unwrap();
+        key.serialize_pem() + &params.signed_by(&key, &self.0).unwrap().pem()
+    }
+}
+
+/// A broker with four listeners: `OPEN`, whose clients may do everything, `BOTH` (SASL_SSL), `CERTS` (SSL) and `LOGIN` (SASL_PLAINTEXT).
+struct Secured {
+    weir: Weir,
+    authority: Authority,
+    files: tempfile::TempDir,
+}
+
+impl Secured {
+    fn start(more: &[&str]) -> Self {
+        let (authority, files) = (Authority::new("ours"), tempfile::tempdir().unwrap());
+        let file = |name: &str| files.path().join(name);
+        fs::write(file("ca.pem"), authority.0.pem()).unwrap();
+        fs::write(file("broker.pem"), authority.issue("broker", 2100)).unwrap();
+        let settings = format!(
+            "listeners=OPEN://127.0.0.1:0,BOTH://127.0.0.1:0,CERTS://127.0.0.1:0,LOGIN://127.0.0.1:0
+             listener.security.protocol.map=OPEN:PLAINTEXT,BOTH:SASL_SSL,CERTS:SSL,LOGIN:SASL_PLAINTEXT
+             weir.admin.listen=127.0.0.1:0
+             ssl.keystore.type=PEM
+             ssl.keystore.location={}
+             ssl.truststore.type=PEM
+             ssl.truststore.location={}
+             listener.name.certs.ssl.client.auth=required
+             ssl.principal.mapping.rules=RULE:^CN=(.*)$/$1/
+             sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256
+             listener.name.both.plain.sasl.jaas.config={USERS}
+             listener.name.login.plain.sasl.jaas.config={USERS}
+             {}",
+            file("broker.pem").display(),
+            file("ca.pem").display(),
+            more.join("\n"),
+        );
+        fs::write(file("server.properties"), settings).unwrap();
+        let data = tempfile::tempdir().unwrap();
+        let mut command = weir();
+        command.args(["serve", "--log", "debug", "--data-dir"]).arg(data.path());
+        command.arg("--config").arg(file("server.properties"));
+        command.stdin(Stdio::null()).stderr(File::create(file("log")).unwrap());
+        Secured {
+            weir: Weir::spawn(command, data),
+            authority,
+            files,
+        }
+    }
+
+    fn file(&self, name: &str) -> PathBuf {
+        self.files.path().join(name)
+    }
+
+    fn address(&self, listener: &str) -> String {
+        let (all, prefix) = (word(&self.weir.ready, "listeners="), format!("{listener}://"));
+        all.split(',')
+            .find_map(|it| it.strip_prefix(&prefix))
+            .unwrap()
+            .to_owned()
+    }
+
+    /// A connection without TLS.
+    fn plain(&self, listener: &str) -> Wire {
+        Wire::plain(&self.address(listener))
+    }
+
+    /// One with TLS, and with this key and certificate of its own.
+    fn encrypted(&self, listener: &str, own: Option<&str>) -> Wire {
+        Wire::encrypted(&self.address(listener), &self.authority.0.pem(), own)
+    }
+
+    fn log(&self) -> String {
+        fs::read_to_string(self.file("log")).unwrap()
+    }
+
+    fn await_log(&self, text: &str) {
+        eventually(
+            || self.log().contains(text),
+            || format!("no {text:?} in\n{}", self.log()),
+        );
+    }
+}
+
+fn eventually(mut holds: impl FnMut() -> bool, otherwise: impl Fn() -> String) {
+    let begun = Instant::now();
+    while !holds() {
+        assert!(begun.elapsed() < Duration::from_secs(60), "{}", otherwise());
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}

@@ -1,0 +1,57 @@
+//! Those who do not log in have limits of their own, and those who have do not feel them.
+
+use std::io::{ErrorKind, Read, Write};
+
+use super::wire::Wire;
+use super::{Secured, eventually};
+
+/// Waits until the broker has closed it.
+fn await_end(mut wire: Wire) {
+    let end = wire.read_to_end(&mut Vec::new());
+    assert!(!matches!(end, Err(error) if error.kind() == ErrorKind::WouldBlock));
+}
+
+#[test]
+fn a_stranger_has_little_time_whatever_it_speaks() {
+    let broker = Secured::start(&["weir.handshake.timeout.ms=200"]);
+    let begun: [(&str, &[u8]); 6] = [
+        ("BOTH", b""),
+        ("CERTS", b"\x16\x03\x01\x02\x00\x01"),
+        ("LOGIN", b""),
+        ("LOGIN", b"\0\0\x10\0\0\x11"),
+        ("LOGIN", b"GET /kv/t/k HTTP/1.1\r\nHost: localhost\r\n\r\n"),
+        ("LOGIN", b"*1\r\n$4\r\nPING\r\n"),
+    ];
+    let waiting = begun.map(|(listener, bytes)| {
+        let mut wire = broker.plain(listener);
+        wire.write_all(bytes).unwrap();
+        wire
+    });
+    waiting.into_iter().for_each(await_end);
+    let metrics = broker.weir.metrics();
+    assert!(
+        metrics.contains("{limit=\"weir.handshake.timeout.ms\"} 6\n"),
+        "{metrics}"
+    );
+}
+
+#[test]
+fn strangers_are_few_and_their_frames_small() {
+    let broker = Secured::start(&["weir.max.handshakes=8", "weir.handshake.timeout.ms=600000"]);
+    let mut alice = broker.plain("LOGIN");
+    alice.log_in("alice", "alice-secret");
+    for large in [&b"\0\x08\0\x01\0\0"[..], b"*2\r\n$4\r\nAUTH\r\n$100000\r\n"] {
+        let mut wire = broker.plain("LOGIN");
+        wire.write_all(large).unwrap();
+        await_end(wire);
+    }
+    broker.await_log("before the login a frame has 524288 bytes at most (sasl.server.max.receive.size)");
+
+    let _flood: Vec<_> = (0..40).map(|_| broker.plain("BOTH")).collect();
+    broker.await_log("(weir.max.handshakes)");
+    eventually(
+        || broker.weir.metrics().contains("\nweir_handshakes 8\n"),
+        || broker.weir.metrics(),
+    );
+    assert!(alice.is_served());
+}
