@@ -20,6 +20,7 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::protocol::StrBytes;
 use parking_lot::Mutex;
+use security::Principal;
 use uuid::Uuid;
 
 use crate::metrics::{Limit, LimitCounters};
@@ -83,6 +84,8 @@ pub struct Session {
     counted: usize,
     /// It was taken out; a request that found it just before must not add to it.
     is_closed: bool,
+    /// Whose it is, where there is an authorizer.
+    owner: Option<Principal>,
 }
 
 /// What a request fetches.
@@ -94,6 +97,15 @@ pub struct Fetching {
     pub incremental: bool,
     /// The partitions, in the order of reading.
     pub asked: Vec<Asked>,
+}
+
+impl Fetching {
+    /// A session that it has begun is this principal's.
+    pub fn claim(&self, principal: &Principal) {
+        if let Some((_, session)) = self.session.as_ref().filter(|_| !self.incremental) {
+            session.lock().owner = Some(principal.clone());
+        }
+    }
 }
 
 /// All sessions.
@@ -145,6 +157,12 @@ impl FetchSessions {
     /// Partitions in all sessions.
     pub fn partitions(&self) -> usize {
         self.sums.lock().partitions
+    }
+
+    /// Whether this principal has [claimed](Fetching::claim) the session of this id.
+    pub fn is_of(&self, id: i32, principal: &Principal) -> bool {
+        let found = self.sessions.get(&id).map(|session| session.clone());
+        found.is_some_and(|session| session.lock().owner.as_ref() == Some(principal))
     }
 
     /// Finds out what a request fetches. `exists` says whether there is such a partition; `new_id` gives a random

@@ -6,15 +6,17 @@
 use std::sync::Arc;
 
 use kafka_protocol::messages::AlterConfigsRequest;
+use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 
 use super::answer_budget::check_names;
 use super::changes::{DEFAULT_TIMEOUT, propose};
+use super::guard::words;
 use super::{Context, answer};
 use crate::connection::{Outcome, Request};
 use crate::controller::decide::alter_configs;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: AlterConfigsRequest = match request.decode() {
+    let mut body: AlterConfigsRequest = match request.decode() {
         Ok(body) => body,
         Err(error) => return error.into(),
     };
@@ -22,6 +24,15 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     if let Err(close) = check_names(&context.limits, count) {
         return close;
     }
+    let refused = context
+        .gate(&request)
+        .take_refused(&mut body.resources, |gate, resource| {
+            let settings = resource
+                .configs
+                .iter()
+                .map(|it| (it.name.as_str(), it.value.as_deref()));
+            gate.reconfigured((resource.resource_type, &resource.resource_name), settings)
+        });
     let change = propose(context, &request, |decide| alter_configs(decide, &body));
     let context = context.clone();
     Outcome::later(async move {
@@ -33,6 +44,13 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
                 resource.error_message = error.text();
             }
         }
+        response.responses.extend(refused.into_iter().map(|(resource, error)| {
+            AlterConfigsResourceResponse::default()
+                .with_error_code(error.code())
+                .with_error_message(Some(words(error)))
+                .with_resource_type(resource.resource_type)
+                .with_resource_name(resource.resource_name)
+        }));
         for resource in &response.responses {
             context.limits.named_in(resource.error_message.as_deref());
         }

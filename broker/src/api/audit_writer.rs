@@ -52,7 +52,7 @@ impl Context {
         }
     }
 
-    async fn write_waiting(self: &Arc<Self>, is_last: bool) -> Result<(), String> {
+    pub(super) async fn write_waiting(self: &Arc<Self>, is_last: bool) -> Result<(), String> {
         let _turn = self.audit_turn.acquire().await;
         while let Some(target) = self.audit.target().cloned()
             && let Some(lines) = Some(self.audit.waiting(is_last)).filter(|lines| !lines.is_empty())

@@ -1,5 +1,6 @@
 //! CreatePartitions, versions 0 to 3. As with CreateTopics, what is answered as created takes batches at once.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -12,7 +13,7 @@ use crate::connection::{Outcome, Request};
 use crate::controller::decide::create_partitions;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: CreatePartitionsRequest = match request.decode() {
+    let mut body: CreatePartitionsRequest = match request.decode() {
         Ok(body) => body,
         Err(error) => return error.into(),
     };
@@ -27,6 +28,13 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         let response = CreatePartitionsResponse::default().with_results(results);
         return answer(&request, &response, true);
     }
+    let refused = context
+        .gate(&request)
+        .take_refused(&mut body.topics, |gate, topic| gate.topic(&topic.name));
+    let refused: BTreeMap<_, _> = refused
+        .into_iter()
+        .map(|(topic, error)| (topic.name, error.code()))
+        .collect();
     let change = propose(context, &request, |decide| create_partitions(decide, &body));
     let context = context.clone();
     Outcome::later(async move {
@@ -37,6 +45,12 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
                 topic.error_message = error.text();
             }
         }
+        let result = |(name, code)| {
+            CreatePartitionsTopicResult::default()
+                .with_name(name)
+                .with_error_code(code)
+        };
+        response.results.extend(refused.into_iter().map(result));
         for topic in &response.results {
             context.limits.named_in(topic.error_message.as_deref());
         }

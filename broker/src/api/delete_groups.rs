@@ -30,7 +30,11 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let mut of_coordinators: BTreeMap<i32, (Arc<Coordinator>, Vec<GroupId>)> = BTreeMap::new();
     let mut share_groups = Vec::new();
     for group_id in groups {
-        match context.coordinators.find(&group_id) {
+        match context
+            .gate(&request)
+            .group(&group_id)
+            .and_then(|()| context.coordinators.find(&group_id))
+        {
             Ok(coordinator) if coordinator.read(|shard| shard.is_share_group(&group_id)) == Ok(true) => {
                 share_groups.push((coordinator, group_id));
             }

@@ -43,7 +43,12 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let asked = asked(&body);
     let found: Vec<_> = asked
         .iter()
-        .map(|(topic, index, _)| find(context, topic, *index))
+        .map(|(topic, index, _)| {
+            context
+                .gate(&request)
+                .topic(topic)
+                .and_then(|()| find(context, topic, *index))
+        })
         .collect();
     let mut results: Results = found
         .iter()

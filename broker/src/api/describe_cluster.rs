@@ -13,7 +13,10 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         Ok(body) => body,
         Err(error) => return error.into(),
     };
-    let response = view::describe(context, &request, |view| describe_cluster(view, &body));
+    let mut response = view::describe(context, &request, |view| describe_cluster(view, &body));
+    if body.include_cluster_authorized_operations && response.error_code == 0 {
+        response.cluster_authorized_operations = context.gate(&request).cluster_operations();
+    }
     answer(&request, &response, response.error_code != 0)
 }
 

@@ -15,6 +15,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::Context;
 use super::answer_budget::{AnswerBudget, NO_ROOM, NO_ROOM_TEXT, check_names};
+use super::guard::words;
 use crate::config::describe::{
     describe_all_brokers, describe_broker, describe_client_metrics, describe_group, describe_topic,
 };
@@ -70,6 +71,11 @@ fn encode(context: &Context, request: &Request, body: &DescribeConfigsRequest) -
     for resource in &body.resources {
         let entries = if budget.is_spent() {
             Err(refused(NO_ROOM, NO_ROOM_TEXT.to_owned()))
+        } else if let Err(error) = context
+            .gate(request)
+            .configured(resource.resource_type, &resource.resource_name)
+        {
+            Err(refused(error, words(error).to_string()))
         } else {
             describe(&config, &image, &context.loggers, resource)
         };

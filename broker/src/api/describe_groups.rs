@@ -7,11 +7,12 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse, GroupId};
 use kafka_protocol::protocol::StrBytes;
+use security::acl::ResourceType;
 
 use super::Context;
 use super::answer_budget::encoded_len;
 use super::group_answer::encode;
-use super::group_descriptions::{OPERATIONS_ON_GROUP, describe_each};
+use super::group_descriptions::describe_each;
 use crate::connection::{Outcome, Request};
 
 /// The version from which on the operations on a group can be asked for.
@@ -25,7 +26,8 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         Err(error) => return error.into(),
     };
     let version = request.header.api_version;
-    let describe = |group_id: &GroupId| describe(context, group_id, version);
+    let gate = context.gate(&request);
+    let describe = |group_id: &GroupId| gate.group(group_id).and_then(|()| describe(context, group_id, version));
     let refused = |group_id: &GroupId, error_code, message: Option<&'static str>| {
         let message = message.filter(|_| version >= ERROR_MESSAGE_VERSION);
         DescribedGroup::default()
@@ -43,7 +45,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     };
     if version >= AUTHORIZED_OPERATIONS_VERSION && body.include_authorized_operations {
         let described = groups.iter_mut().filter(|group| group.error_code == 0);
-        described.for_each(|group| group.authorized_operations = OPERATIONS_ON_GROUP);
+        described.for_each(|group| group.authorized_operations = gate.operations(ResourceType::Group, &group.group_id));
     }
     let failed = groups.iter().any(|group| group.error_code != 0);
     encode(

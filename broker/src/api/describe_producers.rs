@@ -10,6 +10,7 @@ use kafka_protocol::messages::{DescribeProducersRequest, DescribeProducersRespon
 use storage::producer_state::ProducerStates;
 
 use super::answer_budget::{AnswerBudget, NO_ROOM, NO_ROOM_TEXT, check_names};
+use super::guard::words;
 use super::{Context, answer};
 use crate::connection::{Outcome, Request};
 use crate::controller::decide::ApiError;
@@ -31,7 +32,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     }
     let mut budget = AnswerBudget::new(&context.limits);
     let topics = body.topics.iter().map(|topic| {
-        let error = check_topic(context, &topic.name).err();
+        let error = check_topic(context, &request, &topic.name).err();
         let partitions = topic.partition_indexes.iter().map(|&index| {
             let found = match &error {
                 Some(error) => Err(error.clone()),
@@ -59,9 +60,13 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     answer(&request, &response, failed)
 }
 
-fn check_topic(context: &Context, topic: &str) -> Result<(), ApiError> {
+fn check_topic(context: &Context, request: &Request, topic: &str) -> Result<(), ApiError> {
     validate_topic_name(topic)
         .map_err(|error| refused(ResponseError::InvalidTopicException, Some(error.to_string())))?;
+    context
+        .gate(request)
+        .topic(topic)
+        .map_err(|error| refused(error, Some(words(error).to_string())))?;
     match context.node.image().topic(topic) {
         Some(_) => Ok(()),
         None => Err(Refusal::no_topic(topic).into()),

@@ -12,7 +12,7 @@
 //!
 //! An error or a divergence that reading a partition finds is answered at once. Partitions that do not exist are put
 //! aside, as in Kafka: they get their error when the others have theirs, so that a consumer of a topic that is gone does
-//! not ask without pause. Where all are put aside, there is nothing to wait for.
+//! not ask without pause. So are those that the rules refuse. Where all are put aside, there is nothing to wait for.
 
 mod near;
 
@@ -28,6 +28,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::epochs::{check_current_epoch, check_followed_epoch, is_beginning};
 use super::group_answer::detached;
+use super::guard::Gate;
 use super::located::{self, here, isolation_of};
 use super::patience::Waiting;
 use super::{Context, leader_hints};
@@ -62,7 +63,7 @@ const MAX_WAIT: Duration = Duration::from_secs(600);
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let version = request.header.api_version;
-    let body: FetchRequest = match request.decode() {
+    let mut body: FetchRequest = match request.decode() {
         Ok(body) => body,
         Err(error) => return error.into(),
     };
@@ -71,7 +72,14 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     };
     let now = context.node.clock().monotonic_ms();
     let locator = context.node.locator();
-    let exists = |key: &FetchKey| locate(&locator, key, version).exists();
+    let (gate, principal) = (context.gate(&request), &request.connection.identity().principal);
+    if gate.is_on() && !context.fetch_sessions.is_of(body.session_id, principal) {
+        // It can neither go on with another's session, nor end it.
+        body.session_id = 0;
+    }
+    let exists = |key: &FetchKey| {
+        locate(&locator, key, version).exists() && gate.quiet().topic_by(topic_key(key, version)).is_ok()
+    };
     let began = context
         .fetch_sessions
         .begin(&body, version, now, exists, rand::random::<i32>);
@@ -87,7 +95,13 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         }
     };
     let by_replica = replica_id(&body, version) >= 0;
+    let mut barred = Vec::new();
+    if gate.is_on() {
+        fetching.claim(principal);
+        barred = bar(gate, &fetching.asked, version, by_replica);
+    }
     let fetch = Fetch {
+        barred,
         connection: request.connection.clone(),
         header: request.header,
         limits: Limits {
@@ -125,6 +139,19 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         }
         fetch.answer(&context, found)
     })
+}
+
+/// What the rules say of each partition, at every request of a session. Who claims to be a replica needs the right of brokers.
+fn bar(gate: Gate<'_>, asked: &[Asked], version: i16, by_replica: bool) -> Vec<Option<ResponseError>> {
+    if by_replica {
+        return vec![gate.cluster().err().map(|_| ResponseError::TopicAuthorizationFailed); asked.len()];
+    }
+    let mut barred = Vec::with_capacity(asked.len());
+    for of_topic in asked.chunk_by(|a, b| (&a.key.topic, a.key.topic_id) == (&b.key.topic, b.key.topic_id)) {
+        let error = gate.topic_by(topic_key(&of_topic[0].key, version)).err();
+        barred.resize(barred.len() + of_topic.len(), error);
+    }
+    barred
 }
 
 /// Whether consumers would go elsewhere by this answer, of partitions that other nodes have, too: one of those may lead by now, and
@@ -197,6 +224,8 @@ struct Fetch {
     by_replica: bool,
     near: Near,
     fetching: Fetching,
+    /// For each partition, why the rules refuse it. Empty without an authorizer.
+    barred: Vec<Option<ResponseError>>,
 }
 
 /// What one partition has to answer.
@@ -285,7 +314,17 @@ impl Fetch {
         let mut left = self.limits.max_bytes;
         let mut is_first = true;
         let mut found = Vec::with_capacity(self.fetching.asked.len());
-        for asked in &self.fetching.asked {
+        for (place, asked) in self.fetching.asked.iter().enumerate() {
+            if let Some(Some(error)) = self.barred.get(place) {
+                found.push(Found {
+                    key: asked.key.clone(),
+                    answer: FetchPartition::error(asked.key.partition, error.code()),
+                    exists: false,
+                    reset_by: None,
+                    room: Room::default(),
+                });
+                continue;
+            }
             let located = locate(&locator, &asked.key, self.header.api_version);
             let topic = topic_key(&asked.key, self.header.api_version);
             let partition = here(located, topic);

@@ -21,11 +21,12 @@ use super::Context;
 use super::answer_budget::check_names;
 use super::changes::propose;
 use super::group_answer::encode;
+use super::guard::{Gate, words};
 use crate::connection::{Outcome, Request};
 use crate::controller::decide::auto_create_topics;
 use crate::coordinator::{self, Service, Shards};
 use crate::machine::Machine;
-use node::metadata::topic_name::SHARE_GROUP_STATE_TOPIC;
+use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
@@ -80,7 +81,11 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
 type Of<M> = fn(&Context) -> &Shards<M>;
 
 fn find<M: Machine>(context: &Arc<Context>, request: Request, keys: Vec<StrBytes>, of: Of<M>) -> Outcome {
-    let valid: Vec<StrBytes> = keys.iter().filter(|key| is_valid::<M>(key)).cloned().collect();
+    let gate = context.gate(&request).quiet();
+    let valid = keys
+        .iter()
+        .filter(|key| is_valid::<M>(key) && check::<M>(gate, key).is_ok());
+    let valid: Vec<StrBytes> = valid.cloned().collect();
     if is_ready(context, of, &valid) {
         return respond(context, of, &request, keys);
     }
@@ -92,6 +97,14 @@ fn find<M: Machine>(context: &Arc<Context>, request: Request, keys: Vec<StrBytes
         }
         respond(&context, of, &request, keys)
     })
+}
+
+fn check<M: Machine>(gate: Gate<'_>, key: &str) -> Result<(), ResponseError> {
+    match M::TOPIC {
+        CONSUMER_OFFSETS_TOPIC => gate.group(key),
+        TRANSACTION_STATE_TOPIC => gate.transactional_id(key),
+        _ => gate.cluster(),
+    }
 }
 
 fn is_valid<M: Machine>(key: &str) -> bool {
@@ -166,12 +179,22 @@ async fn make_ready<M: Machine>(context: &Context, of: Of<M>, request: &Request,
 }
 
 fn respond<M: Machine>(context: &Context, of: Of<M>, request: &Request, keys: Vec<StrBytes>) -> Outcome {
-    let coordinators = keys
-        .into_iter()
-        .map(|key| match locate(context, of, &request.connection.listener, &key) {
+    // Among several keys of groups or transactions Kafka has no words for one that the rules refuse.
+    let has_words = request.header.api_version < BATCHED_VERSION || M::TOPIC == SHARE_GROUP_STATE_TOPIC;
+    let coordinators = keys.into_iter().map(|key| {
+        let allowed = check::<M>(context.gate(request), &key).map_err(|error| Refusal {
+            error,
+            message: if has_words {
+                words(error).to_string()
+            } else {
+                String::new()
+            },
+        });
+        match allowed.and_then(|()| locate(context, of, &request.connection.listener, &key)) {
             Ok(coordinator) => coordinator.with_key(key),
             Err(Refusal { error, message }) => refused(key, error, message),
-        });
+        }
+    });
     answer(request, coordinators.collect())
 }
 

@@ -13,10 +13,12 @@ use crate::peers::{Asker, Cluster, Forwarded};
 use crate::wire::{Part, RequestHeader, Response};
 
 /// The APIs that change the metadata, or are answered of what only the controller knows.
-const OF_CONTROLLER: [ApiKey; 11] = [
+const OF_CONTROLLER: [ApiKey; 13] = [
     ApiKey::CreateTopics,
     ApiKey::DeleteTopics,
     ApiKey::CreatePartitions,
+    ApiKey::CreateAcls,
+    ApiKey::DeleteAcls,
     ApiKey::AlterConfigs,
     ApiKey::IncrementalAlterConfigs,
     ApiKey::UpdateFeatures,

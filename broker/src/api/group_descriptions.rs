@@ -9,9 +9,8 @@ use super::group_answer::check_group_id;
 use crate::connection::Outcome;
 use crate::group::Shard;
 
-/// Without an authorizer everybody may do all that Kafka knows of a group: read, delete, describe, and describe and alter
-/// its configuration, each a bit at its number in `AclOperation`.
-pub(super) const OPERATIONS_ON_GROUP: i32 = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11;
+/// What is told of a group in the place of its description, which would show topics.
+pub(super) const HIDDEN_TOPICS: &str = "The group has topics that this client is not authorized to describe.";
 
 /// A description for each id. `refused` makes one of an error and its words; `bytes` is what one takes of the answer's room.
 ///

@@ -15,7 +15,10 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         Ok(body) => body,
         Err(error) => return error.into(),
     };
-    let answer = check_group_id(&body.group_id)
+    let answer = context
+        .gate(&request)
+        .group(&body.group_id)
+        .and_then(|()| check_group_id(&body.group_id))
         .and_then(|()| context.coordinators.find(&body.group_id))
         .and_then(|coordinator| coordinator.call(|shard, token, now| shard.heartbeat(token, &body, now)));
     respond(detached(&request.header), answer, |answer| {

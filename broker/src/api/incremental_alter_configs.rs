@@ -18,6 +18,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::answer_budget::check_names;
 use super::changes::{DEFAULT_TIMEOUT, log, propose};
+use super::guard::words;
 use super::{Context, answer};
 use crate::config::broker::parse_per_ip_overrides;
 use crate::connection::{Outcome, Request};
@@ -46,11 +47,12 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         return close;
     }
     let order = Order::of(&body);
+    let mut answered = take_refused(context, &request, &mut body);
     let (loggers, resources): (Vec<_>, Vec<_>) = std::mem::take(&mut body.resources)
         .into_iter()
         .partition(|resource| resource.resource_type == BROKER_LOGGER);
     body.resources = resources;
-    let altered_loggers = alter_loggers(context, &request, &loggers, body.validate_only);
+    answered.extend(alter_loggers(context, &request, &loggers, body.validate_only));
     if body
         .resources
         .iter()
@@ -58,13 +60,35 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     {
         let context = context.clone();
         return Outcome::later(async move {
-            let mut answered = take_unknown_hosts(&mut body).await;
-            answered.extend(altered_loggers);
+            answered.extend(take_unknown_hosts(&mut body).await);
             alter(&context, request, body, order, answered).await
         });
     }
-    let altered = alter(context, request, body, order, altered_loggers);
+    let altered = alter(context, request, body, order, answered);
     Outcome::later(altered)
+}
+
+/// Takes out the resources that the rules refuse, and answers them.
+fn take_refused(
+    context: &Context,
+    request: &Request,
+    body: &mut IncrementalAlterConfigsRequest,
+) -> Vec<AlterConfigsResourceResponse> {
+    let refused = context
+        .gate(request)
+        .take_refused(&mut body.resources, |gate, resource| {
+            let given = resource.configs.iter().filter(|it| it.config_operation != DELETE);
+            let settings = given.map(|it| (it.name.as_str(), it.value.as_deref()));
+            gate.reconfigured((resource.resource_type, &resource.resource_name), settings)
+        });
+    let answer = |(resource, error): (AlterConfigsResource, ResponseError)| {
+        AlterConfigsResourceResponse::default()
+            .with_error_code(error.code())
+            .with_error_message((resource.resource_type != BROKER_LOGGER).then(|| words(error)))
+            .with_resource_type(resource.resource_type)
+            .with_resource_name(resource.resource_name)
+    };
+    refused.into_iter().map(answer).collect()
 }
 
 /// Proposes at once, and answers later, with what was answered before.

@@ -36,6 +36,15 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         Ok(body) => body,
         Err(error) => return error.into(),
     };
+    let gate = context.gate(&request);
+    let allowed = match &body.transactional_id {
+        Some(id) => gate.transactional_id(id),
+        None if gate.has_some_topic() => Ok(()),
+        None => gate.cluster(),
+    };
+    if let Err(error) = allowed {
+        return respond(&request, Err(error));
+    }
     let known = match (body.producer_id.0, body.producer_epoch) {
         (NO_ID, NO_EPOCH) => None,
         (NO_ID, _) | (_, NO_EPOCH) => return respond(&request, Err(ResponseError::InvalidRequest)),

@@ -23,7 +23,10 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         Err(error) => return error.into(),
     };
     let (sender, version) = (Sender::of(&request), request.header.api_version);
-    let answer = check_group_id(&body.group_id)
+    let answer = context
+        .gate(&request)
+        .group(&body.group_id)
+        .and_then(|()| check_group_id(&body.group_id))
         .and_then(|()| context.coordinators.find(&body.group_id))
         .and_then(|coordinator| {
             coordinator.call_for(&body.group_id, |shard, token, now| {

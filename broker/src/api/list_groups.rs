@@ -27,5 +27,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
             }
         }
     }
+    let gate = context.gate(&request).quiet();
+    response.groups.retain(|group| gate.group(&group.group_id).is_ok());
     encode(&request.header, &response, response.error_code != 0)
 }

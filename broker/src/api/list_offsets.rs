@@ -125,9 +125,11 @@ fn answer(context: &Context, request: &Request, body: ListOffsetsRequest) -> Out
     let mut refused = HashSet::new();
     for topic in &body.topics {
         let mut answers = ListOffsetsTopicResponse::default().with_name(topic.name.clone());
+        let allowed = context.gate(request).topic(&topic.name);
         for asked in &topic.partitions {
             let key = (topic.name.as_str(), asked.partition_index);
             let found = match isolation {
+                _ if allowed.is_err() => allowed.map(|()| None),
                 None => Err(ResponseError::UnknownServerError),
                 Some(isolation) if !repeated.contains(&key) => {
                     find(context, key, asked, isolation, request.header.api_version)

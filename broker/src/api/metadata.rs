@@ -9,7 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::error::ResponseError;
-use kafka_protocol::messages::{MetadataRequest, MetadataResponse};
+use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
+use kafka_protocol::messages::{ApiKey, MetadataRequest, MetadataResponse};
+use security::acl::ResourceType;
 use uuid::Uuid;
 
 use super::changes::propose;
@@ -32,14 +34,20 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     if has_foreign_null(&body, version) {
         return Outcome::Close("a null where this version has none".into());
     }
-    let missing = match context.config.load().topics.auto_create_topics_enable {
+    let mut missing = match context.config.load().topics.auto_create_topics_enable {
         true => topics_to_create(&context.node.image(), &body, version),
         false => Vec::new(),
     };
+    let gate = context.gate(&request).quiet();
+    missing.retain(|name| {
+        gate.topic(name)
+            .and_then(|()| gate.as_for(ApiKey::CreateTopics).topic(name))
+            .is_ok()
+    });
     if missing.is_empty() {
         let response = view::describe(context, &request, |view| metadata(view, &body, version));
         if being_made(context, &response).is_empty() {
-            return finish(context, &request, response, &[]);
+            return finish(context, &request, &body, response, &[]);
         }
     }
     let is_here = context.controlled_by_other().is_none();
@@ -70,7 +78,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
             }
         };
         let _ = tokio::time::timeout(CREATE_TIMEOUT, leading).await;
-        finish(&context, &request, describe(), &created)
+        finish(&context, &request, &body, describe(), &created)
     })
 }
 
@@ -95,7 +103,13 @@ fn has_foreign_null(body: &MetadataRequest, version: i16) -> bool {
     }
 }
 
-fn finish(context: &Context, request: &Request, mut response: MetadataResponse, created: &[CreatedTopic]) -> Outcome {
+fn finish(
+    context: &Context,
+    request: &Request,
+    body: &MetadataRequest,
+    mut response: MetadataResponse,
+    created: &[CreatedTopic],
+) -> Outcome {
     log_refusals(created);
     for topic in created {
         let refusal = topic.result.as_ref().err();
@@ -104,11 +118,56 @@ fn finish(context: &Context, request: &Request, mut response: MetadataResponse, 
             .named_in(refusal.and_then(|refusal| refusal.message.as_deref()));
     }
     tell_refusals(&mut response, created);
+    if context.access.is_on() {
+        restrict(context, request, body, &mut response);
+    }
     let failed = response
         .topics
         .iter()
         .any(|topic| topic.error_code != 0 || topic.partitions.iter().any(|partition| partition.error_code != 0));
     answer(request, &response, failed)
+}
+
+/// Leaves in an answer what its client may see. Of a topic that is refused nothing is told but what the request has said, not even
+/// whether it is there.
+fn restrict(context: &Context, request: &Request, body: &MetadataRequest, response: &mut MetadataResponse) {
+    let (gate, image) = (context.gate(request), context.node.image());
+    let is_of_all = body.topics.as_ref().is_none_or(Vec::is_empty);
+    let is_by_id = body.topics.iter().flatten().any(|topic| !topic.topic_id.is_nil());
+    let creates = body.allow_auto_topic_creation && context.config.load().topics.auto_create_topics_enable;
+    let check = |name: &str| match creates && !is_by_id && image.topic(name).is_none() {
+        true => gate
+            .topic(name)
+            .and_then(|()| gate.as_for(ApiKey::CreateTopics).topic(name)),
+        false => gate.topic(name),
+    };
+    response.topics.retain_mut(|topic| {
+        let is_malformed = topic.error_code == ResponseError::InvalidRequest.code();
+        let Some(name) = topic.name.clone().filter(|_| !is_malformed) else {
+            return true;
+        };
+        let allowed = if is_of_all {
+            gate.quiet().topic(&name)
+        } else {
+            check(&name)
+        };
+        match allowed {
+            Err(error) => {
+                *topic = MetadataResponseTopic::default()
+                    .with_error_code(error.code())
+                    .with_name((!is_by_id).then_some(name))
+                    .with_topic_id(if is_by_id { topic.topic_id } else { Uuid::nil() });
+            }
+            Ok(()) if body.include_topic_authorized_operations => {
+                topic.topic_authorized_operations = gate.operations(ResourceType::Topic, &name);
+            }
+            Ok(()) => {}
+        }
+        allowed.is_ok() || !is_of_all
+    });
+    if body.include_cluster_authorized_operations {
+        response.cluster_authorized_operations = gate.cluster_operations();
+    }
 }
 
 /// One line for a request, however much it names.

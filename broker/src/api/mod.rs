@@ -5,8 +5,9 @@
 //! anything else closes the connection, as in Kafka.
 //!
 //! To add an API: a file `api/<name>.rs` with `pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome`,
-//! its `mod` line, and its line in [`HANDLERS`].
+//! its `mod` line, its line in [`HANDLERS`], and its row in the table of [`guard`], without which it is not served.
 
+mod acls;
 mod alter_configs;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
@@ -37,6 +38,7 @@ mod get_telemetry_subscriptions;
 mod group_answer;
 mod group_descriptions;
 mod group_members;
+mod guard;
 mod heartbeat;
 mod incremental_alter_configs;
 mod init_producer_id;
@@ -134,9 +136,9 @@ const HANDLERS: &[(ApiKey, Handler)] = &[
     (ApiKey::EndTxn, transactions::end_txn::handle),
     (ApiKey::WriteTxnMarkers, transactions::write_txn_markers::handle),
     (ApiKey::TxnOffsetCommit, transactions::txn_offset_commit::handle),
-    (ApiKey::DescribeAcls, without_security::describe_acls),
-    (ApiKey::CreateAcls, without_security::create_acls),
-    (ApiKey::DeleteAcls, without_security::delete_acls),
+    (ApiKey::DescribeAcls, acls::describe),
+    (ApiKey::CreateAcls, acls::create),
+    (ApiKey::DeleteAcls, acls::delete),
     (ApiKey::DescribeConfigs, describe_configs::handle),
     (ApiKey::AlterConfigs, alter_configs::handle),
     (ApiKey::AlterReplicaLogDirs, alter_replica_log_dirs::handle),
@@ -314,7 +316,7 @@ impl Api {
     pub fn new(context: Arc<Context>) -> Self {
         let mut handlers = [None; KEY_SLOTS];
         for (key, handler) in self::handlers() {
-            handlers[key as usize] = Some(handler);
+            handlers[key as usize] = guard::before(&context, key, handler);
         }
         Self { context, handlers }
     }

@@ -14,6 +14,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::Context;
 use super::group_answer::{detached, encode, respond};
+use super::guard::Gate;
 use crate::connection::{Outcome, Request};
 use crate::error_codes::limit_of_group;
 use crate::group::Response;
@@ -31,7 +32,9 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         Err(error) => return error.into(),
     };
     let header = detached(&request.header);
-    let mut response = split(&mut body, &context.node.image(), version >= TOPIC_ID_VERSION);
+    let gate = context.gate(&request);
+    let allowed = gate.group(&body.group_id).map(|()| gate);
+    let mut response = split(&mut body, &context.node.image(), version >= TOPIC_ID_VERSION, allowed);
     if body.topics.is_empty() {
         let failed = has_error(&response);
         return encode(&header, &response, failed);
@@ -75,8 +78,13 @@ pub(super) fn fill_in(
 }
 
 /// Leaves in the request what the coordinator can commit. Returns the answer, in which the other partitions have their
-/// errors.
-pub(super) fn split(request: &mut OffsetCommitRequest, image: &Image, is_by_id: bool) -> OffsetCommitResponse {
+/// errors. `allowed` is what the topics have to pass, or why all are refused.
+pub(super) fn split(
+    request: &mut OffsetCommitRequest,
+    image: &Image,
+    is_by_id: bool,
+    allowed: Result<Gate<'_>, ResponseError>,
+) -> OffsetCommitResponse {
     let mut response = OffsetCommitResponse::default();
     for mut topic in std::mem::take(&mut request.topics) {
         let known = if is_by_id {
@@ -84,6 +92,13 @@ pub(super) fn split(request: &mut OffsetCommitRequest, image: &Image, is_by_id: 
         } else {
             image.topic(&topic.name)
         };
+        let name = if is_by_id {
+            known.map(|known| &*known.name)
+        } else {
+            Some(topic.name.as_str())
+        };
+        let barred = allowed.and_then(|gate| gate.topics(name)).err();
+        let known = known.filter(|_| barred.is_none());
         if known.is_some() && topic.partitions.is_empty() {
             // Left out of the answer, as in Kafka.
             continue;
@@ -96,7 +111,11 @@ pub(super) fn split(request: &mut OffsetCommitRequest, image: &Image, is_by_id: 
             known.is_some_and(|known| known.partition(partition.partition_index).is_some())
         };
         let answered = topic.partitions.iter().map(|partition| {
-            let error_code = if exists(partition) { 0 } else { unknown.code() };
+            let error_code = if exists(partition) {
+                0
+            } else {
+                barred.unwrap_or(unknown).code()
+            };
             OffsetCommitResponsePartition::default()
                 .with_partition_index(partition.partition_index)
                 .with_error_code(error_code)

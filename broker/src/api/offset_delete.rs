@@ -25,8 +25,13 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     if let Err(close) = check_names(&context.limits, count) {
         return close;
     }
-    let refused = take_unknown(&mut body, &context.node.image());
-    let answer = check_group_id(&body.group_id)
+    let gate = context.gate(&request);
+    let allowed = gate.group(&body.group_id);
+    let refused = take_unknown(&mut body, &context.node.image(), |name| {
+        allowed.and_then(|()| gate.topic(name))
+    });
+    let answer = allowed
+        .and_then(|()| check_group_id(&body.group_id))
         .and_then(|()| context.coordinators.find(&body.group_id))
         .and_then(|coordinator| coordinator.call(|shard, token, now| shard.offset_delete(token, &body, now)));
     respond(detached(&request.header), answer, move |answer| {
@@ -59,11 +64,16 @@ impl Topics {
     }
 }
 
-/// Takes out what does not exist, and answers it.
-fn take_unknown(request: &mut OffsetDeleteRequest, image: &Image) -> Topics {
+/// Takes out what does not exist or does not pass the check, and answers it.
+fn take_unknown(
+    request: &mut OffsetDeleteRequest,
+    image: &Image,
+    check: impl Fn(&str) -> Result<(), ResponseError>,
+) -> Topics {
     let mut refused = Topics::default();
     for topic in &mut request.topics {
-        let known = image.topic(&topic.name);
+        let barred = check(&topic.name).err();
+        let known = image.topic(&topic.name).filter(|_| barred.is_none());
         let is_unknown = |index: i32| known.is_none_or(|known| known.partition(index).is_none());
         let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
         let partitions: Vec<_> = indexes
@@ -71,7 +81,7 @@ fn take_unknown(request: &mut OffsetDeleteRequest, image: &Image) -> Topics {
             .map(|index| {
                 OffsetDeleteResponsePartition::default()
                     .with_partition_index(index)
-                    .with_error_code(ResponseError::UnknownTopicOrPartition.code())
+                    .with_error_code(barred.unwrap_or(ResponseError::UnknownTopicOrPartition).code())
             })
             .collect();
         topic

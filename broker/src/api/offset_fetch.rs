@@ -45,7 +45,7 @@ const CONFIRMED_WITHIN: Duration = Duration::from_secs(1);
 /// A group that was asked for.
 struct Asked {
     request: OffsetFetchRequestGroup,
-    /// What is answered already: unknown topics.
+    /// What is answered already: topics that are unknown, or refused.
     unknown: Vec<OffsetFetchResponseTopics>,
     answer: Result<Answer, ResponseError>,
     /// Comes once it is known that the coordinator was one when it answered.
@@ -69,25 +69,33 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     }
     let image = context.node.image();
     let mut budget = AnswerBudget::new(&context.limits);
+    let gate = context.gate(&request);
     let ask = |mut group: OffsetFetchRequestGroup| {
-        let unknown = if version >= TOPIC_ID_VERSION {
+        let allowed = gate.group(&group.group_id);
+        let mut unknown = if version >= TOPIC_ID_VERSION {
             name_topics(&mut group, &image)
         } else {
             Vec::new()
         };
+        if let Some(topics) = group.topics.as_mut().filter(|_| allowed.is_ok()) {
+            let refused = gate.take_refused(topics, |gate, topic| gate.topic(&topic.name));
+            unknown.extend(refused.iter().map(|(topic, error)| failed_topic(topic, error.code())));
+        }
         let mut confirmed = None;
-        let answer = context.coordinators.find(&group.group_id).and_then(|coordinator| {
-            // What a group has committed is answered whole, be it large; what is named again and again is not.
-            let bytes = coordinator.read(|shard| shard.offset_fetch_bytes(&group))?;
-            if budget.is_spent() || (group.topics.is_some() && !budget.has_room(bytes)) {
-                return Err(NO_ROOM);
-            }
-            budget.take(bytes);
-            let answer =
-                coordinator.call(|shard, token, now| shard.offset_fetch(token, &group, require_stable, now))?;
-            confirmed = Some(coordinator.confirm());
-            Ok(answer)
-        });
+        let answer = allowed
+            .and_then(|()| context.coordinators.find(&group.group_id))
+            .and_then(|coordinator| {
+                // What a group has committed is answered whole, be it large; what is named again and again is not.
+                let bytes = coordinator.read(|shard| shard.offset_fetch_bytes(&group))?;
+                if budget.is_spent() || (group.topics.is_some() && !budget.has_room(bytes)) {
+                    return Err(NO_ROOM);
+                }
+                budget.take(bytes);
+                let answer =
+                    coordinator.call(|shard, token, now| shard.offset_fetch(token, &group, require_stable, now))?;
+                confirmed = Some(coordinator.confirm());
+                Ok(answer)
+            });
         Asked {
             request: group,
             unknown,
@@ -97,13 +105,19 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     };
     let asked: Vec<Asked> = groups.into_iter().map(ask).collect();
     drop(image);
-    let header = detached(&request.header);
+    let (header, connection) = (detached(&request.header), request.connection);
     let context = Arc::clone(context);
     Outcome::later(async move {
         let mut groups = Vec::with_capacity(asked.len());
         let until = Instant::now() + CONFIRMED_WITHIN;
         for asked in asked {
-            groups.push(answered(asked, version, &context, until).await);
+            let is_of_all = asked.request.topics.is_none();
+            let mut group = answered(asked, version, &context, until).await;
+            let gate = context.gate_on(&connection, header.api).quiet();
+            group
+                .topics
+                .retain(|topic| !is_of_all || gate.topic(&topic.name).is_ok());
+            groups.push(group);
         }
         let failed = groups.iter().any(has_error);
         let response = if version >= GROUPS_VERSION {
@@ -137,6 +151,7 @@ async fn answered(asked: Asked, version: i16, context: &Context, until: Instant)
     if group.error_code != 0 {
         if version < GROUP_ERROR_VERSION {
             group.topics = failed_topics(request.topics.unwrap_or_default(), group.error_code);
+            group.topics.extend(unknown);
         }
         return group;
     }

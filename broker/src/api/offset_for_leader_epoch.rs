@@ -34,11 +34,12 @@ fn answer(context: &Context, request: &Request) -> Outcome {
         Err(error) => return error.into(),
     };
     let mut response = OffsetForLeaderEpochResponse::default();
-    let mut failed = false;
+    let (mut failed, mut refused) = (false, Vec::new());
     for topic in &body.topics {
         let mut result = OffsetForLeaderTopicResult::default().with_topic(topic.topic.clone());
+        let allowed = context.gate(request).topic(&topic.topic);
         for asked in &topic.partitions {
-            let found = end_offset(context, &topic.topic, asked);
+            let found = allowed.and_then(|()| end_offset(context, &topic.topic, asked));
             failed |= found.is_err();
             result.partitions.push(match found {
                 Ok((epoch, offset)) => EpochEndOffset::default()
@@ -52,8 +53,12 @@ fn answer(context: &Context, request: &Request) -> Outcome {
                     .with_end_offset(-1),
             });
         }
-        response.topics.push(result);
+        match allowed {
+            Ok(()) => response.topics.push(result),
+            Err(_) => refused.push(result),
+        }
     }
+    response.topics.append(&mut refused);
     Response::encode(&request.header, &response)
         .map(|response| response.failed(failed))
         .into()

@@ -33,7 +33,7 @@ use crate::connection::{ConnectionInfo, Outcome, Request};
 use crate::error_codes as errors;
 use crate::metrics::Limit;
 use crate::wire::produce::{self, ProducePartition, ProduceTopic};
-use crate::wire::{RequestHeader, Response};
+use crate::wire::{ApiSpec, RequestHeader, Response};
 use node::metadata::topic_name::is_internal_topic;
 use node::{Commit, Committed, Partition};
 use tables::Layout;
@@ -57,6 +57,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let mut work = Work {
         context: context.clone(),
         connection: request.connection.clone(),
+        api: request.header.api,
         version,
         acks: body.acks,
         topics: body.topics,
@@ -67,7 +68,9 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     };
     let transactional = match (front, body.transactional_id) {
         (Ok(Front::Plain), _) => Ok(None),
-        (Ok(Front::Transactional), Some(id)) => Transactional::of(context, id, &work.topics, version),
+        (Ok(Front::Transactional), Some(id)) => {
+            Transactional::of(context, context.gate(&request), id, &work.topics, version)
+        }
         (Ok(Front::Transactional), None) => Err((ResponseError::TransactionalIdAuthorizationFailed, None)),
         (Err(error), _) => Err((errors::of_batch(&error), Some(error.to_string()))),
     };
@@ -264,6 +267,7 @@ enum Place {
 struct Work {
     context: Arc<Context>,
     connection: Arc<ConnectionInfo>,
+    api: &'static ApiSpec,
     version: i16,
     acks: i16,
     topics: Vec<ProduceTopic>,
@@ -333,9 +337,10 @@ impl Work {
         let context = self.context.clone();
         let locator = context.node.locator();
         let key = located::key(&topic.name, topic.id, self.version >= TOPIC_IDS_FROM);
+        let allowed = context.gate_on(&self.connection, self.api).topic_by(key);
         self.responses_of(topic);
         for produced in &topic.partitions[self.next.1..] {
-            let response = match here(locator.find(key, produced.index), key) {
+            let response = match allowed.and_then(|()| here(locator.find(key, produced.index), key)) {
                 Ok(partition) => match self.in_order(partition, topic, produced, *place) {
                     Ok(response) => response,
                     Err(weight) => return Some(weight),

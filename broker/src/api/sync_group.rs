@@ -25,7 +25,10 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let answer = if request.header.api_version >= NAMED_PROTOCOL_VERSION && !is_named {
         Err(ResponseError::InconsistentGroupProtocol)
     } else {
-        check_group_id(&body.group_id)
+        context
+            .gate(&request)
+            .group(&body.group_id)
+            .and_then(|()| check_group_id(&body.group_id))
             .and_then(|()| context.coordinators.find(&body.group_id))
             .and_then(|coordinator| coordinator.call(|shard, token, now| shard.sync_group(token, &body, now)))
     };

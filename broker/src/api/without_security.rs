@@ -1,17 +1,13 @@
-//! ACLs, SASL, delegation tokens and SCRAM credentials, on a broker that has none of them: answered as Kafka does
-//! without an authorizer, to a client that came without authentication. Consoles and MirrorMaker ask for ACLs whenever
-//! they look at a cluster, and take this answer for what it is; an API that is not there is an error to them.
+//! Delegation tokens and SCRAM credentials, on a broker that has none of them: answered as Kafka does to a client that came
+//! without authentication.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka_protocol::error::ResponseError;
-use kafka_protocol::messages::create_acls_response::AclCreationResult;
-use kafka_protocol::messages::delete_acls_response::DeleteAclsFilterResult;
 use kafka_protocol::messages::describe_user_scram_credentials_response::DescribeUserScramCredentialsResult;
 use kafka_protocol::messages::{
-    CreateAclsRequest, CreateAclsResponse, CreateDelegationTokenRequest, CreateDelegationTokenResponse,
-    DeleteAclsRequest, DeleteAclsResponse, DescribeAclsRequest, DescribeAclsResponse, DescribeDelegationTokenRequest,
+    CreateDelegationTokenRequest, CreateDelegationTokenResponse, DescribeDelegationTokenRequest,
     DescribeDelegationTokenResponse, DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
     ExpireDelegationTokenRequest, ExpireDelegationTokenResponse, RenewDelegationTokenRequest,
     RenewDelegationTokenResponse,
@@ -22,11 +18,9 @@ use super::answer_budget::check_names;
 use super::{Context, answer};
 use crate::connection::{Outcome, Request};
 
-const NO_AUTHORIZER: StrBytes = StrBytes::from_static_str("No Authorizer is configured: there are no ACLs.");
 const NO_CREDENTIALS: StrBytes = StrBytes::from_static_str("This user has no SCRAM credentials: it does not exist.");
 const NAMED_TWICE: StrBytes = StrBytes::from_static_str("The request names the same user twice.");
 
-const SECURITY_DISABLED: i16 = ResponseError::SecurityDisabled.code();
 /// Kafka gives tokens only to clients that have authenticated.
 const NO_TOKENS: i16 = ResponseError::DelegationTokenRequestNotAllowed.code();
 /// Of what has no time.
@@ -38,50 +32,6 @@ fn refuse<Q: CodecRequest, A: Encodable>(request: &Request, refusal: impl FnOnce
         Ok(body) => answer(request, &refusal(body), true),
         Err(error) => error.into(),
     }
-}
-
-pub(super) fn describe_acls(_: &Arc<Context>, request: Request) -> Outcome {
-    refuse(&request, |_: DescribeAclsRequest| {
-        DescribeAclsResponse::default()
-            .with_error_code(SECURITY_DISABLED)
-            .with_error_message(Some(NO_AUTHORIZER))
-    })
-}
-
-pub(super) fn create_acls(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: CreateAclsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
-    if let Err(close) = check_names(&context.limits, body.creations.len()) {
-        return close;
-    }
-    let refusal = AclCreationResult::default()
-        .with_error_code(SECURITY_DISABLED)
-        .with_error_message(Some(NO_AUTHORIZER));
-    let results = vec![refusal; body.creations.len()];
-    let failed = !results.is_empty();
-    answer(&request, &CreateAclsResponse::default().with_results(results), failed)
-}
-
-pub(super) fn delete_acls(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: DeleteAclsRequest = match request.decode() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
-    if let Err(close) = check_names(&context.limits, body.filters.len()) {
-        return close;
-    }
-    let refusal = DeleteAclsFilterResult::default()
-        .with_error_code(SECURITY_DISABLED)
-        .with_error_message(Some(NO_AUTHORIZER));
-    let results = vec![refusal; body.filters.len()];
-    let failed = !results.is_empty();
-    answer(
-        &request,
-        &DeleteAclsResponse::default().with_filter_results(results),
-        failed,
-    )
 }
 
 pub(super) fn create_delegation_token(_: &Arc<Context>, request: Request) -> Outcome {

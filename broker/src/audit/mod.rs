@@ -52,6 +52,8 @@ pub enum Ending<'a> {
     /// It was done.
     #[default]
     Done,
+    /// A part of it was done, and another answered with this error.
+    Partly(&'a str),
     /// It was answered with this error.
     Failed(&'a str),
     /// Its client went, or its time ended, before that was known. It may have been done.
@@ -98,6 +100,7 @@ impl Audit {
     pub fn act_as(&self, kind: Kind, connection: &ConnectionInfo, act: Act<'_>) {
         let (kind, outcome, error) = match act.ending {
             Ending::Done => (kind, "done", None),
+            Ending::Partly(error) => (kind, "partly", Some(error)),
             Ending::Failed(error) => (Kind::Failure, "failed", Some(error)),
             Ending::Unknown => (Kind::Unfinished, "unknown", None),
         };

@@ -136,7 +136,12 @@ fn of_refusal(subject: &str, code: ErrorCode, message: Option<&str>) -> Option<S
                 "see which replicas are in sync with `weir topic describe {topic}`"
             ));
         }
-        ErrorCode(29..=31) => "this client is not allowed to: ask who runs the cluster",
+        ErrorCode(29..=31 | 53 | 65) => {
+            "this client is not allowed to: ask who runs the cluster, to whom `weir acl check` and the audit log say why"
+        }
+        ErrorCode(54) => {
+            "start the brokers with authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+        }
         ErrorCode::KAFKA_STORAGE_ERROR => {
             "its broker cannot read or write it: see `weir cluster health`, and the broker's log"
         }

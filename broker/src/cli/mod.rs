@@ -7,6 +7,7 @@
 //! Each command is a room of its own; what the tools share is [`output`] (one value, printed as table, JSON or YAML),
 //! [`error`] (exit statuses, and what to do) and [`cluster_args`] (which cluster).
 
+mod acl;
 mod assignment;
 #[cfg(target_os = "linux")]
 mod bench;
@@ -54,6 +55,7 @@ use clap_complete::CompleteEnv;
 use kafka_options::with_habits;
 use leading::LeadingArgs;
 
+pub use acl::AclArgs;
 #[cfg(target_os = "linux")]
 pub use bench::BenchArgs;
 pub use cluster::ClusterCommandArgs;
@@ -113,6 +115,9 @@ pub enum Command {
     /// List, print and change settings of topics, brokers and groups
     #[command(after_help = EXIT_STATUS)]
     Config(ConfigArgs),
+    /// Allow and deny users operations; list, remove and explain these rules
+    #[command(after_help = EXIT_STATUS)]
+    Acl(AclArgs),
     /// Describe the cluster: brokers, health, features
     #[command(after_help = EXIT_STATUS)]
     Cluster(ClusterCommandArgs),
@@ -178,6 +183,7 @@ pub fn run(command: &Command) -> Result<(), ToolError> {
         Command::Consume(args) => consume::run(args),
         Command::Kv(args) => kv::run(args),
         Command::Config(args) => config::run(args),
+        Command::Acl(args) => acl::run(args),
         Command::Cluster(args) => cluster::run(args),
         #[cfg(target_os = "linux")]
         Command::Demo(args) => demo::run(args),

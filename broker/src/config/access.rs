@@ -9,6 +9,8 @@ use super::{ConfigError, Settings};
 use node::metadata::topic_name::{is_internal_topic, validate_topic_name};
 
 pub(super) const AUTHORIZER: &str = "authorizer.class.name";
+/// What holds without one.
+pub(super) const NO_AUTHORIZER: &str = "there is no authorizer, every client may do everything";
 /// Kafka's own, and the one that it had with ZooKeeper, which reads rules alike.
 const CLASSES: [&str; 2] = [
     "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -56,6 +58,17 @@ impl AccessConfig {
             audit_lines_per_second: settings.count("weir.audit.lines.per.second") as u64,
         })
     }
+}
+
+/// What is set for an authorizer that there is not.
+pub(super) fn warnings(settings: &Settings) -> Vec<String> {
+    let is_in_vain = |name: &&str| text(settings, name).is_some() && text(settings, AUTHORIZER).is_none();
+    let warning = |name| format!("{}: {name} has no effect: {NO_AUTHORIZER}", settings.origin(name));
+    [SUPER_USERS, OPEN]
+        .into_iter()
+        .filter(is_in_vain)
+        .map(warning)
+        .collect()
 }
 
 fn policy(settings: &Settings) -> Result<Option<Policy>, ConfigError> {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use super::HostPort;
-use super::access::AccessConfig;
+use super::access::{self, AccessConfig};
 use super::cluster::ClusterConfig;
 use super::listeners::Listeners;
 use super::secured::{self, HandshakeConfig};
@@ -323,6 +323,7 @@ impl BrokerConfig {
             warnings.extend(lone_node::warnings(self.settings(), self.node_id));
         }
         warnings.extend(node_id::warning(self.settings()));
+        warnings.extend(access::warnings(self.settings()));
         warnings.extend(hidden::warnings(self.settings()));
         warnings
     }

@@ -4,6 +4,7 @@
 //! learn that connections are open.
 
 use super::ConfigError;
+use super::access::{AUTHORIZER, NO_AUTHORIZER};
 use super::listeners::protocol_map;
 use super::properties;
 use super::settings::{Assignment, Settings, checked_property};
@@ -13,6 +14,7 @@ pub(super) fn warnings(settings: &Settings) -> Vec<String> {
     let warning = |hidden: &Assignment| {
         let why = match hidden.name.as_str() {
             "listeners" if is_secured(settings, &hidden.value) => "connections are neither encrypted nor authenticated",
+            AUTHORIZER if !hidden.value.trim().is_empty() && settings.text(AUTHORIZER).is_none() => NO_AUTHORIZER,
             name => refusal(name, hidden)?,
         };
         let Assignment { name, value, origin } = hidden;

@@ -54,7 +54,12 @@ impl Coordinator {
 
     /// Runs a lookup of its shard, without the lock, and gives that the result. It may take long: not for an I/O thread.
     pub fn look_up(&self, lookup: Lookup) {
-        let result = lookup.run();
+        self.look_up_among(lookup, |_| true);
+    }
+
+    /// The same, where only some topics can match.
+    pub fn look_up_among(&self, lookup: Lookup, is_seen: impl Fn(&str) -> bool) {
+        let result = lookup.run_among(is_seen);
         self.tell(|shard, now| shard.looked_up(result, now));
     }
 }

@@ -53,6 +53,7 @@ limits! {
     MaxPartitions "weir.max.partitions"
     MaxConfigBytes "weir.max.config.bytes"
     MaxClientMetricsSubscriptions "weir.max.client.metrics.subscriptions"
+    MaxAcls "weir.max.acls"
     MaxProducerIds "weir.max.producer.ids.per.partition"
     MaxProducerIdsOfNode "weir.max.producer.ids"
     MaxDecompressedBatchBytes "weir.max.decompressed.batch.bytes"
@@ -109,6 +110,7 @@ impl LimitCounters {
             Limit::MaxPartitions,
             Limit::MaxConfigBytes,
             Limit::MaxClientMetricsSubscriptions,
+            Limit::MaxAcls,
         ];
         if let Some(limit) = of_controller.into_iter().find(named) {
             self.reached(limit);

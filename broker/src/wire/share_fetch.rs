@@ -228,5 +228,13 @@ fn put_records(out: &mut Writer, parts: &mut Vec<Part>, answered: &mut Answered)
 
 fn put_error(out: &mut Writer, refused: Option<&Refused>) {
     out.i16(refused.map_or(0, |refused| refused.error.code()));
+    // Kafka has no words for what the rules refuse.
+    let is_of_rules = |error| {
+        matches!(
+            error,
+            ResponseError::GroupAuthorizationFailed | ResponseError::TopicAuthorizationFailed
+        )
+    };
+    let refused = refused.filter(|refused| !is_of_rules(refused.error));
     out.nullable_string(refused.map(|refused| &*refused.message));
 }

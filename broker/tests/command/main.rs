@@ -1,6 +1,7 @@
 //! The `weir` command as users start it: the broker, and the tools against it: what they print, in every format, and how
 //! they end.
 
+mod access;
 mod broken;
 mod clusters;
 mod damage;

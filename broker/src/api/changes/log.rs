@@ -169,7 +169,7 @@ fn setting(config: &ConfigRecord) -> Event {
 }
 
 /// The value that a setting gets, unless nobody is to see it. Of a broker's settings that are not known, nobody is.
-fn shown(config: &ConfigRecord) -> Option<String> {
+pub(in crate::api) fn shown(config: &ConfigRecord) -> Option<String> {
     let is_hidden = config.resource_type == ResourceType::Broker.code()
         && match find_broker_name(&config.name) {
             Some(BrokerName::Property(property) | BrokerName::OfListener(property)) => property.is_sensitive(),

@@ -1,6 +1,7 @@
 //! ConsumerGroupHeartbeat, versions 0 and 1.
 //!
 //! Where the group's regular expressions have to be matched against the topics, that is done afterwards, on a thread that may block.
+//! They match the topics that the member may describe whose heartbeat has begun that, as in Kafka.
 
 use std::sync::Arc;
 
@@ -12,9 +13,10 @@ use super::check_protocol;
 use crate::api::Context;
 use crate::api::group_answer::{detached, encode, respond};
 use crate::api::group_members::{Sender, heartbeat_response};
-use crate::connection::{Outcome, Request};
+use crate::connection::{ConnectionInfo, Outcome, Request};
 use crate::coordinator::{Answer, Coordinator};
 use crate::group::{CheckedHeartbeat, Lookup, Now, Response, Shard};
+use crate::wire::ApiSpec;
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: ConsumerGroupHeartbeatRequest = match request.decode() {
@@ -22,9 +24,14 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         Err(error) => return error.into(),
     };
     let sender = Sender::of(&request);
-    let check = |()| CheckedHeartbeat::new(&body, sender.client(), &context.config.load().groups.consumer);
+    let check = |()| {
+        let gate = context.gate(&request);
+        gate.group(&body.group_id)?;
+        gate.topics(body.subscribed_topic_names.iter().flatten().map(|name| name.as_str()))?;
+        CheckedHeartbeat::new(&body, sender.client(), &context.config.load().groups.consumer)
+    };
     let answer = match check_protocol(context).and_then(check) {
-        Ok(checked) => ask(context, &body, &checked),
+        Ok(checked) => ask(context, &request, &body, &checked),
         Err(refusal) => return encode(&request.header, &ConsumerGroupHeartbeatResponse::from(refusal), true),
     };
     let response = heartbeat_response(context, |answer| match answer {
@@ -36,6 +43,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
 
 fn ask(
     context: &Arc<Context>,
+    request: &Request,
     body: &ConsumerGroupHeartbeatRequest,
     checked: &CheckedHeartbeat<'_>,
 ) -> Result<Answer, ResponseError> {
@@ -50,17 +58,25 @@ fn ask(
     };
     let answer = coordinator.call_for_member(&body.group_id, body.member_epoch, handle);
     if let Some(lookup) = lookup {
-        tokio::spawn(look_up(Arc::clone(context), coordinator, lookup));
+        tokio::spawn(look_up(
+            Arc::clone(context),
+            (Arc::clone(&request.connection), request.header.api),
+            coordinator,
+            lookup,
+        ));
     }
     answer
 }
 
 async fn look_up(
     context: Arc<Context>,
+    (connection, api): (Arc<ConnectionInfo>, &'static ApiSpec),
     coordinator: Arc<Coordinator>,
     (lookup, _place): (Lookup, OwnedSemaphorePermit),
 ) {
     let _turn = context.lookup_turns.acquire().await;
+    let asking = Arc::clone(&context);
+    let is_seen = move |topic: &str| asking.gate_on(&connection, api).quiet().topic(topic).is_ok();
     // It fails only when the broker stops.
-    let _ = tokio::task::spawn_blocking(move || coordinator.look_up(lookup)).await;
+    let _ = tokio::task::spawn_blocking(move || coordinator.look_up_among(lookup, is_seen)).await;
 }

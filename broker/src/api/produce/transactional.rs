@@ -9,6 +9,7 @@ use storage::journal::GroupId;
 use storage::record_batch::{Admitted, BatchHeader};
 
 use super::{Refusal, TOPIC_IDS_FROM};
+use crate::api::guard::Gate;
 use crate::api::transactions::enlist::{Manner, Recruit, Verdict};
 use crate::api::{Context, located};
 use crate::transaction::Producer;
@@ -42,14 +43,19 @@ impl Transactional {
     /// `None` where there are none. They have to be of one producer.
     pub(super) fn of(
         context: &Context,
+        gate: Gate<'_>,
         transactional_id: StrBytes,
         topics: &[ProduceTopic],
         version: i16,
     ) -> Result<Option<Self>, (ResponseError, Option<String>)> {
+        gate.transactional_id(&transactional_id)
+            .map_err(|error| (error, None))?;
         let locator = context.node.locator();
         let (mut first, mut partitions) = (None, Vec::new());
         for topic in topics {
             let key = located::key(&topic.name, topic.id, version >= TOPIC_IDS_FROM);
+            // What is refused later does not become part of the transaction.
+            let is_allowed = gate.quiet().topic_by(key).is_ok();
             for produced in &topic.partitions {
                 let Some(producer) = producer_of(produced) else {
                     continue;
@@ -59,7 +65,7 @@ impl Transactional {
                     return Err((ResponseError::InvalidProducerIdMapping, Some(message.to_owned())));
                 }
                 let here = locator.find(key, produced.index).here();
-                partitions.extend(here.filter(|it| !is_internal_topic(&it.topic)).cloned());
+                partitions.extend(here.filter(|it| is_allowed && !is_internal_topic(&it.topic)).cloned());
             }
         }
         Ok(first.map(|producer| Transactional {

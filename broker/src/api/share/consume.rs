@@ -7,7 +7,7 @@
 //! back. An answer has only the batches of which something is acquired.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
@@ -28,9 +28,9 @@ use crate::metrics::Limit;
 use crate::share::queue::{Acknowledgement, Version, Wish};
 use crate::share::sessions::{CLOSE, Member, OPEN, Place};
 use crate::share::{Key, Refused, Rules};
-use crate::wire::RequestHeader;
 use crate::wire::fetch_response::NodeEndpoint;
 use crate::wire::share_fetch::{self, Answered, Limits, ShareRequest, ShareResponse};
+use crate::wire::{ApiSpec, RequestHeader};
 use node::TopicKey;
 use node::metadata::features::SHARE_VERSION;
 
@@ -55,7 +55,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     let deadline = Instant::now() + MAX_WAIT.min(Duration::from_millis(body.limits.max_wait_ms.max(0) as u64));
     let mut patience = context.patience.wait(request.body.len() > SMALL_FRAME);
     let fetches = header.api.is(ApiKey::ShareFetch);
-    let (member, places) = match enter(context, &request.connection, &body, fetches) {
+    let (member, places) = match enter(context, &request, &body, fetches) {
         Ok(entered) => entered,
         Err(refused) if refused.error != ResponseError::ShareSessionLimitReached => return refuse(&header, refused),
         Err(refused) => {
@@ -70,6 +70,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     let mut exchange = Exchange {
         context: context.clone(),
         connection: request.connection,
+        api: header.api,
         rules: rules_of(context, &member.group),
         member,
         answers: BTreeMap::new(),
@@ -102,7 +103,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
 /// Checks a request, and takes it into its session. Who asks, and the partitions to fetch from.
 fn enter(
     context: &Arc<Context>,
-    connection: &Arc<ConnectionInfo>,
+    request: &Request,
     body: &ShareRequest,
     fetches: bool,
 ) -> Result<(Member, Vec<Place>), Refused> {
@@ -110,6 +111,9 @@ fn enter(
     if context.node.image().feature_level(SHARE_VERSION) < 1 {
         let why = "Share groups are off: the feature share.version is 0.";
         return Err(Refused::new(ResponseError::UnsupportedVersion, why));
+    }
+    if let Some(group) = &body.group {
+        context.gate(request).group(group)?;
     }
     let id = body
         .member
@@ -156,8 +160,17 @@ fn enter(
         queues::release_if_gone(context, &member);
     }
     let places = queues::with_sessions(context, |sessions| {
+        if context.access.is_on() {
+            // Whose a session is, is known while its connection lasts.
+            let opener = sessions.connection_of(&member).and_then(Weak::upgrade);
+            match opener.map(|it| it.identity().principal == request.connection.identity().principal) {
+                Some(false) if opens => return Err(ResponseError::GroupAuthorizationFailed),
+                Some(false) | None if !opens && body.epoch != OPEN => return Err(ResponseError::ShareSessionNotFound),
+                _ => {}
+            }
+        }
         match opens {
-            true => sessions.open(&member, Arc::downgrade(connection))?,
+            true => sessions.open(&member, Arc::downgrade(&request.connection))?,
             false => sessions.go_on(&member, body.epoch)?,
         }
         let forgotten = if opens { &[] } else { &body.forgotten[..] };
@@ -184,6 +197,7 @@ fn refuse(header: &RequestHeader, refused: Refused) -> Outcome {
 struct Exchange {
     context: Arc<Context>,
     connection: Arc<ConnectionInfo>,
+    api: &'static ApiSpec,
     member: Member,
     rules: Rules,
     answers: BTreeMap<Place, Answered>,
@@ -193,6 +207,13 @@ struct Exchange {
 type Save = (Arc<Served>, Version);
 
 impl Exchange {
+    /// Asked at every request, for verdicts and for records.
+    fn check(&self, (topic_id, _): Place) -> Result<(), ResponseError> {
+        self.context
+            .gate_on(&self.connection, self.api)
+            .topic_by(TopicKey::Id(topic_id))
+    }
+
     fn key(&self, (topic_id, partition): Place) -> Key {
         Key {
             group: self.member.group.clone(),
@@ -217,6 +238,7 @@ impl Exchange {
                         "A request acknowledges in a partition once.",
                     ));
                 }
+                self.check(place)?;
                 let served = queues::find(&self.context, &self.key(place))?;
                 if verdicts.is_empty() {
                     return Ok(());
@@ -255,7 +277,10 @@ impl Exchange {
         let mut found = Vec::with_capacity(places.len());
         for &place in places {
             let is_new_member = queues::with_sessions(&self.context, |sessions| sessions.is_due(&self.member, place));
-            match queues::find_or_begin(&self.context, &self.key(place), is_new_member) {
+            match self
+                .check(place)
+                .and_then(|()| queues::find_or_begin(&self.context, &self.key(place), is_new_member))
+            {
                 Ok(served) => found.push(served),
                 Err(error) => self.answers.entry(place).or_default().not_fetched = Some(error.into()),
             }

@@ -38,6 +38,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     if group.is_empty() || topics.iter().any(|(_, partitions)| partitions.is_empty()) {
         topics.clear();
     }
+    let allowed = context.gate(&request).cluster();
     let asked = topics.into_iter().map(|(topic_id, partitions)| {
         let asked = partitions.into_iter().map(|(partition, question)| {
             let key = Key {
@@ -45,8 +46,8 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
                 topic_id,
                 partition,
             };
-            let told = ask(context, &key, question);
-            async move { (partition, told.await) }
+            let asked = allowed.map(|()| ask(context, &key, question));
+            async move { (partition, async { asked?.await }.await) }
         });
         let told = join_all(asked);
         async move { (topic_id, told.await) }

@@ -6,6 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::alter_share_group_offsets_response::{
+    AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
+};
+use kafka_protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
 use kafka_protocol::messages::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsRequest,
     DeleteShareGroupOffsetsResponse, GroupId,
@@ -16,6 +20,7 @@ use super::check_feature;
 use crate::api::Context;
 use crate::api::answer_budget::check_names;
 use crate::api::group_answer::{check_group_id, detached, encode, received};
+use crate::api::guard::words;
 use crate::connection::{Outcome, Request};
 use crate::coordinator::Coordinator;
 use crate::group::{Refusal, Response};
@@ -26,7 +31,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
 pub(in crate::api) fn alter(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: AlterShareGroupOffsetsRequest = match request.decode() {
+    let mut body: AlterShareGroupOffsetsRequest = match request.decode() {
         Ok(body) => body,
         Err(error) => return error.into(),
     };
@@ -34,18 +39,37 @@ pub(in crate::api) fn alter(context: &Arc<Context>, request: Request) -> Outcome
     if let Err(close) = check_names(&context.limits, names) {
         return close;
     }
-    let (coordinator, header) = (find(context, &body.group_id), detached(&request.header));
+    let image = Arc::clone(&context.node.image());
+    let (coordinator, header) = (find(context, &request, &body.group_id), detached(&request.header));
+    let refused = context
+        .gate(&request)
+        .take_refused(&mut body.topics, |gate, topic| gate.topic(&topic.topic_name));
     Outcome::later(async move {
         let answer = in_turn(coordinator, &body.group_id).await.and_then(|coordinator| {
             coordinator.call_for(&body.group_id, |shard, token, now| {
                 shard.alter_share_group_offsets(token, &body, now);
             })
         });
-        let response: AlterShareGroupOffsetsResponse = match received(answer).await {
+        let mut response: AlterShareGroupOffsetsResponse = match received(answer).await {
             Ok(Response::AlterShareGroupOffsets(response)) => response,
             Ok(other) => unreachable!("an AlterShareGroupOffsets is not answered by {other:?}"),
             Err(error) => in_words(error).into(),
         };
+        for (topic, error) in refused.into_iter().filter(|_| response.error_code == 0) {
+            let partitions = topic.partitions.iter().map(|partition| {
+                AlterShareGroupOffsetsResponsePartition::default()
+                    .with_partition_index(partition.partition_index)
+                    .with_error_code(error.code())
+                    .with_error_message(Some(words(error)))
+            });
+            let refused = AlterShareGroupOffsetsResponseTopic::default().with_partitions(partitions.collect());
+            let id = image.topic(&topic.topic_name).map(|known| known.id);
+            response.responses.push(
+                refused
+                    .with_topic_id(id.unwrap_or_default())
+                    .with_topic_name(topic.topic_name),
+            );
+        }
         let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
         let failed = response.error_code != 0 || partitions.any(|it| it.error_code != 0);
         encode(&header, &response, failed)
@@ -53,23 +77,32 @@ pub(in crate::api) fn alter(context: &Arc<Context>, request: Request) -> Outcome
 }
 
 pub(in crate::api) fn delete(context: &Arc<Context>, request: Request) -> Outcome {
-    let body: DeleteShareGroupOffsetsRequest = match request.decode() {
+    let mut body: DeleteShareGroupOffsetsRequest = match request.decode() {
         Ok(body) => body,
         Err(error) => return error.into(),
     };
     if let Err(close) = check_names(&context.limits, body.topics.len()) {
         return close;
     }
-    let (coordinator, header) = (find(context, &body.group_id), detached(&request.header));
+    let (coordinator, header) = (find(context, &request, &body.group_id), detached(&request.header));
+    let refused = context
+        .gate(&request)
+        .take_refused(&mut body.topics, |gate, topic| gate.topic(&topic.topic_name));
     Outcome::later(async move {
         let answer = in_turn(coordinator, &body.group_id).await.and_then(|coordinator| {
             coordinator.call(|shard, token, now| shard.delete_share_group_offsets(token, &body, now))
         });
-        let response: DeleteShareGroupOffsetsResponse = match received(answer).await {
+        let mut response: DeleteShareGroupOffsetsResponse = match received(answer).await {
             Ok(Response::DeleteShareGroupOffsets(response)) => response,
             Ok(other) => unreachable!("a DeleteShareGroupOffsets is not answered by {other:?}"),
             Err(error) => in_words(error).into(),
         };
+        for (topic, error) in refused.into_iter().filter(|_| response.error_code == 0) {
+            let refused = DeleteShareGroupOffsetsResponseTopic::default()
+                .with_error_code(error.code())
+                .with_error_message(Some(words(error)));
+            response.responses.push(refused.with_topic_name(topic.topic_name));
+        }
         let failed = response.error_code != 0 || response.responses.iter().any(|it| it.error_code != 0);
         encode(&header, &response, failed)
     })
@@ -84,8 +117,9 @@ pub(in crate::api) async fn delete_group(
     received(coordinator.call(|shard, token, now| shard.delete_share_group(token, group_id, now))).await
 }
 
-fn find(context: &Context, group_id: &str) -> Result<Arc<Coordinator>, ResponseError> {
+fn find(context: &Context, request: &Request, group_id: &str) -> Result<Arc<Coordinator>, ResponseError> {
     check_feature(context)?;
+    context.gate(request).group(group_id)?;
     check_group_id(group_id)?;
     context.coordinators.find(group_id)
 }

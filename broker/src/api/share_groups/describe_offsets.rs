@@ -16,6 +16,7 @@ use super::{STATES_AT_A_TIME, check_feature};
 use crate::api::Context;
 use crate::api::answer_budget::{MAX_NAMES, NO_ROOM, check_names, keys_with};
 use crate::api::group_answer::detached;
+use crate::api::guard::{Gate, words};
 use crate::api::share::states;
 use crate::connection::{Outcome, Request};
 use crate::metrics::Limit;
@@ -39,11 +40,12 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         return close;
     }
     let (context, header) = (Arc::clone(context), detached(&request.header));
+    let connection = request.connection;
     Outcome::later(async move {
         let mut room = MAX_NAMES;
         let mut groups = Vec::with_capacity(body.groups.len());
         for asked in &body.groups {
-            let mut topics = list(&context, asked, &mut room);
+            let mut topics = list(&context, context.gate_on(&connection, header.api), asked, &mut room);
             if let Ok(topics) = &mut topics {
                 fill_in(
                     &context,
@@ -63,8 +65,9 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
 }
 
 /// The partitions to describe, with nothing known of them. They are taken from `room`. Unknown topics come last.
-fn list(context: &Context, asked: &Asked, room: &mut usize) -> Result<Vec<Topic>, ResponseError> {
+fn list(context: &Context, gate: Gate<'_>, asked: &Asked, room: &mut usize) -> Result<Vec<Topic>, ResponseError> {
     check_feature(context)?;
+    gate.group(&asked.group_id)?;
     let image = context.node.image();
     let topic = |name: TopicName, id: Uuid, indexes: &[i32]| Topic {
         name,
@@ -74,14 +77,26 @@ fn list(context: &Context, asked: &Asked, room: &mut usize) -> Result<Vec<Topic>
     let mut topics = Vec::new();
     if let Some(named) = &asked.topics {
         for it in named {
-            let id = image.topic(&it.topic_name).map_or(Uuid::nil(), |topic| topic.id);
-            topics.push(topic(it.topic_name.clone(), id, &it.partitions));
+            let barred = gate.topic(&it.topic_name).err();
+            let known = image.topic(&it.topic_name).filter(|_| barred.is_none());
+            let mut topic = topic(
+                it.topic_name.clone(),
+                known.map_or(Uuid::nil(), |it| it.id),
+                &it.partitions,
+            );
+            for partition in &mut topic.partitions {
+                partition.error = barred.map(|error| (error, words(error).to_string()));
+            }
+            topics.push(topic);
         }
         topics.sort_by_key(|topic| topic.id.is_nil());
     } else if *room > 0 {
         let coordinator = context.coordinators.find(&asked.group_id)?;
         for (id, indexes) in coordinator.read(|shard| shard.share_partitions(&asked.group_id))? {
-            if let Some(known) = image.topic_by_id(id) {
+            if let Some(known) = image
+                .topic_by_id(id)
+                .filter(|known| gate.quiet().topic(&known.name).is_ok())
+            {
                 *room = room.saturating_sub(indexes.len());
                 topics.push(topic(
                     StrBytes::from_string(known.name.to_string()).into(),

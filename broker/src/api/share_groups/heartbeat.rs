@@ -17,8 +17,15 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         Err(error) => return error.into(),
     };
     let sender = Sender::of(&request);
-    let is_on = check_feature(context).map_err(Refusal::from);
-    let checked = match is_on.and_then(|()| CheckedShareHeartbeat::new(&body, sender.client())) {
+    let gate = context.gate(&request);
+    let topics = body.subscribed_topic_names.iter().flatten().map(|name| name.as_str());
+    let allowed = check_feature(context)
+        .and_then(|()| gate.group(&body.group_id))
+        .and_then(|()| gate.topics(topics));
+    let checked = match allowed
+        .map_err(Refusal::from)
+        .and_then(|()| CheckedShareHeartbeat::new(&body, sender.client()))
+    {
         Ok(checked) => checked,
         Err(refusal) => return encode(&request.header, &ShareGroupHeartbeatResponse::from(refusal), true),
     };

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use client::streams::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use kafka_protocol::ResponseError;
 
-use super::check_protocol;
 use super::internal_topics::Order;
+use super::{check_protocol, topics_of};
 use crate::api::Context;
 use crate::api::group_answer::{encode, respond_detached};
 use crate::api::group_members::{Sender, heartbeat_response};
@@ -20,7 +20,19 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         Err(error) => return error.into(),
     };
     let sender = Sender::of(&request);
-    let answer = match check_protocol(context).and_then(|()| CheckedStreamsHeartbeat::new(&body, sender.client())) {
+    let check = |()| {
+        let gate = context.gate(&request);
+        gate.group(&body.group_id)?;
+        let checked = CheckedStreamsHeartbeat::new(&body, sender.client())?;
+        gate.topics(body.topology.iter().flat_map(|it| &it.subtopologies).flat_map(|it| {
+            topics_of(
+                [&it.source_topics, &it.repartition_sink_topics],
+                [&it.repartition_source_topics, &it.state_changelog_topics],
+            )
+        }))?;
+        Ok(checked)
+    };
+    let answer = match check_protocol(context).and_then(check) {
         Ok(checked) => ask(context, &request, &body, &checked),
         Err(refusal) => return encode(&request.header, &StreamsGroupHeartbeatResponse::from(refusal), true),
     };

@@ -19,6 +19,17 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         Ok(body) => body,
         Err(error) => return error.into(),
     };
+    let gate = context.gate(&request);
+    if let Err(error) = gate
+        .transactional_id(&body.transactional_id)
+        .and_then(|()| gate.group(&body.group_id))
+    {
+        return encode(
+            &request.header,
+            &AddOffsetsToTxnResponse::default().with_error_code(error.code()),
+            true,
+        );
+    }
     // The topic is made when the producer looks for the group's coordinator, which it does next.
     let to_be = || offsets_partition(&body.group_id, context.config.load().offsets.topic_num_partitions);
     let index = context.coordinators.groups.partition_of(&body.group_id);

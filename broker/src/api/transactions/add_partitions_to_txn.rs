@@ -2,7 +2,7 @@
 //!
 //! All partitions of a transaction are added, or none. Deviation: brokers, too, may add no internal topic but `__consumer_offsets`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
@@ -17,6 +17,7 @@ use super::{ask, code_of};
 use crate::api::Context;
 use crate::api::answer_budget::check_names;
 use crate::api::group_answer::{detached, encode};
+use crate::api::guard::Gate;
 use crate::connection::{Outcome, Request};
 use crate::transaction::{Ask, Partitions, Producer};
 use node::metadata::image::Image;
@@ -34,6 +35,16 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     };
     let header = detached(&request.header);
     let version = header.api_version;
+    let gate = context.gate(&request);
+    if version >= BROKERS_VERSION
+        && let Err(error) = gate.cluster()
+    {
+        return encode(
+            &header,
+            &AddPartitionsToTxnResponse::default().with_error_code(error.code()),
+            true,
+        );
+    }
     let transactions = match version {
         BROKERS_VERSION.. => body.transactions,
         _ => vec![
@@ -51,7 +62,9 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     let firsts = transactions
         .into_iter()
         .filter(|it| seen.insert(it.transactional_id.clone()));
-    let asked: Vec<_> = firsts.map(|transaction| add(context, transaction, version)).collect();
+    let asked: Vec<_> = firsts
+        .map(|transaction| add(context, gate, transaction, version))
+        .collect();
     Outcome::later(async move {
         let mut results = join_all(asked).await;
         let topics = results.iter().flat_map(|result| &result.topic_results);
@@ -69,6 +82,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
 
 fn add(
     context: &Context,
+    gate: Gate<'_>,
     transaction: AddPartitionsToTxnTransaction,
     version: i16,
 ) -> impl Future<Output = AddPartitionsToTxnResult> + use<> {
@@ -78,9 +92,20 @@ fn add(
         partitions.extend(topic.partitions.iter().map(|index| (name.clone(), *index)));
     }
     let image = context.node.image().clone();
-    let is_sound = partitions
-        .iter()
-        .all(|(topic, index)| fault(&image, topic, *index, version).is_none());
+    let mut barred = BTreeMap::new();
+    let mut allowed = Ok(());
+    if version < BROKERS_VERSION {
+        allowed = gate.transactional_id(&transaction.transactional_id);
+        for topic in &transaction.topics {
+            let error = allowed.and_then(|()| gate.topic(&topic.name)).err();
+            barred.extend(error.map(|error| (Arc::<str>::from(topic.name.as_str()), error)));
+        }
+    }
+    let is_sound = allowed.is_ok()
+        && barred.is_empty()
+        && partitions
+            .iter()
+            .all(|(topic, index)| fault(&image, topic, *index, version).is_none());
     let producer = Producer {
         id: transaction.producer_id.0,
         epoch: transaction.producer_epoch,
@@ -101,7 +126,10 @@ fn add(
             Some(asked) => asked.await,
             None => Err(ResponseError::OperationNotAttempted),
         };
-        let code = |topic: &Arc<str>, index| match (fault(&image, topic, index, version), &result) {
+        let code = |topic: &Arc<str>, index| match (
+            barred.get(topic).copied().or(fault(&image, topic, index, version)),
+            &result,
+        ) {
             (Some(fault), _) => fault.code(),
             (None, Ok(granted)) if granted.unlisted.contains(&(topic.clone(), index)) => {
                 ResponseError::TransactionAbortable.code()

@@ -21,13 +21,15 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         return close;
     }
     let mut budget = AnswerBudget::new(&context.limits);
+    let gate = context.gate(&request);
     let state_of = |id: TransactionalId| {
         let found = if budget.is_spent() {
             Err(NO_ROOM)
         } else {
-            find(context, &id)
+            gate.transactional_id(&id).and_then(|()| find(context, &id))
         };
-        let state = found.unwrap_or_else(|error| TransactionState::default().with_error_code(error.code()));
+        let mut state = found.unwrap_or_else(|error| TransactionState::default().with_error_code(error.code()));
+        state.topics.retain(|topic| gate.quiet().topic(&topic.topic).is_ok());
         budget.take(encoded_len(&state, request.header.api_version));
         state.with_transactional_id(id)
     };

@@ -23,6 +23,9 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         Err(error) => return error.into(),
     };
     let header = detached(&request.header);
+    if let Err(error) = context.gate(&request).transactional_id(&body.transactional_id) {
+        return encode(&header, &EndTxnResponse::default().with_error_code(error.code()), true);
+    }
     let bumps_epoch = header.api_version >= BUMPING_VERSION;
     let end = Ask::End {
         producer: Producer {

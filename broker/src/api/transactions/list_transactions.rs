@@ -32,7 +32,9 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     let context = context.clone();
     Outcome::large(move || {
         let response = match list(&context, &body) {
-            Ok(states) => {
+            Ok(mut states) => {
+                let gate = context.gate(&request).quiet();
+                states.retain(|state| gate.transactional_id(&state.transactional_id).is_ok());
                 let is_known = |state: &str| {
                     PASSING_STATES.contains(&state) || Status::ALL.iter().any(|status| status.name() == state)
                 };

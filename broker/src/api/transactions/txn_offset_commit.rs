@@ -40,8 +40,12 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         },
         manner: Manner::of(header.api_version, BUMPING_VERSION),
     };
+    let gate = context.gate(&request);
+    let allowed = gate
+        .transactional_id(&body.transactional_id)
+        .and_then(|()| gate.group(&body.group_id));
     let mut commit = as_offset_commit(body);
-    let mut response = offset_commit::split(&mut commit, &context.node.image(), false);
+    let mut response = offset_commit::split(&mut commit, &context.node.image(), false, allowed.map(|()| gate));
     Outcome::later(async move {
         if !commit.topics.is_empty() {
             let answer = commit_in_transaction(&context, &recruit, &commit).await;

@@ -31,7 +31,19 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     if let Err(close) = check_names(&context.limits, all.iter().map(|it| it.partitions.len()).sum()) {
         return close;
     }
-    let write = |it: &Markers| markers::write(context, (it.marker, it.bumps_epoch), &it.partitions);
+    let allowed = context.gate(&request).cluster();
+    let write = |it: &Markers| {
+        let (writing, count) = (
+            allowed.map(|()| markers::write(context, (it.marker, it.bumps_epoch), &it.partitions)),
+            it.partitions.len(),
+        );
+        async move {
+            match writing {
+                Ok(writing) => writing.await,
+                Err(error) => vec![Err(error); count],
+            }
+        }
+    };
     let written = join_all(all.iter().map(write).collect::<Vec<_>>());
     Outcome::later(async move {
         let (mut by_producer, mut failed) = (BTreeMap::<i64, Codes>::new(), false);

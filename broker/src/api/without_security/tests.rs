@@ -1,28 +1,7 @@
-use kafka_protocol::messages::create_acls_request::AclCreation;
-use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
 
 use super::*;
 use crate::api::test_node::{TestNode, text};
-
-#[tokio::test]
-async fn acls_are_answered_as_without_an_authorizer() {
-    let node = TestNode::start(&[]);
-    for version in 1..=3 {
-        let described = node.call(version, &DescribeAclsRequest::default()).await;
-        let create = CreateAclsRequest::default().with_creations(vec![AclCreation::default(); 2]);
-        let created = node.call(version, &create).await.results;
-        let delete = DeleteAclsRequest::default().with_filters(vec![DeleteAclsFilter::default()]);
-        let deleted = node.call(version, &delete).await.filter_results;
-        let codes: Vec<i16> = created.iter().map(|result| result.error_code).collect();
-        assert_eq!(
-            (described.error_code, codes, deleted[0].error_code),
-            (54, vec![54, 54], 54)
-        );
-        // Scripts look for these words.
-        assert!(described.error_message.unwrap().contains("No Authorizer is configured"));
-    }
-}
 
 #[tokio::test]
 async fn tokens_are_refused_at_every_version() {

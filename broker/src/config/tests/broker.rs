@@ -238,10 +238,8 @@ fn a_wrong_value_is_refused_with_what_would_be_right() {
 #[test]
 fn what_would_give_false_safety_is_refused() {
     for (name, value) in [
-        (
-            "authorizer.class.name",
-            "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-        ),
+        ("authorizer.class.name", "com.example.RangerAuthorizer"),
+        ("weir.audit.to", "syslog"),
         ("remote.log.storage.system.enable", "true"),
         ("create.topic.policy.class.name", "Policy"),
         ("config.providers", "file"),

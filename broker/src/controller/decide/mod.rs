@@ -8,6 +8,7 @@
 //! Error codes and their order follow Kafka's `ControllerApis`, `ReplicationControlManager`, `ConfigAdminManager` and
 //! `ConfigurationControlManager`.
 
+pub mod acls;
 mod alter_configs;
 mod alter_partition_reassignments;
 mod auto_create;

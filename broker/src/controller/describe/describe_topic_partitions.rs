@@ -23,12 +23,22 @@ pub fn describe_topic_partitions(
     request: &DescribeTopicPartitionsRequest,
     max_partitions: i32,
 ) -> DescribeTopicPartitionsResponse {
+    describe_some_topic_partitions(view, request, max_partitions, |_| true)
+}
+
+/// The same, of the topics that are told: the others are neither in the answer nor in its cursor.
+pub fn describe_some_topic_partitions(
+    view: &View<'_>,
+    request: &DescribeTopicPartitionsRequest,
+    max_partitions: i32,
+    mut is_told: impl FnMut(&str) -> bool,
+) -> DescribeTopicPartitionsResponse {
     let all = request.topics.is_empty();
     let (from, from_partition) = request
         .cursor
         .as_ref()
         .map_or(("", 0), |cursor| (cursor.topic_name.as_str(), cursor.partition_index));
-    let names: BTreeSet<&str> = if all {
+    let mut names: BTreeSet<&str> = if all {
         view.image
             .topics()
             .map(|topic| &*topic.name)
@@ -47,6 +57,7 @@ pub fn describe_topic_partitions(
         return refused(request);
     };
 
+    names.retain(|name| is_told(name));
     let mut left = usize::try_from(request.response_partition_limit.min(max_partitions))
         .unwrap_or(0)
         .max(1);

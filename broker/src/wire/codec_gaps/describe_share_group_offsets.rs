@@ -109,6 +109,8 @@ pub fn encode(header: &RequestHeader, groups: &[Group]) -> Result<Response, Enco
 
 fn end_with(out: &mut Writer, error: Option<&(ResponseError, String)>) {
     out.i16(error.map_or(0, |(error, _)| error.code()));
+    // Kafka has no words for a group that is refused.
+    let error = error.filter(|(error, _)| *error != ResponseError::GroupAuthorizationFailed);
     out.nullable_string(error.map(|(_, message)| message.as_str()));
     out.no_tagged_fields();
 }

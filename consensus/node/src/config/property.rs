@@ -130,7 +130,6 @@ macro_rules! reasons {
 
 reasons! {
     Authentication = "authentication", "clients are not authenticated";
-    Authorizer = "authorizer", "there is no authorizer, every client may do everything";
     Checkpoints = "checkpoints", "checkpoints are paced by bytes and by count";
     Compaction = "compaction", "background work on logs paces itself";
     ConfigProvider = "config-provider", "values are taken as they stand, references in them are not resolved";

@@ -51,10 +51,18 @@ pub struct LookupResult {
 impl Lookup {
     /// Does the work.
     pub fn run(self) -> LookupResult {
+        self.run_among(|_| true)
+    }
+
+    /// The same, where only some topics can match.
+    pub fn run_among(self, is_seen: impl Fn(&str) -> bool) -> LookupResult {
         let resolve = |regex: &Arc<str>| {
             let names = self.image.topics().map(|topic| &topic.name);
             let mut topics: Vec<Arc<str>> = match compile(regex) {
-                Ok(compiled) => names.filter(|name| compiled.is_match(name)).cloned().collect(),
+                Ok(compiled) => names
+                    .filter(|name| compiled.is_match(name) && is_seen(name))
+                    .cloned()
+                    .collect(),
                 Err(error) => {
                     tracing::warn!(group = &*self.group, %error, "a regular expression matches no topic");
                     Vec::new()

@@ -1,0 +1,114 @@
+//! `weir acl …`.
+
+mod add;
+mod calls;
+mod check;
+mod choose;
+mod words;
+
+use clap::{Args, Subcommand};
+use security::acl::{Pattern, Permission, Rule};
+use serde::Serialize;
+
+use super::cluster_args::block_on;
+use super::error::ToolError;
+use super::output::{Cell, Page, Report};
+
+/// Arguments of `weir acl`.
+#[derive(Debug, Args)]
+pub struct AclArgs {
+    #[command(subcommand)]
+    command: AclCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum AclCommand {
+    /// Allow a user operations on resources
+    Allow(add::AddArgs),
+    /// Deny a user operations on resources, whatever other rules allow
+    Deny(add::AddArgs),
+    /// List the rules, or some of them
+    List(choose::ListArgs),
+    /// Remove the rules that `list` shows with the same options
+    Remove(choose::RemoveArgs),
+    /// Say whether a user may do something, and which rule decides
+    ///
+    /// The exit status is 1 where it is refused.
+    Check(check::CheckArgs),
+}
+
+/// Runs `weir acl …`.
+pub(super) fn run(args: &AclArgs) -> Result<(), ToolError> {
+    block_on(async {
+        match &args.command {
+            AclCommand::Allow(args) => add::run(args, Permission::Allow).await,
+            AclCommand::Deny(args) => add::run(args, Permission::Deny).await,
+            AclCommand::List(args) => choose::list(args).await,
+            AclCommand::Remove(args) => choose::remove(args).await,
+            AclCommand::Check(args) => check::run(args).await,
+        }
+    })
+}
+
+#[derive(Debug, Serialize)]
+struct Shown {
+    permission: &'static str,
+    principal: String,
+    operation: &'static str,
+    resource: &'static str,
+    name: String,
+    prefixed: bool,
+    host: String,
+}
+
+impl From<&Rule> for Shown {
+    fn from(rule: &Rule) -> Self {
+        Shown {
+            permission: rule.permission.name(),
+            principal: rule.principal.clone(),
+            operation: rule.operation.name(),
+            resource: rule.resource.name(),
+            name: rule.name.clone(),
+            prefixed: rule.pattern == Pattern::Prefixed,
+            host: rule.host.clone(),
+        }
+    }
+}
+
+#[derive(Debug, Serialize)]
+#[serde(transparent)]
+struct AllShown(Vec<Shown>);
+
+impl AllShown {
+    fn of(rules: &[Rule]) -> Self {
+        AllShown(rules.iter().map(Shown::from).collect())
+    }
+}
+
+impl Report for AllShown {
+    fn draw(&self, page: &mut Page) {
+        let row = |it: &Shown| {
+            let paint = if it.permission == Permission::Deny.name() {
+                Cell::bad
+            } else {
+                Cell::good
+            };
+            vec![
+                paint(it.permission),
+                Cell::strong(&it.principal),
+                Cell::plain(it.operation),
+                Cell::plain(format!(
+                    "{}:{}{}",
+                    it.resource,
+                    it.name,
+                    if it.prefixed { "*" } else { "" }
+                )),
+                Cell::plain(&it.host),
+            ]
+        };
+        page.table(
+            &["permission", "principal", "operation", "resource", "host"],
+            self.0.iter().map(row).collect(),
+        );
+    }
+}

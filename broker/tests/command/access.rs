@@ -1,0 +1,89 @@
+//! `weir acl`, and an authorizer in a process. On a plain listener everybody is ANONYMOUS.
+
+use crate::starter::Weir;
+
+#[test]
+fn rules_are_made_explained_obeyed_removed_and_noted() {
+    let notes = tempfile::tempdir().unwrap();
+    let audit = notes.path().join("audit.log");
+    let audit_to = format!("weir.audit.to=file:{}", audit.display());
+    let settings = [
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "allow.everyone.if.no.acl.found=true",
+        "super.users=User:root",
+        &audit_to,
+    ];
+    let settings: Vec<&str> = settings.iter().flat_map(|setting| ["--set", setting]).collect();
+    let mut weir = Weir::open(tempfile::tempdir().unwrap(), &settings);
+    let run = |line: &str| weir.say(&line.split(' ').collect::<Vec<_>>());
+    let said = |line: &str| {
+        let said = run(line);
+        (said.code, said.out.trim().to_owned())
+    };
+    weir.ok(&["topic", "create", "orders"], "");
+    weir.ok(&["produce", "orders"], "one\n");
+    assert_eq!(
+        run("acl allow ANONYMOUS read,write topic:ord* --host 127.0.0.0/8").code,
+        Some(0)
+    );
+    assert_eq!(run("acl deny * write topic:orders").code, Some(0));
+    assert_eq!(weir.ok(&["consume", "orders", "-e"], ""), "one\n");
+    assert_eq!(weir.run(&["produce", "orders"], b"two\n").status.code(), Some(1));
+    for (question, code, answer) in [
+        (
+            "ANONYMOUS write topic:orders",
+            1,
+            "refused: Deny User:* Write on Topic:orders",
+        ),
+        (
+            "ANONYMOUS read topic:orders --host 10.0.0.1",
+            1,
+            "refused: no rule allows it",
+        ),
+        ("root write topic:orders", 0, "allowed: a super user may do everything"),
+        (
+            "bob read group:g",
+            0,
+            "allowed: no rule is about it, and allow.everyone.if.no.acl.found is true",
+        ),
+    ] {
+        assert_eq!(said(&format!("acl check {question}")), (Some(code), answer.to_owned()));
+    }
+    assert_eq!(
+        weir.json(&["acl", "list", "--about", "topic:order"])
+            .as_array()
+            .unwrap()
+            .len(),
+        2
+    );
+    for wrong in [
+        "acl remove --yes",
+        "acl remove --denying",
+        "acl deny bob all topic:t --host a.name",
+    ] {
+        assert_eq!(run(wrong).code, Some(2), "{wrong}");
+    }
+    assert_eq!(
+        weir.json(&["acl", "remove", "--denying", "--yes"])[0]["principal"],
+        "User:*"
+    );
+    weir.ok(&["produce", "orders"], "two\n");
+    assert_eq!(weir.stop(), Some(0));
+    let noted = std::fs::read_to_string(audit).unwrap();
+    for line in [
+        r#""what":"Produce","operation":"Write","resource":"Topic:orders","reason":"Deny User:* Write on Topic:orders"}"#,
+        r#""what":"DeleteAcls","resource":"Topic:orders","detail":"Deny User:* Write on Topic:orders","outcome":"done"}"#,
+    ] {
+        assert!(noted.contains(line), "{noted}");
+    }
+}
+
+#[test]
+fn without_an_authorizer_the_tool_says_how_to_get_one() {
+    let said = Weir::start().say(&["acl", "list"]);
+    assert!(
+        said.code == Some(1) && said.err.contains("authorizer.class.name"),
+        "{}",
+        said.err
+    );
+}
