@@ -18,8 +18,10 @@ mod complete;
 mod config;
 mod confirm;
 mod consume;
+mod debug;
 #[cfg(target_os = "linux")]
 mod demo;
+mod doctor;
 mod door;
 mod error;
 mod escapes;
@@ -61,8 +63,10 @@ pub use bench::BenchArgs;
 pub use cluster::ClusterCommandArgs;
 pub use config::ConfigArgs;
 pub use consume::ConsumeArgs;
+pub use debug::DebugArgs;
 #[cfg(target_os = "linux")]
 pub use demo::DemoArgs;
+pub use doctor::DoctorArgs;
 pub use error::ToolError;
 pub use generate::{CompletionsArgs, ManArgs};
 pub use group::GroupArgs;
@@ -121,6 +125,15 @@ pub enum Command {
     /// Describe the cluster: brokers, health, features
     #[command(after_help = EXIT_STATUS)]
     Cluster(ClusterCommandArgs),
+    /// Say what to change of a cluster and of this machine, worst first
+    ///
+    /// Run it on a broker's machine, as the broker's user, to have disk, limits, memory and clock looked at too. The exit status is 1
+    /// where there is a problem; warnings and advice leave it at 0.
+    #[command(after_help = EXIT_STATUS)]
+    Doctor(DoctorArgs),
+    /// Pack what a maintainer needs to find a fault
+    #[command(after_help = EXIT_STATUS)]
+    Debug(DebugArgs),
     /// Run several brokers on this machine as one cluster, to try it out
     #[cfg(target_os = "linux")]
     #[command(after_help = EXIT_STATUS)]
@@ -185,6 +198,8 @@ pub fn run(command: &Command) -> Result<(), ToolError> {
         Command::Config(args) => config::run(args),
         Command::Acl(args) => acl::run(args),
         Command::Cluster(args) => cluster::run(args),
+        Command::Doctor(args) => doctor::run(args),
+        Command::Debug(args) => debug::run(args),
         #[cfg(target_os = "linux")]
         Command::Demo(args) => demo::run(args),
         #[cfg(target_os = "linux")]

@@ -5,6 +5,7 @@ mod access;
 mod broken;
 mod clusters;
 mod damage;
+mod doctor;
 mod embedded;
 mod formats;
 mod groups;

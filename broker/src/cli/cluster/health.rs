@@ -143,6 +143,29 @@ pub(super) fn run(args: &HealthArgs) -> Result<(), ToolError> {
     })
 }
 
+/// A finding as people are told it, for `weir doctor`.
+#[derive(Debug)]
+pub(in crate::cli) struct Told {
+    pub(in crate::cli) is_problem: bool,
+    pub(in crate::cli) kind: String,
+    pub(in crate::cli) subject: String,
+    pub(in crate::cli) detail: String,
+    pub(in crate::cli) step: String,
+}
+
+/// What is found, the worst first.
+pub(in crate::cli) async fn told(cluster: &Cluster, place: &ClusterArgs) -> Result<Vec<Told>, ToolError> {
+    let findings = look(cluster, place).await?.findings;
+    let told = told_together(&findings).into_iter().map(|(subject, finding)| Told {
+        is_problem: finding.severity == Severity::Problem,
+        kind: finding.kind.clone(),
+        subject,
+        detail: finding.detail.clone(),
+        step: finding.step.clone(),
+    });
+    Ok(told.collect())
+}
+
 async fn look(cluster: &Cluster, place: &ClusterArgs) -> Result<Health, ToolError> {
     let facts = facts(cluster, place).await?;
     let findings = judge(&facts);

@@ -1,11 +1,12 @@
 //! `weir cluster`, and whether it is in health.
 
 mod drain;
-mod health;
+pub(super) mod health;
 mod judge;
 mod ready;
 mod recover;
 mod replace;
+mod spare;
 pub(super) mod status;
 mod upgrade;
 

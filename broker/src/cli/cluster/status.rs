@@ -3,6 +3,7 @@
 use clap::Args;
 use serde::{Deserialize, Serialize};
 
+use super::spare::SpareArgs;
 use crate::cli::cluster_args::{ClusterArgs, block_on};
 use crate::cli::door::{Asked, Door};
 use crate::cli::error::ToolError;
@@ -13,6 +14,8 @@ const MAX_NAMED: usize = 4;
 
 #[derive(Debug, Args)]
 pub(super) struct StatusArgs {
+    #[command(flatten)]
+    spare: SpareArgs,
     #[command(flatten)]
     cluster: ClusterArgs,
     #[command(flatten)]
@@ -72,7 +75,7 @@ impl Lacking {
 }
 
 /// Some names, and how many more there are.
-pub(super) fn named(names: &[String]) -> String {
+pub(in crate::cli) fn named(names: &[String]) -> String {
     let shown = names
         .iter()
         .take(MAX_NAMED)
@@ -149,5 +152,9 @@ pub(super) async fn ask_at(door: &Door) -> Result<Status, ToolError> {
 }
 
 pub(super) fn run(args: &StatusArgs) -> Result<(), ToolError> {
-    block_on(async { args.output.show(&ask(&args.cluster).await?) })
+    block_on(async {
+        let (status, verdict) = args.spare.awaited(&args.cluster).await?;
+        args.output.show(&status)?;
+        verdict
+    })
 }

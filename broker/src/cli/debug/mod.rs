@@ -1,0 +1,176 @@
+//! `weir debug bundle`: what a maintainer needs to find a fault, in one archive.
+//!
+//! Invariant: no record and no secret gets in. That is so by what is read: of a data directory the names and sizes and `weir.meta`;
+//! of the process never its command line, environment or memory; settings as brokers tell them, and never from their files. What is
+//! free text then passes [`secrets`] as well.
+
+mod of_cluster;
+mod of_host;
+mod secrets;
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand};
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use jiff::Timestamp;
+use serde::Serialize;
+
+use super::cluster_args::block_on;
+use super::doctor::{Diagnosis, PatientArgs, look};
+use super::error::ToolError;
+use super::output::{Cell, OutputArgs, Page, Report, human_bytes};
+
+/// The folder in the archive.
+const FOLDER: &str = "weir-bundle";
+
+/// Arguments of `weir debug`.
+#[derive(Debug, Args)]
+pub struct DebugArgs {
+    #[command(subcommand)]
+    command: DebugCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum DebugCommand {
+    /// Pack what a maintainer needs to find a fault into a .tar.gz; records and secrets are left out
+    ///
+    /// The names of topics, groups, users and hosts are in it. Run it on the broker's machine, as the broker's user, to get that too.
+    #[command(after_help = super::EXIT_STATUS)]
+    Bundle(BundleArgs),
+}
+
+#[derive(Debug, Args)]
+struct BundleArgs {
+    /// The file to make; - for standard output [default: weir-bundle-TIME.tar.gz]
+    file: Option<PathBuf>,
+    /// A file with the broker's log, of which the end is packed; - for standard input
+    #[arg(long = "log", value_name = "FILE")]
+    logs: Vec<PathBuf>,
+    #[command(flatten)]
+    patient: PatientArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// What goes into the archive.
+#[derive(Debug, Default)]
+struct Bundle {
+    files: Vec<(String, String)>,
+    /// What could not be had, each with the reason.
+    missing: Vec<String>,
+}
+
+/// What was made.
+#[derive(Debug, Serialize)]
+struct Made {
+    file: PathBuf,
+    bytes: u64,
+    contents: Vec<String>,
+    missing: Vec<String>,
+}
+
+impl Report for Made {
+    fn draw(&self, page: &mut Page) {
+        let (file, size) = (self.file.display(), human_bytes(self.bytes));
+        page.line(Cell::strong(format!("{file}: {} files, {size}", self.contents.len())));
+        for missing in &self.missing {
+            page.line(Cell::dim(format!("without {missing}")));
+        }
+    }
+}
+
+/// Runs `weir debug`.
+pub(super) fn run(args: &DebugArgs) -> Result<(), ToolError> {
+    let DebugCommand::Bundle(args) = &args.command;
+    let (bundle, now) = (block_on(gather(args))?, Timestamp::now());
+    let default = || format!("{FOLDER}-{}.tar.gz", now.strftime("%Y%m%dT%H%M%SZ")).into();
+    let path = args.file.clone().unwrap_or_else(default);
+    if path == Path::new("-") {
+        return bundle.pack(io::stdout().lock(), now).map_err(ToolError::from_output);
+    }
+    let written = create(&path).and_then(|file| bundle.pack(&file, now).and_then(|()| file.metadata()));
+    let written = written.map_err(|problem| {
+        let path = path.display();
+        ToolError::Failed(format!(
+            "cannot make {path}: {problem}\n  name another file, or - for standard output"
+        ))
+    })?;
+    args.output.show(&Made {
+        file: path,
+        bytes: written.len(),
+        contents: bundle.files.into_iter().map(|(name, _)| name).collect(),
+        missing: bundle.missing,
+    })
+}
+
+/// A new file, for this user alone.
+fn create(path: &Path) -> io::Result<File> {
+    OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)
+}
+
+async fn gather(args: &BundleArgs) -> Result<Bundle, ToolError> {
+    let mut bundle = Bundle::default();
+    for (number, path) in (1..).zip(&args.logs) {
+        let unread = |problem| ToolError::Failed(format!("cannot read the log {}: {problem}", path.display()));
+        bundle.add(format!("log-{number}.txt"), &of_host::end_of_log(path).map_err(unread)?);
+    }
+    let (facts, cluster) = look::look(&args.patient).await?;
+    bundle.missing.clone_from(&facts.unseen);
+    bundle.add_json("doctor.json", &Diagnosis::of(&facts));
+    if let Some(why) = &facts.unreachable {
+        let why = why.lines().next().unwrap_or_default();
+        bundle.missing.push(format!("what the cluster says: {why}"));
+    }
+    if let Some(cluster) = cluster {
+        of_cluster::gather(&cluster, &args.patient.cluster, &facts, &mut bundle).await;
+    }
+    for host in &facts.hosts {
+        of_host::gather(host, &mut bundle);
+    }
+    if args.logs.is_empty() {
+        let how = "the broker's log: give it with --log FILE, or as `journalctl -u weir | weir debug bundle --log -`";
+        bundle.missing.push(how.to_owned());
+    }
+    let about = serde_json::json!({
+        "made_by": concat!("weir ", env!("CARGO_PKG_VERSION")),
+        "made_at": Timestamp::now().to_string(),
+        "system": [std::env::consts::OS, std::env::consts::ARCH],
+        "cores": std::thread::available_parallelism().map(usize::from).ok(),
+        "missing": bundle.missing,
+    });
+    bundle.add_json("about.json", &about);
+    Ok(bundle)
+}
+
+impl Bundle {
+    fn add(&mut self, name: impl Into<String>, text: &str) {
+        self.files.push((name.into(), secrets::out_of_text(text)));
+    }
+
+    fn add_json(&mut self, name: impl Into<String>, value: &impl Serialize) {
+        match serde_json::to_value(value) {
+            Ok(value) => self
+                .files
+                .push((name.into(), format!("{:#}\n", secrets::out_of_json(value)))),
+            Err(problem) => self.missing.push(format!("{}: {problem}", name.into())),
+        }
+    }
+
+    fn pack(&self, into: impl Write, now: Timestamp) -> io::Result<()> {
+        let mut archive = tar::Builder::new(GzEncoder::new(into, Compression::default()));
+        for (name, text) in &self.files {
+            let mut header = tar::Header::new_gnu();
+            header.set_size(text.len() as u64);
+            header.set_mode(0o600);
+            header.set_uid(0);
+            header.set_gid(0);
+            header.set_mtime(now.as_second().max(0) as u64);
+            archive.append_data(&mut header, format!("{FOLDER}/{name}"), text.as_bytes())?;
+        }
+        archive.into_inner()?.finish()?.flush()
+    }
+}
