@@ -28,6 +28,7 @@ pub mod settings;
 pub mod share;
 pub mod telemetry;
 pub mod text_encoding;
+pub mod traces;
 pub mod transaction;
 pub mod users;
 pub mod wire;

@@ -30,10 +30,11 @@ use super::handover::{Door, Doors, HandedOver, SharedMemory};
 use super::limits::Limits;
 use super::output::Output;
 use super::response_memory::{ResponseMemory, ResponseShare};
-use super::service::{ConnectionInfo, Outcome, Service};
+use super::service::{ConnectionInfo, Outcome, Request, Service};
 use super::stream::Stream;
 use crate::entrance::{Guest, Session};
 use crate::metrics::{Limit, Metrics};
+use crate::traces::Traces;
 use crate::wire::{Part, Response};
 use timer::tick;
 
@@ -55,6 +56,8 @@ pub struct Shared<S> {
     pub admin: OnceLock<SocketAddr>,
     /// Who serves other protocols.
     pub doors: Doors,
+    /// Who is told of slow requests, if anybody.
+    pub traces: OnceLock<Arc<Traces>>,
 }
 
 impl<S: Service> Shared<S> {
@@ -74,6 +77,15 @@ impl<S: Service> Shared<S> {
             metrics,
             admin: OnceLock::new(),
             doors: Doors::default(),
+            traces: OnceLock::new(),
+        }
+    }
+
+    /// Has the service answer a request.
+    fn call(&self, request: Request) -> Outcome {
+        match self.traces.get() {
+            Some(traces) => traces.watch(request, |request| self.service.call(request)),
+            None => self.service.call(request),
         }
     }
 }

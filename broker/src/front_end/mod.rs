@@ -31,6 +31,7 @@ use crate::connection::handover::Door;
 use crate::connection::{Connection, ConnectionInfo, Control, Limits, Order, Service, Shared};
 use crate::entrance::{Entrance, Guest};
 use crate::metrics::{Limit, Metrics};
+use crate::traces::Traces;
 use node::Repeats;
 use places::{Full, Places};
 
@@ -129,6 +130,11 @@ impl<S: Service> Server<S> {
     /// Where the admin listener is, for clients that look for it at this one.
     pub fn set_admin(&self, address: SocketAddr) {
         let _ = self.shared.admin.set(address);
+    }
+
+    /// From now on slow requests are traced.
+    pub fn set_traces(&self, traces: Arc<Traces>) {
+        let _ = self.shared.traces.set(traces);
     }
 
     /// From now on HTTP is served, too.

@@ -45,6 +45,7 @@ use crate::loggers::Loggers;
 use crate::metrics::{Limit, Metrics};
 use crate::peers::{ByCluster, Cluster, ClusterError};
 use crate::settings::{LiveConfig, Observers};
+use crate::traces::{TraceError, Traces};
 use node::config::{ConfiguredTopics, metadata_partition};
 use node::metadata::topic_name::{
     CONSUMER_OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC, TABLE_COMMITS_TOPIC, TRANSACTION_STATE_TOPIC,
@@ -136,6 +137,9 @@ pub enum ServeError {
     /// A listener's TLS or login.
     #[error(transparent)]
     Entrance(#[from] EntranceError),
+    /// Where traces are to go.
+    #[error(transparent)]
+    Traces(#[from] TraceError),
     /// The node.
     #[error(transparent)]
     Node(#[from] StartError),
@@ -209,6 +213,7 @@ async fn serve(
 ) -> Result<(), ServeError> {
     let mut stop = signals::Stop::install(stop_with_stdin).map_err(ServeError::Threads)?;
     signals::outlive_file_size_limit().map_err(ServeError::Threads)?;
+    let traces = Traces::start(&config, &host_name())?;
     let quotas = quotas::of(&config.network).await?;
     let keys = secure::Keys::read(&config)?;
     let listeners = listen::bind_all(&config).await?;
@@ -287,6 +292,10 @@ async fn serve(
     metrics.register(Arc::new(collect::TablesCollector(tables.clone())));
     if cluster.is_some() {
         metrics.register(Arc::new(collect_cluster::ClusterCollector(node.clone())));
+    }
+    if let Some(traces) = traces {
+        metrics.register(traces.clone());
+        server.set_traces(traces);
     }
     metrics.register(coordinators.clone());
     metrics.register(context.telemetry.clone());

@@ -316,10 +316,10 @@ impl<S: Service> Connection<S> {
                     is_of_login = true;
                     outcome
                 } else if is_large {
-                    let service = self.shared.service.clone();
-                    Outcome::large(move || service.call(request))
+                    let shared = self.shared.clone();
+                    Outcome::large(move || shared.call(request))
                 } else {
-                    self.shared.service.call(request)
+                    self.shared.call(request)
                 };
                 (outcome, api)
             }

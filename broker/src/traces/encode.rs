@@ -1,0 +1,126 @@
+//! Traces as an `ExportTraceServiceRequest` of OpenTelemetry's protocol, in protobuf. Pure.
+//!
+//! The numbers are those of the fields in `opentelemetry/proto/trace/v1/trace.proto` and `common/v1/common.proto`.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
+
+use super::watch::{Phase, Trace};
+
+/// Protobuf's wire types.
+const VARINT: u64 = 0;
+const FIXED64: u64 = 1;
+const LENGTH: u64 = 2;
+/// `SpanKind`.
+const INTERNAL: u64 = 1;
+const SERVER: u64 = 2;
+/// `StatusCode`.
+const ERROR: u64 = 2;
+
+/// A message that is being written.
+#[derive(Default)]
+struct Message(Vec<u8>);
+
+/// The request that carries these traces. `random` gives their ids.
+pub(super) fn request(
+    resource: &BTreeMap<String, String>,
+    traces: &[Trace],
+    mut random: impl FnMut() -> u64,
+) -> Vec<u8> {
+    // An id of zeroes is none.
+    let mut id = || random().max(1).to_be_bytes();
+    let scope = Message::default().bytes(1, "weir").bytes(2, env!("CARGO_PKG_VERSION"));
+    let mut scope_spans = Message::default().bytes(1, scope.0);
+    for trace in traces {
+        let (trace_id, root_id) = ([id(), id()].concat(), id());
+        let nanos = |after: Duration| {
+            let since = (trace.begin + after).duration_since(SystemTime::UNIX_EPOCH);
+            since.map_or(0, |since| since.as_nanos() as u64)
+        };
+        let span = |span_id: [u8; 8], name: &str, kind, from, to| {
+            let named = Message::default().bytes(1, &trace_id).bytes(2, span_id).bytes(5, name);
+            named.number(6, kind).fixed(7, nanos(from)).fixed(8, nanos(to))
+        };
+        let mut from = Duration::ZERO;
+        for (phase, to) in &trace.phases {
+            let child = span(id(), name(*phase), INTERNAL, from, *to).bytes(4, root_id);
+            (scope_spans, from) = (scope_spans.bytes(2, child.0), *to);
+        }
+        let root = span(root_id, trace.asked.api, SERVER, Duration::ZERO, from);
+        scope_spans = scope_spans.bytes(2, described(root, trace).0);
+    }
+    let attribute = |message: Message, (key, value): (&String, &String)| message.bytes(1, text(key, value));
+    let resource = resource.iter().fold(Message::default(), attribute);
+    let resource_spans = Message::default().bytes(1, resource.0).bytes(2, scope_spans.0);
+    Message::default().bytes(1, resource_spans.0).0
+}
+
+fn name(phase: Phase) -> &'static str {
+    match phase {
+        Phase::Queue => "queue",
+        Phase::Handle => "handle",
+        Phase::Turn => "turn",
+        Phase::Wait => "wait",
+        Phase::Build => "build",
+    }
+}
+
+/// A request's span with its attributes and its status.
+fn described(span: Message, trace: &Trace) -> Message {
+    let asked = &trace.asked;
+    let attributes = [
+        text("messaging.system", "kafka"),
+        text("messaging.client.id", &asked.client_id),
+        text("client.address", &trace.peer.ip().to_canonical().to_string()),
+        integer("client.port", trace.peer.port().into()),
+        text("user.name", &trace.principal),
+        text("weir.listener", &trace.listener),
+        integer("weir.request.version", asked.version.into()),
+        integer("weir.request.correlation_id", asked.correlation_id.into()),
+        integer("weir.request.bytes", asked.bytes as i64),
+    ];
+    let span = attributes.iter().fold(span, |span, attribute| span.bytes(9, attribute));
+    match trace.failed {
+        true => span.bytes(15, Message::default().number(3, ERROR).0),
+        false => span,
+    }
+}
+
+/// A `KeyValue`.
+fn text(key: &str, value: &str) -> Vec<u8> {
+    let value = Message::default().bytes(1, value);
+    Message::default().bytes(1, key).bytes(2, value.0).0
+}
+
+fn integer(key: &str, value: i64) -> Vec<u8> {
+    let value = Message::default().number(3, value as u64);
+    Message::default().bytes(1, key).bytes(2, value.0).0
+}
+
+impl Message {
+    fn bytes(self, field: u64, bytes: impl AsRef<[u8]>) -> Self {
+        let bytes = bytes.as_ref();
+        let mut message = self.varint((field << 3) | LENGTH).varint(bytes.len() as u64);
+        message.0.extend_from_slice(bytes);
+        message
+    }
+
+    fn number(self, field: u64, number: u64) -> Self {
+        self.varint((field << 3) | VARINT).varint(number)
+    }
+
+    fn fixed(self, field: u64, number: u64) -> Self {
+        let mut message = self.varint((field << 3) | FIXED64);
+        message.0.extend_from_slice(&number.to_le_bytes());
+        message
+    }
+
+    fn varint(mut self, mut number: u64) -> Self {
+        while number >= 0x80 {
+            self.0.push(number as u8 | 0x80);
+            number >>= 7;
+        }
+        self.0.push(number as u8);
+        self
+    }
+}
