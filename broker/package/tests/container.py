@@ -40,25 +40,32 @@ def unpack(archive: Path, folder: Path) -> dict[str, Any]:
 
 
 class Container:
-    """A container of an unpacked image. `with` starts it, and kills it where `stop` has not."""
+    """A container of an unpacked image. `with` starts it, and kills it where `stop` has not.
 
-    def __init__(self, root: Path, config: dict[str, Any], data: Path, environment: dict[str, str] | None = None):
-        self.root, self.config, self.log = root, config, data.with_suffix(".log")
+    `mounts` are folders of the host, by where they lie in it. With `network` it is in the network of that process.
+    """
+
+    def __init__(self, root: Path, config: dict[str, Any], data: Path, environment: dict[str, str] | None = None, *,
+                 mounts: dict[str, Path] | None = None, network: int | None = None, names: str = "127.0.0.1 weir broker"):
+        self.root, self.config, self.log, self.network = root, config, data.with_suffix(".log"), network
         self.environment = dict(each.split("=", 1) for each in config["Env"]) | (environment or {})
         (volume,) = config["Volumes"]
         # The names that other containers would have for this one.
         hosts = data.with_suffix(".hosts")
-        hosts.write_text("127.0.0.1 localhost weir broker\n::1 localhost\n")
+        hosts.write_text(f"127.0.0.1 localhost\n::1 localhost\n{names}\n")
+        for inside in mounts or {}:
+            (root / inside.lstrip("/")).mkdir(parents=True, exist_ok=True)
         self.spec = {
-            "hosts": str(hosts),
+            "hosts": str(hosts), "mounts": {inside: str(folder) for inside, folder in (mounts or {}).items()},
             "root": str(root), "user": int(config["User"]), "folder": config["WorkingDir"], "volume": volume,
             "data": str(data), "environment": self.environment, "command": config["Entrypoint"] + config["Cmd"],
         }
         self.process: subprocess.Popen[bytes]
 
     def __enter__(self) -> Self:
-        command = ["setpriv", "--pdeathsig", "KILL",
-                   "unshare", "--mount", "--net", "--pid", "--uts", "--ipc", "--fork", "--kill-child",
+        network = ["nsenter", f"--target={self.network}", "--net"] if self.network else ["unshare", "--net"]
+        command = ["setpriv", "--pdeathsig", "KILL", *network,
+                   "unshare", "--mount", "--pid", "--uts", "--ipc", "--fork", "--kill-child",
                    sys.executable, "-m", "tests.container", json.dumps(self.spec)]
         with open(self.log, "wb") as log:
             self.process = subprocess.Popen(command, cwd=HERE.parent, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
@@ -129,6 +136,7 @@ def become(spec: dict[str, Any]) -> None:
         ["-o", "remount,bind,ro", root],
         ["--bind", spec["hosts"], root + "/etc/hosts"],
         ["--bind", data, root + spec["volume"]],
+        *(["--bind", "-o", "ro", folder, root + inside] for inside, folder in spec["mounts"].items()),
         ["-t", "proc", "proc", root + "/proc"],
         ["--bind", "/dev", root + "/dev"],
     ):

@@ -8,11 +8,10 @@ import tempfile
 import unittest
 from pathlib import Path
 
+from .brokers import BINARY, PACKAGE
 from .throwaway import MARK
 from .unit import Unit
 
-PACKAGE = Path(__file__).resolve().parents[1]
-BINARY = Path(os.environ.get("WEIR_BIN", PACKAGE.parents[1] / "target/release/weir")).resolve()
 UNIT = Path("/lib/systemd/system/weir.service")
 CONFIG = Path("/etc/weir/server.properties")
 DATA = Path("/var/lib/weir")

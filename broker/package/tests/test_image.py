@@ -3,16 +3,14 @@
 import json
 import os
 import subprocess
-import sys
 import tempfile
 import unittest
 from pathlib import Path
 from typing import Any
 
-from .container import Container, unpack
-
-PACKAGE = Path(__file__).resolve().parents[1]
-BINARY = Path(os.environ.get("WEIR_BIN", PACKAGE.parents[1] / "target/release/weir")).resolve()
+from .brokers import PACKAGE
+from .container import Container
+from .image import build, built
 
 # As the compose files of Apache Kafka's own image have it, and what Kubernetes sets where a service is called kafka.
 AS_FOR_KAFKA = {
@@ -34,11 +32,6 @@ AS_FOR_KAFKA = {
 }
 
 
-def build(archive: Path) -> None:
-    """Writes the image with the command that the manual names."""
-    subprocess.run([sys.executable, PACKAGE / "image.py", BINARY, archive], check=True, stdout=subprocess.DEVNULL)
-
-
 def compose_environment() -> dict[str, str]:
     """The variables of compose.yaml, which are its lines `      KAFKA_X: value`."""
     lines = (PACKAGE / "compose.yaml").read_text().splitlines()
@@ -49,6 +42,7 @@ class Image(unittest.TestCase):
     """One image for all tests."""
 
     folder: tempfile.TemporaryDirectory[str]
+    archive: Path
     root: Path
     config: dict[str, Any]
 
@@ -56,11 +50,7 @@ class Image(unittest.TestCase):
     def setUpClass(cls) -> None:
         cls.folder = tempfile.TemporaryDirectory(prefix="weir-image-")
         cls.addClassCleanup(cls.folder.cleanup)
-        top = Path(cls.folder.name)
-        build(top / "weir.tar")
-        cls.root = top / "root"
-        cls.root.mkdir()
-        cls.config = unpack(top / "weir.tar", cls.root)
+        cls.archive, cls.root, cls.config = built()
 
     def container(self, environment: dict[str, str] | None = None, command: list[str] | None = None) -> Container:
         """A container with a volume of this test's own, as an engine makes it from the image's folder."""
@@ -125,11 +115,10 @@ class Image(unittest.TestCase):
     def test_same_input_same_bytes(self) -> None:
         again = Path(self.folder.name) / "again.tar"
         build(again)
-        self.assertEqual(again.read_bytes(), (Path(self.folder.name) / "weir.tar").read_bytes())
+        self.assertEqual(again.read_bytes(), self.archive.read_bytes())
 
     def test_other_tools_read_it(self) -> None:
-        archive = Path(self.folder.name) / "weir.tar"
-        shown = subprocess.run(["skopeo", "inspect", f"docker-archive:{archive}"], check=True, stdout=subprocess.PIPE)
+        shown = subprocess.run(["skopeo", "inspect", f"docker-archive:{self.archive}"], check=True, stdout=subprocess.PIPE)
         self.assertEqual(json.loads(shown.stdout)["Os"], "linux")
 
     def test_dockerfile_says_the_same(self) -> None:

@@ -1,0 +1,146 @@
+# Three brokers, for Kubernetes 1.28 and newer. They need the Secret `weir` and one of the two files of settings beside this one:
+# docs/kubernetes.md has the commands.
+apiVersion: v1
+kind: Service
+metadata:
+  # Clients begin here, at weir:9092, and are then told each broker's own name.
+  name: weir
+  labels: {app.kubernetes.io/name: weir}
+spec:
+  selector: {app.kubernetes.io/name: weir}
+  ports:
+    - {name: kafka, port: 9092}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  # Gives each pod its name: weir-0.weir-nodes.
+  name: weir-nodes
+  labels: {app.kubernetes.io/name: weir}
+spec:
+  clusterIP: None
+  # No node is ready before it has found the others.
+  publishNotReadyAddresses: true
+  selector: {app.kubernetes.io/name: weir}
+  ports:
+    - {name: kafka, port: 9092}
+    - {name: nodes, port: 9093}
+    - {name: admin, port: 9644}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: weir
+  labels: {app.kubernetes.io/name: weir}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app.kubernetes.io/name: weir}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: weir
+  labels: {app.kubernetes.io/name: weir}
+spec:
+  serviceName: weir-nodes
+  replicas: 3
+  # They found the cluster together. Updates still go one pod at a time.
+  podManagementPolicy: Parallel
+  updateStrategy: {type: RollingUpdate}
+  minReadySeconds: 10
+  selector:
+    matchLabels: {app.kubernetes.io/name: weir}
+  template:
+    metadata:
+      labels: {app.kubernetes.io/name: weir}
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      # What the hook below may wait, and the broker's stop.
+      terminationGracePeriodSeconds: 330
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 1000
+        runAsGroup: 1000
+        fsGroup: 1000
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      # Two on one machine would be a majority that goes with it. To try it on one machine, take this out.
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app.kubernetes.io/name: weir}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {app.kubernetes.io/name: weir}
+      containers:
+        - name: weir
+          # Where you have pushed it: see docs/install.md.
+          image: weir
+          imagePullPolicy: IfNotPresent
+          envFrom:
+            - configMapRef: {name: weir}
+          env:
+            - name: KAFKA_NODE_ID
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
+            - name: NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - {name: DOMAIN, value: "weir-nodes.$(NAMESPACE).svc"}
+            # The nodes that found the cluster: the same list at every start.
+            - name: KAFKA_CONTROLLER_QUORUM_VOTERS
+              value: "0@weir-0.$(DOMAIN):9093,1@weir-1.$(DOMAIN):9093,2@weir-2.$(DOMAIN):9093"
+            - {name: KAFKA_WEIR_PEER_LISTEN, value: "0.0.0.0:9093"}
+            - {name: KAFKA_WEIR_CLUSTER_SECRET_FILE, value: /run/secrets/weir/cluster.secret}
+            - {name: KAFKA_LISTENERS, value: "CLIENTS://:9092"}
+            - {name: KAFKA_ADVERTISED_LISTENERS, value: "CLIENTS://weir-$(KAFKA_NODE_ID).$(DOMAIN):9092"}
+            # For the tools in the pod.
+            - {name: WEIR_BOOTSTRAP, value: "weir-$(KAFKA_NODE_ID).$(DOMAIN):9092"}
+          ports:
+            - {name: kafka, containerPort: 9092}
+            - {name: nodes, containerPort: 9093}
+            - {name: admin, containerPort: 9644}
+          # Nothing answers while a node reads its logs after a crash, or waits for the others: that may take an hour.
+          startupProbe:
+            httpGet: {path: /livez, port: admin}
+            periodSeconds: 2
+            failureThreshold: 1800
+          livenessProbe:
+            httpGet: {path: /livez, port: admin}
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /readyz, port: admin}
+            periodSeconds: 5
+            timeoutSeconds: 3
+          # A pod is ready before its replicas have caught up. So the next one is not stopped until the cluster can spare it.
+          lifecycle:
+            preStop:
+              exec:
+                command: [weir, cluster, status, --spare, --wait, "300"]
+          resources:
+            requests: {cpu: 500m, memory: 2Gi}
+            # The page cache counts, too: more lets consumers fall further behind before they read from the disk.
+            limits: {memory: 2Gi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/weir}
+            - {name: secrets, mountPath: /run/secrets/weir, readOnly: true}
+      volumes:
+        - name: secrets
+          # The mode is 0440.
+          secret: {secretName: weir, defaultMode: 288}
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 50Gi}
