@@ -157,7 +157,7 @@ fn the_manuals_metrics_are_there() {
     let weir = Weir::start();
     weir.ok(&["topic", "create", "t"], "");
     let metrics = weir.metrics();
-    let manual = include_str!("../../../docs/operations.md");
+    let manual = include_str!("../../../docs/monitoring.md");
     let (_, table) = manual.split_once("\n## Metrics\n").unwrap();
     let (table, _) = table.split_once("\n#").unwrap();
     let is_name = |word: &&str| word.starts_with("weir_") || word.starts_with("process_");
