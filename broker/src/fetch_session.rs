@@ -250,6 +250,16 @@ impl FetchSessions {
         })
     }
 
+    /// Nothing of a fetch is answered. The id that its consumer is told: a session that was to begin with it does not.
+    pub fn withhold(&self, fetching: &Fetching) -> i32 {
+        let id = fetching.session.as_ref().map_or(0, |(id, _)| *id);
+        if fetching.incremental {
+            return id;
+        }
+        self.remove(id);
+        0
+    }
+
     fn remove(&self, id: i32) {
         if id != 0 {
             self.remove_from(&mut self.sums.lock(), id);

@@ -23,6 +23,7 @@ pub mod machine;
 pub mod metrics;
 mod pace;
 pub mod peers;
+pub mod quotas;
 pub mod serve;
 pub mod settings;
 pub mod share;

@@ -10,6 +10,7 @@ pub mod client;
 mod identity;
 mod properties;
 mod protocol;
+pub mod quota;
 pub mod sasl;
 pub mod tls;
 

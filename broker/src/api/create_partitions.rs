@@ -8,6 +8,7 @@ use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicR
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
 use super::changes::{late, propose, timeout_of};
+use super::throttle::mutations::paid;
 use super::{Context, answer};
 use crate::connection::{Outcome, Request};
 use crate::controller::decide::create_partitions;
@@ -35,7 +36,9 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         .into_iter()
         .map(|(topic, error)| (topic.name, error.code()))
         .collect();
-    let change = propose(context, &request, |decide| create_partitions(decide, &body));
+    let change = propose(context, &request, |decide| {
+        paid(context, &request, decide.image, create_partitions(decide, &body))
+    });
     let context = context.clone();
     Outcome::later(async move {
         let (mut response, result) = change.settled(&context.node, timeout_of(body.timeout_ms)).await;

@@ -15,6 +15,7 @@ use uuid::Uuid;
 
 use super::changes::{late, propose, timeout_of};
 use super::guard::Gate;
+use super::throttle::mutations::paid;
 use super::{Context, answer};
 use crate::connection::{Outcome, Request};
 use crate::controller::decide::{ApiError, create_topics};
@@ -34,7 +35,12 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         .gate(&request)
         .take_refused(&mut body.topics, |gate, topic| gate.topic(&topic.name));
     let change = propose(context, &request, |decide| {
-        create_topics(decide, &body, &mut Uuid::new_v4)
+        paid(
+            context,
+            &request,
+            decide.image,
+            create_topics(decide, &body, &mut Uuid::new_v4),
+        )
     });
     let context = context.clone();
     Outcome::later(async move {

@@ -9,6 +9,7 @@ use uuid::Uuid;
 
 use super::changes::{late, propose, timeout_of};
 use super::guard::{Gate, words};
+use super::throttle::mutations::paid;
 use super::{Context, answer};
 use crate::connection::{Outcome, Request};
 use crate::controller::decide::{ApiError, delete_topics};
@@ -30,7 +31,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
             true => take_refused(context.gate(&request), decide.image, &mut body),
             false => Vec::new(),
         };
-        let mut decision = delete_topics(decide, &body, version);
+        let mut decision = paid(context, &request, decide.image, delete_topics(decide, &body, version));
         decision.response.responses.extend(refused);
         decision
     });

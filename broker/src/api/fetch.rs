@@ -13,6 +13,9 @@
 //! An error or a divergence that reading a partition finds is answered at once. Partitions that do not exist are put
 //! aside, as in Kafka: they get their error when the others have theirs, so that a consumer of a topic that is gone does
 //! not ask without pause. So are those that the rules refuse. Where all are put aside, there is nothing to wait for.
+//!
+//! Records that the consumer's quota has no room for are left out with all else: the answer says how long to pause, and a session stays
+//! as it was.
 
 mod near;
 
@@ -22,6 +25,7 @@ use std::time::Duration;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::protocol::StrBytes;
+use security::quota::Kind;
 use storage::log::{Fetched, LogError};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
@@ -36,6 +40,7 @@ use crate::connection::limits::SMALL_FRAME;
 use crate::connection::{ConnectionInfo, Outcome, Request};
 use crate::error_codes as errors;
 use crate::fetch_session::{Asked, FetchKey, Fetching, Told};
+use crate::quotas::Client;
 use crate::wire::fetch_response::{
     AbortedTransaction, EpochEndOffset, FetchPartition, FetchResponse, FetchTopic, LeaderIdAndEpoch, NodeEndpoint,
 };
@@ -100,13 +105,18 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         fetching.claim(principal);
         barred = bar(gate, &fetching.asked, version, by_replica);
     }
+    let metered = context.metered(&request).map(Box::new);
+    let most = metered.as_ref().map_or(u64::MAX, |client| client.most_read());
     let fetch = Fetch {
         barred,
+        metered,
         connection: request.connection.clone(),
         header: request.header,
         limits: Limits {
-            min_bytes: body.min_bytes.max(0) as u64,
-            max_bytes: (body.max_bytes.max(0) as u64).min(context.config.load().network.fetch_max_bytes as u64),
+            min_bytes: most.min(body.min_bytes.max(0) as u64),
+            max_bytes: most
+                .min(body.max_bytes.max(0) as u64)
+                .min(context.config.load().network.fetch_max_bytes as u64),
         },
         isolation,
         by_replica,
@@ -226,6 +236,8 @@ struct Fetch {
     fetching: Fetching,
     /// For each partition, why the rules refuse it. Empty without an authorizer.
     barred: Vec<Option<ResponseError>>,
+    /// The consumer, if it has quotas.
+    metered: Option<Box<Client>>,
 }
 
 /// What one partition has to answer.
@@ -506,6 +518,20 @@ impl Fetch {
 
     fn answer(&self, context: &Context, found: Vec<Found>) -> Outcome {
         let mut response = FetchResponse::default();
+        if let Some(client) = &self.metered
+            && let bytes @ 1.. = found
+                .iter()
+                .flat_map(|it| &it.answer.records)
+                .map(Part::len)
+                .sum::<u64>()
+        {
+            let verdict = client.ask(Kind::Consume, bytes as f64);
+            response.throttle_time_ms = i32::try_from(verdict.pause_ms).unwrap_or(i32::MAX);
+            if !verdict.is_granted {
+                response.session_id = context.fetch_sessions.withhold(&self.fetching);
+                return response.into_response(&self.header).into();
+            }
+        }
         let mut found = found;
         // What does not exist stands last, as in Kafka, ids that nobody knows before partitions that there are not.
         let unknown_id = ResponseError::UnknownTopicId.code();

@@ -13,7 +13,7 @@ use crate::peers::{Asker, Cluster, Forwarded};
 use crate::wire::{Part, RequestHeader, Response};
 
 /// The APIs that change the metadata, or are answered of what only the controller knows.
-const OF_CONTROLLER: [ApiKey; 13] = [
+const OF_CONTROLLER: [ApiKey; 14] = [
     ApiKey::CreateTopics,
     ApiKey::DeleteTopics,
     ApiKey::CreatePartitions,
@@ -21,6 +21,7 @@ const OF_CONTROLLER: [ApiKey; 13] = [
     ApiKey::DeleteAcls,
     ApiKey::AlterConfigs,
     ApiKey::IncrementalAlterConfigs,
+    ApiKey::AlterClientQuotas,
     ApiKey::UpdateFeatures,
     ApiKey::AlterPartitionReassignments,
     ApiKey::ListPartitionReassignments,

@@ -15,6 +15,7 @@ use security::acl::ResourceType;
 use uuid::Uuid;
 
 use super::changes::propose;
+use super::throttle::mutations::paid;
 use super::{Context, answer, view};
 use crate::connection::{Outcome, Request};
 use crate::controller::decide::{CreatedTopic, auto_create_topics};
@@ -54,7 +55,12 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let change = is_here.then(|| {
         let names = missing.iter().map(String::as_str);
         propose(context, &request, |decide| {
-            auto_create_topics(decide, names, &mut Uuid::new_v4)
+            paid(
+                context,
+                &request,
+                decide.image,
+                auto_create_topics(decide, names, &mut Uuid::new_v4),
+            )
         })
     });
     let context = context.clone();

@@ -8,6 +8,7 @@
 //! its `mod` line, its line in [`HANDLERS`], and its row in the table of [`guard`], without which it is not served.
 
 mod acls;
+mod alter_client_quotas;
 mod alter_configs;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
@@ -64,6 +65,7 @@ mod share_groups;
 mod streams;
 mod sync_group;
 mod synced;
+mod throttle;
 mod transactions;
 mod unregister_broker;
 mod update_features;
@@ -97,6 +99,7 @@ use crate::fetch_session::FetchSessions;
 use crate::loggers::Loggers;
 use crate::metrics::LimitCounters;
 use crate::peers::Cluster;
+use crate::quotas::Quotas;
 use crate::telemetry::ClientTelemetry;
 use crate::wire::versions::{APIS, KEY_SLOTS};
 use crate::wire::{ApiSpec, Response};
@@ -162,6 +165,7 @@ const HANDLERS: &[(ApiKey, Handler)] = &[
     (ApiKey::ListPartitionReassignments, list_partition_reassignments::handle),
     (ApiKey::OffsetDelete, offset_delete::handle),
     (ApiKey::DescribeClientQuotas, describe_client_quotas::handle),
+    (ApiKey::AlterClientQuotas, alter_client_quotas::handle),
     (
         ApiKey::DescribeUserScramCredentials,
         without_security::describe_user_scram_credentials,
@@ -226,6 +230,8 @@ pub struct Context {
     pub limits: Arc<LimitCounters>,
     /// The clients' metrics: give them to the node's observers, and to [`crate::metrics::Metrics`].
     pub telemetry: Arc<ClientTelemetry>,
+    /// The clients' quotas: give them to the server, and to [`crate::metrics::Metrics`].
+    pub quotas: Arc<Quotas>,
     /// The levels of what is logged.
     pub loggers: Loggers,
     /// The other nodes, where there are any.
@@ -260,6 +266,7 @@ impl Context {
             access: Arc::new(Access::new(node.clone(), config.access.policy.clone(), audit.clone())),
             audit,
             audit_turn: Semaphore::new(1),
+            quotas: Arc::new(Quotas::new(node.clone(), &config.network.quotas)),
             node,
             fetch_sessions: FetchSessions::new(
                 config.network.max_incremental_fetch_session_cache_slots,
@@ -325,10 +332,8 @@ impl Api {
     pub(crate) fn config(&self) -> Arc<BrokerConfig> {
         self.context.config.load_full()
     }
-}
 
-impl Service for Api {
-    fn call(&self, request: Request) -> Outcome {
+    fn dispatch(&self, request: Request) -> Outcome {
         let api = request.header.api;
         match self.handlers.get(api.key as usize).copied().flatten() {
             Some(handler) => match listener_settings::changed_by(&self.context, &request) {
@@ -336,6 +341,15 @@ impl Service for Api {
                 None => forward::where_it_belongs(&self.context, request, handler),
             },
             None => Outcome::Close(format!("{} is not served", api.name).into()),
+        }
+    }
+}
+
+impl Service for Api {
+    fn call(&self, request: Request) -> Outcome {
+        match self.context.metered(&request) {
+            None => self.dispatch(request),
+            Some(client) => throttle::meter(client, request, |request| self.dispatch(request)),
         }
     }
 

@@ -250,6 +250,7 @@ fn connection(listener: &str) -> Arc<ConnectionInfo> {
         shown: Default::default(),
         sequence: Default::default(),
         astray: Default::default(),
+        muting: Default::default(),
     })
 }
 

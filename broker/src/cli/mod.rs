@@ -37,6 +37,7 @@ mod partitions;
 mod produce;
 mod profile;
 mod progress;
+mod quota;
 mod record_json;
 mod serve;
 mod signals;
@@ -74,6 +75,7 @@ pub use kv::KvArgs;
 pub use log::{DumpArgs, LogArgs, LogCommand, RepairArgs, VerifyArgs};
 pub use produce::ProduceArgs;
 pub use profile::ProfileArgs;
+pub use quota::QuotaArgs;
 pub use serve::{LoadError, LogFormat, ServeArgs, host_name};
 pub use topic::TopicArgs;
 pub use transaction::TransactionArgs;
@@ -122,6 +124,9 @@ pub enum Command {
     /// Allow and deny users operations; list, remove and explain these rules
     #[command(after_help = EXIT_STATUS)]
     Acl(AclArgs),
+    /// Set, list and remove quotas of users, client ids and addresses
+    #[command(after_help = EXIT_STATUS)]
+    Quota(QuotaArgs),
     /// Describe the cluster: brokers, health, features
     #[command(after_help = EXIT_STATUS)]
     Cluster(ClusterCommandArgs),
@@ -197,6 +202,7 @@ pub fn run(command: &Command) -> Result<(), ToolError> {
         Command::Kv(args) => kv::run(args),
         Command::Config(args) => config::run(args),
         Command::Acl(args) => acl::run(args),
+        Command::Quota(args) => quota::run(args),
         Command::Cluster(args) => cluster::run(args),
         Command::Doctor(args) => doctor::run(args),
         Command::Debug(args) => debug::run(args),

@@ -93,6 +93,8 @@ pub struct NetworkConfig {
     pub max_connections_per_ip: usize,
     /// By address or name of the client's host.
     pub max_connections_per_ip_overrides: BTreeMap<String, usize>,
+    /// Their windows, and the rates and listeners' limits of connections.
+    pub quotas: super::quotas::QuotaConfig,
     /// `None` is for ever.
     pub connections_max_idle_ms: Option<u64>,
     pub max_incremental_fetch_session_cache_slots: usize,
@@ -324,6 +326,7 @@ impl BrokerConfig {
         }
         warnings.extend(node_id::warning(self.settings()));
         warnings.extend(access::warnings(self.settings()));
+        warnings.extend(super::quotas::warnings(self.settings(), &self.listeners));
         warnings.extend(hidden::warnings(self.settings()));
         warnings
     }
@@ -364,6 +367,7 @@ impl NetworkConfig {
             max_connections: settings.count("max.connections"),
             max_connections_per_ip: settings.count("max.connections.per.ip"),
             max_connections_per_ip_overrides: per_ip_overrides(settings)?,
+            quotas: super::quotas::QuotaConfig::new(settings),
             connections_max_idle_ms: u64::try_from(settings.long("connections.max.idle.ms")).ok(),
             max_incremental_fetch_session_cache_slots: settings.count("max.incremental.fetch.session.cache.slots"),
             max_fetch_session_partitions: settings.count("weir.max.fetch.session.partitions"),

@@ -23,6 +23,7 @@ mod node_id;
 mod outdated;
 pub mod problems;
 mod queues;
+pub mod quotas;
 pub mod references;
 pub mod secured;
 mod share_members;

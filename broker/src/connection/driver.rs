@@ -7,6 +7,7 @@
 
 mod first_login;
 mod intake;
+mod mute;
 mod timer;
 
 use std::collections::VecDeque;
@@ -34,9 +35,12 @@ use super::service::{ConnectionInfo, Outcome, Request, Service};
 use super::stream::Stream;
 use crate::entrance::{Guest, Session};
 use crate::metrics::{Limit, Metrics};
+use crate::quotas::Toll;
 use crate::traces::Traces;
 use crate::wire::{Part, Response};
 use timer::tick;
+
+pub use mute::Muting;
 
 /// What all connections share.
 pub struct Shared<S> {
@@ -228,6 +232,8 @@ pub struct Connection<S> {
     /// What is written before the connection is closed for a refusal.
     farewell: Option<Bytes>,
     timer: Pin<Box<Sleep>>,
+    /// Ends when the client is read again, after it was above a quota.
+    muted: Option<Pin<Box<Sleep>>>,
     /// Of the last read or write.
     active_at: Instant,
     /// Since when a frame, or a step of one, is awaited.
@@ -285,6 +291,7 @@ impl<S: Service> Connection<S> {
             frame_begun: now,
             step_end: 0,
             hurried: None,
+            muted: None,
             has_read_all: false,
             ticked_at: now,
             turn_ends: now,
@@ -303,7 +310,9 @@ impl<S: Service> Connection<S> {
             ..
         } = self;
         let network = &shared.metrics.network;
+        let read = frames.into_read();
         HandedOver {
+            toll: Arc::new(Toll::new(shared.doors.quotas.get().cloned(), read.len())),
             guest,
             address,
             memory: SharedMemory {
@@ -311,7 +320,7 @@ impl<S: Service> Connection<S> {
                 answers: shared.responses.clone(),
             },
             limits: shared.limits.clone(),
-            read: frames.into_read(),
+            read,
             stream,
             bytes_in: network.bytes_in.clone(),
             bytes_out: network.bytes_out.clone(),
@@ -427,7 +436,11 @@ impl<S: Service> Connection<S> {
     }
 
     fn may_take(&self) -> bool {
-        !self.eof && !self.refused && self.control.state.load(SeqCst) == RUN && self.full().is_none()
+        !self.eof
+            && !self.refused
+            && self.muted.is_none()
+            && self.control.state.load(SeqCst) == RUN
+            && self.full().is_none()
     }
 
     /// Moves answers from the front to the output, as far as they are there.

@@ -21,6 +21,7 @@ use super::limits::Limits;
 use super::response_memory::ResponseMemory;
 use super::stream::Stream;
 use crate::entrance::Guest;
+use crate::quotas::{Quotas, Toll};
 
 /// Serves connections of another protocol.
 pub trait Door: Send + Sync + 'static {
@@ -37,6 +38,8 @@ impl fmt::Debug for dyn Door {
 /// Who serves the other protocols, as far as anybody does.
 #[derive(Default)]
 pub struct Doors {
+    /// Those of clients.
+    pub quotas: OnceLock<Arc<Quotas>>,
     /// HTTP.
     pub http: OnceLock<Arc<dyn Door>>,
     /// Redis' protocol.
@@ -64,6 +67,8 @@ pub struct HandedOver {
     pub memory: SharedMemory,
     /// The limits of each.
     pub limits: Limits,
+    /// Counts its bytes for quotas: a door has it paid before each request.
+    pub toll: Arc<Toll>,
     pub(super) read: BytesMut,
     pub(super) stream: Stream,
     pub(super) bytes_in: Counter,
@@ -106,7 +111,11 @@ impl AsyncRead for HandedOver {
         }
         let before = buffer.filled().len();
         let polled = Pin::new(&mut self.stream).poll_read(cx, buffer);
-        self.bytes_in.increment((buffer.filled().len() - before) as u64);
+        let came = buffer.filled().len() - before;
+        if came > 0 {
+            self.bytes_in.increment(came as u64);
+            self.toll.came(came);
+        }
         polled
     }
 }
@@ -116,6 +125,7 @@ impl AsyncWrite for HandedOver {
         let polled = Pin::new(&mut self.stream).poll_write(cx, bytes);
         if let Poll::Ready(Ok(written)) = polled {
             self.bytes_out.increment(written as u64);
+            self.toll.went(written);
         }
         self.in_time(polled, cx)
     }

@@ -24,7 +24,7 @@ pub mod service;
 pub mod stream;
 
 pub use astray::Astray;
-pub use driver::{Connection, Control, Order, Shared};
+pub use driver::{Connection, Control, Muting, Order, Shared};
 pub use limits::Limits;
 pub use sequence::Sequence;
 pub use service::{ClientSoftware, ConnectionInfo, Outcome, Request, Service};

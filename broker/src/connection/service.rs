@@ -10,7 +10,7 @@ use bytes::Bytes;
 use kafka_protocol::protocol::{Encodable, Request as CodecRequest};
 use security::Identity;
 
-use super::{Astray, Sequence};
+use super::{Astray, Muting, Sequence};
 use crate::wire::{self, DecodeError, EncodeError, RequestHeader, Response};
 
 /// What answers requests.
@@ -145,6 +145,8 @@ pub struct ConnectionInfo {
     pub sequence: Sequence,
     /// The partitions for which it was sent to another broker.
     pub astray: Astray,
+    /// The pause that its quotas ask for.
+    pub muting: Muting,
 }
 
 impl ConnectionInfo {
@@ -159,6 +161,7 @@ impl ConnectionInfo {
             software: OnceLock::new(),
             sequence: Sequence::default(),
             astray: Astray::default(),
+            muting: Muting::default(),
         }
     }
 

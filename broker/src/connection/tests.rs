@@ -22,6 +22,7 @@ mod files;
 mod large;
 mod limits;
 mod memory;
+mod quotas;
 
 /// Long enough for anything that does happen.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -46,6 +47,11 @@ impl Service for Scripted {
         let echo = Part::Bytes(request.body.clone());
         match request.body.first() {
             Some(b'S') => Outcome::Silent,
+            // Mutes for a second.
+            Some(b'M') => {
+                request.connection.muting.ask(Duration::from_secs(1));
+                Response::from_parts(&header, vec![echo]).into()
+            }
             Some(b'C') => Outcome::Close("as told".into()),
             Some(b'L') => {
                 let gate = self.gate.clone();

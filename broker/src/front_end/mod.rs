@@ -7,6 +7,7 @@
 //! for its address a connection is closed at once, as in Kafka. The limits can change at any time; connections above a
 //! new limit stay.
 
+mod arrivals;
 mod places;
 mod workers;
 
@@ -26,12 +27,15 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, watch};
 use tracing::{debug, info, warn};
 
+use crate::config::quotas::QuotaConfig;
 use crate::connection::driver::Ended;
 use crate::connection::handover::Door;
 use crate::connection::{Connection, ConnectionInfo, Control, Limits, Order, Service, Shared};
 use crate::entrance::{Entrance, Guest};
 use crate::metrics::{Limit, Metrics};
+use crate::quotas::Quotas;
 use crate::traces::Traces;
+use arrivals::Arrivals;
 use node::Repeats;
 use places::{Full, Places};
 
@@ -55,6 +59,8 @@ pub struct ConnectionQuotas {
     pub max_per_ip: usize,
     /// `max.connections.per.ip.overrides`.
     pub per_ip_overrides: BTreeMap<IpAddr, usize>,
+    /// How fast they may come, and the limits of single listeners.
+    pub arrivals: QuotaConfig,
 }
 
 impl Default for ConnectionQuotas {
@@ -64,6 +70,7 @@ impl Default for ConnectionQuotas {
             max_connections: max,
             max_per_ip: max,
             per_ip_overrides: BTreeMap::new(),
+            arrivals: QuotaConfig::default(),
         }
     }
 }
@@ -74,6 +81,7 @@ pub struct Server<S> {
     workers: Workers,
     quotas: ArcSwap<ConnectionQuotas>,
     places: Places,
+    arrivals: Arrivals,
     stopping: watch::Sender<bool>,
     /// A connection has closed, or the quotas are others.
     changed: Notify,
@@ -95,6 +103,7 @@ impl<S: Service> Server<S> {
             workers,
             quotas: ArcSwap::from_pointee(quotas),
             places: Places::default(),
+            arrivals: Arrivals::default(),
             stopping: watch::Sender::new(false),
             changed: Notify::new(),
             repeats: Mutex::default(),
@@ -147,6 +156,12 @@ impl<S: Service> Server<S> {
         let _ = self.shared.doors.redis.set(door);
     }
 
+    /// From now on the quotas of addresses hold, and those of clients at the doors.
+    pub fn set_client_quotas(&self, quotas: Arc<Quotas>) {
+        let _ = self.shared.doors.quotas.set(quotas.clone());
+        let _ = self.arrivals.quotas.set(quotas);
+    }
+
     /// From now on these hold.
     pub fn set_quotas(&self, quotas: ConnectionQuotas) {
         self.quotas.store(Arc::new(quotas));
@@ -190,11 +205,22 @@ impl<S: Service> Server<S> {
     }
 
     async fn accept_all(self: &Arc<Self>, socket: TcpListener, entrance: Arc<Entrance>) {
-        let network = &self.shared.metrics.network;
+        let (network, name) = (&self.shared.metrics.network, entrance.name());
         loop {
-            self.room().await;
+            self.room(name).await;
             match socket.accept().await {
-                Ok((stream, peer)) => self.admit(stream, peer, &entrance).await,
+                Ok((stream, peer)) => {
+                    let Some(stream) = self.arrivals.unless_too_many(stream, peer.ip()) else {
+                        continue;
+                    };
+                    let pause = self
+                        .arrivals
+                        .pause(name, &self.quotas.load().arrivals, &self.shared.metrics.limits);
+                    if let Some(pause) = pause {
+                        tokio::time::sleep(pause).await;
+                    }
+                    self.admit(stream, peer, &entrance).await;
+                }
                 Err(error) => {
                     network.accept_errors.increment(1);
                     // The peer that gave up before it was accepted is no reason to rest.
@@ -210,11 +236,13 @@ impl<S: Service> Server<S> {
     }
 
     /// Waits until there may be one connection more; one there always may.
-    async fn room(&self) {
+    async fn room(&self, listener: &str) {
         let mut counted = false;
         loop {
             let changed = self.changed.notified();
-            if self.connections() < self.quotas.load().max_connections.max(1) {
+            if self.connections() < self.quotas.load().max_connections.max(1)
+                && self.arrivals.has_room(listener, &self.quotas.load().arrivals)
+            {
                 return;
             }
             if !counted {
@@ -228,10 +256,10 @@ impl<S: Service> Server<S> {
     async fn admit(self: &Arc<Self>, stream: TcpStream, peer: SocketAddr, entrance: &Arc<Entrance>) {
         let ip = peer.ip().to_canonical();
         let place = loop {
-            match self.place(ip) {
+            match self.place(ip, entrance.name()) {
                 Ok(place) => break place,
                 // There is less room than when we began to wait for it, or another listener took it.
-                Err(Full::Broker) => self.room().await,
+                Err(Full::Broker) => self.room(entrance.name()).await,
                 Err(Full::Address) => {
                     self.shared.metrics.network.refused_per_ip.increment(1);
                     self.shared.metrics.limits.reached(Limit::MaxConnectionsPerIp);
@@ -276,8 +304,15 @@ impl<S: Service> Server<S> {
     }
 
     /// Counts a connection, if there may be one more.
-    fn place(self: &Arc<Self>, ip: IpAddr) -> Result<Place<S>, Full> {
-        let (id, control) = self.places.take(ip, &self.quotas.load())?;
+    fn place(self: &Arc<Self>, ip: IpAddr, listener: &Arc<str>) -> Result<Place<S>, Full> {
+        let quotas = self.quotas.load();
+        if !self.arrivals.enter(listener, &quotas.arrivals) {
+            return Err(Full::Broker);
+        }
+        let (id, control) = self.places.take(ip, &quotas).inspect_err(|_| {
+            self.arrivals.leave(listener);
+            self.changed.notify_waiters();
+        })?;
         // A stop says so first and looks for connections then: one of the two finds the other.
         if *self.stopping.borrow() {
             control.drain();
@@ -288,6 +323,7 @@ impl<S: Service> Server<S> {
             server: self.clone(),
             id,
             ip,
+            listener: listener.clone(),
             control,
         })
     }
@@ -307,6 +343,7 @@ struct Place<S> {
     server: Arc<Server<S>>,
     id: u64,
     ip: IpAddr,
+    listener: Arc<str>,
     control: Arc<Control>,
 }
 
@@ -333,6 +370,7 @@ impl<S: Service> Place<S> {
 impl<S> Drop for Place<S> {
     fn drop(&mut self) {
         self.server.places.give_back(self.id, self.ip);
+        self.server.arrivals.leave(&self.listener);
         self.server.shared.metrics.network.connections.decrement(1.0);
         self.server.changed.notify_waiters();
     }

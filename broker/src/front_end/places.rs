@@ -14,7 +14,7 @@ use crate::connection::Control;
 /// Why a connection has no place.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Full {
-    /// `max.connections` is reached.
+    /// `max.connections` is reached, the broker's or the listener's.
     Broker,
     /// Its address has its number already.
     Address,
@@ -87,6 +87,7 @@ mod tests {
             max_connections: 30,
             max_per_ip: 20,
             per_ip_overrides: [([10, 0, 0, 1].into(), 3)].into(),
+            ..ConnectionQuotas::default()
         };
         let accept = |last: u8| {
             let ip = IpAddr::from([10, 0, 0, last]);

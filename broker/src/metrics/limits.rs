@@ -47,6 +47,7 @@ limits! {
     MaxHandshakes "weir.max.handshakes"
     HandshakeTimeoutMs "weir.handshake.timeout.ms"
     SaslServerMaxReceiveSize "sasl.server.max.receive.size"
+    MaxConnectionCreationRate "max.connection.creation.rate"
     MaxColdReads "weir.max.cold.reads"
     MaxFetchSessions "max.incremental.fetch.session.cache.slots"
     MaxFetchSessionPartitions "weir.max.fetch.session.partitions"

@@ -301,6 +301,8 @@ async fn serve(
     metrics.register(context.telemetry.clone());
     metrics.register(context.audit.clone());
     tokio::spawn(context.clone().write_audit());
+    metrics.register(context.quotas.clone());
+    server.set_client_quotas(context.quotas.clone());
     tokio::spawn(coordinators.clone().run_timers());
     tokio::spawn(context.carry_out_orders());
     tokio::spawn(context.carry_out_share_orders());

@@ -49,6 +49,7 @@ fn without_overrides(network: &NetworkConfig) -> ConnectionQuotas {
         max_connections: network.max_connections,
         max_per_ip: network.max_connections_per_ip,
         per_ip_overrides: BTreeMap::new(),
+        arrivals: network.quotas.clone(),
     }
 }
 

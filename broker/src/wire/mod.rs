@@ -14,6 +14,7 @@ pub mod request;
 pub mod response;
 pub mod share_fetch;
 pub mod share_state;
+mod throttle;
 pub mod versions;
 pub mod writer;
 

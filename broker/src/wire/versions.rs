@@ -47,7 +47,7 @@ const fn numbered(key: i16, name: &'static str, min: i16, max: i16, flexible_fro
 
 /// How many APIs there are in [`APIS`]. A number of its own: where the length of [`APIS`] stands in a type, rustc 1.95
 /// finds a cycle when it optimises.
-pub const API_COUNT: usize = 73;
+pub const API_COUNT: usize = 74;
 
 /// Every API of this release, ordered by key.
 pub const APIS: [ApiSpec; API_COUNT] = [
@@ -112,6 +112,7 @@ pub const APIS: [ApiSpec; API_COUNT] = [
     ),
     api(ApiKey::OffsetDelete, "OffsetDelete", 0, 0, NEVER),
     api(ApiKey::DescribeClientQuotas, "DescribeClientQuotas", 0, 1, 1),
+    api(ApiKey::AlterClientQuotas, "AlterClientQuotas", 0, 1, 1),
     api(
         ApiKey::DescribeUserScramCredentials,
         "DescribeUserScramCredentials",

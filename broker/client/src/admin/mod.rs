@@ -6,6 +6,7 @@ mod configs;
 mod groups;
 mod log_dirs;
 mod offsets;
+mod quotas;
 mod share_groups;
 mod streams_groups;
 mod topics;
@@ -17,6 +18,7 @@ pub use configs::{ConfigChange, ConfigEntry, ConfigSource, Resource, ResourceKin
 pub use groups::{Committed, GroupDescription, GroupMember, ListedGroup};
 pub use log_dirs::{Disks, LogDir, NODE_TAG};
 pub use offsets::{OffsetSpec, TopicPartition};
+pub use quotas::QuotaEntity;
 pub use share_groups::ShareOffset;
 pub use topics::{CreatedTopic, NewTopic, Partition, Topic};
 pub use transactions::{ListedTransaction, OpenTransaction, TransactionDescription};

@@ -38,6 +38,7 @@ fn ask(version: i16, body: &[u8]) -> (Bytes, Arc<ConnectionInfo>) {
         shown: Default::default(),
         sequence: Default::default(),
         astray: Default::default(),
+        muting: Default::default(),
     });
     let request = Request {
         header,

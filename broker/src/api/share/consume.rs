@@ -4,7 +4,8 @@
 //! acquired after that, so that their locks do not run meanwhile.
 //!
 //! Deviations: a verdict that could not be saved in time is answered with an error and may count all the same, where Kafka takes it
-//! back. An answer has only the batches of which something is acquired.
+//! back. An answer has only the batches of which something is acquired. For a consumer above its quota nothing is acquired, where Kafka
+//! acquires records and leaves them out.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -45,7 +46,7 @@ const MAX_WAIT: Duration = Duration::from_secs(600);
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let header = detached(&request.header);
-    let body = match share_fetch::decode(&header, &request.body) {
+    let mut body = match share_fetch::decode(&header, &request.body) {
         Ok(body) => body,
         Err(error) => return error.into(),
     };
@@ -67,6 +68,14 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
             });
         }
     };
+    if let Some(client) = context.metered(&request) {
+        let most = if client.has_read_too_much() {
+            0
+        } else {
+            client.most_read()
+        };
+        body.limits.max_bytes = body.limits.max_bytes.min(i32::try_from(most).unwrap_or(i32::MAX));
+    }
     let mut exchange = Exchange {
         context: context.clone(),
         connection: request.connection,

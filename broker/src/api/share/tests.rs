@@ -169,6 +169,22 @@ fn records(mut bytes: bytes::Bytes) -> Vec<Record> {
 }
 
 #[tokio::test]
+async fn nothing_is_acquired_for_a_consumer_above_its_quota() {
+    let scene = Scene::with(&[("quota.window.size.seconds", "3600")], 0, 0).await;
+    scene.produce(&"x".repeat(40_000)).await;
+    scene.produce("next").await;
+    let mut one = consumer("one");
+    scene.node.set_quota(&[("user", None)], "consumer_byte_rate", 1.0).await;
+    let first = scene.ask(&mut one, &[], 10, 60_000).await;
+    assert!(first.throttle_time_ms > 0);
+    assert_eq!(only(first).acquired_records[0].last_offset, 0);
+    let second = scene.ask(&mut one, &[ACCEPT], 10, 60_000).await;
+    assert!(second.throttle_time_ms > 0 && only(second).acquired_records.is_empty());
+    scene.node.set_quota(&[("user", None)], "consumer_byte_rate", 9.0).await;
+    assert_eq!(scene.take(&mut one, 10).await, [(1, 1)]);
+}
+
+#[tokio::test]
 async fn what_was_answered_outlasts_a_power_cut_and_what_was_held_comes_again() {
     let scene = Scene::new(6, 0).await;
     let (mut one, mut other) = (consumer("one"), consumer("other"));

@@ -49,6 +49,7 @@ impl<S: Service> Connection<S> {
     /// Calls the requests that have arrived; reads once if there are none.
     pub(super) fn take_requests(&mut self, cx: &mut Context<'_>) -> Result<bool, Ended> {
         let mut called = false;
+        self.poll_mute(cx);
         while self.may_take() {
             self.held_back = None;
             if !self.poll_budget(cx) {
@@ -80,6 +81,7 @@ impl<S: Service> Connection<S> {
                 Some(frame) if self.charge_whole(&frame) => {
                     self.frame_since = None;
                     self.call(frame);
+                    self.poll_mute(cx);
                     called = true;
                     if Instant::now() >= self.turn_ends {
                         return Ok(true);

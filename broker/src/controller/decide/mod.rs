@@ -9,6 +9,7 @@
 //! `ConfigurationControlManager`.
 
 pub mod acls;
+mod alter_client_quotas;
 mod alter_configs;
 mod alter_partition_reassignments;
 mod auto_create;
@@ -27,6 +28,7 @@ use kafka_protocol::protocol::StrBytes;
 use node::metadata::decide::{self, Refusal, RefusalKind, Settings, too_many_records};
 use node::metadata::image::Image;
 
+pub use alter_client_quotas::alter_client_quotas;
 pub use alter_configs::{alter_configs, incremental_alter_configs};
 pub use alter_partition_reassignments::alter_partition_reassignments;
 pub use auto_create::{CreatedTopic, auto_create_topics};

@@ -1,18 +1,20 @@
-//! DescribeClientQuotas (api key 48), versions 0 and 1. Clients have no quotas here: a filter that makes sense finds none
-//! (Kafka: `ClientQuotasImage.describe`).
+//! DescribeClientQuotas (api key 48), versions 0 and 1 (Kafka: `ClientQuotasImage.describe`).
 
 use std::collections::BTreeSet;
 
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_client_quotas_request::ComponentData;
+use kafka_protocol::messages::describe_client_quotas_response::{EntityData, EntryData, ValueData};
 use kafka_protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
 use kafka_protocol::protocol::StrBytes;
+use node::metadata::image::{ClientQuotas, QuotaValues};
+use node::metadata::record::EntityPart;
+use security::quota::{CLIENT_ID, IP, USER};
 
 use crate::controller::decide::ApiError;
 
 /// What a part of a filter may be about.
-const IP: &str = "ip";
-const ENTITY_TYPES: [&str; 3] = ["user", "client-id", IP];
+const ENTITY_TYPES: [&str; 3] = [USER, CLIENT_ID, IP];
 
 /// How a part of a filter is matched.
 const EXACT: i8 = 0;
@@ -20,16 +22,44 @@ const DEFAULT: i8 = 1;
 const SPECIFIED: i8 = 2;
 
 /// Answers a DescribeClientQuotas request.
-pub fn describe_client_quotas(request: &DescribeClientQuotasRequest) -> DescribeClientQuotasResponse {
+pub fn describe_client_quotas(
+    quotas: &ClientQuotas,
+    request: &DescribeClientQuotasRequest,
+) -> DescribeClientQuotasResponse {
+    let found = quotas.iter().filter(|(parts, _)| is_asked_for(parts, request));
     match check(&request.components) {
         Ok(()) => DescribeClientQuotasResponse::default()
             .with_error_message(Some(StrBytes::default()))
-            .with_entries(Some(Vec::new())),
+            .with_entries(Some(found.map(entry).collect())),
         Err(error) => DescribeClientQuotasResponse::default()
             .with_error_code(error.code())
             .with_error_message(error.text())
             .with_entries(None),
     }
+}
+
+/// A strict filter finds only entities without other parts than its own.
+fn is_asked_for(parts: &[EntityPart], request: &DescribeClientQuotasRequest) -> bool {
+    let is_there = |wanted: &ComponentData| {
+        let part = parts.iter().find(|part| part.entity_type == *wanted.entity_type);
+        part.is_some_and(|part| {
+            wanted.match_type == SPECIFIED || part.entity_name.as_deref() == wanted._match.as_deref()
+        })
+    };
+    request.components.iter().all(is_there) && (!request.strict || parts.len() == request.components.len())
+}
+
+fn entry((parts, values): (&[EntityPart], &QuotaValues)) -> EntryData {
+    let text = |text: &String| StrBytes::from_string(text.clone());
+    let part = |it: &EntityPart| {
+        EntityData::default()
+            .with_entity_type(text(&it.entity_type))
+            .with_entity_name(it.entity_name.as_ref().map(text))
+    };
+    let value = |(key, value): (&String, &f64)| ValueData::default().with_key(text(key)).with_value(*value);
+    EntryData::default()
+        .with_entity(parts.iter().map(part).collect())
+        .with_values(values.iter().map(value).collect())
 }
 
 fn check(components: &[ComponentData]) -> Result<(), ApiError> {

@@ -51,6 +51,7 @@ use crate::connection::{Control, Order};
 use crate::doors::Rights;
 use crate::entrance::Visitor;
 use crate::peers::Cluster;
+use crate::quotas::Toll;
 use answer::Refusal;
 use memory::{Client, Sent};
 use others::Others;
@@ -118,9 +119,10 @@ impl Door for Http {
             let ending = watch_value::Sender::new(false);
             let client = Client::new(&stream, ending.subscribe());
             let login = Arc::new(Login::new(stream.guest.clone()));
+            let toll = Arc::new((stream.toll.clone(), control.clone()));
             let service = service_fn(|request| {
-                let (inner, client, login) = (inner.clone(), client.clone(), login.clone());
-                async move { Ok::<_, Infallible>(inner.answer(request, client, &login).await) }
+                let (inner, client, login, toll) = (inner.clone(), client.clone(), login.clone(), toll.clone());
+                async move { Ok::<_, Infallible>(inner.answer(request, client, &login, (&toll.0, &toll.1)).await) }
             });
             let mut builder = http1::Builder::new();
             builder.timer(TokioTimer::new()).max_buf_size(HEAD_BYTES);
@@ -147,7 +149,13 @@ impl Door for Http {
 }
 
 impl Inner {
-    async fn answer(self: Arc<Self>, request: Request<Incoming>, client: Client, login: &Login) -> Response {
+    async fn answer(
+        self: Arc<Self>,
+        request: Request<Incoming>,
+        client: Client,
+        login: &Login,
+        (toll, control): (&Toll, &Control),
+    ) -> Response {
         if request.version() == Version::HTTP_11 && !request.headers().contains_key(header::HOST) {
             return Refusal::from(Error::invalid("HTTP/1.1 needs the header Host")).into_response();
         }
@@ -160,6 +168,7 @@ impl Inner {
         }
         let mut response = match login.visitor(request.headers()).await {
             Some(visitor) => {
+                toll.pay(visitor.info().identity(), "http", control).await;
                 let answered = self.answer_visitor(request, client, visitor).await;
                 answered.unwrap_or_else(Refusal::into_response)
             }

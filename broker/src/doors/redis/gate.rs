@@ -44,6 +44,11 @@ impl Gate {
             })
     }
 
+    /// Who is let in.
+    pub(super) fn visitor(&self) -> Option<&Visitor> {
+        self.visitor.as_ref()
+    }
+
     /// Whether somebody is let in.
     pub(super) fn is_open(&self) -> bool {
         self.visitor.is_some()

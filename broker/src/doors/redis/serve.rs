@@ -26,6 +26,7 @@ use crate::connection::handover::HandedOver;
 use crate::connection::limits::{SLOWEST_BYTES_PER_SECOND, SMALL_FRAME as FREE_BYTES};
 use crate::connection::response_memory::ResponseShare;
 use crate::connection::{Control, Order};
+use crate::entrance::Visitor;
 
 /// Room for one read.
 const READ_BYTES: usize = 16 << 10;
@@ -118,6 +119,11 @@ impl Connection {
         let mut commands = self.parser.take(&mut self.buffer);
         if !commands.is_empty() {
             self.command_since = None;
+            // Nobody waits with memory that others need.
+            let pays_first = self.held.is_none();
+            if pays_first {
+                self.pay(control).await;
+            }
             let begun = Instant::now();
             let mut next = 0;
             while next < commands.len() && !self.runner.session.quits {
@@ -141,6 +147,9 @@ impl Connection {
                 true => self.hold(0).await,
                 false => self.held = None,
             }
+            if !pays_first && self.held.is_none() {
+                self.pay(control).await;
+            }
             self.active_at = Instant::now();
             if self.active_at - begun > TURN {
                 tables::breathe().await;
@@ -148,6 +157,17 @@ impl Connection {
         }
         looked?;
         self.read(control).await
+    }
+
+    /// Waits while the client is above a quota.
+    async fn pay(&mut self, control: &Control) {
+        let info = match &self.gate {
+            Some(gate) => gate.visitor().map(Visitor::info),
+            None => Some(&**self.stream.guest.info()),
+        };
+        if let Some(info) = info {
+            self.stream.toll.pay(info.identity(), "redis", control).await;
+        }
     }
 
     async fn read(&mut self, control: &Control) -> Result<(), Ended> {

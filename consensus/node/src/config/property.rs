@@ -145,7 +145,7 @@ reasons! {
     Policy = "policy", "Java classes cannot be loaded, so the policy would not be enforced";
     Preallocate = "preallocate", "segments are never preallocated";
     Purgatory = "purgatory", "a request that waited leaves its queue at once";
-    Quota = "quota", "quotas are not enforced";
+    Quota = "quota", "quotas are set while the broker runs, by `weir quota set`";
     Replication = "replication", "replicas agree by Raft, which needs no such setting";
     RemoteStorage = "remote-storage", "there is no remote storage, all data stays on this node";
     Retired = "retired", "removed in Kafka 4 or before";

@@ -472,5 +472,6 @@ fn connection(id: u64) -> Arc<ConnectionInfo> {
         shown: Default::default(),
         sequence: Default::default(),
         astray: Default::default(),
+        muting: Default::default(),
     })
 }

@@ -1,0 +1,139 @@
+//! `weir quota …`.
+
+mod entity;
+mod report;
+
+use clap::{Args, Subcommand};
+use security::quota::Kind;
+
+use super::cluster_args::{ClusterArgs, block_on};
+use super::error::{ToolError, did_you_mean};
+use super::output::OutputArgs;
+use entity::EntityArgs;
+use report::Listed;
+
+/// What may stand behind a number of bytes.
+const UNITS: [(&str, f64); 6] = [
+    ("kB", 1e3),
+    ("MB", 1e6),
+    ("GB", 1e9),
+    ("KiB", 1024.0),
+    ("MiB", 1_048_576.0),
+    ("GiB", 1_073_741_824.0),
+];
+
+/// Arguments of `weir quota`.
+#[derive(Debug, Args)]
+pub struct QuotaArgs {
+    #[command(subcommand)]
+    command: QuotaCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum QuotaCommand {
+    /// Set quotas of a user, a client id, both together, or an address
+    ///
+    /// Each is per second and broker: producer_byte_rate and consumer_byte_rate (bytes, also as 10MB or 10MiB), request_percentage (of one
+    /// thread), controller_mutation_rate (partitions made or deleted); for an address connection_creation_rate.
+    Set {
+        /// The quotas, such as producer_byte_rate=10MB
+        #[arg(value_name = "QUOTA=VALUE", required = true, value_parser = assignment)]
+        quotas: Vec<(Kind, f64)>,
+        #[command(flatten)]
+        common: Common,
+    },
+    /// List the quotas that are set, all or those that name somebody
+    List(Common),
+    /// Remove quotas
+    Remove {
+        /// Which of them; without any, all that are set for the one who is named
+        #[arg(value_name = "QUOTA", value_parser = kind)]
+        quotas: Vec<Kind>,
+        #[command(flatten)]
+        common: Common,
+    },
+}
+
+#[derive(Debug, Args)]
+struct Common {
+    #[command(flatten)]
+    entity: EntityArgs,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// Runs `weir quota …`.
+pub(super) fn run(args: &QuotaArgs) -> Result<(), ToolError> {
+    block_on(async {
+        match &args.command {
+            QuotaCommand::Set { quotas, common } => set(quotas, common).await,
+            QuotaCommand::List(common) => list(common).await,
+            QuotaCommand::Remove { quotas, common } => remove(quotas, common).await,
+        }
+    })
+}
+
+async fn set(quotas: &[(Kind, f64)], common: &Common) -> Result<(), ToolError> {
+    let entity = common.entity.required()?;
+    let changes: Vec<_> = quotas
+        .iter()
+        .map(|(kind, value)| (kind.key().to_owned(), Some(*value)))
+        .collect();
+    common.cluster.connect().await?.alter_quotas(&entity, &changes).await?;
+    let set = quotas.iter().map(|(kind, value)| (&entity, kind.key(), *value));
+    common.output.show(&Listed::new(set))
+}
+
+async fn list(common: &Common) -> Result<(), ToolError> {
+    let wanted = common.entity.parts();
+    let mut all = common.cluster.connect().await?.quotas().await?;
+    all.retain(|entity, _| wanted.iter().all(|(kind, name)| entity.get(kind) == Some(name)));
+    if all.is_empty() {
+        common.output.tell("no quotas");
+    }
+    let each = all
+        .iter()
+        .flat_map(|(entity, values)| values.iter().map(move |(key, value)| (entity, key.as_str(), *value)));
+    common.output.show(&Listed::new(each))
+}
+
+async fn remove(quotas: &[Kind], common: &Common) -> Result<(), ToolError> {
+    let entity = common.entity.required()?;
+    let cluster = common.cluster.connect().await?;
+    let mut removed = cluster.quotas().await?.remove(&entity).unwrap_or_default();
+    removed.retain(|key, _| quotas.is_empty() || quotas.iter().any(|kind| kind.key() == key));
+    if removed.is_empty() {
+        let problem = "no such quota is set\n  see those that are with `weir quota list`";
+        return Err(ToolError::Failed(problem.to_owned()));
+    }
+    let changes: Vec<_> = removed.keys().map(|key| (key.clone(), None)).collect();
+    cluster.alter_quotas(&entity, &changes).await?;
+    common.output.tell("removed:");
+    common.output.show(&Listed::new(
+        removed.iter().map(|(key, value)| (&entity, key.as_str(), *value)),
+    ))
+}
+
+fn kind(key: &str) -> Result<Kind, String> {
+    Kind::of_key(key).ok_or_else(|| format!("there is no quota {key}{}", did_you_mean(key, Kind::ALL.map(Kind::key))))
+}
+
+fn assignment(text: &str) -> Result<(Kind, f64), String> {
+    let (key, value) = text
+        .split_once('=')
+        .ok_or("write QUOTA=VALUE, such as producer_byte_rate=10MB")?;
+    let kind = kind(key)?;
+    let mut units = UNITS.iter().filter(|_| matches!(kind, Kind::Produce | Kind::Consume));
+    let with_unit = units.find_map(|(unit, factor)| Some((value.strip_suffix(unit)?, *factor)));
+    let (number, factor) = with_unit.unwrap_or((value, 1.0));
+    let number: f64 = number.parse().map_err(|_| format!("{value} is no number"))?;
+    let value = if with_unit.is_some() {
+        (number * factor).round()
+    } else {
+        number
+    };
+    kind.check(value)?;
+    Ok((kind, value))
+}

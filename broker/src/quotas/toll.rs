@@ -1,0 +1,79 @@
+//! Quotas of bytes for the protocols that cannot tell a client to pause, HTTP and Redis': its next request waits.
+//!
+//! All that a connection brings counts as written, and all that it takes away as read, at once: a client that makes a connection for each
+//! request pays as well.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::task::Poll;
+use std::time::Duration;
+
+use arc_swap::ArcSwapOption;
+use security::Identity;
+use security::quota::Kind;
+
+use super::{Client, Quotas};
+use crate::connection::{Control, Order};
+
+/// Counts the bytes of one connection.
+#[derive(Debug)]
+pub struct Toll {
+    quotas: Option<Arc<Quotas>>,
+    /// Who has sent the last request, if they have quotas.
+    payer: ArcSwapOption<Client>,
+    /// What has come while nobody paid.
+    unpaid: AtomicU64,
+}
+
+impl Toll {
+    /// Of a connection on which so many bytes have come already.
+    pub fn new(quotas: Option<Arc<Quotas>>, came: usize) -> Self {
+        Toll {
+            quotas,
+            payer: ArcSwapOption::empty(),
+            unpaid: AtomicU64::new(came as u64),
+        }
+    }
+
+    /// Bytes have come from the client.
+    pub fn came(&self, bytes: usize) {
+        match &*self.payer.load() {
+            Some(payer) => _ = payer.count(Kind::Produce, bytes as f64),
+            None => _ = self.unpaid.fetch_add(bytes as u64, Relaxed),
+        }
+    }
+
+    /// Bytes have gone to the client.
+    pub fn went(&self, bytes: usize) {
+        if let Some(payer) = &*self.payer.load() {
+            payer.count(Kind::Consume, bytes as f64);
+        }
+    }
+
+    /// A request of this identity is next: waits while it is above a quota, unless the server stops. The door's name is its client id.
+    pub async fn pay(&self, identity: &Identity, door: &str, control: &Control) {
+        let Some(pause) = self.pause(identity, door) else {
+            return;
+        };
+        let stop = poll_fn(|cx| match control.order(cx) {
+            Order::GoOn => Poll::Pending,
+            Order::Drain | Order::Abort => Poll::Ready(()),
+        });
+        _ = Box::pin(tokio::time::timeout(pause, stop)).await;
+    }
+
+    /// How long that is, if at all.
+    pub fn pause(&self, identity: &Identity, door: &str) -> Option<Duration> {
+        let unpaid = self.unpaid.swap(0, Relaxed);
+        let Some(payer) = self.quotas.as_ref()?.of(identity, door) else {
+            if self.payer.load().is_some() {
+                self.payer.store(None);
+            }
+            return None;
+        };
+        let pause_ms = (payer.charge(Kind::Produce, unpaid as f64)).max(payer.charge(Kind::Consume, 0.0));
+        self.payer.store(Some(Arc::new(payer)));
+        (pause_ms > 0).then(|| Duration::from_millis(pause_ms))
+    }
+}
