@@ -17,6 +17,7 @@ mod nodes;
 mod records;
 mod redis;
 mod released;
+mod released_clusters;
 mod remote;
 mod remote_cluster;
 mod secured;

@@ -1,11 +1,13 @@
 //! The cluster as a whole: Metadata, what ApiVersions tells, and UpdateFeatures.
 
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
-use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, DescribeClusterRequest, UpdateFeaturesRequest};
+use kafka_protocol::messages::{
+    ApiKey, ApiVersionsRequest, ApiVersionsResponse, DescribeClusterRequest, UpdateFeaturesRequest,
+};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::cluster::{Cluster, Effect, Node};
-use crate::connection::api_name;
+use crate::connection::{Connection, api_name};
 use crate::error::{ClientError, check};
 use crate::text;
 
@@ -73,6 +75,13 @@ impl Cluster {
         .await
     }
 
+    /// The highest level of a feature that a broker could serve; 0 where it does not know it.
+    pub async fn supported_level(&self, broker: i32, feature: &str) -> Result<i16, ClientError> {
+        let answer = versions(&*self.broker(broker).await?).await?;
+        let found = answer.supported_features.iter().find(|it| *it.name == *feature);
+        Ok(found.map_or(0, |it| it.max_version))
+    }
+
     /// Describes the cluster.
     pub async fn describe(&self) -> Result<ClusterInfo, ClientError> {
         let metadata = self
@@ -90,14 +99,7 @@ impl Cluster {
             // Metadata names some broker while none is the controller.
             controller = Some(answer.controller_id.0).filter(|id| *id >= 0);
         }
-        let version = connection.version::<ApiVersionsRequest>()?;
-        let mut request = ApiVersionsRequest::default();
-        if version >= 3 {
-            request = request
-                .with_client_software_name(StrBytes::from_static_str("weir"))
-                .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
-        }
-        let answer = connection.call(&request).await?;
+        let answer = versions(&connection).await?;
         let feature = answer.finalized_features.iter().map(|feature| Feature {
             name: feature.name.to_string(),
             level: feature.max_version_level,
@@ -123,4 +125,14 @@ impl Cluster {
             apis: apis.collect(),
         })
     }
+}
+
+async fn versions(connection: &Connection) -> Result<ApiVersionsResponse, ClientError> {
+    let mut request = ApiVersionsRequest::default();
+    if connection.version::<ApiVersionsRequest>()? >= 3 {
+        request = request
+            .with_client_software_name(StrBytes::from_static_str("weir"))
+            .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
+    }
+    connection.call(&request).await
 }

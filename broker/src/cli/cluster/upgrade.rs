@@ -1,4 +1,4 @@
-//! `weir cluster upgrade`: switches on the protocols that a cluster with older data does not use yet.
+//! `weir cluster upgrade`: finalizes a cluster whose nodes all run this release, and switches on the protocols that it does not use yet.
 
 use clap::Args;
 use serde::Serialize;
@@ -6,7 +6,8 @@ use serde::Serialize;
 use crate::cli::cluster_args::{ClusterArgs, block_on};
 use crate::cli::error::ToolError;
 use crate::cli::output::{Cell, OutputArgs, Page, Report};
-use client::admin::Feature;
+use client::Cluster;
+use client::admin::{ClusterInfo, Feature};
 use node::metadata::features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION, WEIR_VERSION};
 
 /// All but the last can be set back.
@@ -62,6 +63,7 @@ pub(super) fn run(args: &UpgradeArgs) -> Result<(), ToolError> {
     block_on(async {
         let cluster = args.cluster.connect().await?;
         let info = cluster.describe().await?;
+        check_releases(&cluster, &info).await?;
         let level = |name: &str| info.features.iter().find(|it| it.name == name).map_or(0, |it| it.level);
         let is_raised = |it: &&Feature| RAISED.contains(&it.name.as_str()) && level(&it.name) < it.level;
         let raised: Vec<Feature> = info.supported.iter().filter(is_raised).cloned().collect();
@@ -78,4 +80,30 @@ pub(super) fn run(args: &UpgradeArgs) -> Result<(), ToolError> {
             features: features.collect(),
         })
     })
+}
+
+/// Names the nodes that are behind others: one of them would not know that there is anything to raise. One that does not answer is left
+/// to the controller, which has to hear all.
+async fn check_releases(cluster: &Cluster, info: &ClusterInfo) -> Result<(), ToolError> {
+    let mut levels = Vec::new();
+    for node in &info.nodes {
+        levels.extend(
+            cluster
+                .supported_level(node.id, WEIR_VERSION)
+                .await
+                .map(|level| (node.id, level)),
+        );
+    }
+    let newest = levels.iter().map(|(_, level)| *level).max().unwrap_or(0);
+    let behind = levels.iter().filter(|(_, level)| *level < newest);
+    let behind: Vec<String> = behind
+        .map(|(id, _)| format!("node {id} runs an earlier release"))
+        .collect();
+    match behind.is_empty() {
+        true => Ok(()),
+        false => Err(ToolError::Failed(format!(
+            "{}\n  upgrade every node first",
+            behind.join(", ")
+        ))),
+    }
 }
