@@ -12,6 +12,7 @@ pub mod connection;
 pub mod controller;
 pub mod coordinator;
 pub mod doors;
+pub mod encryption;
 pub mod entrance;
 mod error_codes;
 pub mod fetch_session;

@@ -216,6 +216,14 @@ pub enum Bug {
     ShareDeletionNotResumed,
     /// Rows that were written since an index was saved do not enter it.
     RowsSinceSavedLost,
+    /// The header of an encrypted file is not written again with its first byte.
+    HeaderWrittenOnce,
+    /// A read of an encrypted file past the page cache takes the header from the cache.
+    HeaderOfTheCacheTrusted,
+    /// A start uses the keyring that it finds, whose name may not be durable.
+    KeyringUsedUnsynced,
+    /// A file that is encrypted or decrypted takes the place of the old one before it is synced.
+    ConvertedWithoutSync,
 }
 
 #[cfg(feature = "planted-bugs")]

@@ -10,14 +10,40 @@ const SEEDS: u64 = 100;
 fn every_seed_keeps_the_invariants() {
     let steps = number("WEIR_SIM_STEPS").unwrap_or(Options::default().steps);
     keep_invariants("WEIR_SIM", SEEDS, |seed, is_verbose| {
-        run(seed, Options { is_verbose, steps })
+        run(
+            seed,
+            Options {
+                is_verbose,
+                steps,
+                is_encrypted: false,
+            },
+        )
+    });
+}
+
+/// `WEIR_SIM_ENCRYPTED_SEEDS`, `WEIR_SIM_ENCRYPTED_SEED`.
+#[test]
+fn every_seed_keeps_them_on_an_encrypted_disk() {
+    keep_invariants("WEIR_SIM_ENCRYPTED", SEEDS / 5, |seed, is_verbose| {
+        run(
+            seed,
+            Options {
+                is_verbose,
+                is_encrypted: true,
+                ..Options::default()
+            },
+        )
     });
 }
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
-    for seed in [3, 14, 15] {
-        let traces = [(); 2].map(|()| run(seed, Options::default()).expect("a sound run").trace);
+    for (seed, is_encrypted) in [(3, false), (14, false), (15, false), (9, true)] {
+        let options = Options {
+            is_encrypted,
+            ..Options::default()
+        };
+        let traces = [(); 2].map(|()| run(seed, options).expect("a sound run").trace);
         assert_eq!(traces[0], traces[1], "seed {seed}");
     }
 }

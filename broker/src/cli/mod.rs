@@ -72,7 +72,7 @@ pub use error::ToolError;
 pub use generate::{CompletionsArgs, ManArgs};
 pub use group::GroupArgs;
 pub use kv::KvArgs;
-pub use log::{DumpArgs, LogArgs, LogCommand, RepairArgs, VerifyArgs};
+pub use log::{ConvertArgs, DumpArgs, LogArgs, LogCommand, RepairArgs, VerifyArgs};
 pub use produce::ProduceArgs;
 pub use profile::ProfileArgs;
 pub use quota::QuotaArgs;

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use super::HostPort;
 use super::access::{self, AccessConfig};
 use super::cluster::ClusterConfig;
+use super::encryption::KeySource;
 use super::listeners::Listeners;
 use super::secured::{self, HandshakeConfig};
 use super::settings::{Origin, Settings};
@@ -30,6 +31,8 @@ pub struct BrokerConfig {
     pub rack: Option<String>,
     /// `log.dirs`, or `log.dir` where only that is set.
     pub data_dir: PathBuf,
+    /// Where its key comes from, if it is encrypted.
+    pub encryption: Option<KeySource>,
     /// The other nodes, where there are any.
     pub cluster: Option<ClusterConfig>,
     /// Addresses for clients.
@@ -238,6 +241,7 @@ impl BrokerConfig {
             cluster,
             rack: settings.text("broker.rack"),
             data_dir,
+            encryption: KeySource::of(&settings)?,
             admin_security: secured::of_admin(&settings, &listeners.clients, &admin_listen)?,
             listeners,
             admin_listen,

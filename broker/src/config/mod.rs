@@ -13,6 +13,7 @@ pub mod client_metrics;
 mod cluster;
 mod consumer_groups;
 pub mod describe;
+mod encryption;
 pub mod environment;
 pub mod group;
 mod hidden;
@@ -37,6 +38,7 @@ pub use access::{AccessConfig, AuditTarget};
 pub use broker::BrokerConfig;
 pub use cluster::{ClusterConfig, Founder, TransferRates};
 pub use describe::ConfigEntry;
+pub use encryption::KeySource;
 pub use listeners::Listener;
 pub use node::config::{
     Assignment, CleanerConfig, ConfigError, ConfigSource, HostPort, InvalidValue, NodeConfig, Origin, Settings,

@@ -25,7 +25,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use storage::disk::{DirLock, Disk, LockError, RealDisk};
+use storage::disk::{DirLock, LockError, RealDisk};
 use tables::Tables;
 use tokio::sync::watch;
 use uuid::Uuid;
@@ -39,6 +39,7 @@ use crate::coordinator::Coordinators;
 use crate::doors::Rights;
 use crate::doors::http::Http;
 use crate::doors::redis::Redis;
+use crate::encryption::{self, KeyError};
 use crate::entrance::EntranceError;
 use crate::front_end::{Server, Workers};
 use crate::loggers::Loggers;
@@ -131,6 +132,9 @@ pub enum ServeError {
     /// Another process has the data directory.
     #[error(transparent)]
     Lock(#[from] LockError),
+    /// The key of the data directory.
+    #[error(transparent)]
+    Key(#[from] KeyError),
     /// A host in the limits of connections.
     #[error(transparent)]
     Host(#[from] quotas::UnknownHost),
@@ -493,7 +497,7 @@ fn open_node(config: &Arc<BrokerConfig>, syncs: bool, cluster: Option<&Cluster>)
         None => RealDisk::new(descriptors),
     };
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
-    let disk: Arc<dyn Disk> = Arc::new(disk);
+    let disk = encryption::for_node(Arc::new(disk), &config.data_dir, config.encryption.as_ref())?;
     if let Some(cluster) = cluster {
         cluster.join(&*disk, &config.data_dir)?;
     }

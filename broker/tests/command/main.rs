@@ -7,6 +7,7 @@ mod clusters;
 mod damage;
 mod doctor;
 mod embedded;
+mod encryption;
 mod formats;
 mod groups;
 mod growing;

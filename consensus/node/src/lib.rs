@@ -41,7 +41,7 @@ pub use partition::{
     PartitionSettings, RowCheck, SeenFollower, TopicKey, TopicMap, Topics, Visible,
 };
 pub use repeats::Repeats;
-pub use start::data_dir::{DataDirError, FORMAT, Meta, Place, read as read_meta, write as write_meta};
+pub use start::data_dir::{DataDirError, FORMAT, Meta, Place, note_encryption, read as read_meta, write as write_meta};
 pub use start::host_limits;
 pub use start::{OpenNode, RecoverMetadata, StartError, stop_kind};
 pub use threads::NodeThreads;

@@ -7,6 +7,8 @@
 //! What a sync covers, as on Linux: [`DiskFile::sync_data`] the bytes and the length of one file, never its name;
 //! [`Disk::sync_dir`] the names in one directory (created, renamed, removed); [`Disk::sync_filesystem`] all of both.
 
+#[cfg(feature = "encryption")]
+pub mod encrypted;
 pub mod real;
 pub mod simulated;
 
@@ -79,6 +81,10 @@ pub trait Disk: Send + Sync + fmt::Debug + 'static {
     fn max_dirty_files(&self) -> usize {
         usize::MAX
     }
+    /// Whether what is written to files is stored encrypted.
+    fn is_encrypted(&self) -> bool {
+        false
+    }
 }
 
 /// One open file.
@@ -101,7 +107,7 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     /// As [`DiskFile::read_at`], but what the device holds, not what the page cache holds. The caller has synced the
     /// file before.
     fn read_uncached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize>;
-    /// Writes at a position, possibly fewer bytes than given.
+    /// Writes at a position, possibly fewer bytes than given. They are to reach the file's end: an encrypted file takes no others.
     fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize>;
     /// Cuts or extends (with zeroes) the file.
     fn set_len(&self, len: u64) -> io::Result<()>;
@@ -112,7 +118,7 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     fn keep_open(&self) {}
     /// Whether reading these bytes needs no device I/O.
     fn is_resident(&self, position: u64, len: usize) -> io::Result<bool>;
-    /// The descriptor for `sendfile`; `None` where the disk has none (simulated).
+    /// The descriptor for `sendfile`; `None` where the disk has none (simulated), or stores other bytes than are read (encrypted).
     fn descriptor(&self) -> io::Result<Option<Arc<OwnedFd>>>;
 }
 

@@ -268,7 +268,8 @@ impl World {
             .files()
             .path(segment.base_offset(), storage::log::LOG);
         let bit = self.random.below(8) as u8;
-        if self.disk.flip_bit(&path, position, bit).is_err() {
+        let header = self.keys.as_ref().map_or(0, |_| storage::disk::encrypted::HEADER_LEN);
+        if self.disk.flip_bit(&path, header + position, bit).is_err() {
             return Ok(());
         }
         self.say(format!(

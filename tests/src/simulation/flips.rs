@@ -82,7 +82,8 @@ impl World {
         ];
         let kind = kinds[self.random.below(kinds.len() as u64) as usize];
         let is_flipped = self.partitions.values().any(|model| model.flipped.is_some());
-        if is_flipped || self.planned.is_some() || self.is_troubled() || self.trouble.disk {
+        // The place of the bit is chosen by what the device has, which an encrypted one does not show.
+        if is_flipped || self.keys.is_some() || self.planned.is_some() || self.is_troubled() || self.trouble.disk {
             return Ok(());
         }
         self.mark_everything()?;

@@ -11,6 +11,7 @@
 
 mod clients;
 mod clock;
+mod encryption;
 mod faults;
 mod flips;
 mod invariants;
@@ -39,6 +40,8 @@ pub struct Options {
     pub steps: u64,
     /// Whether every event is printed to standard error.
     pub is_verbose: bool,
+    /// Whether the data directory is encrypted; its key changes at some starts.
+    pub is_encrypted: bool,
 }
 
 impl Default for Options {
@@ -46,6 +49,7 @@ impl Default for Options {
         Options {
             steps: 600,
             is_verbose: false,
+            is_encrypted: false,
         }
     }
 }
@@ -56,7 +60,10 @@ pub fn run(seed: u64, options: Options) -> Result<Report, Violation> {
     match world.live(options.steps) {
         Ok(()) => Ok(world.into_report()),
         Err(broken) => Err(Violation {
-            replay: format!("WEIR_SIM_SEED={seed}"),
+            replay: match options.is_encrypted {
+                true => format!("WEIR_SIM_ENCRYPTED_SEED={seed}"),
+                false => format!("WEIR_SIM_SEED={seed}"),
+            },
             seed,
             step: world.trace.step,
             invariant: broken.invariant,

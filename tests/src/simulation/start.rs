@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use broker::coordinator::{CoordinatorSettings, Coordinators};
 use broker::group::GroupConfig;
 use node::{OpenNode, StartError};
+use storage::disk::Disk;
 use uuid::Uuid;
 
 use super::faults::StopKind;
@@ -30,7 +31,7 @@ impl World {
             }
             self.begin_life();
             self.say("starts");
-            let opened = self.open_node().run();
+            let opened = self.open_disk().and_then(|disk| self.open_node(disk).run());
             if self.is_stopped() {
                 self.report.outcome("recoveries cut short");
                 drop(opened);
@@ -104,9 +105,9 @@ impl World {
         !image.topics().all(|topic| is_whole(topic))
     }
 
-    fn open_node(&self) -> OpenNode {
+    fn open_node(&self, disk: Arc<dyn Disk>) -> OpenNode {
         OpenNode {
-            disk: Arc::new(self.disk.clone()),
+            disk,
             data_dir: Self::data_dir(),
             clock: self.clock.clone(),
             node_id: 1,

@@ -16,6 +16,7 @@ use super::clients::members::Members;
 use super::clients::metadata::MetadataClient;
 use super::clients::producer::{Producer, WaitingProduce};
 use super::clock::SimulatedClock;
+use super::encryption::Keys;
 use super::faults::{PlannedStop, Trouble};
 use super::flips::Flip;
 use super::model::{Compacted, PartitionModel, Sent};
@@ -41,6 +42,8 @@ pub(crate) struct World {
     pub(crate) seed: u64,
     pub(crate) random: Random,
     pub(crate) disk: SimulatedDisk,
+    /// Where the data directory is encrypted.
+    pub(crate) keys: Option<Keys>,
     pub(crate) clock: Arc<SimulatedClock>,
     pub(crate) running: Option<Running>,
     pub(crate) planned: Option<PlannedStop>,
@@ -79,6 +82,7 @@ impl World {
             seed,
             random,
             disk,
+            keys: options.is_encrypted.then(|| Keys::new(seed)),
             clock: Arc::new(SimulatedClock::new()),
             running: None,
             planned: None,

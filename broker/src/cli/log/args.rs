@@ -2,9 +2,10 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 
 use crate::cli::output::OutputArgs;
+use crate::config::KeySource;
 
 /// Arguments of `weir log`.
 #[derive(Debug, Args)]
@@ -40,6 +41,15 @@ pub enum LogCommand {
     /// What lies above the first damage of a log is given up. The broker must be stopped, and its journal whole. The exit
     /// status is 0 where all that was damaged is repaired.
     Repair(RepairArgs),
+    /// Encrypt the files of a data directory, or bring them under its newest key
+    ///
+    /// The broker must be stopped. Each file is copied once, so there has to be room for the largest. What is broken off goes on
+    /// when it is run again.
+    Encrypt(ConvertArgs),
+    /// Make the files of an encrypted data directory plain
+    ///
+    /// The broker must be stopped. What is broken off goes on when it is run again.
+    Decrypt(ConvertArgs),
 }
 
 /// Arguments of `weir log verify`.
@@ -48,6 +58,8 @@ pub struct VerifyArgs {
     /// A data directory or one partition in it, Weir's or Apache Kafka's, or one segment
     #[arg(value_name = "DIR_OR_PARTITION")]
     pub path: PathBuf,
+    #[command(flatten)]
+    pub(super) key: KeyArgs,
     #[command(flatten)]
     pub(super) output: OutputArgs,
 }
@@ -61,4 +73,35 @@ pub struct RepairArgs {
     /// A data directory, or one partition in it
     #[arg(value_name = "DIR_OR_PARTITION")]
     pub path: PathBuf,
+    #[command(flatten)]
+    pub(super) key: KeyArgs,
+}
+
+/// Arguments of `weir log encrypt` and `weir log decrypt`.
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("key").required(true).args(["key_file", "key_command"]))]
+pub struct ConvertArgs {
+    /// The data directory
+    #[arg(value_name = "DIR")]
+    pub path: PathBuf,
+    #[command(flatten)]
+    pub(super) key: KeyArgs,
+}
+
+/// Where the key of an encrypted data directory comes from.
+#[derive(Debug, Default, Args)]
+pub(in crate::cli) struct KeyArgs {
+    /// The key of an encrypted data directory, as weir.encryption.key.file has it
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
+    /// A shell command that prints that key
+    #[arg(long, value_name = "COMMAND", conflicts_with = "key_file")]
+    key_command: Option<String>,
+}
+
+impl KeyArgs {
+    pub(in crate::cli) fn source(&self) -> Option<KeySource> {
+        let file = self.key_file.clone().map(KeySource::File);
+        file.or_else(|| self.key_command.clone().map(KeySource::Command))
+    }
 }

@@ -1,6 +1,7 @@
 //! `weir log …`: logs of a broker that is not running, Weir's or Apache Kafka's.
 
 mod args;
+mod convert;
 mod dump;
 mod foreign;
 mod owner;
@@ -12,7 +13,8 @@ mod verify;
 #[cfg(test)]
 mod tests;
 
-pub use args::{LogArgs, LogCommand, RepairArgs, VerifyArgs};
+pub(super) use args::KeyArgs;
+pub use args::{ConvertArgs, LogArgs, LogCommand, RepairArgs, VerifyArgs};
 pub use dump::DumpArgs;
 pub(super) use owner::give_to_owner;
 pub(super) use target::Target;
@@ -25,6 +27,8 @@ pub(super) fn run_log(args: &LogArgs) -> Result<(), ToolError> {
         LogCommand::Dump(args) => return dump::run_dump(args),
         LogCommand::Verify(args) => return verify::run_verify(args),
         LogCommand::Repair(args) => repair::run_repair(args),
+        LogCommand::Encrypt(args) => convert::run_convert(args, true),
+        LogCommand::Decrypt(args) => convert::run_convert(args, false),
     };
     done.map_err(ToolError::Failed)
 }

@@ -17,7 +17,7 @@ pub(super) fn run_repair(args: &RepairArgs) -> Result<(), String> {
     if !args.accept_loss {
         return Err("nothing is repaired without --accept-loss".to_string());
     }
-    let target = Target::open_to_repair(&args.path)?;
+    let target = Target::open_to_repair(&args.path, &args.key)?;
     let repaired = repair_all(&target);
     let dir = target.data_dir.display();
     give_to_owner(&target.data_dir)

@@ -1,12 +1,12 @@
 //! A segment's file, batch by batch, whoever wrote it: Weir, Apache Kafka, or a Kafka of old (formats v0 and v1, which are
 //! named and passed over).
 
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use storage::disk::{Disk, DiskFile, RealDisk, encrypted, read_exact_at};
 use storage::record_batch::{BatchHeader, HEADER_LEN, LOG_OVERHEAD};
 
 /// Where the magic byte stands in every format.
@@ -18,7 +18,7 @@ const MAX_BATCH_BYTES: usize = 1 << 30;
 
 /// The batches of a file.
 pub(super) struct SegmentFile {
-    file: File,
+    file: Arc<dyn DiskFile>,
     size: u64,
     position: u64,
 }
@@ -49,8 +49,19 @@ pub(super) enum Entry {
 
 impl SegmentFile {
     pub(super) fn open(path: &Path) -> io::Result<Self> {
-        let file = File::open(path)?;
-        let size = file.metadata()?.len();
+        Self::open_on(&RealDisk::to_read(1), path)
+    }
+
+    pub(super) fn open_on(disk: &dyn Disk, path: &Path) -> io::Result<Self> {
+        let file = disk.open(path)?;
+        let size = file.len()?;
+        let mut first = vec![0; size.min(encrypted::HEADER_LEN) as usize];
+        read_exact_at(&*file, &mut first, 0)?;
+        if encrypted::has_header(&first) {
+            return Err(io::Error::other(
+                "it is encrypted: name its partition, in its data directory, and the key with --key-file or --key-command",
+            ));
+        }
         Ok(SegmentFile {
             file,
             size,
@@ -70,7 +81,7 @@ impl SegmentFile {
         }
         let mut head = [0; HEADER_LEN];
         let length = left.min(HEADER_LEN as u64) as usize;
-        self.file.read_exact_at(&mut head[..length], position)?;
+        read_exact_at(&*self.file, &mut head[..length], position)?;
         if length > MAGIC_AT && matches!(head[MAGIC_AT], 0 | 1) && head[..MAGIC_AT].iter().any(|byte| *byte != 0) {
             return Ok(Some(self.old(position, left, &head)));
         }
@@ -92,7 +103,7 @@ impl SegmentFile {
             return Ok(Some(self.bad(position, reason, false)));
         }
         let mut bytes = vec![0; size];
-        self.file.read_exact_at(&mut bytes, position)?;
+        read_exact_at(&*self.file, &mut bytes, position)?;
         self.position += size as u64;
         Ok(Some(Entry::Batch {
             position,

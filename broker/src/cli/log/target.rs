@@ -10,12 +10,14 @@ use storage::journal::{GroupId, GroupState, Journal, RecoveredJournal};
 use storage::log::verify::{Verified, verify, verify_journaled};
 use storage::log::{LogError, LogFiles, StopKind};
 
+use super::KeyArgs;
+use crate::encryption;
 use node::{
     METADATA_TOPIC, METADATA_TOPIC_ID, Meta, is_partition_name, read_meta, replay_files, stop_kind, topic_id_of,
 };
 
 /// Descriptors that a command keeps open at most.
-const MAX_DESCRIPTORS: usize = 64;
+pub(super) const MAX_DESCRIPTORS: usize = 64;
 
 /// A data directory, locked, and what is meant of it.
 pub(in crate::cli) struct Target {
@@ -71,16 +73,21 @@ impl StoppedJournal {
 
 impl Target {
     /// To be read.
-    pub(super) fn open(path: &Path) -> Result<Self, String> {
-        Self::with(RealDisk::to_read(MAX_DESCRIPTORS), path, DirLock::acquire_to_read)
+    pub(super) fn open(path: &Path, key: &KeyArgs) -> Result<Self, String> {
+        Self::with(RealDisk::to_read(MAX_DESCRIPTORS), path, key, DirLock::acquire_to_read)
     }
 
     /// To be changed.
-    pub(in crate::cli) fn open_to_repair(path: &Path) -> Result<Self, String> {
-        Self::with(RealDisk::new(MAX_DESCRIPTORS), path, DirLock::acquire)
+    pub(in crate::cli) fn open_to_repair(path: &Path, key: &KeyArgs) -> Result<Self, String> {
+        Self::with(RealDisk::new(MAX_DESCRIPTORS), path, key, DirLock::acquire)
     }
 
-    fn with(disk: RealDisk, path: &Path, acquire: fn(&Path) -> Result<DirLock, LockError>) -> Result<Self, String> {
+    fn with(
+        disk: RealDisk,
+        path: &Path,
+        key: &KeyArgs,
+        acquire: fn(&Path) -> Result<DirLock, LockError>,
+    ) -> Result<Self, String> {
         let disk: Arc<dyn Disk> = Arc::new(disk);
         // A partition's directory may be what is missing.
         let path = match path.canonicalize() {
@@ -91,11 +98,15 @@ impl Target {
                 .ok_or_else(|| format!("cannot open {}: {error}", path.display()))?,
         };
         let said = |error: &dyn std::fmt::Display| error.to_string();
-        let read = |dir: &Path| read_meta(&*disk, dir).map_err(|error| said(&error));
-        let (data_dir, meta, only) = match (read(&path)?, path.parent()) {
-            (Some(meta), _) => (path.clone(), meta, None),
+        let read = |dir: &Path| {
+            let disk = encryption::for_tool(disk.clone(), dir, key.source().as_ref()).map_err(|error| said(&error))?;
+            let meta = read_meta(&*disk, dir).map_err(|error| said(&error))?;
+            Ok::<_, String>(meta.map(|meta| (disk, meta)))
+        };
+        let (data_dir, (disk, meta), only) = match (read(&path)?, path.parent()) {
+            (Some(found), _) => (path.clone(), found, None),
             (None, Some(parent)) => match read(parent)? {
-                Some(meta) => (parent.to_path_buf(), meta, Some(partition_name(&path)?)),
+                Some(found) => (parent.to_path_buf(), found, Some(partition_name(&path)?)),
                 None => return Err(no_data(&path)),
             },
             (None, None) => return Err(no_data(&path)),

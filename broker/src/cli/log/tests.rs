@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use storage::disk::{DirLock, Disk, read_file};
 
 use super::verify::Report;
-use super::{RepairArgs, repair as repairing};
+use super::{KeyArgs, RepairArgs, repair as repairing};
 use crate::api::test_node::{TestNode, batch};
 use crate::cli::output::OutputArgs;
 
@@ -58,18 +58,21 @@ fn content(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
 }
 
 fn verify(path: &Path) -> Result<(), String> {
-    Report::read(path)?.verdict()
+    Report::read(path, &KeyArgs::default())?.verdict()
 }
 
 fn repair(path: &Path) -> Result<(), String> {
     repairing::run_repair(&RepairArgs {
         accept_loss: true,
         path: path.into(),
+        key: KeyArgs::default(),
     })
 }
 
 fn lines(path: &Path) -> String {
-    let report = OutputArgs::default().render(&Report::read(path).unwrap()).unwrap();
+    let report = OutputArgs::default()
+        .render(&Report::read(path, &KeyArgs::default()).unwrap())
+        .unwrap();
     anstream::adapter::strip_str(&report).to_string()
 }
 

@@ -8,13 +8,14 @@ use std::path::PathBuf;
 use serde::Serialize;
 use storage::log::StopKind;
 
+use super::args::KeyArgs;
 use super::target::{Partition, StoppedJournal, Target};
 use super::{VerifyArgs, foreign};
 use crate::cli::error::ToolError;
 use crate::cli::output::{self, Cell, Page};
 
 pub(super) fn run_verify(args: &VerifyArgs) -> Result<(), ToolError> {
-    let report = Report::read(&args.path).map_err(ToolError::Failed)?;
+    let report = Report::read(&args.path, &args.key).map_err(ToolError::Failed)?;
     args.output.show(&report)?;
     report.verdict().map_err(ToolError::Failed)
 }
@@ -86,10 +87,10 @@ impl output::Report for Report {
 
 impl Report {
     /// Reads what lies there through.
-    pub(super) fn read(path: &std::path::Path) -> Result<Report, String> {
+    pub(super) fn read(path: &std::path::Path, key: &KeyArgs) -> Result<Report, String> {
         match foreign::is_foreign(path) {
             true => foreign::verify(path),
-            false => Report::of(&Target::open(path)?),
+            false => Report::of(&Target::open(path, key)?),
         }
     }
 

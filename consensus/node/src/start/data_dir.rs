@@ -1,7 +1,8 @@
 //! The data directory: whose it is, and in which format.
 //!
 //! `weir.meta` is a text of `key=value` lines: `format` (of everything in the directory), `cluster.id`, `node.id`; and of a node
-//! among several `directory.id`, `metadata.first` and `metadata.own` ([`Place`]). It is written before anything else.
+//! among several `directory.id`, `metadata.first` and `metadata.own` ([`Place`]). It is written before anything else,
+//! but for the keyring of an encrypted directory.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,6 +21,8 @@ pub(crate) const WITH_TRANSACTIONS: u32 = 3;
 const AMONG_SEVERAL: u32 = 2;
 /// The format of a node that is alone, which older releases read as well.
 const ALONE: u32 = 1;
+/// Is added to the format of a directory whose files are encrypted, which earlier releases would take for damage.
+const ENCRYPTED: u32 = 100;
 
 const META: &str = "weir.meta";
 /// Kafka's file of the same kind.
@@ -66,6 +69,17 @@ pub enum DataDirError {
         /// Its format.
         found: u32,
     },
+    /// Encrypted, and the disk is not.
+    #[error(
+        "{0} is encrypted: `weir serve` opens it with its key in weir.encryption.key.file or weir.encryption.key.command, and \
+         `weir log decrypt` makes it plain"
+    )]
+    Encrypted(PathBuf),
+    /// Plain, and the disk encrypts.
+    #[error(
+        "{0} has data that is not encrypted, and a key is set: encrypt it first, with `weir log encrypt` and that key"
+    )]
+    NotEncrypted(PathBuf),
     /// Another node's.
     #[error(
         "{dir} belongs to node {found}, and node.id is {configured}: set node.id={found} or choose another --data-dir"
@@ -105,7 +119,11 @@ pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Meta>, DataDirError> {
     match read_file(disk, &path) {
         Ok(content) => {
             let text = String::from_utf8(content).map_err(|_| DataDirError::Unreadable(path.clone()))?;
-            parse(&text, dir, &path).map(Some)
+            match (parse(&text, dir, &path)?, disk.is_encrypted()) {
+                ((_, true), false) => Err(DataDirError::Encrypted(dir.to_path_buf())),
+                ((_, false), true) => Err(DataDirError::NotEncrypted(dir.to_path_buf())),
+                ((meta, _), _) => Ok(Some(meta)),
+            }
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(source) => Err(DataDirError::Io { path, source }),
@@ -164,7 +182,7 @@ pub(crate) fn open(disk: &dyn Disk, dir: &Path, node_id: i32, new_cluster_id: &s
 /// Writes whose directory this is; on return it is durable. Its format never goes down.
 pub fn write(disk: &dyn Disk, dir: &Path, meta: &Meta) -> Result<(), DataDirError> {
     let format = if meta.place.is_some() { AMONG_SEVERAL } else { ALONE };
-    write_as(disk, dir, meta, format.max(format_of(disk, dir)?))
+    write_as(disk, dir, meta, format.max(format_of(disk, dir)?), disk.is_encrypted())
 }
 
 /// Keeps releases out that do not read this format; on return that is durable.
@@ -173,10 +191,20 @@ pub(crate) fn raise_format(disk: &dyn Disk, dir: &Path, format: u32) -> Result<(
         return Ok(());
     }
     let meta = read(disk, dir)?.ok_or_else(|| DataDirError::Unreadable(dir.join(META)))?;
-    write_as(disk, dir, &meta, format)
+    write_as(disk, dir, &meta, format, disk.is_encrypted())
 }
 
-/// The format that the directory says it has; 0 where it says none.
+/// Says that the files of a directory are encrypted, or that they are not, for who converts them; on return that is durable.
+pub fn note_encryption(disk: &dyn Disk, dir: &Path, is_encrypted: bool) -> Result<(), DataDirError> {
+    let path = dir.join(META);
+    let (meta, _) = match read_file(disk, &path) {
+        Ok(content) => parse(&String::from_utf8_lossy(&content), dir, &path)?,
+        Err(source) => return Err(DataDirError::Io { path, source }),
+    };
+    write_as(disk, dir, &meta, format_of(disk, dir)?, is_encrypted)
+}
+
+/// The format that the directory says it has, encrypted or not; 0 where it says none.
 fn format_of(disk: &dyn Disk, dir: &Path) -> Result<u32, DataDirError> {
     let path = dir.join(META);
     let content = match read_file(disk, &path) {
@@ -188,10 +216,11 @@ fn format_of(disk: &dyn Disk, dir: &Path) -> Result<u32, DataDirError> {
     let format = text
         .lines()
         .find_map(|line| line.strip_prefix("format=")?.trim().parse().ok());
-    Ok(format.unwrap_or(0))
+    Ok(format.unwrap_or(0) % ENCRYPTED)
 }
 
-fn write_as(disk: &dyn Disk, dir: &Path, meta: &Meta, format: u32) -> Result<(), DataDirError> {
+fn write_as(disk: &dyn Disk, dir: &Path, meta: &Meta, format: u32, is_encrypted: bool) -> Result<(), DataDirError> {
+    let format = format + if is_encrypted { ENCRYPTED } else { 0 };
     let Meta {
         cluster_id,
         node_id,
@@ -205,7 +234,8 @@ fn write_as(disk: &dyn Disk, dir: &Path, meta: &Meta, format: u32) -> Result<(),
     replace_file(disk, &path, text.as_bytes()).map_err(|source| DataDirError::Io { path, source })
 }
 
-fn parse(text: &str, dir: &Path, path: &Path) -> Result<Meta, DataDirError> {
+/// Whose it is, and whether it is encrypted.
+fn parse(text: &str, dir: &Path, path: &Path) -> Result<(Meta, bool), DataDirError> {
     let value = |key: &str| {
         text.lines()
             .find_map(|line| line.strip_prefix(key)?.strip_prefix('='))
@@ -215,13 +245,14 @@ fn parse(text: &str, dir: &Path, path: &Path) -> Result<Meta, DataDirError> {
     let found: u32 = value("format")
         .and_then(|value| value.parse().ok())
         .ok_or_else(unreadable)?;
-    if found > FORMAT {
+    let is_encrypted = (ENCRYPTED + ALONE..=ENCRYPTED + FORMAT).contains(&found);
+    if found > FORMAT && !is_encrypted {
         return Err(DataDirError::Future {
             dir: dir.to_path_buf(),
             found,
         });
     }
-    Ok(Meta {
+    let meta = Meta {
         cluster_id: value("cluster.id").ok_or_else(unreadable)?.to_string(),
         node_id: value("node.id")
             .and_then(|value| value.parse().ok())
@@ -237,5 +268,6 @@ fn parse(text: &str, dir: &Path, path: &Path) -> Result<Meta, DataDirError> {
                 })
             }
         },
-    })
+    };
+    Ok((meta, is_encrypted))
 }

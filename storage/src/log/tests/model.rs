@@ -23,21 +23,40 @@ fn number(variable: &str, default: u64) -> u64 {
 
 #[test]
 fn the_log_agrees_with_the_model() {
-    run_all(RUNS, false);
+    run_all(RUNS, |seed| run::run(seed, false));
 }
 
 #[test]
 fn a_log_with_transactions_agrees_with_the_model() {
-    run_all(RUNS / 4, true);
+    run_all(RUNS / 4, |seed| run::run(seed, true));
+}
+
+#[cfg(feature = "encryption")]
+#[test]
+fn an_encrypted_log_agrees_with_the_model() {
+    run_all(RUNS / 4, run_encrypted);
+}
+
+/// Every fourth with transactions.
+#[cfg(feature = "encryption")]
+fn run_encrypted(seed: u64) -> BTreeMap<String, u64> {
+    use crate::disk::encrypted::{EncryptedDisk, Entropy, Keyring};
+
+    let entropy = Entropy::of_a_seed(seed);
+    let ring = Keyring::new(&entropy).expect("a seed gives bytes");
+    super::scenario::LAYER.set(Some(Box::new(move |disk| {
+        std::sync::Arc::new(EncryptedDisk::new(disk, ring.clone(), entropy.clone()))
+    })));
+    run::run(seed, seed.is_multiple_of(4))
 }
 
 #[allow(clippy::print_stdout)]
-fn run_all(runs: u64, has_transactions: bool) {
+fn run_all(runs: u64, run: impl Fn(u64) -> BTreeMap<String, u64>) {
     let first = number("WEIR_MODEL_SEED", FIRST_SEED);
     let runs = number("WEIR_MODEL_RUNS", runs);
     let mut totals: BTreeMap<String, u64> = BTreeMap::new();
     for seed in first..first + runs {
-        match catch_unwind(AssertUnwindSafe(|| run::run(seed, has_transactions))) {
+        match catch_unwind(AssertUnwindSafe(|| run(seed))) {
             Ok(counts) => counts
                 .into_iter()
                 .for_each(|(name, n)| *totals.entry(name).or_default() += n),

@@ -1,6 +1,7 @@
 //! One partition as its owner drives it: a log and a journal on one simulated disk, and beside them every raft entry in a
 //! plain vector.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -83,14 +84,26 @@ pub(super) struct Opened {
     pub(super) recovered: Recovered,
 }
 
+/// Puts another disk over the simulated one.
+pub(super) type Layer = Box<dyn Fn(Arc<dyn Disk>) -> Arc<dyn Disk>>;
+
+thread_local! {
+    /// What log and journal of this thread's scenarios see the simulated disk through, if anything.
+    pub(super) static LAYER: RefCell<Option<Layer>> = const { RefCell::new(None) };
+}
+
+fn layered(disk: &SimulatedDisk) -> Arc<dyn Disk> {
+    let disk: Arc<dyn Disk> = Arc::new(disk.clone());
+    LAYER.with_borrow(|layer| layer.iter().fold(disk, |disk, layer| layer(disk)))
+}
+
 pub(super) fn files(disk: &SimulatedDisk) -> LogFiles {
-    LogFiles::new(Arc::new(disk.clone()), dir())
+    LogFiles::new(layered(disk), dir())
 }
 
 /// What a start does: the journal, then the log, then what the log says of the journal.
 pub(super) fn open(disk: &SimulatedDisk, config: &Arc<LogConfig>, now_ms: i64) -> Result<Opened, String> {
-    let arc: Arc<dyn Disk> = Arc::new(disk.clone());
-    let (journal, found) = Journal::open(arc, &data_dir()).map_err(|error| error.to_string())?;
+    let (journal, found) = Journal::open(layered(disk), &data_dir()).map_err(|error| error.to_string())?;
     let boot_id = disk.boot_id(Path::new("/")).map_err(|error| error.to_string())?;
     let stop = match () {
         () if found.clean_shutdown => StopKind::Clean,
@@ -215,9 +228,11 @@ impl Scenario {
     pub(super) fn append_built(&mut self, bytes: Bytes, timestamps: &[i64]) -> Result<bool, Down> {
         let header = BatchHeader::parse(&bytes).expect("just built");
         let result = self.log.append(&header, &bytes, self.term as i32, self.now_ms);
+        // A machine that stops in a write may have done all of it, and cuts nothing off any more.
+        let has_stopped = self.log.uncut == Some(Uncut::MaybeWhole) && self.disk.list(Path::new("/")).is_err();
         let (is_certain, start, end, header) = match &result {
             Ok(appended) => (true, appended.start, appended.end, appended.header),
-            Err(_) if !self.log.is_poisoned() => return Ok(false),
+            Err(_) if !self.log.is_poisoned() && !has_stopped => return Ok(false),
             Err(_) => {
                 // It may be there, or not.
                 let start = self.log.end();

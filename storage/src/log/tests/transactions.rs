@@ -8,9 +8,8 @@ use bytes::Bytes;
 
 use super::super::*;
 use super::random::Random;
-use super::scenario::{Scenario, dir};
+use super::scenario::{Scenario, dir, files};
 use crate::compression::Codec;
-use crate::disk::Disk;
 use crate::record_batch::{BatchBuilder, Marker};
 
 /// Producers from this id on write in transactions.
@@ -141,7 +140,7 @@ pub(super) fn check(scenario: &Scenario, random: &mut Random, is_there: impl Fn(
 pub(super) fn harm_an_index(scenario: &Scenario, random: &mut Random) {
     let names = scenario.names(TXN_INDEX);
     if let Some(name) = names.get(random.below(names.len() as u64) as usize) {
-        let (disk, path) = (&scenario.disk, dir().join(name));
+        let (disk, path) = (files(&scenario.disk).disk, dir().join(name));
         // The disk may refuse that, too.
         let _ = match random.below(3) {
             0 => disk.remove_file(&path),

@@ -6,7 +6,7 @@ use node::RecoverMetadata;
 use serde::Serialize;
 
 use crate::cli::error::ToolError;
-use crate::cli::log::{Target, give_to_owner};
+use crate::cli::log::{KeyArgs, Target, give_to_owner};
 use crate::cli::output::{Cell, Page, Report};
 
 /// How much of the metadata a node has.
@@ -36,8 +36,8 @@ impl Report for Recovered {
     }
 }
 
-pub(super) fn recover(dir: &Path, accepts_loss: bool) -> Result<Recovered, ToolError> {
-    let target = Target::open_to_repair(dir).map_err(ToolError::Failed)?;
+pub(super) fn recover(dir: &Path, key: &KeyArgs, accepts_loss: bool) -> Result<Recovered, ToolError> {
+    let target = Target::open_to_repair(dir, key).map_err(ToolError::Failed)?;
     let dir = target.data_dir.display();
     if target.meta.place.is_none() {
         return Err(ToolError::Failed(format!(

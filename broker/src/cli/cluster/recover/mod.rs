@@ -13,6 +13,7 @@ use serde::Serialize;
 use super::status::{self, Lacking, Status, Stranded, named};
 use crate::cli::cluster_args::{ClusterArgs, block_on};
 use crate::cli::error::ToolError;
+use crate::cli::log::KeyArgs;
 use crate::cli::output::{Cell, OutputArgs, Page, Report};
 
 /// Nodes say within this time that their replicas find no leader, and that they have one again.
@@ -34,6 +35,8 @@ pub(super) struct RecoverArgs {
     /// Recover the cluster's metadata instead, with what the stopped node of this directory has of it
     #[arg(long, value_name = "DIR", conflicts_with_all = ["names", "node"])]
     data_dir: Option<PathBuf>,
+    #[command(flatten)]
+    key: KeyArgs,
     #[command(flatten)]
     cluster: ClusterArgs,
     #[command(flatten)]
@@ -166,7 +169,7 @@ async fn carry_out(cluster: &ClusterArgs, steps: &[Step]) -> Result<Vec<String>,
 
 pub(super) fn run(args: &RecoverArgs) -> Result<(), ToolError> {
     if let Some(dir) = &args.data_dir {
-        return args.output.show(&metadata::recover(dir, args.accept_loss)?);
+        return args.output.show(&metadata::recover(dir, &args.key, args.accept_loss)?);
     }
     block_on(async {
         let steps = |status: &Status| plan(status, &args.names, args.node);

@@ -8,9 +8,11 @@ mod item;
 use std::fs;
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use clap::{Args, ValueEnum};
-use storage::disk::RealDisk;
+use storage::disk::encrypted::is_encrypted_name;
+use storage::disk::{Disk, RealDisk, read_exact_at};
 use storage::journal::Journal;
 use storage::leader_epochs::LeaderEpochs;
 use storage::log::parse_name;
@@ -19,9 +21,11 @@ use storage::producer_state::ProducerStates;
 use storage::record_batch::{BatchHeader, Records, TimestampType, verify_crc};
 use storage::time_index::{ENTRY_SIZE as TIME_ENTRY, TimeIndexView};
 
+use super::KeyArgs;
 use super::segment_file::{Entry, SegmentFile, without_reserve};
 use crate::cli::error::ToolError;
 use crate::cli::record_json::{Header, Text};
+use crate::encryption;
 use client::MAX_DECOMPRESSED_BYTES;
 use consensus::node_of;
 use decode::Schema;
@@ -49,6 +53,8 @@ pub struct DumpArgs {
     /// How items are printed
     #[arg(long, value_enum, default_value = "text", value_name = "FORMAT")]
     output: DumpFormat,
+    #[command(flatten)]
+    key: KeyArgs,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -68,6 +74,7 @@ pub(super) fn run_dump(args: &DumpArgs) -> Result<(), ToolError> {
         args,
         output: BufWriter::new(io::stdout().lock()),
         has_problem: false,
+        encrypted: None,
     };
     for path in &args.paths {
         dump.path(path)?;
@@ -83,6 +90,8 @@ struct Dump<'a, W: Write> {
     args: &'a DumpArgs,
     output: BufWriter<W>,
     has_problem: bool,
+    /// The encrypted data directory that was last read in, and its disk.
+    encrypted: Option<(PathBuf, Arc<dyn Disk>)>,
 }
 
 impl<W: Write> Dump<'_, W> {
@@ -151,7 +160,7 @@ impl<W: Write> Dump<'_, W> {
         };
         let schema = schema.filter(|_| self.args.decode);
         let cannot = |problem: io::Error| ToolError::Failed(format!("cannot read {}: {problem}", path.display()));
-        let mut segment = SegmentFile::open(path).map_err(cannot)?;
+        let mut segment = SegmentFile::open_on(&*self.disk_of(path)?, path).map_err(cannot)?;
         while let Some(entry) = segment.next().map_err(cannot)? {
             match entry {
                 Entry::Batch {
@@ -252,7 +261,7 @@ impl<W: Write> Dump<'_, W> {
 
     fn offset_index(&mut self, path: &Path, base: i64) -> Result<(), ToolError> {
         self.head(path, "offset index")?;
-        let bytes = small(path, MAX_SMALL_BYTES)?;
+        let bytes = self.small(path, MAX_SMALL_BYTES)?;
         match OffsetIndexView::new(base, without_reserve(&bytes, OFFSET_ENTRY)) {
             Ok(view) => {
                 for entry in view.iter() {
@@ -272,7 +281,7 @@ impl<W: Write> Dump<'_, W> {
 
     fn time_index(&mut self, path: &Path, base: i64) -> Result<(), ToolError> {
         self.head(path, "time index")?;
-        let bytes = small(path, MAX_SMALL_BYTES)?;
+        let bytes = self.small(path, MAX_SMALL_BYTES)?;
         match TimeIndexView::new(base, without_reserve(&bytes, TIME_ENTRY)) {
             Ok(view) => {
                 for entry in view.iter() {
@@ -292,7 +301,7 @@ impl<W: Write> Dump<'_, W> {
 
     fn transaction_index(&mut self, path: &Path) -> Result<(), ToolError> {
         self.head(path, "transaction index")?;
-        let bytes = small(path, MAX_SMALL_BYTES)?;
+        let bytes = self.small(path, MAX_SMALL_BYTES)?;
         let (entries, rest) = bytes.as_chunks::<TRANSACTION_ENTRY>();
         for entry in entries {
             // i16 version, then four i64.
@@ -313,7 +322,7 @@ impl<W: Write> Dump<'_, W> {
 
     fn snapshot(&mut self, path: &Path) -> Result<(), ToolError> {
         self.head(path, "producer snapshot")?;
-        let states = match ProducerStates::decode_snapshot(&small(path, MAX_SMALL_BYTES)?, usize::MAX) {
+        let states = match ProducerStates::decode_snapshot(&self.small(path, MAX_SMALL_BYTES)?, usize::MAX) {
             Ok(states) => states,
             Err(problem) => return self.problem(None, problem.to_string()),
         };
@@ -332,7 +341,7 @@ impl<W: Write> Dump<'_, W> {
 
     fn leader_epochs(&mut self, path: &Path) -> Result<(), ToolError> {
         self.head(path, "leader epochs")?;
-        match LeaderEpochs::decode(&small(path, MAX_SMALL_BYTES)?) {
+        match LeaderEpochs::decode(&self.small(path, MAX_SMALL_BYTES)?) {
             Ok(epochs) => epochs.entries().iter().try_for_each(|entry| {
                 self.item(&Item::LeaderEpoch {
                     epoch: entry.epoch,
@@ -345,7 +354,7 @@ impl<W: Write> Dump<'_, W> {
 
     fn text(&mut self, path: &Path) -> Result<(), ToolError> {
         self.head(path, "text")?;
-        let bytes = small(path, MAX_TEXT_BYTES)?;
+        let bytes = self.small(path, MAX_TEXT_BYTES)?;
         match std::str::from_utf8(&bytes) {
             Ok(text) => text
                 .lines()
@@ -359,7 +368,7 @@ impl<W: Write> Dump<'_, W> {
     fn journal(&mut self, dir: &Path) -> Result<(), ToolError> {
         self.head(dir, "journal")?;
         let data_dir = dir.parent().unwrap_or(dir);
-        let recovered = match Journal::inspect(&RealDisk::to_read(MAX_DESCRIPTORS), data_dir) {
+        let recovered = match Journal::inspect(&*self.disk_around(dir)?, data_dir) {
             Ok(Some(recovered)) => recovered,
             Ok(None) => return Ok(()),
             Err(problem) => return self.problem(None, problem.to_string()),
@@ -390,6 +399,52 @@ impl<W: Write> Dump<'_, W> {
             })?;
         }
         Ok(())
+    }
+
+    /// The disk that a file is read through.
+    fn disk_of(&mut self, path: &Path) -> Result<Arc<dyn Disk>, ToolError> {
+        match path
+            .file_name()
+            .and_then(|name| name.to_str())
+            .is_some_and(is_encrypted_name)
+        {
+            true => self.disk_around(path),
+            false => Ok(Arc::new(RealDisk::to_read(MAX_DESCRIPTORS))),
+        }
+    }
+
+    /// The disk of the data directory in which something lies, be it in a directory of that.
+    fn disk_around(&mut self, path: &Path) -> Result<Arc<dyn Disk>, ToolError> {
+        let plain = Arc::new(RealDisk::to_read(MAX_DESCRIPTORS));
+        let path = std::path::absolute(path).unwrap_or_default();
+        let Some(dir) = path
+            .ancestors()
+            .skip(1)
+            .take(2)
+            .find(|dir| encryption::has_keyring(dir))
+        else {
+            return Ok(plain);
+        };
+        if let Some((_, disk)) = self.encrypted.as_ref().filter(|(known, _)| known == dir) {
+            return Ok(disk.clone());
+        }
+        let disk = encryption::for_tool(plain, dir, self.args.key.source().as_ref());
+        let disk = disk.map_err(|problem| ToolError::Failed(problem.to_string()))?;
+        self.encrypted = Some((dir.to_owned(), disk.clone()));
+        Ok(disk)
+    }
+
+    fn small(&mut self, path: &Path, limit: u64) -> Result<Vec<u8>, ToolError> {
+        let read = self.disk_of(path)?.open(path).and_then(|file| {
+            let size = file.len()?;
+            if size > limit {
+                let problem = format!("it has {size} bytes, more than a file of its kind can have");
+                return Err(io::Error::other(problem));
+            }
+            let mut bytes = vec![0; size as usize];
+            read_exact_at(&*file, &mut bytes, 0).map(|()| bytes)
+        });
+        read.map_err(|problem| ToolError::Failed(format!("cannot read {}: {problem}", path.display())))
     }
 
     fn head(&mut self, path: &Path, kind: &'static str) -> Result<(), ToolError> {
@@ -437,16 +492,4 @@ fn control(key: Option<&[u8]>) -> String {
         Some(kind) => format!("control record of type {}", i16::from_be_bytes([kind[0], kind[1]])),
         None => "control record without a type".to_owned(),
     }
-}
-
-fn small(path: &Path, limit: u64) -> Result<Vec<u8>, ToolError> {
-    let cannot =
-        |problem: &dyn std::fmt::Display| ToolError::Failed(format!("cannot read {}: {problem}", path.display()));
-    let size = fs::metadata(path).map_err(|problem| cannot(&problem))?.len();
-    if size > limit {
-        return Err(cannot(&format!(
-            "it has {size} bytes, more than a file of its kind can have"
-        )));
-    }
-    fs::read(path).map_err(|problem| cannot(&problem))
 }

@@ -24,8 +24,13 @@ impl Run {
         let given = self.scenario.end_of(floor).offset;
         let path = self.scenario.path(batch.start.segment_base, LOG);
         // Offset and epoch are not covered by the CRC: at the log's ends nothing tells that they changed.
+        // An encrypted file has a header, and a wrong byte in it spoils up to 31 more, which are to be of the same batch.
+        let (header, spoiled) = match files(&self.scenario.disk).disk.is_encrypted() {
+            true => (64, 31),
+            false => (0, 0),
+        };
         let at = loop {
-            let at = self.random.below(batch.bytes.len() as u64);
+            let at = self.random.below(batch.bytes.len() as u64 - spoiled);
             if (8..12).contains(&at) || at >= 16 {
                 break at;
             }
@@ -34,7 +39,7 @@ impl Run {
         if self
             .scenario
             .disk
-            .flip_bit(&path, batch.start.position + at, bit)
+            .flip_bit(&path, header + batch.start.position + at, bit)
             .is_err()
         {
             return;

@@ -1,0 +1,37 @@
+//! Keys as operators write them, and commands that give none.
+
+use std::time::Duration;
+
+use storage::disk::encrypted::MasterKey;
+
+use super::keys::{parse, run};
+
+#[test]
+fn keys_are_base64_or_hex_one_a_line() {
+    let text = format!("# new\r\n{}=\r\n\n  {}\n", "A".repeat(43), "aB".repeat(32));
+    let found: Vec<String> = parse(text.as_bytes())
+        .unwrap()
+        .iter()
+        .map(MasterKey::fingerprint)
+        .collect();
+    assert_eq!(found, [0, 0xab].map(|byte| MasterKey::new(&[byte; 32]).fingerprint()));
+    for wrong in ["a password", &"a".repeat(32), &"g".repeat(64), &"A".repeat(44)] {
+        assert_eq!(parse(format!("{text}{wrong}").as_bytes()).unwrap_err(), 5, "{wrong}");
+    }
+    assert_eq!(parse(b"# none\n").unwrap_err(), 1);
+}
+
+#[test]
+fn a_command_counts_only_if_it_ends_well_in_time() {
+    let patient = Duration::from_secs(60);
+    assert_eq!(*run("echo key", patient).unwrap(), b"key\n");
+    for (command, limit, told) in [
+        ("echo key; exit 3", patient, "exit status: 3"),
+        ("exec yes", patient, "more than 65536 bytes"),
+        ("exec sleep 60", Duration::from_millis(20), "not ended within 20ms"),
+        ("exec sleep 60 >&-", Duration::from_millis(20), "not ended within 20ms"),
+    ] {
+        let refused = run(command, limit).unwrap_err().to_string();
+        assert!(refused.contains(told), "{command}: {refused}");
+    }
+}

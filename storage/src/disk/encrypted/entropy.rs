@@ -1,0 +1,39 @@
+//! Where keys, salts and nonces come from.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use aws_lc_rs::digest::{SHA256, digest};
+
+/// Random bytes. Clones draw from the same source.
+#[derive(Debug, Clone)]
+pub struct Entropy {
+    /// The seed, and how often it was drawn from; none for the system's.
+    seeded: Option<(u64, Arc<AtomicU64>)>,
+}
+
+impl Entropy {
+    /// The only one for real data.
+    pub fn of_the_system() -> Self {
+        Entropy { seeded: None }
+    }
+
+    /// For simulations, which replay: who knows the seed knows every key.
+    pub fn of_a_seed(seed: u64) -> Self {
+        Entropy {
+            seeded: Some((seed, Arc::default())),
+        }
+    }
+
+    pub(super) fn fill(&self, bytes: &mut [u8]) -> io::Result<()> {
+        let Some((seed, drawn)) = &self.seeded else {
+            return aws_lc_rs::rand::fill(bytes).map_err(|_| io::Error::other("the system gives no random bytes"));
+        };
+        for part in bytes.chunks_mut(SHA256.output_len()) {
+            let input = [*seed, drawn.fetch_add(1, Ordering::Relaxed)].map(u64::to_be_bytes);
+            part.copy_from_slice(&digest(&SHA256, input.as_flattened()).as_ref()[..part.len()]);
+        }
+        Ok(())
+    }
+}

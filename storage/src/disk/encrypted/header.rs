@@ -1,0 +1,41 @@
+//! What stands before the content of an encrypted file: which data key it is under, and its salt.
+//!
+//! ```text
+//! "WEF" | version u8 = 1 | id of the data key 8 | salt 16 | CRC32C of these u32        twice; big-endian
+//! ```
+//!
+//! It is there twice since a bit that flips in it would take the whole file along.
+
+use crc32c::crc32c;
+
+use super::keyring::KeyId;
+
+/// Bytes that an encrypted file is longer than its content. An empty one may have none.
+pub const HEADER_LEN: u64 = 2 * COPY_LEN as u64;
+
+const MAGIC: &[u8; 4] = b"WEF\x01";
+const COPY_LEN: usize = 32;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Header {
+    pub(super) key: KeyId,
+    pub(super) salt: [u8; 16],
+}
+
+impl Header {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let mut copy = [&MAGIC[..], &self.key, &self.salt].concat();
+        copy.extend(crc32c(&copy).to_be_bytes());
+        copy.repeat(2)
+    }
+
+    /// Of the first bytes of a file; `None` where no copy is sound.
+    pub(super) fn decode(bytes: &[u8]) -> Option<Header> {
+        bytes.as_chunks::<COPY_LEN>().0.iter().take(2).find_map(|copy| {
+            let (fields, crc) = copy.split_last_chunk::<4>()?;
+            let (key, salt) = fields.strip_prefix(MAGIC)?.split_first_chunk()?;
+            let salt = salt.try_into().ok()?;
+            (crc32c(fields).to_be_bytes() == *crc).then_some(Header { key: *key, salt })
+        })
+    }
+}
