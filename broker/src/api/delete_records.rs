@@ -41,15 +41,15 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         return close;
     }
     let asked = asked(&body);
-    let found: Vec<_> = asked
-        .iter()
-        .map(|(topic, index, _)| {
-            context
-                .gate(&request)
-                .topic(topic)
-                .and_then(|()| find(context, topic, *index))
-        })
-        .collect();
+    let mut found = Vec::with_capacity(asked.len());
+    for of_topic in asked.chunk_by(|one, next| one.0 == next.0) {
+        let allowed = context.gate(&request).topic(&of_topic[0].0);
+        found.extend(
+            of_topic
+                .iter()
+                .map(|(topic, index, _)| allowed.and_then(|()| find(context, topic, *index))),
+        );
+    }
     let mut results: Results = found
         .iter()
         .map(|found| found.as_ref().err().map(|error| Err(*error)))

@@ -17,6 +17,7 @@ use uuid::Uuid;
 use super::changes::propose;
 use super::throttle::mutations::paid;
 use super::{Context, answer, view};
+use crate::audit::{Act, Ending, Kind};
 use crate::connection::{Outcome, Request};
 use crate::controller::decide::{CreatedTopic, auto_create_topics};
 use crate::controller::describe::{metadata, topics_to_create};
@@ -70,6 +71,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         if let Some(change) = change {
             let (made, result) = change.settled(&context.node, CREATE_TIMEOUT).await;
             created = made;
+            note(&context, &request, &created, result.is_ok());
             if let Err(error) = result
                 && let Some(repeated) = context.node.may_say("topics to be made", &error)
             {
@@ -86,6 +88,20 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         let _ = tokio::time::timeout(CREATE_TIMEOUT, leading).await;
         finish(&context, &request, &body, describe(), &created)
     })
+}
+
+/// Tells the audit log of the topics that were made, or may still be.
+fn note(context: &Context, request: &Request, created: &[CreatedTopic], is_in_force: bool) {
+    for topic in created.iter().filter(|topic| topic.result.is_ok()) {
+        let act = Act {
+            what: request.header.api.name,
+            resource: &format!("Topic:{}", topic.name),
+            detail: Some("made by being named"),
+            client_id: request.header.client_id.as_deref(),
+            ending: if is_in_force { Ending::Done } else { Ending::Unknown },
+        };
+        context.audit.act_as(Kind::Act, &request.connection, act);
+    }
 }
 
 /// The partitions that another request is making, of the topics that this one names and that are answered as unknown.

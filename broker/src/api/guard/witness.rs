@@ -127,9 +127,11 @@ impl Drop for Witness {
             said.details.extend(told.detail.as_deref());
         }
         let of_whole = by_key.get(&None).filter(|said| said.error.is_some());
-        for deed in &self.acts.deeds {
+        // A key may be long, and shared by very many deeds: it is looked up once for them all.
+        let place = |deed: &Deed| deed.key.as_deref().map(str::as_ptr);
+        for deeds in self.acts.deeds.chunk_by(|one, next| place(one) == place(next)) {
             // Answers leave out what went well, or was nothing to do.
-            let said = of_whole.or(by_key.get(&deed.key.as_deref())).or(by_key.get(&None));
+            let said = of_whole.or(by_key.get(&deeds[0].key.as_deref())).or(by_key.get(&None));
             let error = said.and_then(|said| said.error);
             let name = error.map(|error| format!("{error:?}")).unwrap_or_default();
             let ending = match error {
@@ -139,9 +141,11 @@ impl Drop for Witness {
                 Some(ResponseError::RequestTimedOut) => Ending::Unknown,
                 Some(_) => Ending::Failed(&name),
             };
-            match said.map(|said| &said.details).filter(|details| !details.is_empty()) {
-                Some(details) => details.iter().for_each(|detail| self.note(deed, Some(detail), ending)),
-                None => self.note(deed, None, ending),
+            for deed in deeds {
+                match said.map(|said| &said.details).filter(|details| !details.is_empty()) {
+                    Some(details) => details.iter().for_each(|detail| self.note(deed, Some(detail), ending)),
+                    None => self.note(deed, None, ending),
+                }
             }
         }
     }

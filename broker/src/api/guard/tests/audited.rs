@@ -122,6 +122,19 @@ async fn acts_are_noted_with_their_outcome_and_without_secrets() {
         )
         .await;
     assert_eq!(lines(&node), ["User:alice | DeleteTopics | Topic:t | done"]);
+    let named = message!(metadata_request::MetadataRequestTopic { name: Some(name("t")) });
+    client
+        .call(
+            12,
+            &message!(MetadataRequest {
+                topics: Some(vec![named])
+            }),
+        )
+        .await;
+    assert_eq!(
+        lines(&node),
+        ["User:alice | Metadata | Topic:t | made by being named | done"]
+    );
     // Its client goes before the answer.
     drop(node.api().call(request(
         DeleteTopicsRequest::KEY,

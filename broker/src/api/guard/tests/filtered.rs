@@ -196,6 +196,52 @@ async fn groups_and_offsets_are_shown_to_who_may() {
 }
 
 #[tokio::test]
+async fn offsets_of_share_groups_are_changed_only_in_topics_that_may_be_read() {
+    let node = start(&[]).await;
+    tokio::spawn(node.context.carry_out_share_orders());
+    coordinate(&node, 0).await;
+    let client = Client::with(&node, "alice", &[(All, Group, "g"), (Read, Topic, "u")]).await;
+    use alter_share_group_offsets_request::AlterShareGroupOffsetsRequestTopic;
+    let topic = |it| {
+        message!(AlterShareGroupOffsetsRequestTopic {
+            topic_name: name(it),
+            partitions: vec![Default::default()]
+        })
+    };
+    let alter = message!(AlterShareGroupOffsetsRequest {
+        group_id: text("g").into(),
+        topics: vec![topic("u"), topic("t")]
+    });
+    let answer = client.call(0, &alter).await;
+    assert_eq!(
+        answer
+            .responses
+            .iter()
+            .map(|it| it.partitions[0].error_code)
+            .collect::<Vec<_>>(),
+        [0, 29]
+    );
+    let asked = message!(
+        describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup {
+            group_id: text("g").into(),
+            topics: None
+        }
+    );
+    let all = message!(DescribeShareGroupOffsetsRequest { groups: vec![asked] });
+    assert_eq!(node.call(0, &all).await.groups[0].topics.len(), 1);
+    node.call(0, &alter).await;
+    assert_eq!(client.call(0, &all).await.groups[0].topics.len(), 1);
+    let topic =
+        message!(delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic { topic_name: name("t") });
+    let delete = message!(DeleteShareGroupOffsetsRequest {
+        group_id: text("g").into(),
+        topics: vec![topic]
+    });
+    assert_eq!(client.call(0, &delete).await.responses[0].error_code, 29);
+    assert_eq!(node.call(0, &all).await.groups[0].topics.len(), 2);
+}
+
+#[tokio::test]
 async fn a_regular_expression_matches_what_its_member_may_describe() {
     let node = start(&[]).await;
     coordinate(&node, 0).await;
