@@ -1,5 +1,5 @@
 //! Clusters that released versions wrote go on whole, and are finalized only when somebody says so and all nodes are there.
-//! `released_clusters/COMMIT.tar.gz` has the data of three nodes, as `python3 -m faults.upgrade --pack` of `compat-tests` leaves it.
+//! Each file in `released_clusters` has the data of three nodes, as `python3 -m faults.upgrade --pack` of `compat-tests` leaves it.
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
