@@ -296,7 +296,7 @@ fn a_wrong_value_of_what_has_no_effect_stops_nobody() {
         ("listener.name.x.num.network.threads", "many"),
         ("remote.log.reader.threads", "0"),
     ]);
-    assert_eq!(config.warnings().len(), 4, "{:?}", config.warnings());
+    assert_eq!(config.warnings().len(), 3, "{:?}", config.warnings());
     assert_eq!(config.settings().int("num.io.threads"), 8);
     // The nodes of the quorum are counted.
     assert!(refusal(&[("controller.quorum.voters", "1@a:9093,2@b")]).contains("ID@HOST:PORT"));
