@@ -55,7 +55,6 @@ def _unserved(reason: str, apis: dict[int, str]) -> list[Accepted]:
 
 
 ACCEPTED: list[Accepted] = [
-    *_unserved("security comes later", {51: "AlterUserScramCredentials"}),
     *_unserved("a broker by itself has no other to unregister, and a cluster chooses its voters itself",
                {64: "UnregisterBroker", 80: "AddRaftVoter", 81: "RemoveRaftVoter"}),
     Accepted("Features", "*", "ApiVersions", "SupportedFeatures[=*]", "Weir names a feature when it serves it", weir=ABSENT),

@@ -13,7 +13,7 @@ use crate::peers::{Asker, Cluster, Forwarded};
 use crate::wire::{Part, RequestHeader, Response};
 
 /// The APIs that change the metadata, or are answered of what only the controller knows.
-const OF_CONTROLLER: [ApiKey; 14] = [
+const OF_CONTROLLER: [ApiKey; 18] = [
     ApiKey::CreateTopics,
     ApiKey::DeleteTopics,
     ApiKey::CreatePartitions,
@@ -28,6 +28,10 @@ const OF_CONTROLLER: [ApiKey; 14] = [
     ApiKey::DescribeQuorum,
     ApiKey::InitProducerId,
     ApiKey::UnregisterBroker,
+    ApiKey::AlterUserScramCredentials,
+    ApiKey::CreateDelegationToken,
+    ApiKey::RenewDelegationToken,
+    ApiKey::ExpireDelegationToken,
 ];
 /// Kafka's number of a broker's loggers, which are its own.
 const BROKER_LOGGER: i8 = 8;

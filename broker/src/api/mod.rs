@@ -19,6 +19,7 @@ mod changes;
 mod consumer_groups;
 mod create_partitions;
 mod create_topics;
+mod delegation_tokens;
 mod delete_groups;
 mod delete_records;
 mod delete_topics;
@@ -69,9 +70,9 @@ mod throttle;
 mod transactions;
 mod unregister_broker;
 mod update_features;
+mod users;
 mod view;
 mod without_sasl;
-mod without_security;
 
 #[cfg(test)]
 mod churn;
@@ -148,13 +149,10 @@ const HANDLERS: &[(ApiKey, Handler)] = &[
     (ApiKey::DescribeLogDirs, describe_log_dirs::handle),
     (ApiKey::SaslAuthenticate, without_sasl::authenticate),
     (ApiKey::CreatePartitions, create_partitions::handle),
-    (ApiKey::CreateDelegationToken, without_security::create_delegation_token),
-    (ApiKey::RenewDelegationToken, without_security::renew_delegation_token),
-    (ApiKey::ExpireDelegationToken, without_security::expire_delegation_token),
-    (
-        ApiKey::DescribeDelegationToken,
-        without_security::describe_delegation_token,
-    ),
+    (ApiKey::CreateDelegationToken, delegation_tokens::create),
+    (ApiKey::RenewDelegationToken, delegation_tokens::renew),
+    (ApiKey::ExpireDelegationToken, delegation_tokens::expire),
+    (ApiKey::DescribeDelegationToken, delegation_tokens::describe),
     (ApiKey::DeleteGroups, delete_groups::handle),
     (ApiKey::ElectLeaders, elect_leaders::handle),
     (ApiKey::IncrementalAlterConfigs, incremental_alter_configs::handle),
@@ -166,10 +164,8 @@ const HANDLERS: &[(ApiKey, Handler)] = &[
     (ApiKey::OffsetDelete, offset_delete::handle),
     (ApiKey::DescribeClientQuotas, describe_client_quotas::handle),
     (ApiKey::AlterClientQuotas, alter_client_quotas::handle),
-    (
-        ApiKey::DescribeUserScramCredentials,
-        without_security::describe_user_scram_credentials,
-    ),
+    (ApiKey::DescribeUserScramCredentials, users::describe),
+    (ApiKey::AlterUserScramCredentials, users::alter),
     (ApiKey::DescribeQuorum, describe_quorum::handle),
     (ApiKey::UpdateFeatures, update_features::handle),
     (ApiKey::DescribeCluster, describe_cluster::handle),

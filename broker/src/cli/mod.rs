@@ -44,6 +44,7 @@ mod signals;
 mod time;
 mod topic;
 mod transaction;
+mod user;
 mod variables;
 
 #[cfg(test)]
@@ -79,6 +80,7 @@ pub use quota::QuotaArgs;
 pub use serve::{LoadError, LogFormat, ServeArgs, host_name};
 pub use topic::TopicArgs;
 pub use transaction::TransactionArgs;
+pub use user::UserArgs;
 
 /// Said at the end of every help.
 const EXIT_STATUS: &str = "Exit status: 0 where it was done, 1 where it failed, 2 where the command line is wrong.";
@@ -130,6 +132,9 @@ pub enum Command {
     /// Describe the cluster: brokers, health, features
     #[command(after_help = EXIT_STATUS)]
     Cluster(ClusterCommandArgs),
+    /// Add, list and delete users, and change their passwords
+    #[command(after_help = EXIT_STATUS)]
+    User(UserArgs),
     /// Say what to change of a cluster and of this machine, worst first
     ///
     /// Run it on a broker's machine, as the broker's user, to have disk, limits, memory and clock looked at too. The exit status is 1
@@ -204,6 +209,7 @@ pub fn run(command: &Command) -> Result<(), ToolError> {
         Command::Acl(args) => acl::run(args),
         Command::Quota(args) => quota::run(args),
         Command::Cluster(args) => cluster::run(args),
+        Command::User(args) => user::run(args),
         Command::Doctor(args) => doctor::run(args),
         Command::Debug(args) => debug::run(args),
         #[cfg(target_os = "linux")]

@@ -61,6 +61,12 @@ pub struct ServeArgs {
     /// The secret that all nodes of the cluster know
     #[arg(long, value_name = "FILE")]
     pub cluster_secret_file: Option<PathBuf>,
+    /// A super user, made at a start that finds no users
+    #[arg(long, value_name = "NAME", env = "WEIR_ADMIN_USER")]
+    pub admin_user: Option<String>,
+    /// A file with that user's password [default: the variable WEIR_ADMIN_PASSWORD has it]
+    #[arg(long, value_name = "FILE", env = "WEIR_ADMIN_PASSWORD_FILE")]
+    pub admin_password_file: Option<PathBuf>,
     /// Set a property; wins over the file
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub set: Vec<String>,
@@ -197,6 +203,14 @@ impl ServeArgs {
                 "--cluster-secret-file",
                 "weir.cluster.secret.file",
                 self.cluster_secret_file.as_deref().map(path_text),
+            ),
+            flag("--admin-user", "weir.admin.user", self.admin_user.clone().map(Ok)),
+            flag(
+                "--admin-password-file",
+                "weir.admin.password.file",
+                self.admin_password_file
+                    .as_ref()
+                    .map(|path| Ok(path.display().to_string())),
             ),
         ];
         assignments.into_iter().flatten().collect()

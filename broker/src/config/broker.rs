@@ -13,6 +13,7 @@ use super::listeners::Listeners;
 use super::secured::{self, HandshakeConfig};
 use super::settings::{Origin, Settings};
 use super::topic::{TopicConfig, TopicKind};
+use super::users::UsersConfig;
 use super::{ConfigError, InvalidValue};
 use super::{NodeConfig, hidden, lone_node, node_id};
 use crate::group::{ConsumerConfig, ShareGroupConfig, StreamsConfig};
@@ -49,6 +50,8 @@ pub struct BrokerConfig {
     pub doors: DoorsConfig,
     /// Access rules, and the audit log.
     pub access: AccessConfig,
+    /// Stored users, and delegation tokens.
+    pub users: UsersConfig,
     /// Topics and partitions.
     pub topics: TopicsConfig,
     /// Logs, their cleaner, and the producers that they remember.
@@ -254,6 +257,7 @@ impl BrokerConfig {
                 allowed_origins: settings.list("weir.http.allowed.origins"),
             },
             access: AccessConfig::new(&settings)?,
+            users: UsersConfig::new(&settings),
             topics: TopicsConfig {
                 num_partitions: settings.int("num.partitions"),
                 default_replication_factor: settings.int("default.replication.factor"),

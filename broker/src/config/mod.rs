@@ -26,9 +26,11 @@ pub mod problems;
 mod queues;
 pub mod quotas;
 pub mod references;
+mod secret;
 pub mod secured;
 mod share_members;
 mod streams_groups;
+pub mod users;
 mod warnings;
 
 #[cfg(test)]
@@ -45,6 +47,7 @@ pub use node::config::{
     TopicConfig, Value, properties, topic,
 };
 pub use problems::Problems;
+pub use secret::is_secret;
 pub use secured::HandshakeConfig;
 
 use node::config::{hint, settings, source, typing_error};

@@ -13,6 +13,7 @@ mod escape;
 mod listen;
 mod logging;
 mod notify;
+mod private;
 mod quotas;
 mod reachable;
 mod readiness;
@@ -47,6 +48,7 @@ use crate::metrics::{Limit, Metrics};
 use crate::peers::{ByCluster, Cluster, ClusterError};
 use crate::settings::{LiveConfig, Observers};
 use crate::traces::{TraceError, Traces};
+use crate::users;
 use node::config::{ConfiguredTopics, metadata_partition};
 use node::metadata::topic_name::{
     CONSUMER_OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC, TABLE_COMMITS_TOPIC, TRANSACTION_STATE_TOPIC,
@@ -150,6 +152,9 @@ pub enum ServeError {
     /// The cluster.
     #[error(transparent)]
     Cluster(#[from] ClusterError),
+    /// The user of `--admin-user`.
+    #[error(transparent)]
+    FirstUser(#[from] users::first::FirstUserError),
     /// The broker could not be registered in the metadata.
     #[error("cannot register this broker in the cluster's metadata: {0}")]
     Register(String),
@@ -234,6 +239,7 @@ async fn serve(
     if let Some(AuditTarget::File(path)) = &config.access.audit_to {
         crate::audit::file::open(path).map_err(|source| ServeError::Audit(path.clone(), source))?;
     }
+    private::at_start(&config);
     let notify = notify::Notify::from_env();
     let (opening, syncs) = (config.clone(), ephemeral.is_none());
     let cluster = match &config.cluster {
@@ -285,6 +291,8 @@ async fn serve(
         cluster.join_tables(&tables).map_err(ServeError::Threads)?;
     }
     node.set_observer(Arc::new(Observers::new(observers)));
+    tokio::spawn(private::with_first_user(node.clone(), config.data_dir.clone()));
+    users::first::make(&context).await?;
     let entrances = keys.into_entrances(&config, &context, &metrics).await?;
     let rights = Arc::new(Rights::new(&context));
     tokio::spawn(quotas::follow(watch, context.config.clone(), server.clone()));
@@ -361,6 +369,15 @@ async fn serve(
         ending.subscribe(),
         Node::retry_refused,
     ));
+    if config.users.tokens.is_some() {
+        let each = Duration::from_millis(config.users.token_check_interval_ms);
+        tokio::spawn(now_and_then(
+            node.clone(),
+            each,
+            ending.subscribe(),
+            users::remove_expired_tokens,
+        ));
+    }
     let tables_kept = tokio::spawn(housekeep_tables(tables.clone(), ending.subscribe()));
     if let Some(each) = config.cluster.as_ref().and_then(|cluster| cluster.leads_return_each) {
         tokio::spawn(now_and_then(node.clone(), each, ending.subscribe(), Node::return_leads));

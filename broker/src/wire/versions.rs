@@ -47,7 +47,7 @@ const fn numbered(key: i16, name: &'static str, min: i16, max: i16, flexible_fro
 
 /// How many APIs there are in [`APIS`]. A number of its own: where the length of [`APIS`] stands in a type, rustc 1.95
 /// finds a cycle when it optimises.
-pub const API_COUNT: usize = 74;
+pub const API_COUNT: usize = 75;
 
 /// Every API of this release, ordered by key.
 pub const APIS: [ApiSpec; API_COUNT] = [
@@ -120,6 +120,7 @@ pub const APIS: [ApiSpec; API_COUNT] = [
         0,
         0,
     ),
+    api(ApiKey::AlterUserScramCredentials, "AlterUserScramCredentials", 0, 0, 0),
     api(ApiKey::DescribeQuorum, "DescribeQuorum", 0, 2, 0),
     api(ApiKey::UpdateFeatures, "UpdateFeatures", 0, 2, 0),
     api(ApiKey::DescribeCluster, "DescribeCluster", 0, 2, 0),

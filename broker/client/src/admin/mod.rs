@@ -11,6 +11,7 @@ mod share_groups;
 mod streams_groups;
 mod topics;
 mod transactions;
+mod users;
 
 pub use brokers::SURVIVOR_TAG;
 pub use cluster_info::{ApiRange, ClusterInfo, Feature};
@@ -22,3 +23,4 @@ pub use quotas::QuotaEntity;
 pub use share_groups::ShareOffset;
 pub use topics::{CreatedTopic, NewTopic, Partition, Topic};
 pub use transactions::{ListedTransaction, OpenTransaction, TransactionDescription};
+pub use users::{User, credential_of};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use kafka_protocol::messages::incremental_alter_configs_request::AlterableConfig;
 use uuid::Uuid;
 
-use crate::config::properties::{BrokerName, find_broker_name};
+use crate::config::is_secret;
 use crate::connection::Request;
 use node::metadata::image::{ConfigResource, Image, ResourceType};
 use node::metadata::record::{ConfigRecord, Record, RegisterBrokerRecord, UnregisterBrokerRecord};
@@ -170,13 +170,8 @@ fn setting(config: &ConfigRecord) -> Event {
 
 /// The value that a setting gets, unless nobody is to see it. Of a broker's settings that are not known, nobody is.
 pub(in crate::api) fn shown(config: &ConfigRecord) -> Option<String> {
-    let is_hidden = config.resource_type == ResourceType::Broker.code()
-        && match find_broker_name(&config.name) {
-            Some(BrokerName::Property(property) | BrokerName::OfListener(property)) => property.is_sensitive(),
-            _ => true,
-        };
     let value = config.value.as_ref()?;
-    Some(if is_hidden {
+    Some(if is_secret(config) {
         HIDDEN.to_owned()
     } else {
         beginning(value).into_owned()

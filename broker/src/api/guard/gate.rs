@@ -126,6 +126,15 @@ impl Gate<'_> {
         self.check(ResourceType::TransactionalId, id)
     }
 
+    /// A user, as the owner of delegation tokens: `User:alice`.
+    pub(in crate::api) fn user(self, principal: &str) -> Result<(), ResponseError> {
+        self.check(ResourceType::User, principal)
+    }
+
+    pub(in crate::api) fn delegation_token(self, id: &str) -> Result<(), ResponseError> {
+        self.check(ResourceType::DelegationToken, id)
+    }
+
     pub(in crate::api) fn cluster(self) -> Result<(), ResponseError> {
         self.check(ResourceType::Cluster, CLUSTER)
     }

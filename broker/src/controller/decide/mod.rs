@@ -16,9 +16,11 @@ mod auto_create;
 mod config_schema;
 mod create_partitions;
 mod create_topics;
+mod delegation_tokens;
 mod delete_topics;
 mod producer_ids;
 mod update_features;
+mod users;
 
 #[cfg(test)]
 mod tests;
@@ -35,10 +37,12 @@ pub use auto_create::{CreatedTopic, auto_create_topics};
 pub use config_schema::ConfigSchema;
 pub use create_partitions::create_partitions;
 pub use create_topics::create_topics;
+pub use delegation_tokens::{NewToken, TokenChange, change_token, create_token, remove_expired_tokens};
 pub use delete_topics::delete_topics;
 pub use node::metadata::Decision;
 pub use producer_ids::{PRODUCER_ID_BLOCK_SIZE, ProducerIdBlock, ProducerIdsExhausted, allocate_producer_ids};
 pub use update_features::{refuse_features, update_features};
+pub use users::{add_first_user, alter_users};
 
 /// What every decision reads.
 #[derive(Clone, Copy)]

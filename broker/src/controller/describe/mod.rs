@@ -13,6 +13,7 @@ mod describe_topic_partitions;
 mod elect_leaders;
 mod metadata;
 mod partition_reassignments;
+mod users;
 
 #[cfg(test)]
 mod tests;
@@ -33,6 +34,7 @@ pub use describe_topic_partitions::{describe_some_topic_partitions, describe_top
 pub use elect_leaders::{Election, Elections, elect_leaders};
 pub use metadata::{metadata, topics_to_create};
 pub use partition_reassignments::list_partition_reassignments;
+pub use users::describe_users;
 
 /// "No broker", where a leader or controller is told.
 const NO_BROKER: i32 = -1;

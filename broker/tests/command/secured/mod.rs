@@ -3,6 +3,7 @@
 mod certificates;
 mod logins;
 mod strangers;
+mod users;
 mod wire;
 
 use std::fs::{self, File};

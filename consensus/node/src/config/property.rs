@@ -129,7 +129,6 @@ macro_rules! reasons {
 }
 
 reasons! {
-    Authentication = "authentication", "clients are not authenticated";
     Checkpoints = "checkpoints", "checkpoints are paced by bytes and by count";
     Compaction = "compaction", "background work on logs paces itself";
     ConfigProvider = "config-provider", "values are taken as they stand, references in them are not resolved";
@@ -137,9 +136,11 @@ reasons! {
     Encryption = "encryption", "connections are not encrypted, only PLAINTEXT is spoken";
     GroupProtocol = "group-protocol", "it tunes how Kafka's own code keeps share groups";
     JavaTls = "java-tls", "TLS is built in, and takes none of Java's providers, factories and algorithms";
+    Kerberos = "kerberos", "Kerberos (GSSAPI) is not served";
     Logging = "logging", "logging is set by --log and --log-format";
     MetadataQuorum = "metadata-quorum", "the metadata quorum is part of the node and has no settings of its own";
     Metrics = "metrics", "metrics are read at /metrics of the admin listener";
+    NodeLogin = "node-login", "brokers know each other by the cluster's secret, and log in nowhere";
     OldAddress = "old-address", "removed in Kafka 3, where listeners and advertised.listeners say it";
     OneLogDir = "one-log-dir", "a node has one data directory";
     Policy = "policy", "Java classes cannot be loaded, so the policy would not be enforced";
@@ -149,6 +150,7 @@ reasons! {
     Replication = "replication", "replicas agree by Raft, which needs no such setting";
     RemoteStorage = "remote-storage", "there is no remote storage, all data stays on this node";
     Retired = "retired", "removed in Kafka 4 or before";
+    Scopes = "scopes", "a token's scopes give no rights, access rules do";
     Startup = "startup", "start-up is not limited in time";
     Threads = "threads", "threads are sized by the processors there are";
     TlsVersions = "tls-versions", "ssl.enabled.protocols alone says which versions of TLS are offered";

@@ -4,6 +4,7 @@
 
 mod decode;
 mod item;
+mod secrets;
 
 use std::fs;
 use std::io::{self, BufWriter, Write};
@@ -50,6 +51,9 @@ pub struct DumpArgs {
     /// The records of __consumer_offsets and __cluster_metadata in words
     #[arg(long, short)]
     decode: bool,
+    /// Print what is kept of passwords, secret settings, and files such as cluster.secret
+    #[arg(long)]
+    show_secrets: bool,
     /// How items are printed
     #[arg(long, value_enum, default_value = "text", value_name = "FORMAT")]
     output: DumpFormat,
@@ -242,11 +246,16 @@ impl<W: Write> Dump<'_, W> {
                 Some(schema) => Some(schema.decode(record.offset, record.key.as_ref(), record.value.as_ref())),
                 None => attributes.is_control().then(|| control(record.key.as_deref())),
             };
+            let stand_in = secrets::stand_in(record.key.as_deref(), record.value.as_deref());
+            let (value, decoded) = match stand_in.filter(|_| !self.args.show_secrets) {
+                Some(stand_in) => (Some(Text::of(secrets::HIDDEN.as_bytes())), decoded.and(Some(stand_in))),
+                None => (text(&record.value), decoded),
+            };
             self.item(&Item::Record(Box::new(Record {
                 offset: record.offset,
                 timestamp: record.timestamp,
                 key: text(&record.key),
-                value: text(&record.value),
+                value,
                 headers: (record.headers.iter())
                     .map(|header| Header {
                         name: String::from_utf8_lossy(&header.key).into_owned(),
@@ -356,6 +365,9 @@ impl<W: Write> Dump<'_, W> {
         self.head(path, "text")?;
         let bytes = self.small(path, MAX_TEXT_BYTES)?;
         match std::str::from_utf8(&bytes) {
+            Ok(_) if secrets::is_secret_file(path) && !self.args.show_secrets => self.item(&Item::Line {
+                text: secrets::HIDDEN.to_owned(),
+            }),
             Ok(text) => text
                 .lines()
                 .try_for_each(|line| self.item(&Item::Line { text: line.to_owned() })),

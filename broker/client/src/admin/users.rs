@@ -1,0 +1,93 @@
+//! DescribeUserScramCredentials 0 and AlterUserScramCredentials 0. A password is salted here, and never sent.
+
+use kafka_protocol::messages::alter_user_scram_credentials_request::{
+    ScramCredentialDeletion, ScramCredentialUpsertion,
+};
+use kafka_protocol::messages::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
+use security::sasl::{Hash, new_salt};
+
+use crate::cluster::{Cluster, Effect};
+use crate::error::{ClientError, check, lacks};
+use crate::text;
+
+/// A user whose password the cluster keeps.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct User {
+    /// The name.
+    pub name: String,
+    /// The hashes that it is kept for, each with its iterations.
+    pub credentials: Vec<(Hash, u32)>,
+}
+
+/// A password as a request sets it, with a new salt.
+pub fn credential_of(user: &str, password: &str, hash: Hash, iterations: u32) -> ScramCredentialUpsertion {
+    let salt = new_salt();
+    ScramCredentialUpsertion::default()
+        .with_name(text(user))
+        .with_mechanism(hash.id())
+        .with_iterations(i32::try_from(iterations).unwrap_or(i32::MAX))
+        .with_salted_password(hash.salted_password(password, &salt, iterations).to_vec().into())
+        .with_salt(salt.into())
+}
+
+impl Cluster {
+    /// All users, ordered by name.
+    pub async fn users(&self) -> Result<Vec<User>, ClientError> {
+        let request = DescribeUserScramCredentialsRequest::default().with_users(None);
+        let ask = async || {
+            let answer = self.any().await?.call(&request).await?;
+            check(answer.error_code, answer.error_message.as_deref(), || {
+                "users".to_owned()
+            })?;
+            Ok(answer.results)
+        };
+        let mut users = Vec::new();
+        for result in self.retry(Effect::None, ask).await? {
+            let name = result.user.to_string();
+            check(result.error_code, result.error_message.as_deref(), || {
+                format!("user {name}")
+            })?;
+            let infos = result.credential_infos.iter();
+            let known = infos.filter_map(|it| Some((Hash::with_id(it.mechanism)?, it.iterations.unsigned_abs())));
+            let mut credentials: Vec<_> = known.collect();
+            credentials.sort_unstable();
+            users.push(User { name, credentials });
+        }
+        users.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+        Ok(users)
+    }
+
+    /// Sets a user's password for one hash; the user need not exist.
+    pub async fn set_password(
+        &self,
+        user: &str,
+        password: &str,
+        hash: Hash,
+        iterations: u32,
+    ) -> Result<(), ClientError> {
+        let credential = credential_of(user, password, hash, iterations);
+        let request = AlterUserScramCredentialsRequest::default().with_upsertions(vec![credential]);
+        self.alter_user(user, &request).await
+    }
+
+    /// Deletes a user's password for one hash; the user goes with the last.
+    pub async fn delete_password(&self, user: &str, hash: Hash) -> Result<(), ClientError> {
+        let deletion = ScramCredentialDeletion::default()
+            .with_name(text(user))
+            .with_mechanism(hash.id());
+        let request = AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion]);
+        self.alter_user(user, &request).await
+    }
+
+    /// Every broker passes it on. So it goes over a connection that is open, which matters to who changes their own password.
+    async fn alter_user(&self, user: &str, request: &AlterUserScramCredentialsRequest) -> Result<(), ClientError> {
+        self.retry(Effect::Change, async || {
+            let subject = || format!("user {user}");
+            let broker = self.any().await?;
+            let answer = broker.call(request).await?;
+            let result = answer.results.first().ok_or_else(|| lacks(broker.peer(), &subject()))?;
+            check(result.error_code, result.error_message.as_deref(), subject)
+        })
+        .await
+    }
+}

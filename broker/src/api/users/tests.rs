@@ -1,0 +1,139 @@
+use std::collections::BTreeMap;
+
+use kafka_protocol::messages::alter_user_scram_credentials_request::{
+    ScramCredentialDeletion, ScramCredentialUpsertion,
+};
+use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
+use proptest::prelude::*;
+use security::Properties;
+use security::sasl::Server;
+
+use super::*;
+use crate::api::test_node::{TestNode, text};
+use crate::users::credentials;
+
+fn set(user: &str, mechanism: i8, iterations: i32) -> ScramCredentialUpsertion {
+    ScramCredentialUpsertion::default()
+        .with_name(text(user))
+        .with_mechanism(mechanism)
+        .with_iterations(iterations)
+        .with_salt("salt".into())
+        .with_salted_password("salted".into())
+}
+
+async fn alter(node: &TestNode, deleted: &[(&str, i8)], set: &[ScramCredentialUpsertion]) -> Vec<i16> {
+    let deletion = |(user, mechanism): &(&str, i8)| {
+        ScramCredentialDeletion::default()
+            .with_name(text(user))
+            .with_mechanism(*mechanism)
+    };
+    let request = AlterUserScramCredentialsRequest::default()
+        .with_deletions(deleted.iter().map(deletion).collect())
+        .with_upsertions(set.to_vec());
+    node.call(0, &request)
+        .await
+        .results
+        .iter()
+        .map(|it| it.error_code)
+        .collect()
+}
+
+/// Each user with the error, and with mechanisms and iterations.
+async fn described(node: &TestNode, users: &[&str]) -> Vec<(String, i16, Vec<(i8, i32)>)> {
+    let users = users.iter().map(|name| UserName::default().with_name(text(name)));
+    let request = DescribeUserScramCredentialsRequest::default().with_users(Some(users.collect()));
+    let results = node.call(0, &request).await.results.into_iter().map(|result| {
+        let infos = result.credential_infos.iter().map(|it| (it.mechanism, it.iterations));
+        (result.user.to_string(), result.error_code, infos.collect())
+    });
+    results.collect()
+}
+
+fn is_in(node: &TestNode, user: &str, password: &str) -> bool {
+    let stored = credentials(&node.context.node, &node.context.config.load());
+    let server = Server::new(&Properties::default(), stored).unwrap();
+    server.check_password(user, password, 0).is_ok()
+}
+
+#[tokio::test]
+async fn each_user_is_answered_as_kafka_answers() {
+    let node = TestNode::start(&[]);
+    assert_eq!(described(&node, &[]).await, []);
+    let wishes = [
+        set("", 1, 4096),
+        set("a", 1, 4096),
+        set("b", 2, 16384),
+        set("c", 3, 4096),
+        set("d", 1, 4095),
+        set("e", 1, 16385),
+        set("f", 1, 4096),
+        set("f", 2, 4096),
+        set("g", 1, 4096).with_salted_password("".into()),
+        set("h", 1, 4096).with_salt(vec![0; 1025].into()),
+    ];
+    assert_eq!(alter(&node, &[], &wishes).await, [93, 0, 0, 33, 93, 93, 92, 93, 93]);
+    assert_eq!(
+        alter(&node, &[("a", 1), ("b", 1)], &[set("a", 2, 4096)]).await,
+        [92, 91]
+    );
+    let (a, b) = (("a".into(), 0, vec![(1, 4096)]), ("b".into(), 0, vec![(2, 16384)]));
+    assert_eq!(described(&node, &[]).await, [a.clone(), b]);
+    let named = [a, ("b".into(), 92, vec![]), ("f".into(), 91, vec![])];
+    assert_eq!(described(&node, &["f", "b", "a", "b"]).await, named);
+}
+
+#[tokio::test]
+async fn a_password_counts_from_the_answer_on_and_no_longer_than_its_user() {
+    let node = TestNode::start(&[]);
+    assert_eq!(
+        alter(&node, &[], &[credential_of("a", "secret", Hash::Sha512, 4096)]).await,
+        [0]
+    );
+    assert!(is_in(&node, "a", "secret") && !is_in(&node, "a", "other"));
+    assert_eq!(alter(&node, &[("a", 2)], &[]).await, [0]);
+    assert!(!is_in(&node, "a", "secret"));
+}
+
+#[tokio::test]
+async fn a_node_makes_the_first_user_and_no_other() {
+    let node = TestNode::start(&[]);
+    for (user, password) in [("admin", "first"), ("admin", "second"), ("other", "third")] {
+        node.context.add_first_user(user, password).await.unwrap();
+    }
+    assert_eq!(
+        described(&node, &[]).await,
+        [("admin".into(), 0, vec![(1, 4096), (2, 4096)])]
+    );
+    assert!(is_in(&node, "admin", "first") && !is_in(&node, "admin", "second"));
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(8))]
+
+    /// Each step deletes a credential, or sets it with these iterations.
+    #[test]
+    fn users_are_those_of_a_map_within_their_limit(
+        steps in prop::collection::vec(("[abc]", 1..=2_i8, prop::option::of(4096..5000)), 30),
+    ) {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(async {
+            let node = TestNode::start(&[("weir.max.users", "2")]);
+            let mut model: BTreeMap<String, BTreeMap<i8, i32>> = BTreeMap::new();
+            for (user, mechanism, iterations) in steps {
+                let is_over = model.len() == 2 && !model.contains_key(&user);
+                let own = model.entry(user.clone()).or_default();
+                let (codes, expected) = match iterations {
+                    Some(count) => {
+                        own.extend((!is_over).then_some((mechanism, count)));
+                        (alter(&node, &[], &[set(&user, mechanism, count)]).await, if is_over { 44 } else { 0 })
+                    }
+                    None => (alter(&node, &[(&user, mechanism)], &[]).await, own.remove(&mechanism).map_or(91, |_| 0)),
+                };
+                assert_eq!(codes, [expected]);
+                model.retain(|_, own| !own.is_empty());
+                let all = model.clone().into_iter().map(|(user, own)| (user, 0, own.into_iter().collect()));
+                assert_eq!(described(&node, &[]).await, all.collect::<Vec<_>>());
+            }
+        });
+    }
+}

@@ -1,0 +1,170 @@
+//! `weir user …`: the users whose passwords a cluster keeps, Weir's or Apache Kafka's.
+
+mod list;
+mod password;
+
+use clap::{Args, Subcommand};
+use security::sasl::{Hash, ITERATIONS, Mechanism, USUAL_ITERATIONS};
+
+use super::cluster_args::{ClusterArgs, block_on};
+use super::confirm::confirm;
+use super::error::{ToolError, did_you_mean, explain};
+use super::outcomes::{Outcome, Outcomes};
+use super::output::OutputArgs;
+use client::admin::User;
+use client::{ClientError, Cluster};
+use password::PasswordArgs;
+
+/// Arguments of `weir user`.
+#[derive(Debug, Args)]
+pub struct UserArgs {
+    #[command(subcommand)]
+    command: UserCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum UserCommand {
+    /// Make a user who logs in with a password
+    Add(AddArgs),
+    /// List the users, and their mechanisms
+    List(list::ListArgs),
+    /// Give a user another password
+    Passwd(SetArgs),
+    /// Delete users; their access rules and delegation tokens stay
+    Delete(DeleteArgs),
+}
+
+#[derive(Debug, Args)]
+struct AddArgs {
+    /// Succeed, and change nothing, where the user exists
+    #[arg(long)]
+    if_not_exists: bool,
+    #[command(flatten)]
+    set: SetArgs,
+}
+
+#[derive(Debug, Args)]
+struct SetArgs {
+    /// The user
+    #[arg(value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    name: String,
+    /// How often the password is hashed, from 4096 to 16384 [default: 4096, or as before]
+    #[arg(long, value_name = "N", value_parser = iterations)]
+    iterations: Option<u32>,
+    #[command(flatten)]
+    password: PasswordArgs,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+#[derive(Debug, Args)]
+struct DeleteArgs {
+    /// The users
+    #[arg(value_name = "NAME", required = true)]
+    names: Vec<String>,
+    /// Do not ask
+    #[arg(long, short)]
+    yes: bool,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// Runs `weir user …`.
+pub(super) fn run(args: &UserArgs) -> Result<(), ToolError> {
+    block_on(async {
+        match &args.command {
+            UserCommand::Add(args) => add(args).await,
+            UserCommand::List(args) => list::run(args).await,
+            UserCommand::Passwd(args) => passwd(args).await,
+            UserCommand::Delete(args) => delete(args).await,
+        }
+    })
+}
+
+async fn add(
+    AddArgs {
+        if_not_exists,
+        set: args,
+    }: &AddArgs,
+) -> Result<(), ToolError> {
+    let (cluster, name) = (args.cluster.connect().await?, &args.name);
+    let mut outcomes = Outcomes::new("user", "added");
+    if !cluster.users().await?.iter().any(|user| user.name == *name) {
+        set(&cluster, args, &Hash::ALL.map(|hash| (hash, USUAL_ITERATIONS))).await?;
+        outcomes.push(Outcome::done(name));
+    } else if *if_not_exists {
+        outcomes.push(Outcome::skipped(name, "exists"));
+    } else {
+        return Err(ToolError::Failed(format!(
+            "the user {name} exists\n  change the password with `weir user passwd {name}`"
+        )));
+    }
+    outcomes.show(&args.output)
+}
+
+async fn passwd(args: &SetArgs) -> Result<(), ToolError> {
+    let cluster = args.cluster.connect().await?;
+    let all = cluster.users().await?;
+    let user = existing(&all, &args.name).map_err(ToolError::Failed)?;
+    set(&cluster, args, &user.credentials).await?;
+    let mut outcomes = Outcomes::new("user", "changed");
+    outcomes.push(Outcome::done(&args.name));
+    outcomes.show(&args.output)
+}
+
+/// A request can change one credential of a user, so it takes one for each.
+async fn set(cluster: &Cluster, args: &SetArgs, credentials: &[(Hash, u32)]) -> Result<(), ToolError> {
+    let password = args.password.read(&args.name)?;
+    for (done, (hash, iterations)) in credentials.iter().enumerate() {
+        let iterations = args.iterations.unwrap_or(*iterations);
+        let result = cluster.set_password(&args.name, &password, *hash, iterations).await;
+        result.map_err(|problem| ToolError::Failed(failure(&problem, done, *hash)))?;
+    }
+    Ok(())
+}
+
+async fn delete(args: &DeleteArgs) -> Result<(), ToolError> {
+    let cluster = args.cluster.connect().await?;
+    let all = cluster.users().await?;
+    confirm(args.yes, &format!("Delete {}?", args.names.join(", ")))?;
+    let mut outcomes = Outcomes::new("user", "deleted");
+    for name in &args.names {
+        let deleted = async {
+            for (done, (hash, _)) in existing(&all, name)?.credentials.iter().enumerate() {
+                let result = cluster.delete_password(name, *hash).await;
+                result.map_err(|problem| failure(&problem, done, *hash))?;
+            }
+            Ok(Outcome::done(name))
+        };
+        outcomes.push(deleted.await.unwrap_or_else(|error| Outcome::failed(name, error)));
+    }
+    outcomes.show(&args.output)
+}
+
+fn existing<'a>(all: &'a [User], name: &str) -> Result<&'a User, String> {
+    all.iter().find(|user| user.name == name).ok_or_else(|| {
+        let near = did_you_mean(name, all.iter().map(|user| user.name.as_str()));
+        format!("there is no user {name}{near}\n  list the users with `weir user list`")
+    })
+}
+
+/// What is said where `hash` has failed after `done` others.
+fn failure(problem: &ClientError, done: usize, hash: Hash) -> String {
+    let mechanism = Mechanism::Scram(hash).name();
+    match done {
+        0 => explain(problem),
+        _ => format!(
+            "{}\n  it is half done: {mechanism} may be as it was before",
+            explain(problem)
+        ),
+    }
+}
+
+fn iterations(text: &str) -> Result<u32, String> {
+    let allowed = text.parse().ok().filter(|count| ITERATIONS.contains(count));
+    allowed.ok_or_else(|| format!("it is a number from {} to {}", ITERATIONS.start(), ITERATIONS.end()))
+}

@@ -1,0 +1,15 @@
+//! Which settings in the metadata are not to be shown.
+
+use node::metadata::image::ResourceType;
+use node::metadata::record::ConfigRecord;
+
+use super::properties::{BrokerName, find_broker_name};
+
+/// Whether a record sets a broker's password, or something unknown that may be one.
+pub fn is_secret(config: &ConfigRecord) -> bool {
+    config.resource_type == ResourceType::Broker.code()
+        && match find_broker_name(&config.name) {
+            Some(BrokerName::Property(property) | BrokerName::OfListener(property)) => property.is_sensitive(),
+            _ => true,
+        }
+}

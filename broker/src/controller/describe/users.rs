@@ -1,0 +1,50 @@
+//! DescribeUserScramCredentials: mechanisms and iterations, never a salt or a key.
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::describe_user_scram_credentials_response::{
+    CredentialInfo, DescribeUserScramCredentialsResult,
+};
+use kafka_protocol::messages::{DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse};
+use kafka_protocol::protocol::StrBytes;
+use node::metadata::image::Image;
+
+use super::text;
+
+const NO_CREDENTIALS: &str = "This user has no SCRAM credentials: it does not exist.";
+const NAMED_TWICE: &str = "The request names the same user twice.";
+
+/// The users that are named, or all where none is, ordered by name.
+pub fn describe_users(
+    image: &Image,
+    request: &DescribeUserScramCredentialsRequest,
+) -> DescribeUserScramCredentialsResponse {
+    let credentials = image.credentials();
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for user in request.users.iter().flatten() {
+        *counts.entry(&user.name).or_default() += 1;
+    }
+    if counts.is_empty() {
+        counts.extend(credentials.users().map(|user| (user, 1)));
+    }
+    let results = counts.into_iter().map(|(user, count)| {
+        let result = DescribeUserScramCredentialsResult::default().with_user(text(user));
+        let infos = credentials.of_user(user).map(|it| {
+            CredentialInfo::default()
+                .with_mechanism(it.mechanism)
+                .with_iterations(it.iterations)
+        });
+        let infos: Vec<_> = infos.collect();
+        let (error, message) = match count {
+            1 if infos.is_empty() => (ResponseError::ResourceNotFound, NO_CREDENTIALS),
+            1 => return result.with_credential_infos(infos),
+            _ => (ResponseError::DuplicateResource, NAMED_TWICE),
+        };
+        let message = StrBytes::from_static_str(message);
+        result.with_error_code(error.code()).with_error_message(Some(message))
+    });
+    DescribeUserScramCredentialsResponse::default()
+        .with_error_message(Some(StrBytes::new()))
+        .with_results(results.collect())
+}

@@ -1,0 +1,280 @@
+//! Users and tokens: made, logged in with, kept from the machine's other users.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::process::{Command, Stdio};
+
+use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
+use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
+use kafka_protocol::messages::{
+    CreateDelegationTokenRequest, DescribeDelegationTokenRequest, ExpireDelegationTokenRequest,
+};
+use serde_json::json;
+use tempfile::{NamedTempFile, TempDir, tempdir};
+
+use super::eventually;
+use super::wire::Wire;
+use crate::starter::{Said, Weir, log, said, weir, weir_with};
+
+/// A broker with SASL and rules, whose first user is `admin`.
+fn serve(data: &TempDir, admins_password: &str) -> Command {
+    let mut command = weir();
+    command
+        .args([
+            "serve",
+            "--admin-user",
+            "admin",
+            "--admin-listen",
+            "127.0.0.1:0",
+            "--data-dir",
+        ])
+        .arg(data.path());
+    for setting in [
+        "listeners=SASL_PLAINTEXT://127.0.0.1:0",
+        "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "connection.failed.authentication.delay.ms=0",
+    ] {
+        command.args(["--set", setting]);
+    }
+    command
+        .env("WEIR_ADMIN_PASSWORD", admins_password)
+        .stderr(Stdio::null());
+    command
+}
+
+fn password(mechanism: &str, user: &str, password: &str) -> String {
+    format!("sasl.mechanism={mechanism}\nsasl.username={user}\nsasl.password={password}")
+}
+
+/// Runs a tool that logs in with these settings; a password that it sets is `new`.
+fn tool(broker: &Weir, login: &str, args: &[&str], new: &str) -> Said {
+    let file = NamedTempFile::new().unwrap();
+    fs::write(&file, format!("security.protocol=SASL_PLAINTEXT\n{login}")).unwrap();
+    let mut command = weir_with(broker, args);
+    command
+        .env("WEIR_COMMAND_CONFIG", file.path())
+        .env("WEIR_NEW_PASSWORD", new);
+    said(command.output().unwrap())
+}
+
+fn is_in(broker: &Weir, login: &str) -> bool {
+    tool(broker, login, &["topic", "list"], "").code == Some(0)
+}
+
+fn mode_of_metadata(broker: &Weir) -> u32 {
+    let metadata = fs::metadata(broker.data.path().join("__cluster_metadata-0")).unwrap();
+    metadata.permissions().mode() & 0o777
+}
+
+#[test]
+fn the_first_user_is_made_once_and_manages_the_others() {
+    let data = tempdir().unwrap();
+    let without = said(serve(&data, "").stderr(Stdio::piped()).output().unwrap());
+    assert!(
+        without.code == Some(1) && without.err.contains("--admin-password-file"),
+        "{}",
+        without.err
+    );
+
+    let mut broker = Weir::spawn(serve(&data, "first"), data);
+    let admin = password("SCRAM-SHA-512", "admin", "first");
+    assert_eq!(tool(&broker, &admin, &["user", "add", "alice"], "one").code, Some(0));
+    for mechanism in ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"] {
+        assert!(is_in(&broker, &password(mechanism, "alice", "one")), "{mechanism}");
+    }
+    let alice = password("PLAIN", "alice", "one");
+    assert_eq!(tool(&broker, &alice, &["user", "add", "eve"], "one").code, Some(1));
+    assert_eq!(
+        tool(&broker, &admin, &["user", "passwd", "admin"], "second").code,
+        Some(0)
+    );
+
+    broker.process.kill().unwrap();
+    broker.process.wait().unwrap();
+    let data = std::mem::replace(&mut broker.data, tempdir().unwrap());
+    let broker = Weir::spawn(serve(&data, "first"), data);
+    assert!(!is_in(&broker, &admin) && is_in(&broker, &alice));
+    let admin = password("SCRAM-SHA-256", "admin", "second");
+    assert_eq!(
+        tool(&broker, &admin, &["user", "delete", "alice", "--yes"], "").code,
+        Some(0)
+    );
+    assert!(!is_in(&broker, &alice));
+    assert_eq!(mode_of_metadata(&broker), 0o700);
+}
+
+#[test]
+fn the_tool_takes_passwords_from_a_pipe_or_a_file_and_says_what_is_amiss() {
+    let broker = Weir::start();
+    broker.ok(&["user", "add", "alice", "--iterations", "5000"], "secret\n");
+    let file = NamedTempFile::new().unwrap();
+    fs::write(&file, "other\r\n").unwrap();
+    broker.ok(
+        &[
+            "user",
+            "passwd",
+            "alice",
+            "--password-file",
+            file.path().to_str().unwrap(),
+        ],
+        "",
+    );
+    let credentials = ["SCRAM-SHA-256", "SCRAM-SHA-512"].map(|it| json!({"mechanism": it, "iterations": 5000}));
+    assert_eq!(
+        broker.json(&["user", "list"]),
+        json!([{"name": "alice", "credentials": credentials}])
+    );
+    assert_eq!(
+        broker.json(&["user", "add", "alice", "--if-not-exists"])[0]["done"],
+        false
+    );
+    for (args, input, words) in [
+        (&["user", "add", "alice"][..], "x", "weir user passwd alice"),
+        (&["user", "add", "bob"], "", "standard input has no password"),
+        (
+            &["user", "add", "bob"],
+            "two\nlines\n",
+            "standard input has no password",
+        ),
+        (&["user", "passwd", "alicee"], "x", "did you mean alice?"),
+        (&["user", "delete", "alice"], "", "--yes"),
+    ] {
+        let said = said(broker.run(args, input.as_bytes()));
+        assert!(
+            said.code != Some(0) && said.err.contains(words),
+            "{args:?}: {}",
+            said.err
+        );
+    }
+    // It had no security when it started.
+    eventually(
+        || mode_of_metadata(&broker) == 0o700,
+        || "the metadata stays open".to_owned(),
+    );
+}
+
+#[test]
+fn a_dump_has_secrets_only_if_it_is_asked_for_them() {
+    let data = tempdir().unwrap();
+    let broker = Weir::spawn(serve(&data, "first"), data);
+    let setting = "listener.name.sasl_plaintext.plain.sasl.jaas.config=\
+                   org.apache.kafka.common.security.plain.PlainLoginModule required user_bob=\"hunter2\";";
+    let set = tool(
+        &broker,
+        &password("PLAIN", "admin", "first"),
+        &["config", "set", "--broker", "1", setting],
+        "",
+    );
+    assert_eq!(set.code, Some(0), "{}{}", set.out, set.err);
+    fs::write(broker.data.path().join("cluster.secret"), "hunter2").unwrap();
+    // The user's two credentials, the setting and the file.
+    let hidden = |args: &[&str]| {
+        log(args, broker.data.path())
+            .out
+            .lines()
+            .filter(|it| it.contains("(hidden"))
+            .count()
+    };
+    assert_eq!(hidden(&["dump", "--records"]), 4);
+    assert_eq!(hidden(&["dump", "--decode", "--output", "json"]), 4);
+    assert_eq!(hidden(&["dump", "--decode", "--output", "json", "--show-secrets"]), 0);
+    let shown = |args: &[&str]| log(args, broker.data.path()).out.matches("hunter2").count();
+    assert_eq!(
+        (
+            shown(&["dump", "--decode"]),
+            shown(&["dump", "--decode", "--show-secrets"])
+        ),
+        (0, 2)
+    );
+}
+
+#[test]
+fn a_token_of_the_provider_logs_in_until_it_expires() {
+    let (key, files) = (Ed25519KeyPair::generate().unwrap(), tempdir().unwrap());
+    let encode = |bytes: &[u8]| BASE64_URL_SAFE_NO_PAD.encode(bytes);
+    let keys = json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "x": encode(key.public_key().as_ref())}]});
+    let (keys_file, token_file) = (files.path().join("keys"), files.path().join("token"));
+    fs::write(&keys_file, keys.to_string()).unwrap();
+    let data = tempdir().unwrap();
+    let mut command = serve(&data, "first");
+    command.args([
+        "--set",
+        "listener.name.sasl_plaintext.sasl.enabled.mechanisms=OAUTHBEARER",
+        "--set",
+    ]);
+    command.arg(format!(
+        "sasl.oauthbearer.jwks.endpoint.url=file:{}",
+        keys_file.display()
+    ));
+    let broker = Weir::spawn(command, data);
+    let login = format!(
+        "sasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url=file:{}",
+        token_file.display()
+    );
+    for (expires, is_good) in [(1_u64 << 36, true), (1, false)] {
+        let claims = json!({"sub": "admin", "exp": expires}).to_string();
+        let signed = format!("{}.{}", encode(br#"{"alg":"EdDSA"}"#), encode(claims.as_bytes()));
+        fs::write(
+            &token_file,
+            format!("{signed}.{}", encode(key.sign(signed.as_bytes()).as_ref())),
+        )
+        .unwrap();
+        let said = tool(&broker, &login, &["user", "list"], "");
+        assert_eq!(said.out.contains("admin"), is_good, "{}", said.err);
+    }
+}
+
+/// All ask for the first user at once, and each passes on to the controller what it is asked.
+#[test]
+fn users_and_delegation_tokens_are_those_of_all_three_nodes() {
+    // Nobody else has any of these addresses.
+    let process = 1 + (std::process::id() % 250) as u8;
+    let nodes = [1, 2, 3]
+        .map(|node| format!("{node}@127.{process}.151.{node}:9391"))
+        .join(",");
+    let secret = NamedTempFile::new().unwrap();
+    fs::write(&secret, "a secret of three brokers").unwrap();
+    let starting = [1, 2, 3].map(|node| {
+        let data = tempdir().unwrap();
+        let mut command = serve(&data, "first");
+        command.args(["--node-id", &node.to_string(), "--cluster", &nodes]);
+        command.args(["--set", "delegation.token.secret.key=key"]);
+        command.args(["--set", "delegation.token.expiry.check.interval.ms=50"]);
+        command.arg("--cluster-secret-file").arg(secret.path());
+        std::thread::spawn(move || Weir::spawn(command, data))
+    });
+    let brokers = starting.map(|broker| broker.join().unwrap());
+    let everywhere = |login: &str, is_let_in: bool| {
+        for broker in &brokers {
+            eventually(
+                || is_in(broker, login) == is_let_in,
+                || format!("{login}: not {is_let_in}"),
+            );
+        }
+    };
+    everywhere(&password("SCRAM-SHA-256", "admin", "first"), true);
+    for broker in &brokers {
+        let mut admin = Wire::plain(&broker.kafka);
+        assert_eq!(admin.log_in("admin", "first").error_code, 0);
+        let token = admin.ask(3, &CreateDelegationTokenRequest::default()).unwrap();
+        assert_eq!((token.error_code, &*token.principal_name), (0, "admin"));
+        let login = format!(
+            "sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=\"{}\" \
+             password=\"{}\" tokenauth=\"true\";",
+            token.token_id.as_str(),
+            BASE64_STANDARD.encode(&token.hmac)
+        );
+        everywhere(&login, true);
+        let ended = admin
+            .ask(2, &ExpireDelegationTokenRequest::default().with_hmac(token.hmac))
+            .unwrap();
+        assert_eq!(ended.error_code, 0);
+        everywhere(&login, false);
+        let all = DescribeDelegationTokenRequest::default().with_owners(None);
+        eventually(
+            || admin.ask(3, &all).unwrap().tokens.is_empty(),
+            || "the token is not removed".to_owned(),
+        );
+    }
+}
