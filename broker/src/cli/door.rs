@@ -22,6 +22,7 @@ use crate::config::HostPort;
 
 /// The most bytes of an answer.
 const MOST_BYTES: usize = 1 << 30;
+const SPEAKS_TLS: &str = "it speaks TLS, so security.protocol has to be SSL or SASL_SSL";
 
 /// Brokers, of which one is asked.
 pub(in crate::cli) struct Door {
@@ -143,7 +144,7 @@ async fn send(
         .map_err(|problem| not_in(&problem))?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(no_http)?;
     // It ends with the answer.
-    tokio::spawn(connection);
+    let connection = tokio::spawn(connection);
     let mut request = Request::builder();
     if let Some(authorization) = authorization {
         request = request.header(header::AUTHORIZATION, authorization);
@@ -155,7 +156,14 @@ async fn send(
         .body(Body::from(asked.body))
         .map_err(|problem| ToolError::Failed(format!("this cannot be asked: {problem}")))?;
     request.headers_mut().extend(asked.headers);
-    let response = sender.send_request(request).await.map_err(no_http)?;
+    let response = match sender.send_request(request).await {
+        Ok(response) => response,
+        // It has ended before the request, as when a certificate is refused, and knows why.
+        Err(problem) if problem.is_canceled() => {
+            return Err(no_http(connection.await.ok().and_then(Result::err).unwrap_or(problem)));
+        }
+        Err(problem) => return Err(no_http(problem)),
+    };
     let status = response.status();
     if status.is_success() {
         return Ok(response);
@@ -167,10 +175,13 @@ async fn send(
         }));
     }
     let body = axum::body::to_bytes(Body::new(response.into_body()), MOST_BYTES).await;
-    let refusal = body.ok().and_then(|body| serde_json::from_slice::<Refusal>(&body).ok());
-    Err(ToolError::Failed(match refusal {
-        Some(refusal) => refusal.message,
-        None => format!("{broker} answers {status}"),
+    let body = body.unwrap_or_default();
+    Err(ToolError::Failed(match serde_json::from_slice::<Refusal>(&body) {
+        Ok(refusal) => refusal.message,
+        Err(_) if !security.has_tls() && String::from_utf8_lossy(&body).contains("TLS") => {
+            return Err(not_in(&SPEAKS_TLS));
+        }
+        Err(_) => format!("{broker} answers {status}"),
     }))
 }
 

@@ -6,8 +6,11 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use security::{Properties, Protocol};
+
+use super::listeners::protocol_map;
 use super::settings::Settings;
-use super::{ConfigError, HostPort, InvalidValue};
+use super::{ConfigError, HostPort, InvalidValue, secured};
 
 const VOTERS: &str = "controller.quorum.voters";
 const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
@@ -22,12 +25,25 @@ pub struct ClusterConfig {
     pub peer_listen: HostPort,
     /// `weir.cluster.secret.file`: what all nodes of the cluster know, and nobody else.
     pub secret_file: Option<PathBuf>,
+    /// `None`: what the nodes send each other is not encrypted.
+    pub tls: Option<PeerTls>,
     /// So often the lead of partitions goes back to their first replicas; `None` with `auto.leader.rebalance.enable=false`.
     pub leads_return_each: Option<Duration>,
     /// `broker.session.timeout.ms`.
     pub session_timeout_ms: u64,
     /// How fast files go between nodes.
     pub transfer_rates: TransferRates,
+}
+
+/// TLS between nodes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PeerTls {
+    /// The listener whose settings it has.
+    pub listener: String,
+    /// Those settings.
+    pub properties: Properties,
+    /// `weir.peer.plaintext.allowed`: nodes without TLS are spoken to as well.
+    pub allows_plaintext: bool,
 }
 
 /// Bytes a second of files for replicas that lack them.
@@ -108,6 +124,7 @@ impl ClusterConfig {
             founders,
             peer_listen,
             secret_file: settings.text("weir.cluster.secret.file").map(PathBuf::from),
+            tls: PeerTls::new(settings)?,
             leads_return_each: settings
                 .bool("auto.leader.rebalance.enable")
                 .then(|| Duration::from_secs(settings.count("leader.imbalance.check.interval.seconds") as u64)),
@@ -117,6 +134,24 @@ impl ClusterConfig {
                 throttled_leader: settings.long("leader.replication.throttled.rate"),
                 throttled_follower: settings.long("follower.replication.throttled.rate"),
             },
+        }))
+    }
+}
+
+impl PeerTls {
+    /// The one port between nodes carries what Kafka sends over two listeners, the controllers' and the brokers'. It has TLS if one of
+    /// them has, and the settings of the first that has.
+    pub(super) fn new(settings: &Settings) -> Result<Option<Self>, ConfigError> {
+        let map = protocol_map(settings)?;
+        let of_controllers = settings.list("controller.listener.names").into_iter().next();
+        let (by_name, by_protocol) = ("inter.broker.listener.name", "security.inter.broker.protocol");
+        let names = [of_controllers, settings.text(by_name), settings.text(by_protocol)];
+        let mut names = names.into_iter().flatten().map(|name| name.to_ascii_uppercase());
+        let listener = names.find(|name| Protocol::named(map.get(name).unwrap_or(name)).is_some_and(Protocol::has_tls));
+        Ok(listener.map(|listener| PeerTls {
+            properties: secured::of_listener(settings, &listener),
+            listener,
+            allows_plaintext: settings.bool("weir.peer.plaintext.allowed"),
         }))
     }
 }

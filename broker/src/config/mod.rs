@@ -38,7 +38,7 @@ mod tests;
 
 pub use access::{AccessConfig, AuditTarget};
 pub use broker::BrokerConfig;
-pub use cluster::{ClusterConfig, Founder, TransferRates};
+pub use cluster::{ClusterConfig, Founder, PeerTls, TransferRates};
 pub use describe::ConfigEntry;
 pub use encryption::KeySource;
 pub use listeners::Listener;

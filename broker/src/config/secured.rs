@@ -6,7 +6,7 @@ use security::{Properties, Protocol};
 
 use super::listeners::{Listener, conflict, protocol_map};
 use super::settings::Settings;
-use super::{ConfigError, HostPort};
+use super::{ConfigError, HostPort, PeerTls};
 
 /// Beside `ssl.*` and `sasl.*`, what a listener's security goes by.
 const OTHERS: [&str; 2] = ["connections.max.reauth.ms", PRINCIPALS];
@@ -134,6 +134,11 @@ pub(super) fn unused(settings: &Settings, name: &str) -> Option<&'static str> {
     let names = listeners
         .iter()
         .filter_map(|listener| Some(listener.split_once("://")?.0.to_ascii_uppercase()));
+    let of_nodes = PeerTls::new(settings)
+        .ok()
+        .flatten()
+        .filter(|_| rest.starts_with("ssl."));
+    let names = names.chain(of_nodes.map(|tls| tls.listener));
     let mut names = names.filter(|name| only.is_none_or(|only| only.eq_ignore_ascii_case(name)));
     let is_used = names.any(|name| Protocol::named(map.get(&name).unwrap_or(&name)).is_some_and(speaks));
     (!is_used).then_some(why)

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use security::Properties;
 use security::sasl::Credentials;
+use security::{Properties, tls};
 use tokio::task::JoinHandle;
 
 use super::{Entrance, EntranceError, Logins};
 use crate::config::{BrokerConfig, Listener};
 use crate::metrics::{Collector, Kind, TextWriter};
+use crate::peers::PEER_LISTENER;
 
 /// So often files and settings are looked at.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -20,6 +21,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// The entrances of all listeners.
 pub struct Entrances {
     all: Vec<Arc<Entrance>>,
+    /// The TLS between nodes, which the cluster keeps up to date.
+    of_nodes: Option<Arc<tls::Server>>,
     credentials: Arc<dyn Credentials>,
 }
 
@@ -36,8 +39,16 @@ struct Kept {
 
 impl Entrances {
     /// These, in the order of the listeners.
-    pub fn new(all: Vec<Arc<Entrance>>, credentials: Arc<dyn Credentials>) -> Arc<Self> {
-        Arc::new(Entrances { all, credentials })
+    pub fn new(
+        all: Vec<Arc<Entrance>>,
+        of_nodes: Option<Arc<tls::Server>>,
+        credentials: Arc<dyn Credentials>,
+    ) -> Arc<Self> {
+        Arc::new(Entrances {
+            all,
+            of_nodes,
+            credentials,
+        })
     }
 
     /// That of a listener.
@@ -58,6 +69,11 @@ impl Entrances {
             if entrance.logins().is_some() {
                 Logins::new(listener, &self.credentials)?;
             }
+        }
+        let [now, wanted] = [now, wanted].map(|config| config.cluster.as_ref()?.tls.as_ref());
+        if let Some((tls, wanted)) = self.of_nodes.as_ref().zip(wanted.filter(|_| wanted != now)) {
+            tls.check(&wanted.properties)
+                .map_err(|error| EntranceError::new(&wanted.listener, error))?;
         }
         Ok(())
     }
@@ -149,6 +165,9 @@ impl Collector for Entrances {
             if let Some(tls) = entrance.tls() {
                 out.sample(&[("listener", &entrance.name)], tls.expires_at() / 1000);
             }
+        }
+        if let Some(tls) = &self.of_nodes {
+            out.sample(&[("listener", PEER_LISTENER)], tls.expires_at() / 1000);
         }
     }
 }

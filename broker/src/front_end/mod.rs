@@ -30,9 +30,11 @@ use tracing::{debug, info, warn};
 use crate::config::quotas::QuotaConfig;
 use crate::connection::driver::Ended;
 use crate::connection::handover::Door;
+use crate::connection::stream::ReadAhead;
 use crate::connection::{Connection, ConnectionInfo, Control, Limits, Order, Service, Shared};
 use crate::entrance::{Entrance, Guest};
 use crate::metrics::{Limit, Metrics};
+use crate::peers::Session;
 use crate::quotas::Quotas;
 use crate::traces::Traces;
 use arrivals::Arrivals;
@@ -124,13 +126,13 @@ impl<S: Service> Server<S> {
     }
 
     /// Takes a connection that another node has made for its clients, as if one of them had made it here.
-    pub fn take(self: &Arc<Self>, stream: std::net::TcpStream) {
+    pub fn take(self: &Arc<Self>, stream: std::net::TcpStream, session: Option<Session>) {
         let server = self.clone();
         self.workers.next().spawn(async move {
             let taken = stream.set_nonblocking(true).and_then(|()| TcpStream::from_std(stream));
             let taken = taken.and_then(|stream| Ok((stream.peer_addr()?, stream)));
             match taken {
-                Ok((peer, stream)) => server.admit(stream, peer, &Entrance::open("")).await,
+                Ok((peer, stream)) => server.admit(stream, peer, &Entrance::open(""), session).await,
                 Err(error) => debug!(target: LOGGER, %error, "a connection of another node ended"),
             }
         });
@@ -219,7 +221,7 @@ impl<S: Service> Server<S> {
                     if let Some(pause) = pause {
                         tokio::time::sleep(pause).await;
                     }
-                    self.admit(stream, peer, &entrance).await;
+                    self.admit(stream, peer, &entrance, None).await;
                 }
                 Err(error) => {
                     network.accept_errors.increment(1);
@@ -253,7 +255,14 @@ impl<S: Service> Server<S> {
         }
     }
 
-    async fn admit(self: &Arc<Self>, stream: TcpStream, peer: SocketAddr, entrance: &Arc<Entrance>) {
+    /// `session`: the TLS that another node has begun already.
+    async fn admit(
+        self: &Arc<Self>,
+        stream: TcpStream,
+        peer: SocketAddr,
+        entrance: &Arc<Entrance>,
+        session: Option<Session>,
+    ) {
         let ip = peer.ip().to_canonical();
         let place = loop {
             match self.place(ip, entrance.name()) {
@@ -299,7 +308,7 @@ impl<S: Service> Server<S> {
                 Order::GoOn => Poll::Pending,
                 Order::Drain | Order::Abort => Poll::Ready(()),
             });
-            let _ = guest.beside(pin!(place.serve(stream, &guest)), stop).await;
+            let _ = guest.beside(pin!(place.serve(stream, session, &guest)), stop).await;
         });
     }
 
@@ -349,8 +358,16 @@ struct Place<S> {
 
 impl<S: Service> Place<S> {
     /// Serves the connection until it ends, and says why it did.
-    async fn serve(&self, socket: TcpStream, guest: &Guest) {
-        let Ok(stream) = guest.greet(socket).await else { return };
+    async fn serve(&self, socket: TcpStream, session: Option<Session>, guest: &Guest) {
+        let stream = match session {
+            // It is large, and other connections are not to have room for it.
+            Some(session) => Box::pin(session.over(ReadAhead::new(socket)))
+                .await
+                .ok()
+                .map(Into::into),
+            None => guest.greet(socket).await.ok(),
+        };
+        let Some(stream) = stream else { return };
         let (id, peer, server) = (self.id, guest.info().peer, &self.server);
         let mut connection = Connection::new(stream, server.shared.clone(), guest.clone(), self.control.clone());
         match connection.run().await {

@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use security::client::Stream;
 use tables::{Lost, Network, Tables, Task};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, BufWriter};
 use tokio::net::TcpStream;
@@ -24,7 +25,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
-use super::Cluster;
+use super::{Cluster, Session};
 
 /// The first byte of such a connection.
 pub(super) const GREETING: u8 = 0xF1;
@@ -82,10 +83,18 @@ impl Cluster {
 
 impl BetweenTables {
     /// Answers all that comes on a connection, whose greeting is still to be read.
-    pub(super) fn serve(&self, stream: std::net::TcpStream, tables: Arc<Tables>) {
+    pub(super) fn serve(&self, socket: std::net::TcpStream, session: Option<Session>, tables: Arc<Tables>) {
         let answering = self.answering.clone();
         self.runtime.spawn(async move {
-            if let Err(error) = answer_all(stream, tables, answering).await {
+            let answered = async {
+                socket.set_nonblocking(true)?;
+                let socket = TcpStream::from_std(socket)?;
+                match session {
+                    Some(session) => answer_all(session.over(Stream::below(socket)).await?, tables, answering).await,
+                    None => answer_all(socket, tables, answering).await,
+                }
+            };
+            if let Err(error) = answered.await {
                 tracing::debug!(%error, "a connection between tables ended");
             }
         });
@@ -125,9 +134,12 @@ impl Network for BetweenTables {
     }
 }
 
-async fn answer_all(stream: std::net::TcpStream, tables: Arc<Tables>, answering: Arc<Semaphore>) -> io::Result<()> {
-    stream.set_nonblocking(true)?;
-    let (reader, writer) = TcpStream::from_std(stream)?.into_split();
+async fn answer_all(
+    stream: impl AsyncRead + AsyncWrite,
+    tables: Arc<Tables>,
+    answering: Arc<Semaphore>,
+) -> io::Result<()> {
+    let (reader, writer) = tokio::io::split(stream);
     let (mut reader, mut writer) = (BufReader::new(reader), BufWriter::new(writer));
     reader.read_u8().await?;
     // Each answer keeps its place among those that are given at once until it is sent.
@@ -169,8 +181,8 @@ async fn keep_asking(cluster: Arc<Cluster>, node: i32, mut asked: mpsc::Receiver
     }
 }
 
-async fn ask_all(stream: TcpStream, first: Asked, asked: &mut mpsc::Receiver<Asked>) -> io::Result<()> {
-    let (reader, writer) = stream.into_split();
+async fn ask_all(stream: Stream, first: Asked, asked: &mut mpsc::Receiver<Asked>) -> io::Result<()> {
+    let (reader, writer) = tokio::io::split(stream);
     let (mut reader, mut writer) = (BufReader::new(reader), BufWriter::new(writer));
     let open = Mutex::new(HashMap::new());
     let writing = async {

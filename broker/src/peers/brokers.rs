@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use security::client::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 
 use super::Cluster;
@@ -40,7 +40,7 @@ pub(super) struct Brokers(Mutex<BTreeMap<(i32, Lane), Arc<Pool>>>);
 #[derive(Debug)]
 struct Pool {
     places: Semaphore,
-    idle: Mutex<Vec<BufReader<TcpStream>>>,
+    idle: Mutex<Vec<BufReader<Stream>>>,
 }
 
 impl Cluster {
@@ -70,14 +70,15 @@ impl Cluster {
             }
         }
         let stream = self.reach(node_id).await?;
-        stream.set_zero_linger()?;
+        stream.socket().set_zero_linger()?;
         pool.exchange(BufReader::new(stream), &frame).await
     }
 }
 
 impl Pool {
-    async fn exchange(&self, mut stream: BufReader<TcpStream>, frame: &[u8]) -> io::Result<Bytes> {
+    async fn exchange(&self, mut stream: BufReader<Stream>, frame: &[u8]) -> io::Result<Bytes> {
         stream.write_all(frame).await?;
+        stream.flush().await?;
         let size = stream.read_u32().await?;
         if size > MAX_ANSWER_BYTES {
             return Err(io::Error::new(

@@ -5,21 +5,20 @@
 //! ```
 
 use std::io::{self, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::hello::{self, Identity, Purpose};
+use super::hello::{Identity, Purpose};
+use super::keys::Keys;
+use super::wire::Wire;
 use crate::config::HostPort;
 use crate::connection::ConnectionInfo;
 
 /// The most bytes of a part.
 const MAX_PART: usize = 128 << 20;
-/// So long a connection may take to be made.
-const CONNECTS_WITHIN: Duration = Duration::from_secs(1);
 
 /// What a node asks another.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -142,13 +141,15 @@ pub(super) enum Answer {
 pub(super) fn ask(
     address: &HostPort,
     own: &Identity,
-    secret: &[u8],
+    keys: &Keys,
     (question, body): (&Question, &[u8]),
     patience: Duration,
 ) -> Result<(Answer, Bytes), AskError> {
-    let mut stream = connect(address).map_err(AskError::NotAsked)?;
-    hello::dial(&mut stream, own, Purpose::Call, secret).map_err(AskError::NotAsked)?;
-    stream.set_read_timeout(Some(patience)).map_err(AskError::NotAsked)?;
+    let (mut stream, _) = keys.dial(address, own, Purpose::Call).map_err(AskError::NotAsked)?;
+    stream
+        .socket()
+        .set_read_timeout(Some(patience))
+        .map_err(AskError::NotAsked)?;
     write(&mut stream, question, body).map_err(AskError::NotAnswered)?;
     read(&mut stream).map_err(AskError::NotAnswered)
 }
@@ -162,22 +163,7 @@ pub(super) enum AskError {
     NotAnswered(io::Error),
 }
 
-/// Connects to the first of a host's addresses that answers.
-pub(super) fn connect(address: &HostPort) -> io::Result<TcpStream> {
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "the host has no address");
-    for address in (address.host.as_str(), address.port).to_socket_addrs()? {
-        match TcpStream::connect_timeout(&address, CONNECTS_WITHIN) {
-            Ok(stream) => {
-                stream.set_nodelay(true)?;
-                return Ok(stream);
-            }
-            Err(error) => last = error,
-        }
-    }
-    Err(last)
-}
-
-pub(super) fn write(stream: &mut TcpStream, what: &impl Serialize, body: &[u8]) -> io::Result<()> {
+pub(super) fn write(stream: &mut Wire, what: &impl Serialize, body: &[u8]) -> io::Result<()> {
     let json = serde_json::to_vec(what)?;
     let mut bytes = Vec::with_capacity(8 + json.len() + body.len());
     for part in [&json[..], body] {
@@ -187,12 +173,12 @@ pub(super) fn write(stream: &mut TcpStream, what: &impl Serialize, body: &[u8]) 
     stream.write_all(&bytes)
 }
 
-pub(super) fn read<T: for<'de> Deserialize<'de>>(stream: &mut TcpStream) -> io::Result<(T, Bytes)> {
+pub(super) fn read<T: for<'de> Deserialize<'de>>(stream: &mut Wire) -> io::Result<(T, Bytes)> {
     let json = read_part(stream)?;
     Ok((serde_json::from_slice(&json)?, read_part(stream)?))
 }
 
-fn read_part(stream: &mut TcpStream) -> io::Result<Bytes> {
+fn read_part(stream: &mut Wire) -> io::Result<Bytes> {
     let mut length = [0; 4];
     stream.read_exact(&mut length)?;
     let length = u32::from_be_bytes(length) as usize;

@@ -10,12 +10,15 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use model::{Error, Result};
+use security::client::Stream;
 use tables::{Controller, Definition, Tables};
 
 use super::Cluster;
 use super::between_tables::{BetweenTables, GREETING};
-use super::call::{TableChange, connect};
-use super::hello::{self, Purpose};
+use super::call::TableChange;
+use super::hello::Purpose;
+use super::keys::Session;
+use super::wire::Wire;
 
 /// A node connects when it has something to ask.
 const SPEAKS_WITHIN: Duration = Duration::from_secs(30);
@@ -28,7 +31,7 @@ pub(super) struct Served {
     door: OnceLock<Door>,
 }
 
-type Door = Box<dyn Fn(TcpStream) + Send + Sync>;
+type Door = Box<dyn Fn(TcpStream, Option<Session>) + Send + Sync>;
 
 impl fmt::Debug for Served {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -38,47 +41,49 @@ impl fmt::Debug for Served {
 
 impl Cluster {
     /// From now on other nodes can pass on what their clients ask of tables. `door` takes connections as clients make them.
-    pub fn serve_tables(&self, tables: &Arc<Tables>, door: impl Fn(TcpStream) + Send + Sync + 'static) {
+    pub fn serve_tables(
+        &self,
+        tables: &Arc<Tables>,
+        door: impl Fn(TcpStream, Option<Session>) + Send + Sync + 'static,
+    ) {
         _ = self.served.tables.set(tables.clone());
         _ = self.served.door.set(Box::new(door));
     }
 
-    pub(super) fn take_client(&self, stream: TcpStream) -> io::Result<()> {
+    pub(super) fn take_client(&self, mut wire: Wire) -> io::Result<()> {
         let door = self.served.door.get();
         let door = door.ok_or_else(|| io::Error::other("it is too early for clients"))?;
-        let mut first = [0];
-        stream.set_read_timeout(Some(SPEAKS_WITHIN))?;
-        stream.peek(&mut first)?;
+        wire.socket().set_read_timeout(Some(SPEAKS_WITHIN))?;
+        let first = wire.peek()?;
+        let (stream, session) = self.keys.hand_over(wire);
         stream.set_read_timeout(None)?;
         match (first, self.served.between.get(), self.served.tables.get()) {
-            ([GREETING], Some(between), Some(tables)) => {
+            (Some(GREETING), Some(between), Some(tables)) => {
                 #[cfg(target_os = "linux")]
                 miss_silent(&stream)?;
-                between.serve(stream, tables.clone());
+                between.serve(stream, session, tables.clone());
             }
-            _ => door(stream),
+            _ => door(stream, session),
         }
         Ok(())
     }
 
     /// Connects to another node as a client does.
-    pub(crate) async fn reach(self: &Arc<Self>, node_id: i32) -> io::Result<tokio::net::TcpStream> {
+    pub(crate) async fn reach(self: &Arc<Self>, node_id: i32) -> io::Result<Stream> {
         let cluster = self.clone();
         let dialled = tokio::task::spawn_blocking(move || cluster.dial_for_clients(node_id)).await;
-        let stream = dialled.map_err(io::Error::other)??;
-        stream.set_nonblocking(true)?;
-        tokio::net::TcpStream::from_std(stream)
+        self.keys.for_task(dialled.map_err(io::Error::other)??).await
     }
 
-    fn dial_for_clients(&self, node_id: i32) -> io::Result<TcpStream> {
+    fn dial_for_clients(&self, node_id: i32) -> io::Result<Wire> {
         let unknown = || io::Error::new(io::ErrorKind::NotFound, format!("node {node_id} has no known address"));
-        let mut stream = connect(&self.address_of(node_id).ok_or_else(unknown)?)?;
-        let there = hello::dial(&mut stream, &self.identity(), Purpose::Client, self.secret())?;
+        let address = self.address_of(node_id).ok_or_else(unknown)?;
+        let (stream, there) = self.keys.dial(&address, &self.identity(), Purpose::Client)?;
         if there.node_id != node_id || there.cluster_id != self.cluster_id() {
             return Err(io::Error::other(format!("node {} answers in its place", there.node_id)));
         }
         #[cfg(target_os = "linux")]
-        miss_silent(&stream)?;
+        miss_silent(stream.socket())?;
         Ok(stream)
     }
 }

@@ -5,6 +5,7 @@ mod ask;
 mod hearsay;
 mod join;
 mod releases;
+mod renew;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::TcpListener;
@@ -21,12 +22,14 @@ use node::metadata::features::WEIR;
 use node::metadata::record::Directory;
 use node::{DataDirError, Node};
 use parking_lot::{Condvar, Mutex};
+use security::tls::TlsError;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 
 use super::founding::Told;
 use super::hello::Identity;
+use super::keys::Keys;
 use super::listen::Streams;
 use super::secret::{self, SecretError};
 use super::{brokers, clients, dial, files, listen};
@@ -38,7 +41,7 @@ const ROUND: Duration = Duration::from_millis(300);
 /// So many requests are passed on at once.
 const MAX_PASSED_ON: usize = 24;
 /// Under this name the metadata has where a node listens for the others.
-const PEER_LISTENER: &str = "WEIR-PEER";
+pub(crate) const PEER_LISTENER: &str = "WEIR-PEER";
 
 /// Why a node does not come into its cluster.
 #[derive(Debug, thiserror::Error)]
@@ -46,6 +49,14 @@ pub enum ClusterError {
     /// The secret.
     #[error(transparent)]
     Secret(#[from] SecretError),
+    /// The stores for TLS.
+    #[error("the nodes speak TLS with each other, as the listener {listener} does: {source}")]
+    Tls {
+        /// Whose settings they are.
+        listener: String,
+        /// What is wrong with them.
+        source: TlsError,
+    },
     /// The data directory.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
@@ -98,7 +109,7 @@ pub enum Forwarded {
 /// A node's part in its cluster.
 pub struct Cluster {
     config: ClusterConfig,
-    secret: Vec<u8>,
+    pub(super) keys: Keys,
     pub(super) node_id: i32,
     life: Uuid,
     /// Where this node listens for the others.
@@ -132,7 +143,11 @@ impl std::fmt::Debug for Cluster {
 impl Cluster {
     /// Listens for the other nodes.
     pub fn new(config: &ClusterConfig, node_id: i32, data_dir: &Path) -> Result<Arc<Self>, ClusterError> {
-        let secret = secret::load(config, data_dir)?;
+        let keys =
+            Keys::new(secret::load(config, data_dir)?, config.tls.as_ref()).map_err(|source| ClusterError::Tls {
+                listener: config.tls.iter().map(|tls| tls.listener.as_str()).collect(),
+                source,
+            })?;
         let listen_on = &config.peer_listen;
         let host = if listen_on.host.is_empty() {
             "::"
@@ -158,7 +173,7 @@ impl Cluster {
             .iter()
             .filter_map(|it| Some((it.id?, it.address.clone())));
         let cluster = Arc::new(Cluster {
-            secret,
+            keys,
             node_id,
             life: Uuid::new_v4(),
             own_address: Mutex::new(own_address),
@@ -181,6 +196,7 @@ impl Cluster {
         let thread = Builder::new().name("weir-peers".to_owned());
         let run = move || listen::run(&listening, &listener);
         thread.spawn(run).map_err(ClusterError::Threads)?;
+        cluster.keep_tls_fresh().map_err(ClusterError::Threads)?;
         Ok(cluster)
     }
 
@@ -307,10 +323,6 @@ impl Cluster {
         let image = self.node()?.image().clone();
         let is_known = image.broker(peer.node_id).is_some();
         is_known.then(|| is_out(&image, peer.node_id, peer.directory)).flatten()
-    }
-
-    pub(super) fn secret(&self) -> &[u8] {
-        &self.secret
     }
 
     pub(super) fn cluster_id(&self) -> String {

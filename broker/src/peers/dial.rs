@@ -4,7 +4,6 @@ mod line;
 pub(super) mod parts;
 
 use std::io;
-use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -12,9 +11,9 @@ use node::Node;
 use node::peers::Outbox;
 use uuid::Uuid;
 
-use super::call::connect;
 use super::cluster::Cluster;
-use super::hello::{self, Purpose};
+use super::hello::Purpose;
+use super::wire::Wire;
 use line::Line;
 
 /// Between two tries to connect.
@@ -40,13 +39,11 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
             cluster.pause(PAUSE);
             continue;
         };
-        let greeted = connect(&address).and_then(|mut stream| {
-            let identity = hello::dial(&mut stream, &cluster.identity(), Purpose::Stream, cluster.secret())?;
-            match cluster.is_out(&identity) {
-                None if identity.node_id == peer => Ok((stream, identity.life)),
-                None => Err(io::Error::other(format!("node {} answers there", identity.node_id))),
-                Some(reason) => Err(io::Error::other(reason)),
-            }
+        let greeted = cluster.keys.dial(&address, &cluster.identity(), Purpose::Stream);
+        let greeted = greeted.and_then(|(stream, identity)| match cluster.is_out(&identity) {
+            None if identity.node_id == peer => Ok((stream, identity.life)),
+            None => Err(io::Error::other(format!("node {} answers there", identity.node_id))),
+            Some(reason) => Err(io::Error::other(reason)),
         });
         match greeted {
             Ok((stream, life)) => {
@@ -56,7 +53,7 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
                 hasty = 0;
                 let begun = Instant::now();
                 let outbox = node.connect_peer(peer);
-                tracing::info!(peer, %address, "connected to another node");
+                tracing::info!(peer, %address, tls = stream.plain().is_none(), "connected to another node");
                 let ended = send(cluster, stream, &outbox);
                 node.disconnect_peer(peer, &outbox);
                 if !cluster.is_ending() {
@@ -94,9 +91,9 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
     }
 }
 
-fn send(cluster: &Cluster, stream: TcpStream, outbox: &Outbox) -> io::Result<()> {
+fn send(cluster: &Cluster, stream: Wire, outbox: &Outbox) -> io::Result<()> {
     #[cfg(target_os = "linux")]
-    rustix::net::sockopt::set_tcp_user_timeout(&stream, UNACKNOWLEDGED_MS)?;
+    rustix::net::sockopt::set_tcp_user_timeout(stream.socket(), UNACKNOWLEDGED_MS)?;
     let line = Arc::new(Line::new(stream));
     outbox.set_courier(line.clone());
     while !cluster.is_ending() && outbox.wait(Duration::from_millis(500)) {

@@ -5,7 +5,6 @@ mod rate;
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
-use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -17,10 +16,11 @@ use storage::journal::GroupId;
 use storage::log::{Beginning, Outline, Slice};
 use tokio::sync::Semaphore;
 
-use super::call::{self, Answer, Question, connect};
+use super::call::{self, Answer, Question};
 use super::cluster::Cluster;
 use super::dial::parts;
-use super::hello::{self, Purpose};
+use super::hello::Purpose;
+use super::wire::Wire;
 use rate::{Rate, Side};
 
 /// Transfers that a node takes at a time, and as many that it sends.
@@ -114,10 +114,10 @@ fn take_over(cluster: &Cluster, node: &Node, group: GroupId, leader: i32) -> Res
 }
 
 /// `None`: not now. The leader says again that files are missing.
-fn ask_for_manifest(cluster: &Cluster, group: GroupId, leader: i32) -> io::Result<Option<(Manifest, TcpStream)>> {
+fn ask_for_manifest(cluster: &Cluster, group: GroupId, leader: i32) -> io::Result<Option<(Manifest, Wire)>> {
     let address = cluster.address_of(leader).ok_or(io::ErrorKind::NotFound)?;
-    let mut stream = connect(&address)?;
-    hello::dial(&mut stream, &cluster.identity(), Purpose::Call, cluster.secret())?;
+    let (stream, _) = cluster.keys.dial(&address, &cluster.identity(), Purpose::Call)?;
+    let mut stream = stream.read_ahead();
     be_patient(&stream)?;
     let question = Question::Files {
         topic_id: group.topic_id,
@@ -135,16 +135,16 @@ fn ask_for_manifest(cluster: &Cluster, group: GroupId, leader: i32) -> io::Resul
     }
 }
 
-fn be_patient(stream: &TcpStream) -> io::Result<()> {
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.set_write_timeout(Some(PATIENCE))
+fn be_patient(stream: &Wire) -> io::Result<()> {
+    stream.socket().set_read_timeout(Some(PATIENCE))?;
+    stream.socket().set_write_timeout(Some(PATIENCE))
 }
 
 /// The other end of a connection on which a manifest has come.
 struct Leader<'a> {
     cluster: &'a Cluster,
     group: GroupId,
-    stream: TcpStream,
+    stream: Wire,
     segments: &'a [Outline],
     /// Bytes of the last range that are still to be read.
     coming: u64,
@@ -153,7 +153,7 @@ struct Leader<'a> {
 impl Leader<'_> {
     fn ask(&mut self, segment: usize, ask: Ask) -> io::Result<()> {
         io::copy(
-            &mut (&self.stream).take(std::mem::take(&mut self.coming)),
+            &mut (&mut self.stream).take(std::mem::take(&mut self.coming)),
             &mut io::sink(),
         )?;
         call::write(&mut self.stream, &(segment, ask), &[])
@@ -200,7 +200,7 @@ impl Source for Leader<'_> {
 }
 
 /// Sends a replica what it lacks, until it hangs up.
-pub(super) fn send(cluster: &Cluster, stream: &mut TcpStream, group: GroupId) -> io::Result<()> {
+pub(super) fn send(cluster: &Cluster, stream: &mut Wire, group: GroupId) -> io::Result<()> {
     let places = match cluster.transfers.sent.is_throttled(cluster, group) {
         true => &cluster.transfers.sending_throttled,
         false => &cluster.transfers.sending,
@@ -239,7 +239,7 @@ fn range_of(offer: &Offer, segment: usize, position: u64, len: u64) -> io::Resul
     Ok(Slice { file, position, len })
 }
 
-fn send_range(stream: &mut TcpStream, range: Slice) -> io::Result<()> {
+fn send_range(stream: &mut Wire, range: Slice) -> io::Result<()> {
     stream.write_all(&(range.len as u32).to_be_bytes())?;
     for sent in (0..range.len).step_by(SENT_AT_ONCE as usize) {
         let piece = Slice {

@@ -6,17 +6,19 @@
 //! who dials:   HMAC-SHA256 over both greetings, with another word in front
 //! ```
 //!
+//! With TLS each HMAC also covers a key that is derived from the session.
+//!
 //! The nonce begins with `level=` and an i16: the highest level of `weir.version` that the node's release has. Releases without that
 //! feature take these bytes for random ones, so they can be greeted while a cluster is upgraded.
 
 use std::io::{self, Read, Write};
-use std::net::TcpStream;
-use std::time::{Duration, Instant};
 
 use hmac::{Hmac, KeyInit, Mac};
 use node::metadata::record::Directory;
 use sha2::Sha256;
 use uuid::Uuid;
+
+use super::wire::Wire;
 
 /// What a greeting begins with.
 const MAGIC: &[u8; 8] = b"WEIRPEER";
@@ -24,8 +26,6 @@ const MAGIC: &[u8; 8] = b"WEIRPEER";
 const VERSION: u8 = 4;
 /// What stands before the level, at the beginning of the nonce.
 const LEVEL: &[u8; 6] = b"level=";
-/// So long a greeting may take.
-const PATIENCE: Duration = Duration::from_secs(5);
 /// Bytes of a greeting before the cluster's id.
 const HEAD: usize = 8 + 1 + 1 + 32 + 4 + 16 + 16 + 4 + 1;
 const MAC: usize = 32;
@@ -80,69 +80,44 @@ impl Identity {
 }
 
 /// Greets a node that was dialled; who it is.
-pub(super) fn dial(stream: &mut TcpStream, own: &Identity, purpose: Purpose, secret: &[u8]) -> io::Result<Identity> {
-    let until = Instant::now() + PATIENCE;
-    stream.set_write_timeout(Some(PATIENCE))?;
+pub(super) fn dial(wire: &mut Wire, own: &Identity, purpose: Purpose, secret: &[u8]) -> io::Result<Identity> {
     let greeting = own.greeting(purpose);
-    stream.write_all(&greeting)?;
-    let (answer, peer, _) = read_greeting(stream, until)?;
-    let proof: [u8; MAC] = read_until(stream, until)?;
-    check(secret, b"listens", &greeting, &answer, &proof)?;
-    stream.write_all(&prove(secret, b"dials", &greeting, &answer))?;
-    stream.set_read_timeout(None)?;
-    stream.set_write_timeout(None)?;
+    wire.write_all(&greeting)?;
+    let (answer, peer, _) = read_greeting(wire)?;
+    check(mac(secret, [b"listens", &greeting, &answer], wire)?, wire)?;
+    let proof = mac(secret, [b"dials", &greeting, &answer], wire)?.finalize();
+    wire.write_all(&proof.into_bytes())?;
     Ok(peer)
 }
 
 /// Answers a node that has dialled; who it is, and what it wants. A node that is only starting takes no stream yet.
 pub(super) fn answer(
-    stream: &mut TcpStream,
+    wire: &mut Wire,
     own: &Identity,
     secret: &[u8],
     takes_streams: bool,
 ) -> io::Result<(Identity, Purpose)> {
-    let until = Instant::now() + PATIENCE;
-    stream.set_write_timeout(Some(PATIENCE))?;
-    let (greeting, peer, purpose) = read_greeting(stream, until)?;
+    let (greeting, peer, purpose) = read_greeting(wire)?;
     if purpose == Purpose::Stream && !takes_streams {
         return Err(io::Error::other("it is too early for a stream"));
     }
     let answer = own.greeting(purpose);
-    let mut whole = answer.clone();
-    whole.extend_from_slice(&prove(secret, b"listens", &greeting, &answer));
-    stream.write_all(&whole)?;
-    let proof: [u8; MAC] = read_until(stream, until)?;
-    check(secret, b"dials", &greeting, &answer, &proof)?;
-    stream.set_read_timeout(None)?;
-    stream.set_write_timeout(None)?;
+    let proof = mac(secret, [b"listens", &greeting, &answer], wire)?.finalize();
+    wire.write_all(&[&answer[..], &proof.into_bytes()].concat())?;
+    check(mac(secret, [b"dials", &greeting, &answer], wire)?, wire)?;
     Ok((peer, purpose))
 }
 
-/// Reads so many bytes by a point in time, however slowly they come.
-fn read_until<const N: usize>(stream: &mut TcpStream, until: Instant) -> io::Result<[u8; N]> {
-    let mut bytes = [0; N];
-    read_into(stream, &mut bytes, until)?;
-    Ok(bytes)
-}
-
-fn read_into(stream: &mut TcpStream, mut left: &mut [u8], until: Instant) -> io::Result<()> {
-    while !left.is_empty() {
-        let patience = until.saturating_duration_since(Instant::now());
-        if patience.is_zero() {
-            return Err(io::ErrorKind::TimedOut.into());
-        }
-        stream.set_read_timeout(Some(patience))?;
-        match stream.read(left)? {
-            0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-            read => left = &mut left[read..],
-        }
-    }
-    Ok(())
-}
-
-fn read_greeting(stream: &mut TcpStream, until: Instant) -> io::Result<(Vec<u8>, Identity, Purpose)> {
+fn read_greeting(wire: &mut Wire) -> io::Result<(Vec<u8>, Identity, Purpose)> {
     let invalid = |what: &'static str| io::Error::new(io::ErrorKind::InvalidData, what);
-    let mut bytes = read_until::<HEAD>(stream, until)?.to_vec();
+    let mut bytes = vec![0; HEAD];
+    let head = wire.read_exact(&mut bytes);
+    if security::tls::begins_a_record(&bytes) {
+        let what = "it speaks TLS, and this node does not; while some nodes have none, set weir.peer.plaintext.allowed=true on those \
+                    that have";
+        return Err(io::Error::new(io::ErrorKind::PermissionDenied, what));
+    }
+    head?;
     if &bytes[..8] != MAGIC {
         return Err(invalid("it is no node of Weir"));
     }
@@ -166,7 +141,7 @@ fn read_greeting(stream: &mut TcpStream, until: Instant) -> io::Result<(Vec<u8>,
         epoch: u32::from_be_bytes(bytes[78..82].try_into().expect("4 bytes")),
     };
     let mut id = vec![0; usize::from(bytes[82])];
-    read_into(stream, &mut id, until)?;
+    wire.read_exact(&mut id)?;
     bytes.extend_from_slice(&id);
     let cluster_id = String::from_utf8(id).map_err(|_| invalid("its cluster has no readable id"))?;
     let identity = Identity {
@@ -179,74 +154,24 @@ fn read_greeting(stream: &mut TcpStream, until: Instant) -> io::Result<(Vec<u8>,
     Ok((bytes, identity, purpose))
 }
 
-fn mac(secret: &[u8], word: &[u8], greeting: &[u8], answer: &[u8]) -> Hmac<Sha256> {
+/// Over a word, the greeting and its answer.
+fn mac(secret: &[u8], parts: [&[u8]; 3], wire: &Wire) -> io::Result<Hmac<Sha256>> {
     let mut mac = Hmac::<Sha256>::new_from_slice(secret).expect("any length will do");
+    let binding = wire.binding()?;
     // Each part with its length, so that none can pass for another.
-    for part in [word, greeting, answer] {
+    for part in parts.into_iter().chain(binding.as_ref().map(|key| &key[..])) {
         mac.update(&(part.len() as u32).to_be_bytes());
         mac.update(part);
     }
-    mac
+    Ok(mac)
 }
 
-fn prove(secret: &[u8], word: &[u8], greeting: &[u8], answer: &[u8]) -> Vec<u8> {
-    mac(secret, word, greeting, answer).finalize().into_bytes().to_vec()
-}
-
-/// Compares in constant time.
-fn check(secret: &[u8], word: &[u8], greeting: &[u8], answer: &[u8], proof: &[u8]) -> io::Result<()> {
-    mac(secret, word, greeting, answer).verify_slice(proof).map_err(|_| {
+/// Reads the other node's proof, and compares in constant time.
+fn check(expected: Hmac<Sha256>, wire: &mut Wire) -> io::Result<()> {
+    let mut proof = [0; MAC];
+    wire.read_exact(&mut proof)?;
+    expected.verify_slice(&proof).map_err(|_| {
         let what = "it does not know this cluster's secret: all nodes need the same --cluster-secret-file";
         io::Error::new(io::ErrorKind::PermissionDenied, what)
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use std::net::TcpListener;
-
-    use super::*;
-
-    fn identity(node_id: i32) -> Identity {
-        Identity {
-            node_id,
-            life: Uuid::from_u128(node_id as u128),
-            directory: Directory {
-                id: Uuid::from_u128(7),
-                epoch: 3,
-            },
-            cluster_id: "one".to_owned(),
-            level: 1,
-        }
-    }
-
-    fn greet(
-        of_dialler: &'static [u8],
-        of_listener: &'static [u8],
-    ) -> (io::Result<Identity>, io::Result<(Identity, Purpose)>) {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap();
-        let dialler = std::thread::spawn(move || {
-            let mut stream = TcpStream::connect(address).unwrap();
-            dial(&mut stream, &identity(1), Purpose::Call, of_dialler)
-        });
-        let (mut stream, _) = listener.accept().unwrap();
-        let answered = answer(&mut stream, &identity(2), of_listener, true);
-        drop(stream);
-        (dialler.join().unwrap(), answered)
-    }
-
-    #[test]
-    fn who_knows_the_secret_is_let_in() {
-        let (dialled, answered) = greet(b"the same", b"the same");
-        assert_eq!(dialled.unwrap(), identity(2));
-        assert_eq!(answered.unwrap(), (identity(1), Purpose::Call));
-    }
-
-    #[test]
-    fn who_does_not_is_not() {
-        let (dialled, answered) = greet(b"guessed", b"the same");
-        assert_eq!(dialled.unwrap_err().kind(), io::ErrorKind::PermissionDenied);
-        assert!(answered.is_err());
-    }
 }

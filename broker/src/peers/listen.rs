@@ -19,7 +19,8 @@ use uuid::Uuid;
 use super::call::{self, Answer, Question};
 use super::cluster::Cluster;
 use super::files;
-use super::hello::{self, Identity, Purpose};
+use super::hello::{Identity, Purpose};
+use super::wire::Wire;
 use spares::Spares;
 use strangers::{Place, Strangers};
 
@@ -91,22 +92,18 @@ pub(super) fn run(cluster: &Arc<Cluster>, listener: &TcpListener) {
     }
 }
 
-fn greet(cluster: &Arc<Cluster>, mut stream: TcpStream, place: Place) -> io::Result<()> {
-    stream.set_nodelay(true)?;
-    let greeted = hello::answer(
-        &mut stream,
-        &cluster.identity(),
-        cluster.secret(),
-        cluster.node().is_some(),
-    );
+fn greet(cluster: &Arc<Cluster>, socket: TcpStream, place: Place) -> io::Result<()> {
+    socket.set_nodelay(true)?;
+    let from = socket.peer_addr()?.ip().to_string();
+    let mut stream = Wire::new(socket);
+    let greeted = cluster
+        .keys
+        .answer(&mut stream, &cluster.identity(), cluster.node().is_some());
     drop(place);
     let (peer, purpose) = match greeted {
         Ok(greeted) => greeted,
         Err(error) => {
             if error.kind() == io::ErrorKind::PermissionDenied {
-                let from = stream
-                    .peer_addr()
-                    .map_or_else(|_| "somebody".to_owned(), |address| address.ip().to_string());
                 cluster.say_refused(&from, &error);
             }
             return Err(error);
@@ -144,7 +141,7 @@ fn greet(cluster: &Arc<Cluster>, mut stream: TcpStream, place: Place) -> io::Res
         return Err(io::Error::other("it is too early for a stream"));
     };
     let incoming = Arc::new(Incoming {
-        stream: stream.try_clone()?,
+        stream: stream.socket().try_clone()?,
         life: peer.life,
         level: peer.level,
         heard: Mutex::new(Some(Instant::now())),
@@ -153,7 +150,7 @@ fn greet(cluster: &Arc<Cluster>, mut stream: TcpStream, place: Place) -> io::Res
     // Messages get lost, but late ones never come behind newer ones.
     if let Some(reason) = cluster.streams().twin(&peer) {
         let error = io::Error::other(reason);
-        cluster.say_refused(&stream.peer_addr()?.ip().to_string(), &error);
+        cluster.say_refused(&from, &error);
         return Err(error);
     }
     let older = cluster.streams().0.lock().insert(peer.node_id, incoming.clone());
@@ -165,7 +162,11 @@ fn greet(cluster: &Arc<Cluster>, mut stream: TcpStream, place: Place) -> io::Res
         _ = older.stream.shutdown(Shutdown::Both);
         *older.turn.lock() = false;
     }
-    let ended = receive(&node, peer.node_id, &mut stream, &incoming);
+    let ended = match stream.plain() {
+        // The socket itself reads into memory that nobody has had to zero.
+        Some(socket) => receive(&node, peer.node_id, socket, &incoming),
+        None => receive(&node, peer.node_id, stream.read_ahead(), &incoming),
+    };
     // The list of streams keeps the socket open, and nobody reads it any more.
     _ = incoming.stream.shutdown(Shutdown::Both);
     *incoming.heard.lock() = None;
@@ -177,7 +178,7 @@ fn greet(cluster: &Arc<Cluster>, mut stream: TcpStream, place: Place) -> io::Res
     ended
 }
 
-fn receive(node: &Arc<Node>, peer: i32, stream: &mut TcpStream, incoming: &Incoming) -> io::Result<()> {
+fn receive(node: &Arc<Node>, peer: i32, stream: impl Read, incoming: &Incoming) -> io::Result<()> {
     let mut stream = BufReader::with_capacity(READ_BYTES, stream);
     let (mut frames, mut spares) = (Vec::new(), Spares::default());
     while !stream.fill_buf()?.is_empty() {

@@ -2,6 +2,7 @@
 //!
 //! Each node dials each other. A connection is either a stream, on which only who dialled sends ([`dial`], [`listen`]), or a call,
 //! a question and its answer ([`call`]), or it has what clients ask ([`clients`]), or brokers for their transactions ([`brokers`]). Who is spoken to is proven by a common secret ([`hello`], [`secret`]).
+//! All of them are encrypted where Kafka's settings ask for TLS between nodes ([`keys`], [`wire`]).
 
 mod between_tables;
 mod brokers;
@@ -12,10 +13,14 @@ mod dial;
 mod files;
 mod founding;
 mod hello;
+mod keys;
 mod listen;
 mod secret;
+mod wire;
 
 pub(crate) use brokers::Lane;
 pub(crate) use call::Asker;
 pub use clients::ByCluster;
+pub(crate) use cluster::PEER_LISTENER;
 pub use cluster::{Cluster, ClusterError, Forwarded, Joined};
+pub use keys::Session;

@@ -346,7 +346,7 @@ async fn serve(
     }
     if let Some(cluster) = &cluster {
         let door = server.clone();
-        cluster.serve_tables(&tables, move |stream| door.take(stream));
+        cluster.serve_tables(&tables, move |stream, session| door.take(stream, session));
     }
     for listener in listeners {
         listener.serve(&server, &entrances);

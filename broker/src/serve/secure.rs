@@ -37,7 +37,8 @@ impl Keys {
             let name = closed.name();
             tracing::warn!("nobody can log in at the listener {name}, for there are no users: start with --admin-user");
         }
-        let entrances = Entrances::new(all, credentials);
+        let of_nodes = context.cluster.as_ref().and_then(|cluster| cluster.tls());
+        let entrances = Entrances::new(all, of_nodes, credentials);
         entrances.follow(config, context.config.clone()).await;
         let _ = context.entrances.set(entrances.clone());
         metrics.register(hall);

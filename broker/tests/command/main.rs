@@ -28,5 +28,6 @@ mod shared;
 mod starter;
 mod table_settings;
 mod tables;
+mod tls;
 mod transactions;
 mod unique;

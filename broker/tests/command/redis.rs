@@ -30,7 +30,7 @@ impl Client {
         self.stream.get_mut().write_all(&bytes).unwrap();
     }
 
-    fn ask(&mut self, command: &str) -> String {
+    pub(crate) fn ask(&mut self, command: &str) -> String {
         self.send(&[command]);
         self.answer()
     }

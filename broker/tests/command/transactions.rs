@@ -13,7 +13,7 @@ use storage::record_batch::BatchBuilder;
 use crate::starter::Weir;
 
 /// Writes a record into the topic `t`, in a transaction that it leaves open.
-async fn begin(weir: &Weir, id: &'static str) {
+pub(crate) async fn begin(weir: &Weir, id: &'static str) {
     let options = Options {
         bootstrap: vec![weir.connect().peer_addr().unwrap().to_string().parse().unwrap()],
         timeout: Duration::from_secs(120),
@@ -41,6 +41,8 @@ async fn begin(weir: &Weir, id: &'static str) {
         .with_acks(-1)
         .with_timeout_ms(120_000)
         .with_topic_data(vec![topic]);
+    let leader = cluster.topic("t").await.unwrap().partitions[0].leader.unwrap();
+    let connection = cluster.broker(leader).await.unwrap();
     let answer = connection.call(&produce).await.unwrap();
     assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
 }

@@ -281,7 +281,6 @@ fn what_has_no_effect_is_warned_about_once_it_differs() {
         // Kafka does not apply them to PLAINTEXT either.
         ("ssl.client.auth", "required"),
         ("sasl.enabled.mechanisms", "SCRAM-SHA-512"),
-        ("security.inter.broker.protocol", "SASL_SSL"),
         ("principal.builder.class", "Own"),
     ] {
         assert_eq!(broker(&[(name, value)]).warnings().len(), 1, "{name}");

@@ -11,9 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tokio::net::tcp::ReadHalf;
+use security::client::Stream;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf};
 use tokio::time::timeout;
 
 use crate::peers::Cluster;
@@ -36,7 +35,7 @@ pub(super) struct Others {
 }
 
 struct Connection {
-    stream: TcpStream,
+    stream: Stream,
     read: BytesMut,
     /// The database and the version that were said last.
     said: Option<(String, bool)>,
@@ -92,7 +91,7 @@ impl Others {
 impl Connection {
     /// Whether nothing has arrived that nobody has asked for, such as its end.
     fn is_alive(&self) -> bool {
-        matches!(self.stream.try_read(&mut [0]), Err(error) if error.kind() == io::ErrorKind::WouldBlock)
+        matches!(self.stream.socket().try_read(&mut [0]), Err(error) if error.kind() == io::ErrorKind::WouldBlock)
     }
 
     /// The connection stays where all was answered.
@@ -110,10 +109,11 @@ impl Connection {
         }
         commands.iter().for_each(|words| write(words, &mut sent));
         asked.is_in_doubt = true;
-        let (mut reader, mut writer) = self.stream.split();
+        let (mut reader, mut writer) = tokio::io::split(&mut self.stream);
         // At the same time: the other node reads no more while its answers are not taken. Where it has gone, they say what was done.
         let writing = async {
             _ = writer.write_all(&sent).await;
+            _ = writer.flush().await;
             pending().await
         };
         let reading = async {
@@ -141,7 +141,7 @@ impl Connection {
 }
 
 /// The next answer, of which `read` may have a part.
-async fn next(reader: &mut ReadHalf<'_>, read: &mut BytesMut) -> io::Result<Bytes> {
+async fn next(reader: &mut ReadHalf<&mut Stream>, read: &mut BytesMut) -> io::Result<Bytes> {
     loop {
         if let Some(end) = end_of_first(read) {
             return Ok(read.split_to(end).freeze());
@@ -198,14 +198,14 @@ fn end_of_first(mut bytes: &[u8]) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
-    use tokio::net::TcpListener;
+    use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
 
     #[tokio::test]
     async fn a_connection_is_not_used_again_once_the_other_side_has_closed_it() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let stream = Stream::Plain(TcpStream::connect(listener.local_addr().unwrap()).await.unwrap());
         let (there, _) = listener.accept().await.unwrap();
         let connection = Connection {
             stream,
@@ -214,7 +214,7 @@ mod tests {
         };
         assert!(connection.is_alive());
         drop(there);
-        connection.stream.readable().await.unwrap();
+        connection.stream.socket().readable().await.unwrap();
         assert!(!connection.is_alive());
     }
 
@@ -222,7 +222,7 @@ mod tests {
     async fn answers_are_taken_while_commands_are_still_being_sent() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let connection = Connection {
-            stream: TcpStream::connect(listener.local_addr().unwrap()).await.unwrap(),
+            stream: Stream::Plain(TcpStream::connect(listener.local_addr().unwrap()).await.unwrap()),
             read: BytesMut::new(),
             said: Some(("0".to_owned(), false)),
         };

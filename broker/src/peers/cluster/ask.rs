@@ -32,7 +32,7 @@ impl Cluster {
     pub(super) fn ask_all(&self) -> (BTreeMap<String, Option<Told>>, bool) {
         let identity = &self.identity();
         let asked: Vec<_> = std::thread::scope(|scope| {
-            let ask_one = |address: &HostPort| ask(address, identity, &self.secret, (&Question::State, &[]), QUICK);
+            let ask_one = |address: &HostPort| ask(address, identity, &self.keys, (&Question::State, &[]), QUICK);
             let founders = self.config.founders.iter();
             let asking: Vec<_> = founders
                 .map(|founder| (founder.address.clone(), scope.spawn(move || ask_one(&founder.address))))
@@ -96,7 +96,7 @@ impl Cluster {
             let Some(address) = self.address_of(id).filter(|_| asked.insert(id)) else {
                 continue;
             };
-            match ask(&address, &self.identity(), &self.secret, (question, body), SLOW) {
+            match ask(&address, &self.identity(), &self.keys, (question, body), SLOW) {
                 Ok((Answer::NotController { controller }, _)) => {
                     next.extend(controller.filter(|id| *id != self.node_id))
                 }
@@ -162,7 +162,7 @@ impl Cluster {
                 ask(
                     &address,
                     &cluster.identity(),
-                    &cluster.secret,
+                    &cluster.keys,
                     (&question, &[]),
                     APPLIED_WITHIN,
                 )

@@ -28,7 +28,7 @@ impl Cluster {
     fn ask_witness(&self, witness: i32, node_id: i32) -> Option<Vec<Led>> {
         let address = self.address_of(witness).filter(|_| !self.is_ending())?;
         let question = Question::LedBy { node_id };
-        match ask(&address, &self.identity(), &self.secret, (&question, &[]), ROUND) {
+        match ask(&address, &self.identity(), &self.keys, (&question, &[]), ROUND) {
             Ok((Answer::Leads(leads), _)) => Some(leads.into_iter().map(Led::from).collect()),
             _ => None,
         }

@@ -1,5 +1,6 @@
 //! How a node comes into its cluster: its data directory gets its place, and its broker registers.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,6 +21,8 @@ use crate::peers::founding::{Decision, decide};
 const LEADERS_HEARD_WITHIN: Duration = Duration::from_secs(3);
 /// Between two looks at that.
 const LEADERS_LOOK: Duration = Duration::from_millis(10);
+/// So many different reasons are said why other nodes are not met.
+const MOST_REFUSALS: usize = 32;
 
 impl Cluster {
     /// Sees to it that the data directory belongs to the cluster: one that does is opened as it is, an empty one joins the others,
@@ -52,7 +55,7 @@ impl Cluster {
             }
             return Ok(Joined(()));
         }
-        let mut said = String::new();
+        let (mut said, mut refusals) = (String::new(), BTreeSet::new());
         loop {
             let (answers, is_listed) = self.ask_all();
             let reason = match decide(&self.told(), is_listed, &answers) {
@@ -87,6 +90,16 @@ impl Cluster {
                 }
                 Decision::Wait(reason) => reason,
             };
+            if let Some(error) = self
+                .keys
+                .refusal
+                .lock()
+                .take()
+                .filter(|_| refusals.len() < MOST_REFUSALS)
+                && refusals.insert(error.clone())
+            {
+                tracing::warn!(error, "cannot connect to another node");
+            }
             if said != reason {
                 tracing::info!(reason, "waiting for the other nodes");
                 said = reason;

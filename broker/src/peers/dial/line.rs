@@ -1,16 +1,15 @@
 //! The socket to another node. Its own thread may wait for it and for the disk; while that has little to do, whoever has something
 //! light to say sends it himself, and waits for nothing.
 
-use std::io;
-use std::net::TcpStream;
+use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, BytesMut};
 use node::peers::{Courier, Outbox};
 use parking_lot::Mutex;
-use rustix::net::SendFlags;
 
 use super::parts;
+use crate::peers::wire::Wire;
 
 /// A buffer that a large batch has made larger than this is given back.
 const USUAL_BUFFER: usize = 4 << 20;
@@ -22,7 +21,7 @@ pub(super) struct Line(Mutex<Sending>);
 
 #[derive(Debug)]
 struct Sending {
-    stream: TcpStream,
+    stream: Wire,
     /// Frames that were taken from the outbox, and not by the socket yet.
     buffer: BytesMut,
     /// When something was sent last.
@@ -30,7 +29,7 @@ struct Sending {
 }
 
 impl Line {
-    pub(super) fn new(stream: TcpStream) -> Self {
+    pub(super) fn new(stream: Wire) -> Self {
         Line(Mutex::new(Sending {
             stream,
             buffer: BytesMut::new(),
@@ -44,6 +43,7 @@ impl Line {
         let mut in_files = Vec::new();
         outbox.take_in_parts(buffer, &mut in_files);
         parts::send(stream, buffer, &in_files)?;
+        stream.flush()?;
         buffer.clear();
         if buffer.capacity() > USUAL_BUFFER {
             *buffer = BytesMut::new();
@@ -63,10 +63,11 @@ impl Courier for Line {
         outbox.take_light(buffer);
         // The thread meets an error again.
         if !buffer.is_empty()
-            && let Ok(sent) = rustix::net::send(stream, buffer, SendFlags::DONTWAIT)
+            && let Ok((taken, has_left)) = stream.try_send(buffer)
         {
-            buffer.advance(sent);
+            buffer.advance(taken);
             *last = now;
+            return has_left && buffer.is_empty();
         }
         buffer.is_empty()
     }

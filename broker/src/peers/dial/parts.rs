@@ -5,15 +5,20 @@ use std::net::TcpStream;
 
 use storage::log::Slice;
 
+use crate::peers::wire::Wire;
+
 /// Bytes that are read at once where the system does not send a file by itself.
 const PIECE: u64 = 256 << 10;
 
 /// Sends the bytes, and each slice at its place among them.
-pub(in crate::peers) fn send(stream: &mut TcpStream, bytes: &[u8], in_files: &[(usize, Slice)]) -> io::Result<()> {
+pub(in crate::peers) fn send(stream: &mut Wire, bytes: &[u8], in_files: &[(usize, Slice)]) -> io::Result<()> {
     let mut sent = 0;
     for (at, slice) in in_files {
         let mut rest = slice.clone();
-        let before = send_uncopied(stream, &bytes[sent..*at], &mut rest)?;
+        let before = match stream.plain() {
+            Some(socket) => send_uncopied(socket, &bytes[sent..*at], &mut rest)?,
+            None => &bytes[sent..*at],
+        };
         stream.write_all(before)?;
         send_copied(stream, rest)?;
         sent = *at;
@@ -49,7 +54,7 @@ fn send_uncopied<'b>(_: &TcpStream, before: &'b [u8], _: &mut Slice) -> io::Resu
 
 /// Zeroes stand for what was cut meanwhile, or cannot be read: the frame keeps its length, the other node drops that one message, and
 /// no other group notices.
-fn send_copied(stream: &mut TcpStream, mut rest: Slice) -> io::Result<()> {
+fn send_copied(stream: &mut Wire, mut rest: Slice) -> io::Result<()> {
     while rest.len > 0 {
         let len = rest.len.min(PIECE);
         let piece = Slice { len, ..rest.clone() };
@@ -70,6 +75,7 @@ mod tests {
     use storage::disk::{Disk, RealDisk};
 
     use super::*;
+    use crate::peers::keys::tests::encrypted;
 
     #[test]
     fn batches_stand_in_their_places_and_a_cut_one_keeps_its_length() {
@@ -83,13 +89,13 @@ mod tests {
             len,
         };
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let mut stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-        send(&mut stream, b"abc", &[(1, slice(2, 3)), (2, slice(10, 2))]).unwrap();
-        send_copied(&mut stream, slice(7, 2)).unwrap();
-        drop(stream);
-        assert_eq!(
-            io::read_to_string(listener.accept().unwrap().0).unwrap(),
-            "a234b\0\0c78"
-        );
+        let socket = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let plain = (Wire::new(socket), Wire::new(listener.accept().unwrap().0));
+        for (mut stream, other_end) in [plain, encrypted()] {
+            send(&mut stream, b"abc", &[(1, slice(2, 3)), (2, slice(10, 2))]).unwrap();
+            send_copied(&mut stream, slice(7, 2)).unwrap();
+            drop(stream);
+            assert_eq!(io::read_to_string(other_end).unwrap(), "a234b\0\0c78");
+        }
     }
 }

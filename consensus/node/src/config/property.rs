@@ -133,7 +133,6 @@ reasons! {
     Compaction = "compaction", "background work on logs paces itself";
     ConfigProvider = "config-provider", "values are taken as they stand, references in them are not resolved";
     Coordinator = "coordinator", "the group coordinator has no such setting";
-    Encryption = "encryption", "connections are not encrypted, only PLAINTEXT is spoken";
     GroupProtocol = "group-protocol", "it tunes how Kafka's own code keeps share groups";
     JavaTls = "java-tls", "TLS is built in, and takes none of Java's providers, factories and algorithms";
     Kerberos = "kerberos", "Kerberos (GSSAPI) is not served";

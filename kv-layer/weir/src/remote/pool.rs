@@ -20,6 +20,7 @@ use security::client::Settings;
 use security::tls;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
+use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use super::address::Address;
@@ -93,6 +94,7 @@ struct Connection {
     /// The place of its address.
     to: usize,
     server: IpAddr,
+    driver: JoinHandle<hyper::Result<()>>,
 }
 
 /// The head of an answer whose rest is still to come.
@@ -160,6 +162,9 @@ impl Pool {
             // It names no table, and is told so.
             Ok(_) if status == StatusCode::NOT_FOUND => Ok(()),
             Ok(_) => accepted(status, body).map(drop),
+            Err(_) if !self.security.has_tls() && String::from_utf8_lossy(&body).contains("TLS") => Err(
+                Error::invalid(format!("{address} speaks TLS: write https:// before it")),
+            ),
             Err(_) => Err(no_tables()),
         }
     }
@@ -237,16 +242,15 @@ impl Pool {
             .body(Full::new(question.body.clone()))
             .map_err(|error| failure(true, error.to_string()))?;
         if let Err(error) = connection.sender.ready().await {
-            return Err(failure(false, format!("{address}: {}", self.in_words(&error))));
+            let reason = self.in_words(error, connection).await;
+            return Err(failure(false, format!("{address}: {reason}")));
         }
         match connection.sender.try_send_request(request).await {
             Ok(response) => Ok(Begun { response, connection }),
             Err(mut error) => {
                 let was_sent = error.take_message().is_none();
-                Err(failure(
-                    was_sent,
-                    format!("{address} gave no answer: {}", self.in_words(error.error())),
-                ))
+                let reason = self.in_words(error.into_error(), connection).await;
+                Err(failure(was_sent, format!("{address} gave no answer: {reason}")))
             }
         }
     }
@@ -275,12 +279,22 @@ impl Pool {
         let server = socket.peer_addr()?.ip();
         let stream = self.security.secure(socket, address.host()).await?;
         let (sender, driver) = http1::handshake(TokioIo::new(stream)).await?;
-        tokio::spawn(driver);
-        Ok(Connection { sender, to, server })
+        let driver = tokio::spawn(driver);
+        Ok(Connection {
+            sender,
+            to,
+            server,
+            driver,
+        })
     }
 
-    fn in_words(&self, error: &hyper::Error) -> String {
-        match tls::refusal(error) {
+    async fn in_words(&self, mut error: hyper::Error, connection: Connection) -> String {
+        // It has ended before the request, as when a certificate is refused, and knows why.
+        if error.is_canceled() || error.is_closed() {
+            drop(connection.sender);
+            error = connection.driver.await.ok().and_then(Result::err).unwrap_or(error);
+        }
+        match tls::refusal(&error) {
             Some(refusal) => refusal,
             None if error.is_parse() && !self.security.has_tls() => {
                 format!("{error}; if it speaks TLS, write https:// before it")

@@ -1,0 +1,55 @@
+//! Keeps the certificate between nodes up to date: with its files, and with settings that requests have changed.
+
+use std::io;
+use std::sync::Arc;
+use std::thread::Builder;
+use std::time::Duration;
+
+use security::tls;
+
+use super::Cluster;
+
+/// So often files and settings are looked at.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+impl Cluster {
+    /// What this node shows to the others, if they speak TLS.
+    pub fn tls(&self) -> Option<Arc<tls::Server>> {
+        self.keys.tls.clone()
+    }
+
+    pub(super) fn keep_tls_fresh(self: &Arc<Self>) -> io::Result<()> {
+        let (Some(tls), Some(config)) = (self.tls(), self.config.tls.clone()) else {
+            return Ok(());
+        };
+        if config.allows_plaintext {
+            tracing::warn!(
+                "weir.peer.plaintext.allowed is set, so who is between two nodes can have them speak without TLS: take it away once all \
+                 nodes have TLS"
+            );
+        }
+        let (cluster, mut in_force, mut said) = (self.clone(), config.properties, None);
+        let renew = move || {
+            while !cluster.is_ending() {
+                cluster.pause(INTERVAL);
+                let config = cluster.api.get().map(|api| api.config());
+                let wanted = config.as_ref().and_then(|config| config.cluster.as_ref()?.tls.as_ref());
+                let changed = wanted.map(|it| &it.properties).filter(|it| **it != in_force);
+                let taken = changed.map(|changed| tls.reconfigure(changed).map(|()| in_force = changed.clone()));
+                let read = tls.reload();
+                if matches!(taken, Some(Ok(()))) || matches!(read, Ok(true)) {
+                    tracing::info!("certificates and keys for the other nodes were read anew");
+                }
+                let problem = taken
+                    .and_then(Result::err)
+                    .or(read.err())
+                    .map(|error| error.to_string());
+                if let Some(problem) = problem.as_ref().filter(|_| problem != said) {
+                    tracing::error!("TLS between nodes: {problem}; it goes on with what it had");
+                }
+                said = problem;
+            }
+        };
+        Builder::new().name("weir-peer-keys".to_owned()).spawn(renew).map(drop)
+    }
+}

@@ -1,0 +1,65 @@
+//! TLS and logins of the tools, of programs, and between nodes.
+
+mod nodes;
+mod tools;
+
+use std::fs;
+use std::time::{Duration, Instant};
+
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd};
+use tempfile::TempDir;
+
+/// Without what is waited for after so long it will not come.
+const PATIENCE: Duration = Duration::from_secs(90);
+
+/// An issuer of certificates, and a folder for its files.
+struct Authority {
+    issuer: CertifiedIssuer<'static, KeyPair>,
+    folder: TempDir,
+    /// The file with its own certificate.
+    trusted: String,
+}
+
+impl Authority {
+    fn new(name: &str) -> Self {
+        let mut params = params(name, &[]);
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let mut authority = Authority {
+            issuer: CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap(),
+            folder: tempfile::tempdir().unwrap(),
+            trusted: String::new(),
+        };
+        authority.trusted = authority.file("ca.pem", &authority.issuer.pem());
+        authority
+    }
+
+    /// A key store, in the place of the one of that name.
+    fn issue(&self, name: &str, hosts: &[&str], until_year: i32) -> String {
+        let (mut params, key) = (params(name, hosts), KeyPair::generate().unwrap());
+        params.not_after = date_time_ymd(until_year, 1, 1);
+        let certificate = params.signed_by(&key, &self.issuer).unwrap().pem();
+        self.file(&format!("{name}.pem"), &(key.serialize_pem() + &certificate))
+    }
+
+    fn file(&self, name: &str, text: &str) -> String {
+        let (draft, path) = (self.folder.path().join("draft"), self.folder.path().join(name));
+        fs::write(&draft, text).unwrap();
+        fs::rename(draft, &path).unwrap();
+        path.to_str().unwrap().to_owned()
+    }
+}
+
+fn params(name: &str, hosts: &[&str]) -> CertificateParams {
+    let mut params = CertificateParams::new(hosts.iter().map(|it| it.to_string()).collect::<Vec<_>>()).unwrap();
+    params.distinguished_name.push(DnType::CommonName, name);
+    params
+}
+
+#[track_caller]
+fn await_that(what: &str, mut is_so: impl FnMut() -> bool) {
+    let begun = Instant::now();
+    while !is_so() {
+        assert!(begun.elapsed() < PATIENCE, "it does not come to pass that {what}");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}

@@ -1,0 +1,168 @@
+//! TLS between nodes: a cluster is moved to it while it serves, and then does by it all that nodes do with each other.
+
+use std::fs::{self, File};
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::thread;
+
+use tempfile::TempDir;
+use weir::Weir as Database;
+
+use super::{Authority, await_that};
+use crate::starter::{Weir, said, serve};
+use crate::{redis, transactions};
+
+struct Nodes {
+    root: Authority,
+    /// Where they listen for each other.
+    hosts: [String; 3],
+    secret: String,
+}
+
+impl Nodes {
+    fn new(number: u8) -> Self {
+        // Nobody else has any of these addresses.
+        let process = 1 + std::process::id() % 250;
+        let root = Authority::new("root");
+        Nodes {
+            hosts: [1, 2, 3].map(|node| format!("127.{process}.{number}.{node}")),
+            secret: root.file("secret", "a secret of three brokers"),
+            root,
+        }
+    }
+
+    fn arguments(&self, node: usize, settings: &[String]) -> Vec<String> {
+        let list = self.hosts.iter().zip(1..).map(|(host, id)| format!("{id}@{host}:9392"));
+        let common = [
+            format!("node.id={}", node + 1),
+            format!("controller.quorum.voters={}", list.collect::<Vec<_>>().join(",")),
+            format!("weir.cluster.secret.file={}", self.secret),
+            "transaction.state.log.num.partitions=3".to_owned(),
+        ];
+        common.iter().chain(settings).map(|it| format!("--set={it}")).collect()
+    }
+
+    /// What gives a node TLS, with a new certificate.
+    fn tls(&self, node: usize) -> Vec<String> {
+        let keys = self.root.issue(&format!("node-{node}"), &[&self.hosts[node]], 2999);
+        vec![
+            "security.inter.broker.protocol=SSL".to_owned(),
+            format!("ssl.keystore.location={keys}"),
+            format!("ssl.truststore.location={}", self.root.trusted),
+        ]
+    }
+
+    fn start(&self, node: usize, data: TempDir, settings: &[String]) -> Weir {
+        let log = File::create(self.root.folder.path().join(format!("{node}.log"))).unwrap();
+        Weir::start_as(data, |command| {
+            _ = command.args(self.arguments(node, settings)).stderr(log)
+        })
+    }
+
+    fn log(&self, node: usize) -> String {
+        fs::read_to_string(self.root.folder.path().join(format!("{node}.log"))).unwrap()
+    }
+}
+
+#[tokio::test]
+async fn a_cluster_is_moved_to_tls_while_it_serves() {
+    let nodes = &Nodes::new(200);
+    let mut brokers = thread::scope(|scope| {
+        let starting = [0, 1, 2].map(|node| scope.spawn(move || nodes.start(node, tempfile::tempdir().unwrap(), &[])));
+        starting.map(|broker| broker.join().unwrap())
+    });
+    brokers[0].ok(&["topic", "create", "t", "-p", "1", "-r", "3"], "");
+    let mut written = String::new();
+    for allowed in [true, false] {
+        for (node, broker) in brokers.iter_mut().enumerate() {
+            broker.stop();
+            let data = std::mem::replace(&mut broker.data, tempfile::tempdir().unwrap());
+            let mut settings = nodes.tls(node);
+            settings.push(format!("weir.peer.plaintext.allowed={allowed}"));
+            *broker = nodes.start(node, data, &settings);
+            // Large enough to be sent from its file.
+            let record = format!("{}\n", node.to_string().repeat(300_000));
+            broker.ok(&["produce", "t"], &record);
+            written.push_str(&record);
+            await_that("all have it", || is_whole(broker));
+        }
+    }
+    assert!(brokers[0].ok(&["consume", "t", "--exit"], "") == written);
+    for node in 0..3 {
+        assert!(!nodes.log(node).contains("tls=false"), "{}", nodes.log(node));
+        assert!(!nodes.log(node).contains("has no effect"), "{}", nodes.log(node));
+    }
+    let mut plain = TcpStream::connect((&*nodes.hosts[0], 9392)).unwrap();
+    let mut alert = [0; 3];
+    plain.write_all(b"WEIRPEER").unwrap();
+    plain.read_exact(&mut alert).unwrap();
+    assert!(security::tls::begins_a_record(&alert));
+
+    // Rows by both doors, and transactions of both kinds: most of it is asked where another node has to answer.
+    for (count, (broker, id)) in (1..).zip(brokers.iter().zip(["a", "b", "c"])) {
+        assert_eq!(redis::Client::connect(broker).ask("INCR visits"), format!(":{count}"));
+        let db = Database::connect(&broker.kafka).await.unwrap();
+        let work = async |tx: weir::Transaction| {
+            tx.kv("giro").increment("ana", -1).await?;
+            tx.kv("savings").increment("ana", 1).await
+        };
+        assert_eq!(db.transaction(work).await, Ok(count));
+        transactions::begin(broker, id).await;
+        broker.ok(&["transaction", "abort", id, "--yes"], "");
+    }
+    brokers[0].ok(&["produce", "t"], "behind the markers");
+    await_that("the markers are written", || {
+        brokers[0]
+            .ok(&["consume", "t", "--exit"], "")
+            .ends_with("behind the markers\n")
+    });
+
+    // A replica goes to another node by its files.
+    brokers[0].ok(&["topic", "create", "single", "-p", "1", "-r", "1"], "");
+    brokers[0].ok(&["produce", "single"], &written);
+    let leader = || brokers[0].json(&["topic", "describe", "single"])[0]["partitions"][0]["leader"].to_string();
+    let first = leader();
+    brokers[0].ok(&["cluster", "drain", &first], "");
+    assert_ne!(leader(), first);
+    assert!(brokers[0].ok(&["consume", "single", "--exit"], "") == written);
+
+    nodes.tls(0);
+    await_that("a new certificate is taken", || {
+        nodes.log(0).contains("for the other nodes were read anew")
+    });
+}
+
+fn is_whole(broker: &Weir) -> bool {
+    let described = broker.say(&["topic", "describe", "t", "--output", "json"]).out;
+    let described = serde_json::from_str::<serde_json::Value>(&described).unwrap_or_default();
+    described[0]["partitions"][0]["isr"]
+        .as_array()
+        .is_some_and(|isr| isr.len() == 3)
+}
+
+#[test]
+fn a_node_that_could_not_speak_tls_with_the_others_does_not_start() {
+    let (nodes, other, data) = (Nodes::new(201), Authority::new("other"), tempfile::tempdir().unwrap());
+    let of_controllers = [
+        "controller.listener.names=CONTROLLER",
+        "listener.security.protocol.map=CONTROLLER:SSL",
+    ];
+    let stranger = format!(
+        "listener.name.controller.ssl.keystore.location={}",
+        other.issue("node", &[], 2999)
+    );
+    for (settings, why) in [
+        (
+            nodes.tls(0)[..1].to_vec(),
+            "as the listener SSL does: ssl.keystore.location",
+        ),
+        (nodes.tls(0)[..2].to_vec(), "ssl.truststore.location"),
+        (
+            [nodes.tls(0), of_controllers.map(String::from).into(), vec![stranger]].concat(),
+            "CONTROLLER does: nodes with these stores would not accept each other",
+        ),
+    ] {
+        let said = said(serve(data.path()).args(nodes.arguments(0, &settings)).output().unwrap());
+        assert!(said.code != Some(0) && said.err.contains(why), "{}", said.err);
+    }
+}
