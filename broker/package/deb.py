@@ -49,6 +49,7 @@ def fill(root: Path, binary: Path) -> None:
     put(root / "lib/systemd/system/weir.service", (STATIC / "weir.service").read_bytes())
     put(root / "etc/weir/server.properties", (STATIC / "server.properties").read_bytes())
     put(root / "usr/share/weir/defaults.properties", (STATIC / "defaults.properties").read_bytes())
+    put(root / "usr/share/weir/secrets.sh", (STATIC.parent / "secrets.sh").read_bytes(), 0o755)
 
     pages = root / "usr/share/man/man1"
     pages.mkdir(parents=True)

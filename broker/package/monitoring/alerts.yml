@@ -117,6 +117,28 @@ groups:
           summary: "Group {{ $labels.group }} keeps falling behind in {{ $labels.topic }}"
           description: "`weir group describe` shows its members, and which partitions lag."
 
+  - name: weir-secured
+    rules:
+      - alert: WeirCertificateEndsSoon
+        expr: (weir_tls_certificate_expiry_timestamp_seconds - time()) / 86400 < 30
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.listener }} on {{ $labels.instance }} ends within 30 days"
+          description: Put a new one into the file of its key store; no restart is needed.
+      - alert: WeirCertificateEnds
+        expr: (weir_tls_certificate_expiry_timestamp_seconds - time()) / 86400 < 3
+        labels: {severity: critical}
+        annotations:
+          summary: "The certificate of {{ $labels.listener }} on {{ $labels.instance }} ends within three days, or has ended"
+          description: Put a new one into the file of its key store; no restart is needed.
+      - alert: WeirLoginsRefused
+        expr: rate(weir_logins_total{outcome="refused"}[5m]) > 0.1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps refusing logins"
+          description: A client has an old password, or somebody guesses. The broker's log names address and user.
+
   - name: weir-cluster
     rules:
       - alert: WeirNoController

@@ -52,8 +52,9 @@ class Broker:
         self.log = folder / "log"
         # The nodes of a cluster find their secret in the home that they share.
         self.home = {"HOME": str(folder.parent)}
-        self.process = start(ending, self.log, BINARY, "serve", "--data-dir", folder / "data", "--listen", "127.0.0.1:0",
-                             "--admin-listen", "127.0.0.1:0", *options, environment=self.home | (environment or {}))
+        variables = self.home | {"KAFKA_LISTENERS": "PLAINTEXT://127.0.0.1:0"} | (environment or {})
+        self.process = start(ending, self.log, BINARY, "serve", "--kafka-env", "--data-dir", folder / "data",
+                             "--admin-listen", "127.0.0.1:0", *options, environment=variables)
 
     def address(self, name: str) -> str:
         """Where `kafka` or `admin` listens, once it is ready."""

@@ -8,6 +8,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
+from . import secrets
 from .brokers import BINARY, PACKAGE
 from .throwaway import MARK
 from .unit import Unit
@@ -72,6 +73,34 @@ class Debian(unittest.TestCase):
         self.assertFalse(CONFIG.parent.exists())
         self.assertTrue(has_user())
         self.assertTrue(any(DATA.glob("greetings-*")))
+
+    def test_with_tls_and_users(self) -> None:
+        run("rm", "-rf", DATA)
+        run("dpkg", "--install", self.first)
+        folder = CONFIG.parent / "secrets"
+        self.addCleanup(run, "dpkg", "--purge", "weir")
+        self.addCleanup(run, "rm", "-rf", DATA, folder)
+        # The command and the lines that the package's own file suggests.
+        shipped = CONFIG.read_text().replace("broker.example.com", "localhost")
+        run("sh", "-c", next(line for line in shipped.splitlines() if "secrets.sh" in line).removeprefix("#"))
+        secrets.add_user(folder, "ana", "anas-password")
+        before, first, rest = shipped.partition("#listeners=SASL_SSL")
+        CONFIG.write_text(before + (first + rest).replace("#", ""))
+        weir = ("weir", "-b", "localhost:9093", "--command-config")
+        admin, ana = (*weir, folder / "admin.properties"), (*weir, folder / "ana.properties")
+        with Unit(UNIT) as service:
+            run(*admin, "topic", "create", "greetings")
+            run(*admin, "produce", "greetings", text="hello\n")
+            self.assertRaises(AssertionError, run, *ana, "topic", "list")
+            run(*admin, "user", "add", "ana", text="anas-password\n")
+            run(*admin, "acl", "allow", "ana", "read", "topic:greetings")
+            self.assertEqual(service.stop(), 0, service.printed())
+        # Only the first start needs it.
+        (folder / "admin.password").unlink()
+        with Unit(UNIT) as service:
+            self.assertEqual(run(*ana, "consume", "greetings", "-e", "-f", "%s"), "hello")
+            self.assertRaises(AssertionError, run, *ana, "produce", "greetings", text="no\n")
+            self.assertNotIn("OPEN TO THE NETWORK", service.printed())
 
     def test_leaves_nothing_where_it_was_never_used(self) -> None:
         run("rm", "-rf", DATA)

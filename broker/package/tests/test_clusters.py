@@ -18,6 +18,7 @@ from typing import Any
 
 import yaml
 
+from . import secrets
 from .brokers import PACKAGE, until
 from .container import Container
 from .image import built
@@ -46,8 +47,7 @@ class Three(unittest.TestCase):
     def setUp(self) -> None:
         self.ending = self.enterContext(ExitStack())
         self.folder = Path(self.ending.enter_context(tempfile.TemporaryDirectory(prefix="weir-three-")))
-        self.secrets = self.folder / "secrets"
-        self.secrets.mkdir()
+        self.secrets = secrets.make(self.folder / "secrets", f"*.weir-nodes.{NAMESPACE}.svc", group=USER, days=20)
         # It holds the network, until its input ends.
         self.network = self.ending.enter_context(subprocess.Popen(
             ["unshare", "--net", "sh", "-c", "echo && cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE))
@@ -83,7 +83,7 @@ class Compose(Three):
 
     def test_three_are_a_cluster(self) -> None:
         services = yaml.safe_load((PACKAGE / "compose-cluster.yaml").read_text())["services"]
-        (self.secrets / "cluster").write_text("a secret that is long enough")
+        (self.secrets / "cluster.secret").rename(self.secrets / "cluster")
         three = [self.start(node, service["environment"], "/run/secrets", list(services))
                  for node, service in enumerate(services.values())]
         for node, container in enumerate(three):
@@ -107,7 +107,6 @@ class Kubernetes(Three):
         (self.spec,) = self.set["template"]["spec"]["containers"]
         self.hook = self.spec["lifecycle"]["preStop"]["exec"]["command"]
         self.names = [f"weir-{node}.{self.set['serviceName']}.{NAMESPACE}.svc" for node in range(self.set["replicas"])]
-        (self.secrets / "cluster.secret").write_text("a secret that is long enough")
 
     def pod(self, node: int, settings: str) -> Container:
         """Starts a pod's container with the variables that the kubelet would give it."""
@@ -164,3 +163,24 @@ class Kubernetes(Three):
         self.await_probes(pods[2], 2)
         pods[2].run("weir", "produce", "orders", "--partition", "0", text="again\n")
         self.assertEqual(pods[2].run("weir", "consume", "orders:0", "-e", "-f", "%s,").stdout, "hello,again,")
+
+    def test_secured_pods_let_users_in_and_no_others(self) -> None:
+        pods = self.pods("settings-secured.yaml")
+        pods[0].run("weir", "topic", "create", "orders")
+        pods[1].run("weir", "produce", "orders", text="hello\n")
+        self.assertEqual(pods[2].run("weir", "consume", "orders", "-e", "-f", "%s").stdout, "hello")
+        secrets.add_user(self.secrets, "nobody", "a-guess")
+        refused = pods[0].run("weir", "topic", "list", "--command-config", "/run/secrets/weir/nobody.properties", check=False)
+        self.assertEqual(refused.returncode, 1, refused.stdout)
+        for pod in pods:
+            self.assertNotIn("OPEN TO THE NETWORK", pod.said())
+
+        found = json.loads(pods[0].run("weir", "doctor", "--output", "json", check=False).stdout)
+        open_to_all = {"listener_open", "listener_anonymous", "nodes_unencrypted", "no_authorizer"}
+        self.assertEqual(open_to_all & {finding["kind"] for finding in found["findings"]}, set())
+        ending = {each["detail"]: each["subject"] for each in found["findings"] if each["kind"] == "certificate_ends"}
+        self.assertEqual(ending, {"the certificate of listener CLIENTS ends within 20 days": "broker 0, broker 1, broker 2",
+                                  "the certificate of listener WEIR-PEER ends within 20 days": "broker 0"})
+        self.assertNotRegex(str(found["not_looked_at"]), "metrics|certificate|settings|process|clock of|machine of broker 0")
+        pods[0].run(*self.hook)
+        self.assertEqual(pods[0].stop(), 0)

@@ -8,6 +8,7 @@ import unittest
 from pathlib import Path
 from typing import Any
 
+from . import secrets
 from .brokers import PACKAGE
 from .container import Container
 from .image import build, built
@@ -52,14 +53,15 @@ class Image(unittest.TestCase):
         cls.addClassCleanup(cls.folder.cleanup)
         cls.archive, cls.root, cls.config = built()
 
-    def container(self, environment: dict[str, str] | None = None, command: list[str] | None = None) -> Container:
+    def container(self, environment: dict[str, str] | None = None, command: list[str] | None = None,
+                  mounts: dict[str, Path] | None = None) -> Container:
         """A container with a volume of this test's own, as an engine makes it from the image's folder."""
         data = Path(self.folder.name) / self.id().rsplit(".", 1)[1]
         if not data.exists():
             data.mkdir()
             owner = (self.root / "var/lib/weir").stat()
             os.chown(data, owner.st_uid, owner.st_gid)
-        return Container(self.root, self.config | ({"Cmd": command} if command else {}), data, environment)
+        return Container(self.root, self.config | ({"Cmd": command} if command else {}), data, environment, mounts=mounts)
 
     def test_records_outlive_the_container(self) -> None:
         with self.container() as first:
@@ -111,6 +113,24 @@ class Image(unittest.TestCase):
             container.await_health()
             container.run("weir", "topic", "create", "greetings")
             container.run("weir", "produce", "greetings", text="hello\n")
+
+    def test_with_tls_and_users(self) -> None:
+        lines = (PACKAGE / "image/secured.env").read_text().splitlines()
+        variables = dict(line.split("=", 1) for line in lines if not line.startswith("#"))
+        folder = secrets.make(Path(self.folder.name) / "secrets", "localhost", group=int(self.config["User"]))
+        secrets.add_user(folder, "ana", "anas-password")
+        as_ana = ("--command-config", "/run/secrets/weir/ana.properties")
+        with self.container(variables, mounts={"/run/secrets/weir": folder}) as container:
+            container.await_health()
+            container.run("weir", "topic", "create", "greetings")
+            container.run("weir", "produce", "greetings", text="hello\n")
+            self.assertEqual(container.run("weir", "topic", "list", *as_ana, check=False).returncode, 1)
+            container.run("weir", "user", "add", "ana", text="anas-password\n")
+            container.run("weir", "acl", "allow", "ana", "read", "topic:greetings")
+            self.assertEqual(container.run("weir", "consume", "greetings", "-e", "-f", "%s", *as_ana).stdout, "hello")
+            self.assertEqual(container.run("weir", "produce", "greetings", *as_ana, text="no\n", check=False).returncode, 1)
+            self.assertNotIn("OPEN TO THE NETWORK", container.said())
+            self.assertNotIn((folder / "admin.password").read_text().strip(), container.said())
 
     def test_same_input_same_bytes(self) -> None:
         again = Path(self.folder.name) / "again.tar"

@@ -14,12 +14,15 @@ from urllib.request import ProxyHandler, build_opener
 
 import yaml
 
+from . import secrets
 from .brokers import PACKAGE, PROJECT, SECONDS, Broker, free_ports, start, until
 
 PROMETHEUS = Path(os.environ.get("WEIR_PROMETHEUS", PROJECT / "target/tools/prometheus/usr/bin/prometheus"))
 ALERTS = PACKAGE / "monitoring/alerts.yml"
 DASHBOARD = json.loads((PACKAGE / "monitoring/dashboard.json").read_text())
 ALONE, CLUSTER = "weir-alone", "weir-cluster"
+# The rows of the dashboard and the groups of alerts that are not for every broker.
+JOBS = {"Cluster": [CLUSTER], "weir-cluster": [CLUSTER], "TLS and logins": [ALONE], "weir-secured": [ALONE]}
 # They tell of the machine that the test runs on, or take the first seconds of a cluster for a trend.
 BY_CHANCE = {"WeirDiskLow", "WeirDiskFillsUp", "WeirProduceSlow", "WeirRequestsFail", "WeirElectionsGoOn",
              "WeirReplicaFallsBehind", "WeirGroupFallsBehind"}
@@ -50,7 +53,11 @@ class Monitoring(unittest.TestCase):
         self.port, *peers = free_ports(4)
         nodes = ",".join(f"{node}@127.0.0.1:{port}" for node, port in enumerate(peers))
         few = ["--set", "offsets.topic.num.partitions=1", "--set", "share.coordinator.state.topic.num.partitions=1"]
-        self.alone = Broker(ending, folder / "alone", *few)
+        # Its second listener has TLS and logins.
+        secured = {"KAFKA_LISTENERS": "PLAINTEXT://127.0.0.1:0,SASL_SSL://127.0.0.1:0",
+                   "KAFKA_SASL_ENABLED_MECHANISMS": "SCRAM-SHA-512", "KAFKA_SSL_KEYSTORE_TYPE": "PEM",
+                   "KAFKA_SSL_KEYSTORE_LOCATION": f"{secrets.make(folder / 'secrets', 'localhost')}/broker.pem"}
+        self.alone = Broker(ending, folder / "alone", *few, environment=secured)
         self.nodes = [Broker(ending, folder / str(node), "--node-id", str(node), "--cluster", nodes, *few)
                       for node in range(3)]
         jobs = [{"job_name": job, "static_configs": [{"targets": [broker.address("admin") for broker in brokers]}]}
@@ -124,7 +131,7 @@ class Monitoring(unittest.TestCase):
     def each_panel_shows_something(self) -> None:
         self.assertGreater(len(panels()), 30)
         for row, target in panels():
-            for job in [CLUSTER] if row == "Cluster" else [ALONE, CLUSTER]:
+            for job in JOBS.get(row, [ALONE, CLUSTER]):
                 query = target["expr"].replace("$job", job).replace("$instance", ".*").replace("$__rate_interval", "1m")
                 # A panel leaves out what stands at 0, as all may here.
                 query = query.removesuffix(" > 0")
@@ -138,5 +145,5 @@ class Monitoring(unittest.TestCase):
             for rule in group["rules"]:
                 measured, comparison, _ = rule["expr"].rsplit(" ", 2)
                 self.assertIn(comparison, ("<", ">", "==", "!="), rule["alert"])
-                for job in [CLUSTER] if group["name"] == "weir-cluster" else [ALONE, CLUSTER]:
+                for job in JOBS.get(group["name"], [ALONE, CLUSTER]):
                     self.check(measured, job, set(re.findall(r"\$labels\.(\w+)", str(rule["annotations"]))), within=job)

@@ -15,8 +15,8 @@ from urllib.request import ProxyHandler, build_opener
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 from opentelemetry.proto.trace.v1.trace_pb2 import Span, Status
 
+from . import secrets
 from .brokers import BINARY, SECONDS, Broker, until
-from .certificates import certify
 
 ALL = ("--set", "weir.traces.slow.ms=0", "--set", "weir.traces.per.second=1000")
 
@@ -31,7 +31,7 @@ class Collector(ThreadingHTTPServer):
         self.may_answer.set()
         if tls:
             self.socket = tls.wrap_socket(self.socket, server_side=True)
-        self.address = f"{'https' if tls else 'http'}://127.0.0.1:{self.server_port}"
+        self.address = f"{'https://localhost' if tls else 'http://127.0.0.1'}:{self.server_port}"
         threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
         for end in (self.server_close, self.shutdown, self.may_answer.set):
             ending.callback(end)
@@ -124,17 +124,18 @@ class Traces(unittest.TestCase):
         self.assertEqual((broker.said().count("it answers 503"), broker.said().count("takes traces again")), (1, 1))
 
     def test_over_tls_to_a_collector_that_is_trusted(self) -> None:
-        own, other = certify(self.folder / "own", "IP:127.0.0.1"), certify(self.folder / "other", "IP:127.0.0.1")
+        own, other = secrets.make(self.folder / "own", "localhost"), secrets.make(self.folder / "other", "localhost")
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        tls.load_cert_chain(own / "tls.crt", own / "tls.key")
-        tls.load_verify_locations(own / "ca.crt")
+        tls.load_cert_chain(own / "broker.pem")
+        tls.load_verify_locations(own / "ca.pem")
         tls.verify_mode = ssl.CERT_REQUIRED
         collector = Collector(self.ending, tls)
         for authority, outcome in ((other, "failed"), (own, "sent")):
             self.assertEqual(collector.taken, [])
             broker = Broker(self.ending, self.folder / outcome, *ALL, environment={
-                "OTEL_EXPORTER_OTLP_ENDPOINT": collector.address, "OTEL_EXPORTER_OTLP_CERTIFICATE": f"{authority}/ca.crt",
-                "OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE": f"{own}/tls.crt", "OTEL_EXPORTER_OTLP_CLIENT_KEY": f"{own}/tls.key"})
+                "OTEL_EXPORTER_OTLP_ENDPOINT": collector.address, "OTEL_EXPORTER_OTLP_CERTIFICATE": f"{authority}/ca.pem",
+                "OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE": f"{own}/broker.pem",
+                "OTEL_EXPORTER_OTLP_CLIENT_KEY": f"{own}/broker.pem"})
             broker.tool("topic", "list")
             until(lambda: counted(broker, outcome), broker.said)
         self.assertTrue(collector.spans("Metadata"))

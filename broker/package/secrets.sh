@@ -1,0 +1,41 @@
+#!/bin/sh
+# Makes what a secured broker needs, in a new folder: `secrets.sh FOLDER HOST…`, with the names by which clients reach it.
+#
+#   broker.pem        the broker's key, and a certificate for those names that holds for a year, or for $DAYS
+#   ca.pem            the authority that has signed it, for clients to trust; its key is thrown away
+#   admin.password    that of the first user
+#   admin.properties  for tools that log in as that user where the folder is /run/secrets/weir, or $AT
+#   cluster.secret    what the nodes of a cluster have in common
+#
+# Where you have an authority of your own, put its broker.pem and ca.pem in the place of these.
+set -eu
+if [ $# -lt 2 ]; then
+    echo "usage: $0 FOLDER HOST…" >&2
+    exit 2
+fi
+umask 027
+mkdir "$1"
+cd "$1"
+shift
+names=$(printf 'DNS:%s,' "$@")
+
+new() {
+    said=$(openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days "${DAYS:-365}" "$@" 2>&1) && return
+    echo "$said" >&2
+    exit 1
+}
+new -subj /CN=weir-authority -keyout ca.key -out ca.pem
+new -subj /CN=weir -CA ca.pem -CAkey ca.key -keyout broker.key -out broker.crt \
+    -addext basicConstraints=CA:FALSE -addext "subjectAltName=${names%,}"
+cat broker.key broker.crt >broker.pem
+rm ca.key broker.key broker.crt
+
+openssl rand -base64 32 >cluster.secret
+openssl rand -hex 16 >admin.password
+cat >admin.properties <<EOF
+security.protocol=SASL_SSL
+ssl.truststore.type=PEM
+ssl.truststore.location=${AT:-/run/secrets/weir}/ca.pem
+sasl.mechanism=SCRAM-SHA-512
+sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="admin" password="$(cat admin.password)";
+EOF
