@@ -38,6 +38,15 @@ pub(super) async fn look(
     }
 }
 
+/// The listeners that the metrics name, each with the end of its certificate in milliseconds since 1970.
+pub(super) fn certificates(metrics: &str) -> impl Iterator<Item = (&str, i64)> {
+    metrics.lines().filter_map(|line| {
+        let rest = line.strip_prefix("weir_tls_certificate_expiry_timestamp_seconds{listener=\"")?;
+        let (name, seconds) = rest.split_once("\"} ")?;
+        Some((name, seconds.parse::<i64>().ok()?.saturating_mul(1000)))
+    })
+}
+
 /// With the TLS and the login that the cluster is asked with.
 async fn get_secured(place: &ClusterArgs, address: HostPort, path: &str) -> Option<String> {
     let asked = Asked {

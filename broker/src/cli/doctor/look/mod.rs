@@ -61,6 +61,12 @@ pub(in crate::cli) async fn look(patient: &PatientArgs) -> Result<(Facts, Option
                 .push("the metrics: name the admin port with --admin".to_owned()),
             None => {}
         }
+        // That between nodes is shown to no client.
+        if let Some(broker) = facts.brokers.iter_mut().find(|it| Some(it.id) == host.broker) {
+            for (name, end) in admin::certificates(host.metrics.as_deref().unwrap_or_default()) {
+                broker.certificates.entry(name.to_owned()).or_insert(end);
+            }
+        }
         facts.hosts.push(host);
     }
     let is_here = |id| facts.hosts.iter().any(|host| host.broker == Some(id));
