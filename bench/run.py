@@ -10,7 +10,7 @@ from pathlib import Path
 from runner import beside, cluster_rows, install, machine, paths, publish, published, reached, reference, rows, table
 from runner.choice import Choice, groups
 from runner.results import Results
-from runner.row import ALL, OTHER, Group
+from runner.row import EVERY, OTHER, Group
 from runner.servers import Weir, WeirOther
 from runner.session import Session
 from runner.summary import Summary
@@ -108,7 +108,7 @@ def _options() -> argparse.Namespace:
                         help="leave out rounds after the first where the run would take longer")
     parser.add_argument("--only", default="", metavar="GROUP[,GROUP/ROW]",
                         help="these groups or rows; --list names them")
-    parser.add_argument("--servers", default="", metavar="NAME[,NAME]", help=f"of {', '.join(ALL)}; default all")
+    parser.add_argument("--servers", default="", metavar="NAME[,NAME]", help=f"of {', '.join(EVERY)}; default all")
     parser.add_argument("--other", type=Path, metavar="BINARY",
                         help="another build of Weir, measured beside this one wherever Weir is: what did a change cost? "
                              "(a trial, as with --rounds)")
@@ -144,9 +144,9 @@ def _options() -> argparse.Namespace:
     options.rounds = options.rounds or (1 if options.quick else ROUNDS)
     options.seconds = options.seconds or (1.0 if options.quick else ALONE_SECONDS if options.alone else SECONDS)
     servers = tuple(name for name in options.servers.split(",") if name)
-    if unknown := [name for name in servers if name not in ALL]:
-        parser.error(f"there is no server {', '.join(unknown)}; there are {', '.join(ALL)}")
-    default = rows.QUICK_SERVERS if options.quick else published.SERVERS if options.published else ALL
+    if unknown := [name for name in servers if name not in EVERY]:
+        parser.error(f"there is no server {', '.join(unknown)}; there are {', '.join(EVERY)}")
+    default = rows.QUICK_SERVERS if options.quick else published.SERVERS if options.published else EVERY
     options.servers = servers or default
     if options.other:
         if not options.other.is_file():

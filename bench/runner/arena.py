@@ -35,6 +35,8 @@ class Arena:
     median: object = None
     # Whether each server is three brokers.
     is_cluster: bool = False
+    # Whether Kafka and Weir have a listener with TLS besides.
+    has_tls: bool = False
     servers: dict[str, Broker | Cluster] = field(default_factory=dict)
     probes: Probes = None
     count: int = 0
@@ -54,7 +56,7 @@ class Arena:
     def server(self, name: str, say=print) -> Broker | Cluster:
         """A running server; the first time it is started and warmed."""
         if name not in self.servers:
-            server = Cluster(name, self.directory(name)) if self.is_cluster else self.own(name)
+            server = Cluster(name, self.directory(name)) if self.is_cluster else servers.make(name, self.directory(name), self.has_tls)
             server.start()
             self.servers[name] = server
             say(f"{self.medium.name}: {warm(server, self.is_quick)}")

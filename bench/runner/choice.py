@@ -5,11 +5,11 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from . import kinds, rows
-from .row import OTHER, Group, Row
+from .row import ENCRYPTED, OTHER, Group, Row
 
 MEDIA = ("tmpfs", "disk")
 BALLAST_SECONDS = 35
-START_SECONDS = {"kafka": 35, "weir": 4, OTHER: 4, "weir-caching": 4, "floor": 4}
+START_SECONDS = {"kafka": 35, "weir": 4, OTHER: 4, "weir-caching": 4, ENCRYPTED: 4, "floor": 4}
 PROBE_SECONDS = {"tmpfs": 2.2, "disk": 4.4}
 
 

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from . import paths
 from .cluster import is_running, members, pids
+from harness import keys
 from harness.process import Failure, start, stop
 
 # A command has so long beyond what it measures: filling, creating thousands of partitions, ending.
@@ -83,6 +84,11 @@ def call(*arguments: object, seconds: float = PATIENCE_SECONDS) -> dict:
 def on(server) -> list[object]:
     """The options that name a server and the processes to be sampled."""
     return ["--server", server.listens, *(f"--pid={pid}" for pid in pids(server))]
+
+
+def over_tls(server) -> list[object]:
+    """The options that send a load to the server's listener with TLS."""
+    return ["--tls-server", server.tls, "--tls-trust", keys.FOLDER / "ca.crt"]
 
 
 class Topic:

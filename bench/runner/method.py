@@ -19,6 +19,7 @@ SERVERS = {
     "weir": "*Weir* is as it is by default: it answers acks=all after the sync.",
     "weir-caching": "*Weir, caching* has `write.caching=true`: it answers, as Kafka does, when the data is in the page "
                     "cache.",
+    "weir-encrypted": "*Weir, encrypted* has `weir.encryption.key.file`: its files are encrypted, and a fetch cannot use `sendfile`.",
     "floor": "The *floor* is a bare server that checks, writes and answers and does nothing else: what this machine "
              "charges any broker.",
 }

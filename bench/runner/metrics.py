@@ -22,6 +22,7 @@ METRICS = {
     "max_ms": Metric("max ms", 2),
     "cpu_us": Metric("CPU µs/request", 1),
     "cpu_s_per_gb": Metric("CPU s/GB", 2),
+    "mb_per_core_s": Metric("MB/s per core", 0, True),
     "user_share": Metric("of it user %", 0),
     "broker_cores": Metric("broker cores", 2),
     "client_cores": Metric("client cores", 2),
@@ -101,6 +102,7 @@ def _resources(load: dict) -> dict:
             found["cpu_us"] = cpu / load["requests"] * 1e6
         if load.get("payload_bytes"):
             found["cpu_s_per_gb"] = cpu / load["payload_bytes"] * 1e9
+            found["mb_per_core_s"] = load["payload_bytes"] / cpu / 1e6 if cpu else None
             found["written_ratio"] = broker["written"] / load["payload_bytes"]
     if client and seconds:
         found["client_cores"] = (client["user"] + client["system"]) / seconds

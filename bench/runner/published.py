@@ -1,8 +1,8 @@
 """What `bench/run.py --published` measures for RESULTS.md, and what the report calls it."""
 
-from .row import NO_FLOOR, Group, Row
+from .row import ENCRYPTED, NO_FLOOR, Group, Row
 
-SERVERS = NO_FLOOR
+SERVERS = (*NO_FLOOR, ENCRYPTED)
 
 ROWS = {
     "native-produce/16k-acks-1": "Produce, batches of 16 KB, acks=1, in memory",
@@ -13,6 +13,14 @@ ROWS = {
     "native-produce/one-64x1-acks-all": "Produce, one record a request, 64 connections, acks=all, in memory",
     "native-fetch/16k-8": "Fetch, 16 KB a request, in memory",
     "native-fetch/4m-8": "Fetch, 4 MB a request, in memory",
+    "tls/produce-16k": "Produce, batches of 16 KB, acks=all, over TLS, in memory",
+    "tls/produce-1m": "Produce, batches of 1 MB, acks=all, over TLS, in memory",
+    "tls/fetch-16k": "Fetch, 16 KB a request, over TLS, in memory",
+    "tls/fetch-4m": "Fetch, 4 MB a request, over TLS, in memory",
+    "at-rest/produce-16k": "Produce, batches of 16 KB, acks=all, with encrypted files, in memory",
+    "at-rest/produce-1m": "Produce, batches of 1 MB, acks=all, with encrypted files, in memory",
+    "at-rest/fetch-16k": "Fetch, 16 KB a request, with encrypted files, in memory",
+    "at-rest/fetch-4m": "Fetch, 4 MB a request, with encrypted files, in memory",
     "perf-produce/100b-default-acks-all": "Kafka's ProducerPerformance, records of 100 B, acks=all, in memory",
     "perf-produce/1k-default-acks-all": "Kafka's ProducerPerformance, records of 1 KB, acks=all, in memory",
     "perf-consume/1k": "Kafka's ConsumerPerformance, records of 1 KB, in memory",

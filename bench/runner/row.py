@@ -7,6 +7,9 @@ NO_FLOOR = ("kafka", "weir", "weir-caching")
 BROKERS = ("kafka", "weir")
 # Another build of Weir, which a run may name.
 OTHER = "weir-other"
+# Weir with its files encrypted; only rows about that have it.
+ENCRYPTED = "weir-encrypted"
+EVERY = (*ALL, ENCRYPTED)
 
 
 @dataclass(frozen=True)
@@ -32,10 +35,12 @@ class Row:
     # What a measurement takes beside the measured time, and how often it takes that.
     extra_seconds: float = 1.5
     times: float = 1
+    # Whether the load goes to a listener with TLS. Another build of Weir may have none.
+    has_tls: bool = False
 
     def measured(self) -> tuple[str, ...]:
         """Its servers; where Weir is one, another build of it can be measured as well."""
-        return tuple(name for server in self.servers for name in ((server, OTHER) if server == "weir" else (server,)))
+        return tuple(name for server in self.servers for name in ((server, OTHER) if server == "weir" and not self.has_tls else (server,)))
 
     def arguments(self, *without: str) -> list[object]:
         """The load as options of `weir-bench`, without what is meant for the kind itself."""
@@ -45,6 +50,7 @@ class Row:
 
 # Columns of a group of loads; "rate" and "cpu" are the row's own.
 LOAD = ("rate", "p50_ms", "p99_ms", "cpu", "user_share", "broker_cores", "client_cores", "peak_mb")
+PER_CORE = ("rate", "mb_per_core_s", "p50_ms", "p99_ms", "user_share", "broker_cores", "client_cores", "peak_mb")
 LOAD_ON_DISK = (*LOAD, "written_ratio")
 
 

@@ -1,6 +1,6 @@
 """All rows, in the order in which they run: one medium after the other."""
 
-from .row import ALL, BROKERS, LOAD_ON_DISK, NO_FLOOR, Group, Row
+from .row import ALL, BROKERS, ENCRYPTED, LOAD_ON_DISK, NO_FLOOR, PER_CORE, Group, Row
 from .targets import BETTER_OF_BOTH, FLOOR, FSYNC_P50, FSYNC_P99, KAFKA, SYNCED, Of, Target, at_least, at_most
 
 MB = 1 << 20
@@ -52,6 +52,14 @@ def _native_fetch() -> tuple[Row, ...]:
                             partitions=connections, targets=targets, cpu="cpu_us" if size == "16k" else "cpu_s_per_gb",
                             is_quick=connections == 8, extra_seconds=3))
     return tuple(rows)
+
+
+def _with_cipher(servers: tuple[str, ...], **fields) -> tuple[Row, ...]:
+    """Produce and fetch, in small and in large pieces: what is encrypted costs by the byte."""
+    common = {"servers": servers, "cpu": "cpu_s_per_gb"} | fields
+    return (*(Row(f"produce-{shape}", "produce", load=SHAPES[shape] | {"acks": "all"}, partitions=4, **common) for shape in ("16k", "1m")),
+            *(Row(f"fetch-{size}", "fetch", load={"connections": 8, "fetch_bytes": bytes_}, partitions=8, extra_seconds=3, **common)
+              for size, bytes_ in (("16k", 16384), ("4m", 4 * MB))))
 
 
 def _perf(servers: tuple[str, ...], target, is_half: bool = False, probes: tuple[str, ...] = ()) -> tuple[Row, ...]:
@@ -153,6 +161,9 @@ END_TO_END = {"record_bytes": 1000, "rate": 1000, "acks": "all"}
 GROUPS = (
     Group("native-produce", "Produce, native load, in memory", "tmpfs", _native_produce("1") + _native_produce("all")),
     Group("native-fetch", "Fetch, native load, in memory", "tmpfs", _native_fetch()),
+    Group("tls", "Produce and fetch over TLS, native load, in memory", "tmpfs",
+          _with_cipher(BROKERS, has_tls=True, targets=(at_least("mb_per_core_s", 2, KAFKA),)), PER_CORE),
+    Group("at-rest", "Produce and fetch with encrypted files, native load, in memory", "tmpfs", _with_cipher(("weir", ENCRYPTED)), PER_CORE),
     Group("end-to-end", "End to end, 1,000 records of 1 KB a second, in memory", "tmpfs", (
         Row("1k", "end_to_end", load=END_TO_END, rate="records_per_s", is_quick=True, times=2,
             targets=(at_most("p50_ms", 2 / 3, KAFKA), at_most("p99_ms", 1 / 2, KAFKA))),)),

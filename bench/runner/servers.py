@@ -5,12 +5,14 @@ minute, because the next measurement needs it; and Weir has 20,000 file descript
 give.
 """
 
+import base64
+import os
 import resource
 from pathlib import Path
 
 from . import paths
-from .row import OTHER
-from harness import brokers, java
+from .row import BROKERS, ENCRYPTED, OTHER
+from harness import brokers, java, keys
 from harness.process import Failure, await_line, free_ports, run, start, tail
 
 # The flags of Kafka's published start script.
@@ -19,6 +21,13 @@ KAFKA_FLAGS = ["-Xmx1G", "-Xms1G", "-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMil
 
 SETTINGS = {"log.segment.delete.delay.ms": "1000", "offsets.topic.replication.factor": "1"}
 MAX_FILES = 20_000
+
+
+def _with_tls(plain: str, encrypted: str) -> dict[str, str]:
+    """The properties for a second listener, with TLS as each broker has it by default."""
+    listeners = f"PLAINTEXT://{plain},SSL://{encrypted}"
+    return {"listeners": listeners, "advertised.listeners": listeners, "ssl.keystore.type": "PEM",
+            "ssl.keystore.location": str(keys.FOLDER / "broker.pem")}
 
 
 def kafka_java(main: str, *arguments: str, flags: list[str]) -> list[str]:
@@ -31,10 +40,21 @@ def kafka_java(main: str, *arguments: str, flags: list[str]) -> list[str]:
 class Kafka(brokers.Kafka):
     """Apache Kafka with the flags of its own start script."""
 
+    # The address of its listener with TLS, if it has one.
+    tls = ""
+
     def fix_address(self, ports: list[int] | None = None) -> None:
         """Chooses the address before the start, for who must know it then."""
         self._ports = ports or free_ports(2)
         self.listens = f"127.0.0.1:{self._ports[0]}"
+
+    def _properties(self, port: int, controller: int) -> dict[str, str]:
+        own = super()._properties(port, controller)
+        if self.tls:
+            own |= _with_tls(f"127.0.0.1:{port}", self.tls)
+            own["listeners"] += f",CONTROLLER://127.0.0.1:{controller}"
+            own["listener.security.protocol.map"] = "PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT"
+        return own
 
     def _java(self, properties: Path) -> list[str]:
         return kafka_java("kafka.Kafka", str(properties), flags=KAFKA_FLAGS)
@@ -47,13 +67,21 @@ class Kafka(brokers.Kafka):
 class Weir(brokers.Weir):
     """Weir as it is by default: an answer to acks=all comes after the sync."""
 
+    # The address of its listener with TLS, if it has one.
+    tls = ""
+
     def fix_address(self, ports: list[int] | None = None) -> None:
         """Chooses the address before the start, for who must know it then."""
         self.listens = f"127.0.0.1:{(ports or free_ports(1))[0]}"
 
     def command(self) -> list[str]:
         files = min(MAX_FILES, resource.getrlimit(resource.RLIMIT_NOFILE)[1])
-        return ["prlimit", f"--nofile={files}:{files}", *super().command()]
+        command = super().command()
+        if self.tls:
+            at = command.index("--listen")
+            command[at:at + 2] = [word for key, value in _with_tls(command[at + 1], self.tls).items()
+                                  for word in ("--set", f"{key}={value}") if key != "advertised.listeners"]
+        return ["prlimit", f"--nofile={files}:{files}", *command]
 
 
 class WeirOther(Weir):
@@ -66,6 +94,19 @@ class WeirCaching(Weir):
     """Weir with Kafka's trade: an answer comes when the data is in the page cache."""
 
     name = "weir-caching"
+
+
+class WeirEncrypted(Weir):
+    """Weir with its files encrypted, by a key that lies beside its data directory."""
+
+    name = ENCRYPTED
+
+    def command(self) -> list[str]:
+        key = self.directory / "key"
+        if not key.exists():
+            key.touch(0o600)
+            key.write_bytes(base64.b64encode(os.urandom(32)))
+        return [*super().command(), "--set", f"weir.encryption.key.file={key}"]
 
 
 class Floor(brokers.Broker):
@@ -89,8 +130,12 @@ class Floor(brokers.Broker):
         self.listens = line.rpartition("kafka=")[2]
 
 
-def make(name: str, directory: Path) -> brokers.Broker:
+def make(name: str, directory: Path, has_tls: bool = False) -> brokers.Broker:
     """A server, not started yet, with its data, logs and settings in a directory of its own."""
     settings = SETTINGS | ({"write.caching": "true"} if name == "weir-caching" else {})
-    return {"kafka": Kafka, "weir": Weir, OTHER: WeirOther, "weir-caching": WeirCaching,
-            "floor": Floor}[name](directory, settings)
+    server = {"kafka": Kafka, "weir": Weir, OTHER: WeirOther, "weir-caching": WeirCaching, ENCRYPTED: WeirEncrypted,
+              "floor": Floor}[name](directory, settings)
+    if has_tls and name in BROKERS:
+        keys.prepare()
+        server.tls = f"127.0.0.1:{free_ports(1)[0]}"
+    return server

@@ -38,7 +38,7 @@ class Session:
                         self._progress.done(self._choice.warming(name))
                         medium = media.medium(name, ballast)
                         self._on(Arena(medium, self._choice.is_quick, self._choice.seconds, self._median,
-                                       self._choice.is_cluster), groups, show)
+                                       self._choice.is_cluster, any(row.has_tls for group in groups for row in group.rows)), groups, show)
         finally:
             self._progress.close()
 

@@ -3,10 +3,11 @@
 from . import metrics
 from .metrics import METRICS
 from .results import Result
-from .row import OTHER, Group, Row
+from .row import ENCRYPTED, OTHER, Group, Row
 from .summary import Summary
 
-SERVERS = {"kafka": "Kafka", "weir": "Weir", OTHER: "Weir, other", "weir-caching": "Weir, caching", "floor": "floor"}
+SERVERS = {"kafka": "Kafka", "weir": "Weir", OTHER: "Weir, other", "weir-caching": "Weir, caching", ENCRYPTED: "Weir, encrypted",
+           "floor": "floor"}
 
 
 def render(header: list[str], rows: list[list[str]], left: int = 2) -> str:

@@ -1,9 +1,10 @@
 """Warming: a JIT needs half a minute of load before a JVM is as fast as it gets, and every server has first times."""
 
 import time
+from functools import partial
 
 from .cluster import Cluster
-from .load import Topic, call, on
+from .load import Topic, call, on, over_tls
 
 JVM_SECONDS = 25
 JVM_QUICK_SECONDS = 12
@@ -24,10 +25,15 @@ MAX_BYTES = 10**9
 
 
 def warm(server, is_quick: bool) -> str:
-    """Loads a server until its rate is steady; says how that went."""
+    """Loads a server until its rate is steady, first over TLS if it has that; says how that went."""
+    over = f"over TLS {_warm(server, is_quick, over_tls(server))}; " if getattr(server, "tls", "") else ""
+    return over + _warm(server, is_quick, [])
+
+
+def _warm(server, is_quick: bool, options: list[object]) -> str:
     is_jvm = server.name == "kafka"
     read, seconds, most = ((_cluster_reading, JVMS_SECONDS, JVMS_MAX_SECONDS) if isinstance(server, Cluster)
-                           else (_reading, JVM_SECONDS, MAX_SECONDS))
+                           else (partial(_reading, options=options), JVM_SECONDS, MAX_SECONDS))
     least = (JVM_QUICK_SECONDS if is_quick else seconds) if is_jvm else 0
     begin = time.monotonic()
     readings: list[tuple[float, float]] = []
@@ -42,9 +48,9 @@ def warm(server, is_quick: bool) -> str:
             return f"{server.name} was not steady after {spent:.0f} s: {shown} requests a second"
 
 
-def _reading(server, seconds: float) -> tuple[float, float]:
+def _reading(server, seconds: float, options: list[object]) -> tuple[float, float]:
     """Requests a second of a mix of produces, and of fetches."""
-    common = [*on(server), "--warm-seconds", 0, "--seconds", seconds, "--max-bytes", MAX_BYTES]
+    common = [*on(server), "--warm-seconds", 0, "--seconds", seconds, "--max-bytes", MAX_BYTES, *options]
     with Topic(server, 4) as topic:
         produced = [call("produce", *topic.options(), *common, *load) for load in PRODUCES]
         fetched = [call("fetch", *topic.options(), *common, *load) for load in FETCHES]

@@ -7,7 +7,7 @@ from run import ROUNDS, SECONDS
 from runner import charts, headlines, paths, published, rows
 from runner.choice import Choice, groups
 from runner.compare import COMPARED
-from runner.row import ALL
+from runner.row import EVERY
 
 BY_ID = {group.id(row): row for group in rows.GROUPS for row in group.rows}
 
@@ -29,7 +29,7 @@ class Published(unittest.TestCase):
     def test_readme_says_how_long_it_takes(self) -> None:
         chosen = groups(lambda group, row: group.id(row) in published.ROWS)
         some = Choice(chosen, published.SERVERS, ROUNDS, SECONDS, False)
-        everything = Choice(list(rows.GROUPS), ALL, ROUNDS, SECONDS, False)
+        everything = Choice(list(rows.GROUPS), EVERY, ROUNDS, SECONDS, False)
         of_group = {group.name: some.group(group) for group in some.groups}
         expected = [[group.name, _minutes(of_group.get(group.name, 0)), _minutes(everything.group(group))]
                     for group in rows.GROUPS]

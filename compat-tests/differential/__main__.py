@@ -9,7 +9,7 @@ import time
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from harness import brokers, paths
+from harness import brokers, keys, paths, secured
 from harness.process import Failure
 from harness.suites import remove
 
@@ -30,6 +30,7 @@ def main() -> int:
     directory = Path(tempfile.mkdtemp(prefix="differential-", dir=paths.RUNS))
     whole = _Whole()
     try:
+        keys.prepare()
         for profile in runner.PROFILES:
             wanted = _chosen(options, profile)
             if not wanted and not (options.random and profile == runner.PROFILES[0]):
@@ -37,7 +38,8 @@ def main() -> int:
             settings, under = brokers.PROFILES[profile], directory / profile
             # In a long run a busy machine is no reason to lose partitions and to get them back in a later epoch.
             of_kafka = settings | ({"broker.session.timeout.ms": "600000"} if options.random else {})
-            with brokers.Kafka(under / "kafka", of_kafka) as kafka, brokers.Weir(under / "weir", settings) as weir:
+            kinds = secured.kinds(profile)
+            with kinds["kafka"](under / "kafka", of_kafka) as kafka, kinds["weir"](under / "weir", settings) as weir:
                 if any(sequence.aged for sequence in wanted):
                     _age([kafka, weir])
                 code = _run(options, profile, kafka.bootstrap, weir.bootstrap, whole)

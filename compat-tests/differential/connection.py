@@ -5,6 +5,7 @@ Three things can come back: an answer, the closing of the connection, or nothing
 
 import select
 import socket
+import ssl
 import struct
 import time
 from collections import deque
@@ -64,11 +65,13 @@ class Pending:
 class Connection:
     """Opened on construction. Exchanges go to `transcript` in the order in which requests were sent."""
 
-    def __init__(self, address: tuple[str, int], schemas: Schemas, transcript: list[Exchange]):
+    def __init__(self, address: tuple[str, int], schemas: Schemas, transcript: list[Exchange], tls: ssl.SSLContext | None = None):
         self._schemas = schemas
         self._transcript = transcript
         self._socket = socket.create_connection(address, timeout=ANSWER_SECONDS)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if tls:
+            self._socket = tls.wrap_socket(self._socket, server_hostname=address[0])
         self._pending: deque[Pending] = deque()
         self._correlation = 0
         self._buffer = bytearray()
@@ -128,6 +131,13 @@ class Connection:
         exchange = self.post(api, version, body).exchange
         self._pending.pop()
         exchange.outcome, exchange.answer = ANSWER, {}
+
+    def say(self, data: bytes) -> bytes | None:
+        """Sends a frame that is no request and reads one, as SASL does after SaslHandshake 0; None if the connection ends."""
+        self.push(_SIZE.pack(len(data)) + data)
+        frame = self._read_frame(ANSWER_SECONDS)
+        self._transcript.append(Exchange("(sasl)", 0, data, *((CLOSED,) if frame is None else (ANSWER, {"AuthBytes": frame}))))
+        return frame
 
     def expect_silence(self, seconds: float) -> None:
         """Waits, and notes whether the connection stays open and quiet meanwhile. For requests without an answer."""
@@ -205,7 +215,7 @@ class Connection:
         self._socket.settimeout(max(seconds, 0.001))
         try:
             chunk = self._socket.recv(1 << 18)
-        except (ConnectionError, BrokenPipeError):
+        except (ConnectionError, ssl.SSLError):
             return False
         self._buffer += chunk
         return bool(chunk)

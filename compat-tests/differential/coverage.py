@@ -8,7 +8,7 @@ from .connection import ANSWER, Exchange
 from .schema import Schemas
 from .sequence import Instance
 
-# Why no sequence can provoke a code on one Kafka node that is up and has no security.
+# Why no sequence can provoke a code on one Kafka node that is up.
 _REASONS = {
     "only a client says this to itself": (8, 13, 97),
     "passes by itself while a coordinator loads or moves": (14, 15, 16),
@@ -16,10 +16,9 @@ _REASONS = {
     "one node: there is nobody else to elect, to reassign to or to be out of sync": (19, 20, 60, 80, 83, 84),
     "between brokers and controllers": (11, 77, 94, 96, 98, 99, 101, 102, 104, 107, 116, 119, 125, 126, 127),
     "Kafka no longer answers it": (4, 18, 28, 43, 46, 59),
-    "needs security": (29, 30, 31, 33, 34, 53, 54, 58, 61, 62, 63, 64, 65, 66, 67, 93),
+    "needs a broker with logins, but without a secret for tokens": (61,),
     "passes by itself while a transaction's markers are written": (51,),
     "for changes of a topology, which Kafka 4.3 does not take": (131, 132),
-    "needs quotas on changes of topics": (89,),
     "needs several listeners, log directories or tiered storage": (57, 72, 109),
     "needs a disk that fails": (56,),
     "needs another configuration of the broker": (129,),

@@ -3,7 +3,7 @@
 A difference that no entry covers fails; so does, in a full run, an entry that covers nothing any more.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 from typing import Any
 
@@ -52,6 +52,11 @@ def _unserved(reason: str, apis: dict[int, str]) -> list[Accepted]:
     """APIs that Kafka advertises and Weir does not serve yet, by their keys."""
     return [Accepted(UNSERVED, "*", "ApiVersions", f"ApiKeys[={key}]", reason, weir=ABSENT, name=name)
             for key, name in apis.items()]
+
+
+def _secured(topic: str, entries: list[tuple]) -> list[Accepted]:
+    """What only the sequences on the secured broker meet."""
+    return [replace(Accepted(topic, *entry), sometimes=True) for entry in entries]
 
 
 ACCEPTED: list[Accepted] = [
@@ -169,6 +174,32 @@ ACCEPTED: list[Accepted] = [
                "of the first one's version", kafka=kafka, weir=weir, sometimes=True)
       for api, field in (("Produce", "Responses[].PartitionResponses[].ErrorCode"), ("TxnOffsetCommit", "Topics[].Partitions[].ErrorCode"))
       for kafka, weir in ((48, 120), (120, 48))],
+    *_secured("Logins", [
+        ("login.bearer_challenge", "SaslAuthenticate", "*", "Weir refuses a bad bearer token at once; Kafka first sends a challenge, which some "
+         "clients take for a success"),
+        ("login.bearer_message[basic]", "SaslAuthenticate", "(outcome)", SAYS_WHY, "closed", "answer"),
+        ("login.again[unknown_mechanism]", "SaslHandshake", "(outcome)", SAYS_WHY, "closed", "answer"),
+        *((sequences, api, "(outcome)", "in the midst of a login Weir closes at any other request; Kafka first answers ILLEGAL_SASL_STATE", "answer", "closed")
+          for sequences, api in (("login.order[request_in_between]", "Metadata"), ("login.again_unfinished", "Metadata"),
+                                 ("login.order[versions_in_between]", "ApiVersions"))),
+        ("delegation.run_out", "ExpireDelegationToken", "*", "asked to end a token at once that has run out, Weir says that it has"),
+        ("login.order[versions_twice]", "*", "(outcome)", "before a login Weir answers ApiVersions more than once", "closed", "answer"),
+        *(("credentials.set[no_password]", "AlterUserScramCredentials", f"Results[].{field}", "Kafka fails on an empty password", kafka, weir)
+          for field, kafka, weir in (("ErrorCode", -1, 93), ("ErrorMessage", None, "(text)")))]),
+    *_secured("Quotas", [
+        ("client_quotas.value[endless]", "*ClientQuotas", "Entries[]*", "Weir takes only finite quotas"),
+        ("client_quotas.entity_twice", "DescribeClientQuotas", "Entries[]", "of an entity that a request names twice Weir changes nothing; Kafka "
+         "refuses it, too, but takes its first entry", ANY, ABSENT),
+        ("client_quotas.fetch", "Fetch", "Responses[]", "the fetch that goes over the quota gets its records from Weir, and then pauses; Kafka throws "
+         "them away", ABSENT),
+        ("client_quotas.mutations", "CreateTopics", "Topics[].ErrorMessage", SAYS_WHY, None, "(text)")]),
+    # The authorization matrix meets these, too. None is about who may do what.
+    *_secured("Topics", [("authorization.*", "CreatePartitions", "Results[].ErrorMessage", SAYS_WHY, None, "(text)")]),
+    *_secured("Cluster", [("authorization.*", "DescribeQuorum", "Nodes[].Listeners[].Name", "a broker by itself has no listener for other nodes")]),
+    *_secured("Share groups", [("authorization.*", "ShareAcknowledge", "Responses[].Partitions[].ErrorCode",
+                                "the partition is there, but its leader has locked nothing in it for the group", 3, 121)]),
+    Accepted("Fetch", "authorization.matrix[Fetch,follower]", "Fetch", "Responses[].Partitions[].CurrentLeader",
+             "Weir's replicas do not fetch, so it names no leader to one that does", weir=ABSENT, sometimes=True, name="the leader"),
     Accepted("Frames", "frame.not_utf8[*]", "FindCoordinator", "(outcome)",
              "Weir takes a string that is not UTF-8 for a malformed request; Kafka replaces its bytes with U+FFFD", kafka="answer", weir="closed"),
     Accepted("Frames", "frame.client_id[bytes]", "DescribeCluster", "(outcome)",

@@ -5,9 +5,12 @@ id stands where is compared. Of texts only whether there is one is compared. Lis
 sorted, long ones with a key become dicts, and what belongs to other sequences is left out of lists of everything.
 """
 
+import re
 from dataclasses import dataclass
 from typing import Any
 from uuid import UUID
+
+from harness import secured
 
 from . import aged, batch
 from .connection import Exchange
@@ -15,8 +18,8 @@ from .primitives import ZERO_UUID
 
 # Field: what its values are called. Null, empty, zero and -1 stand for themselves.
 IDS = {"MemberId": "member", "Leader": "member", "TopicId": "topic id", "ProducerId": "producer id",
-       "SessionId": "session", "ClientInstanceId": "client instance"}
-UNNAMED_IDS = (None, "", 0, -1, ZERO_UUID)
+       "SessionId": "session", "ClientInstanceId": "client instance", "TokenId": "token", "Hmac": "token's secret"}
+UNNAMED_IDS = (None, "", b"", 0, -1, ZERO_UUID)
 
 # Where the broker is and what it calls itself.
 OWN = {"Port", "ClusterId", "FinalizedFeaturesEpoch", "ReplicaDirectoryId", "LogDir", "TotalBytes", "UsableBytes",
@@ -39,6 +42,11 @@ GIVEN_COORDINATOR_EPOCHS = 100
 CLOCKS = {"LogAppendTimeMs", "Timestamp", "BaseTimestamp", "MaxTimestamp", "LastTimestamp", "LastCaughtUpTimestamp",
           "LastFetchTimestamp", "TransactionStartTimeMs"}
 RUN_MS = 86_400_000
+# Those of a token reach further. Sequences compare how far they are apart.
+TOKEN_CLOCKS = {f"{name}Timestamp{unit}" for name in ("Issue", "Expiry", "Max") for unit in ("", "Ms")}
+
+# In what SCRAM says: the nonce, and the proof that follows from it.
+_RANDOM_OF_SCRAM = re.compile(rb"(?<![^,])([rv])=[^,]*")
 
 # API and field of lists that have no order.
 UNORDERED = {("JoinGroup", "Members"), ("DescribeGroups", "Members"), ("DescribeGroups", "Groups"),
@@ -53,6 +61,9 @@ UNORDERED = {("JoinGroup", "Members"), ("DescribeGroups", "Members"), ("Describe
              ("DeleteGroups", "Results"), ("AlterReplicaLogDirs", "Partitions"), ("DescribeUserScramCredentials", "Results"),
              ("ListTransactions", "TransactionStates"), ("DescribeTransactions", "Topics"), ("DescribeTransactions", "Partitions"),
              ("AddPartitionsToTxn", "ResultsByPartition"), ("WriteTxnMarkers", "Partitions"), ("TxnOffsetCommit", "Partitions"),
+             ("DescribeAcls", "Resources"), ("DescribeAcls", "Acls"), ("DeleteAcls", "MatchingAcls"), ("SaslHandshake", "Mechanisms"),
+             ("AlterUserScramCredentials", "Results"), ("DescribeUserScramCredentials", "CredentialInfos"), ("DescribeDelegationToken", "Tokens"),
+             *((api, field) for api in ("DescribeClientQuotas", "AlterClientQuotas") for field in ("Entries", "Entity", "Values")),
              ("ListTransactions", "UnknownStateFilters"), ("GetTelemetrySubscriptions", "RequestedMetrics"),
              *(("StreamsGroupHeartbeat", field) for field in ("ActiveTasks", "StandbyTasks", "PartitionsByUserEndpoint", "ActivePartitions",
                                                               "StandbyPartitions")),
@@ -77,7 +88,7 @@ OWN_CONFIGS = {"advertised.listeners", "listeners", "log.dir", "log.dirs", "cont
 # Loggers are named after a broker's own code, but for the root.
 BROKER_LOGGER = 8
 
-_NAMES = ("Name", "GroupId", "TopicName", "Topic", "ResourceName", "TransactionalId")
+_NAMES = ("Name", "GroupId", "TopicName", "Topic", "ResourceName", "TransactionalId", "User")
 
 
 @dataclass(frozen=True)
@@ -91,6 +102,8 @@ class Run:
     first_epoch: int
     epochs: tuple[int, ...]
     recompressed: bool
+    # Whether no list of entries has an order: Kafka answers what it allows apart from what it refuses, often from hash tables.
+    is_unordered: bool = False
 
 
 def masked(transcript: list[Exchange], run: Run) -> list[dict]:
@@ -169,6 +182,10 @@ class _Masks:
             return self._list(api, key, value)
         if key in IDS:
             return self._id(IDS[key], value)
+        if key == "AuthBytes":
+            return _RANDOM_OF_SCRAM.sub(rb"\1=(own)", value)
+        if key in TOKEN_CLOCKS and "Token" in api:
+            return "(own)" if value > 0 else value
         if key in OWN:
             return "(own)"
         if key in TEXTS:
@@ -201,7 +218,7 @@ class _Masks:
 
     def _list(self, api: str, key: str, values: list) -> Any:
         values = [value for value in values if not self._foreign(api, value)]
-        if (api, key) in UNORDERED:
+        if (api, key) in UNORDERED or self._run.is_unordered and all(isinstance(value, dict) for value in values):
             values = sorted(values, key=self._order)
         if (api, key) in KEYED and all(isinstance(value, dict) for value in values):
             named: dict[str, Any] = {}
@@ -230,6 +247,8 @@ class _Masks:
             if name in (aged.NAME, aged.GROUP) and not self._run.epochs:
                 return True
             if api == "DescribeLogDirs" and isinstance(name, str) and name.startswith("__"):
+                return True
+            if isinstance(name, str) and (name.startswith(secured.CLIENTS) or (key, name) == ("User", secured.USER)):
                 return True
             if isinstance(name, str) and name.startswith(self._run.token) and not name.startswith(self._run.prefix):
                 return True

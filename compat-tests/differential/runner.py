@@ -5,6 +5,7 @@ A broker's answers can be kept (`Recording`) and compared with another's later.
 
 import multiprocessing
 import pickle
+import re
 import signal
 import time
 import traceback
@@ -15,7 +16,7 @@ from typing import Iterator
 
 from harness.process import die_with_parent
 
-from . import aged, masks, shares
+from . import aged, bodies, masks, shares
 from .compare import Difference, compare
 from .connection import STOPPED, Connection, Exchange
 from .differences import ACCEPTED, Accepted
@@ -25,7 +26,7 @@ from .talk import Talk, Target
 
 WORKERS = 10
 # The settings of brokers that sequences run on.
-PROFILES = ("differential", "limits")
+PROFILES = ("differential", "limits", "secured")
 # Enough names to meet every partition of the topic of groups, and of those of transactions and of share groups.
 WARM_GROUPS = 64
 NO_SUCH_ID = 105
@@ -103,9 +104,14 @@ def target(kind: str, bootstrap: str, schemas: Schemas, recording: Recording) ->
         for index in range(WARM_GROUPS):
             talk.ask_until(lambda answer: answer["Results"][0]["Partitions"][0]["ErrorCode"] == 0, "ReadShareGroupStateSummary",
                            shares.state(f"warm-{index}", topic))
-        return replace(aim, first_epoch=talk.leader_epoch(topic), epochs=aged.epochs(talk))
+        return replace(aim, first_epoch=talk.leader_epoch(topic), epochs=aged.epochs(talk), listeners=_listeners(talk))
     finally:
         talk.close()
+
+
+def _listeners(talk: Talk) -> dict[str, tuple[str, int]]:
+    [config] = talk.ask("DescribeConfigs", bodies.describe_configs(bodies.BROKER, "1", ["listeners"]))["Results"][0]["Configs"]
+    return {name: (host, int(port)) for name, host, port in re.findall(r"(\w+)://([^,]*):(\d+)", config["Value"])}
 
 
 def run_one(instance: Instance, aim: Target) -> list[Exchange]:
@@ -172,7 +178,8 @@ class Verdict:
               ) -> list[Difference]:
         """Compares one run; returns the differences that are not accepted."""
         sides = [masks.masked(side, masks.Run(token, token + instance.prefix, aim.now, first_epoch,
-                                              epochs if instance.sequence.aged else (), instance.sequence.recompressed))
+                                              epochs if instance.sequence.aged else (), instance.sequence.recompressed,
+                                              instance.name.startswith("authorization.matrix")))
                  for side, token, first_epoch, epochs in (
                      (kafka, recording.token_of(instance), recording.first_epoch, recording.epochs),
                      (weir, aim.token, aim.first_epoch, aim.epochs))]

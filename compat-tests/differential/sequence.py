@@ -5,6 +5,9 @@ import zlib
 from dataclasses import dataclass
 from typing import Any, Callable, Iterable
 
+# How the names of sequences begin that run on a broker with an authorizer and logins.
+SECURED = ("authorization.", "rules.", "login.", "credentials.", "delegation.", "client_quotas.")
+
 
 @dataclass(frozen=True)
 class Sequence:
@@ -22,6 +25,8 @@ class Sequence:
     @property
     def profile(self) -> str:
         """The settings of the broker that it runs on (`harness/brokers.py`)."""
+        if self.name.startswith(SECURED):
+            return "secured"
         return "limits" if self.name.startswith("limits.") else "differential"
 
     @property
@@ -38,6 +43,8 @@ class Sequence:
         first, last = advertised[self.api]
         if self.versions == "newest":
             return [Instance(self, last)]
+        if self.versions == "ends":
+            return [Instance(self, version) for version in sorted({first, last})]
         return [Instance(self, version) for version in range(first, last + 1)
                 if self.versions is None or version in self.versions]
 
@@ -68,7 +75,7 @@ def sequence(name: str, *, api: str | None = None, versions: Iterable[int] | str
     """Registers a function `(talk)`, or `(talk, case)` with `cases`, as a sequence.
 
     api          it runs at every version of this API that Kafka advertises (`talk.version`); without, once
-    versions     only at these of them; "newest": only at the last
+    versions     only at these of them; "newest": only at the last; "ends": at the first and the last
     cases        one sequence each: names, or names and the values that the function gets
     alone        it sees or changes what others would see too, so nothing runs beside it
     recompressed the broker compresses batches anew: their compressed bytes are not compared, their records are

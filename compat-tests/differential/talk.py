@@ -5,8 +5,9 @@ and is not.
 """
 
 import os
+import ssl
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Callable
 
 from . import batch, bodies
@@ -43,6 +44,8 @@ class Target:
     first_epoch: int = 0
     # The epochs of the topic that was led in several (`aged.py`), the oldest first.
     epochs: tuple[int, ...] = ()
+    # The addresses of its listeners, by their names.
+    listeners: dict[str, tuple[str, int]] = field(default_factory=dict)
 
 
 class Talk:
@@ -62,9 +65,10 @@ class Talk:
 
     # What is compared
 
-    def connect(self) -> Connection:
-        """A further connection."""
-        connection = Connection(self.target.address, self.target.schemas, self.transcript)
+    def connect(self, listener: str = "", tls: ssl.SSLContext | None = None) -> Connection:
+        """A further connection, to the first listener or to this one."""
+        address = self.target.listeners[listener] if listener else self.target.address
+        connection = Connection(address, self.target.schemas, self.transcript, tls)
         self._connections.append(connection)
         return connection
 

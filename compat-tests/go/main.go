@@ -3,6 +3,7 @@
 //	compat CLIENT BOOTSTRAP [FILTER]…          the checks of a client; its restart checks, if a control address is set
 //	compat member CLIENT BOOTSTRAP SETTINGS    a group's member that can be killed
 //	compat write-rows BOOTSTRAP TOPIC          rows for a table, with franz-go
+//	compat logins CLIENT FILE [FILTER]…        the logins that the file lists, on the secured broker
 package main
 
 import (
@@ -13,6 +14,7 @@ import (
 	"weir/compat/checks"
 	"weir/compat/client"
 	"weir/compat/franz"
+	"weir/compat/logins"
 	"weir/compat/matrix"
 	"weir/compat/sarama"
 	"weir/compat/segmentio"
@@ -42,6 +44,14 @@ func run(arguments []string) error {
 	}
 	if len(arguments) == 3 && arguments[0] == "write-rows" {
 		return franz.WriteRows(arguments[1], arguments[2])
+	}
+	if len(arguments) >= 3 && arguments[0] == "logins" {
+		all := checks.New(os.Stdout)
+		if err := logins.Register(all, arguments[1], arguments[2]); err != nil {
+			return err
+		}
+		all.Run(parallel, arguments[3:])
+		return nil
 	}
 	if len(arguments) < 2 {
 		return fmt.Errorf("usage: %s CLIENT BOOTSTRAP [FILTER]…", os.Args[0])

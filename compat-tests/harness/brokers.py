@@ -118,6 +118,8 @@ PROFILES = {
     # It restarts while it is used.
     "restart": CLIENTS,
 }
+# With an authorizer and logins, whose settings are in `secured.py`. Who may create topics is part of what is looked at.
+PROFILES["secured"] = PROFILES["differential"] | {"auto.create.topics.enable": "true"}
 
 
 class Broker:

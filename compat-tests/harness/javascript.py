@@ -21,7 +21,7 @@ def _node() -> str:
     return node
 
 
-def _prepare() -> None:
+def prepare() -> None:
     _node()
     npm = shutil.which("npm")
     if not npm:
@@ -46,11 +46,15 @@ def _prepare() -> None:
     install.when_changed("js-sources", [*manifests, *sorted(SOURCES.rglob("*.js"))], sources)
 
 
+def command(*arguments: str) -> list[str]:
+    """A command line for the program."""
+    return [_node(), str(DIRECTORY / "main.js"), *arguments]
+
+
 def _version() -> str:
     return json.loads(LOCK.read_text())["packages"]["node_modules/kafkajs"]["version"]
 
 
 SUITES = [
-    Suite("kafkajs", "kafkajs (JavaScript)", _version, _prepare,
-          lambda bootstrap: [_node(), str(DIRECTORY / "main.js"), bootstrap]),
+    Suite("kafkajs", "kafkajs (JavaScript)", _version, prepare, command),
 ]

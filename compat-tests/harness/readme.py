@@ -7,7 +7,7 @@ BEGIN = "<!-- clients: written by compat-tests/run.py --readme -->"
 END = "<!-- end of clients -->"
 
 # Checks whose names begin like this stand in one column; those of KIP-848 in one of their own.
-AREAS = ("produce", "consume", "seek", "commit", "group", "KIP-848", "share", "transaction", "admin", "error", "restart")
+AREAS = ("produce", "consume", "seek", "commit", "group", "KIP-848", "share", "transaction", "admin", "error", "restart", "login")
 
 
 def table(results: Results) -> str:

@@ -8,8 +8,8 @@ import shutil
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
-from . import (brokers, cluster, compaction, engines, files, go, install, java, javascript, mirror, paths, process, programs,
-               redis_clients, tables)
+from . import (brokers, cluster, compaction, engines, files, go, install, java, javascript, keys, logins, mirror, paths, process,
+               programs, redis_clients, secured, tables)
 from .control import Control
 from .suite import RESTART, Run, Suite
 
@@ -79,6 +79,11 @@ def _prepare_python_and_java() -> None:
     install.classes()
 
 
+def _prepare_secured() -> None:
+    _prepare_python_and_java()
+    keys.prepare()
+
+
 def _compaction(run: Run, broker: brokers.Broker) -> None:
     folder = run.directory.parent / "compaction" / run.kind
     folder.mkdir(parents=True, exist_ok=True)
@@ -139,6 +144,9 @@ SUITES = {suite.name: suite for suite in [
           profile="tools", restarts=False, is_compared=True),
     Suite("limits", "Request sequences, little room", install.kafka_version, _prepare_python_and_java,
           body=_differential("limits"), profile="limits", restarts=False, is_compared=True),
+    *logins.SUITES,
+    Suite("secured", "Request sequences with logins and ACLs", install.kafka_version, _prepare_secured,
+          body=_differential("secured"), profile="secured", restarts=False, is_compared=True),
     Suite("differential", "Request sequences of our own", install.kafka_version, _prepare_python_and_java,
           body=_differential("differential"), profile="differential", restarts=False, is_compared=True, before=_age),
 ]}
@@ -151,7 +159,7 @@ def run_all(chosen: list[Suite], run: Run) -> None:
         members = [suite for suite in chosen if _runs(suite, profile, run)]
         if not members:
             continue
-        with brokers.BROKERS[run.kind](run.directory / profile, brokers.PROFILES[profile]) as broker:
+        with secured.kinds(profile)[run.kind](run.directory / profile, brokers.PROFILES[profile]) as broker:
             for suite in members:
                 if suite.before:
                     suite.before(run, broker)

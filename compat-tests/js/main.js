@@ -1,5 +1,6 @@
 // The JavaScript side of the tests: main.js BOOTSTRAP [FILTER]… runs the checks of kafkajs, its restart check if a
-// control address is set; main.js member BOOTSTRAP SETTINGS is a group's member that can be killed.
+// control address is set; main.js member BOOTSTRAP SETTINGS is a group's member that can be killed; main.js logins FILE
+// [FILTER]… logs in at the secured broker.
 
 import { Checks } from './common/checks.js'
 import { registerAdmin } from './kafkajs/admin.js'
@@ -9,6 +10,7 @@ import { registerCommit } from './kafkajs/commit.js'
 import { registerConsume } from './kafkajs/consume.js'
 import { registerErrors } from './kafkajs/errors.js'
 import { registerGroups } from './kafkajs/groups.js'
+import { registerLogins } from './kafkajs/logins.js'
 import { runMember } from './kafkajs/member.js'
 import { registerProduce } from './kafkajs/produce.js'
 import { registerRestart } from './kafkajs/restart.js'
@@ -24,6 +26,10 @@ registerCodecs()
 const [command, ...rest] = process.argv.slice(2)
 if (command === 'member') {
   await runMember(...rest)
+} else if (command === 'logins') {
+  const checks = new Checks()
+  registerLogins(checks, rest[0])
+  await checks.run(PARALLEL, rest.slice(1))
 } else {
   const cluster = new Cluster(command)
   const checks = new Checks()

@@ -1,6 +1,7 @@
 """Runs the checks of one client: main.py confluent|kafka-python|aiokafka|kcat BOOTSTRAP [FILTER]…, or one member of a
 group in a process of its own, which can be killed, or the checks of the log cleaner: main.py compaction BOOTSTRAP FOLDER
-[FILTER]…; main.py member BOOTSTRAP CLIENT GROUP TOPIC CONFIGS-AS-JSON."""
+[FILTER]…; main.py member BOOTSTRAP CLIENT GROUP TOPIC CONFIGS-AS-JSON. On the secured broker: main.py users BOOTSTRAP USER OPERATOR
+PASSWORD TOPIC prepares it, and main.py logins FILE CLIENT [FILTER]… logs in."""
 
 import json
 import sys
@@ -19,8 +20,18 @@ def main(command: str, bootstrap: str, *rest: str) -> None:
         client, group, topic, configs = rest
         child.run(_member(client, bootstrap, group, topic, json.loads(configs)))
         return
+    if command == "users":
+        import users
+
+        users.make(bootstrap, *rest)
+        return
     checks = Checks()
-    if command == "compaction":
+    if command == "logins":
+        import logins
+
+        client, *rest = rest
+        logins.register(checks, Path(bootstrap), client)
+    elif command == "compaction":
         import compaction
 
         folder, *rest = rest

@@ -1,6 +1,6 @@
 """Loads of `weir-bench`: produce, fetch, end to end, idle connections."""
 
-from ..load import Topic, call, on
+from ..load import Topic, call, on, over_tls
 
 FETCHED = 10**9
 IDLE_SECONDS = 5
@@ -14,14 +14,14 @@ def produce(arena, name: str, row) -> dict:
         # The first batches of a partition make its files: that is not what is measured.
         first = min(MAX_FIRST_SECONDS, row.partitions / FIRSTS_PER_SECOND)
         return call("produce", *on(server), *topic.options(), *row.arguments(), *times(arena, first=first),
-                    "--max-bytes", arena.max_bytes())
+                    "--max-bytes", arena.max_bytes(), *(over_tls(server) if row.has_tls else ()))
 
 
 def fetch(arena, name: str, row) -> dict:
     server = arena.server(name)
     with Topic(server, row.partitions) as topic:
         fill(server, topic, FETCHED)
-        return call("fetch", *on(server), *topic.options(), *row.arguments(), *times(arena))
+        return call("fetch", *on(server), *topic.options(), *row.arguments(), *times(arena), *(over_tls(server) if row.has_tls else ()))
 
 
 def end_to_end(arena, name: str, row) -> dict:

@@ -44,7 +44,7 @@ impl Options {
         let alone = load.run()?.latency_ms;
         let copied_records = leader.await_ends(&self.grown, 1)?[0];
         load.span.seconds = f64::INFINITY;
-        let connections = load.connect()?;
+        let connections = load.connect(None)?;
         let copy = || {
             std::thread::sleep(Duration::from_secs_f64(load.span.warm_seconds));
             let began = Instant::now();

@@ -1,12 +1,12 @@
 //! A socket and the requests in flight on it.
 
 use std::collections::VecDeque;
-use std::io::{self, ErrorKind, IoSlice, Read, Write};
-use std::net::TcpStream;
+use std::io::{self, ErrorKind, IoSlice};
 use std::time::Instant;
 
 use super::Problem;
 use super::dialogue::{Asked, Dialogue, Heard, Latencies};
+use super::stream::{Stream, Tls};
 
 /// Bytes of a frame's size.
 const SIZE: usize = 4;
@@ -16,7 +16,7 @@ pub(super) type OnAnswer<'a> = dyn FnMut(Heard) + 'a;
 
 /// One connection, its dialogue, and what is under way.
 pub(super) struct Connection {
-    pub(super) stream: TcpStream,
+    pub(super) stream: Stream,
     dialogue: Box<dyn Dialogue>,
     /// Asked when there is something to do at that time, not as fast as it goes.
     pub(super) is_paced: bool,
@@ -36,12 +36,14 @@ pub(super) struct Connection {
 
 impl Connection {
     /// Connects. As fast as it goes, with at most `max_in_flight` requests without an answer.
-    pub(super) fn open(server: &str, dialogue: Box<dyn Dialogue>, max_in_flight: usize) -> Result<Self, Problem> {
-        let stream = TcpStream::connect(server).map_err(|error| Problem::Connect(server.to_owned(), error))?;
-        stream.set_nodelay(true)?;
-        stream.set_nonblocking(true)?;
+    pub(super) fn open(
+        server: &str,
+        tls: Option<&Tls>,
+        dialogue: Box<dyn Dialogue>,
+        max_in_flight: usize,
+    ) -> Result<Self, Problem> {
         Ok(Connection {
-            stream,
+            stream: Stream::connect(server, tls)?,
             dialogue,
             is_paced: false,
             max_in_flight,
@@ -77,11 +79,12 @@ impl Connection {
 
     /// Writes what the socket takes: a call for each request, as clients do.
     pub(super) fn write(&mut self) -> Result<(), Problem> {
+        self.stream.send_unsent()?;
         while let Some(first) = self.outgoing.front() {
             let mut slices = [IoSlice::new(first.head()), IoSlice::new(&first.payload)];
             let mut rest = &mut slices[..];
             IoSlice::advance_slices(&mut rest, self.written);
-            match self.stream.write_vectored(rest) {
+            match self.stream.write(rest) {
                 Ok(0) => return Err(Problem::Closed),
                 Ok(written) => self.written += written,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
@@ -98,7 +101,7 @@ impl Connection {
 
     /// Whether there is something that the socket did not take yet.
     pub(super) fn has_outgoing(&self) -> bool {
-        !self.outgoing.is_empty()
+        !self.outgoing.is_empty() || self.stream.has_unsent()
     }
 
     /// Reads what is there, and tells of each answer.
@@ -155,6 +158,6 @@ impl Connection {
 
     /// An error that the socket has met.
     pub(super) fn take_error(&self) -> io::Result<()> {
-        self.stream.take_error()?.map_or(Ok(()), Err)
+        self.stream.socket().take_error()?.map_or(Ok(()), Err)
     }
 }

@@ -71,8 +71,8 @@ impl EndToEndLoad {
         let consumer = Fetch::new(topic, partition, first, None, FETCH, record_bytes)?;
         let consumer = consumer.timed_by(Box::new(SharedTimes(times)));
         let connections = vec![
-            Connection::open(server, Box::new(producer), IN_FLIGHT)?.paced(),
-            Connection::open(server, Box::new(consumer), 1)?,
+            Connection::open(server, None, Box::new(producer), IN_FLIGHT)?.paced(),
+            Connection::open(server, None, Box::new(consumer), 1)?,
         ];
         measure(connections, Some(self.rate), &self.span)
     }

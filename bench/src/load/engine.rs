@@ -75,7 +75,7 @@ pub(super) fn drive(
     for (index, connection) in connections.iter().enumerate() {
         epoll::add(
             &poll,
-            &connection.stream,
+            connection.stream.socket(),
             EventData::new_u64(index as u64),
             EventFlags::IN,
         )?;
@@ -222,7 +222,12 @@ fn wait_for_what_matters(
         connection.waits_for_room = waits;
         let mut flags = EventFlags::IN;
         flags.set(EventFlags::OUT, waits);
-        epoll::modify(poll, &connection.stream, EventData::new_u64(index as u64), flags)?;
+        epoll::modify(
+            poll,
+            connection.stream.socket(),
+            EventData::new_u64(index as u64),
+            flags,
+        )?;
     }
     Ok(())
 }

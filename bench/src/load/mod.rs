@@ -18,6 +18,7 @@ mod produce;
 mod request;
 mod start;
 mod steady;
+mod stream;
 
 use std::error::Error;
 use std::io;

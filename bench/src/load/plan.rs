@@ -10,6 +10,7 @@ use super::fetch::{Appetite, Fetch};
 use super::measure::measure;
 pub use super::measure::{Percentiles, Report, Span, Used};
 use super::produce::{Batch, Produce};
+use super::stream::Tls;
 pub use crate::process::Cpu;
 
 /// How long a broker may wait for new records, in milliseconds.
@@ -88,11 +89,16 @@ pub struct EndToEndLoad {
 impl ProduceLoad {
     /// Runs it to its end.
     pub fn run(&self) -> Result<Report, Problem> {
-        measure(self.connect()?, self.rate, &self.span)
+        self.run_over(None)
+    }
+
+    /// The same, with TLS where that is given.
+    pub(super) fn run_over(&self, tls: Option<&Tls>) -> Result<Report, Problem> {
+        measure(self.connect(tls)?, self.rate, &self.span)
     }
 
     /// Its connections, on which nothing is asked yet.
-    pub(super) fn connect(&self) -> Result<Vec<Connection>, Problem> {
+    pub(super) fn connect(&self, tls: Option<&Tls>) -> Result<Vec<Connection>, Problem> {
         let batch = Batch::new(self.record_bytes, self.batch_bytes, self.codec)?;
         let leaders = some(&self.leaders)?;
         let connections = self.connections.max(leaders.len());
@@ -102,7 +108,7 @@ impl ProduceLoad {
             // The connections of one leader share its partitions.
             let place = (index / leaders.len(), connections.div_ceil(leaders.len()));
             let produce = Produce::new(&self.topic, partitions, batch.clone(), self.acks, place)?;
-            let connection = Connection::open(&leader.server, Box::new(produce), self.in_flight)?;
+            let connection = Connection::open(&leader.server, tls, Box::new(produce), self.in_flight)?;
             Ok(match self.rate {
                 Some(_) => connection.paced(),
                 None => connection,
@@ -115,6 +121,11 @@ impl ProduceLoad {
 impl FetchLoad {
     /// Runs it to its end.
     pub fn run(&self) -> Result<Report, Problem> {
+        self.run_over(None)
+    }
+
+    /// The same, with TLS where that is given.
+    pub(super) fn run_over(&self, tls: Option<&Tls>) -> Result<Report, Problem> {
         let appetite = Appetite {
             max_bytes: self.fetch_bytes,
             max_wait_ms: MAX_WAIT_MS,
@@ -125,7 +136,7 @@ impl FetchLoad {
         let open = |index: usize| {
             let (server, (partition, end)) = partitions[index % partitions.len()];
             let fetch = Fetch::new(&self.topic, partition, 0, Some(end), appetite, self.record_bytes)?;
-            Connection::open(server, Box::new(fetch), 1)
+            Connection::open(server, tls, Box::new(fetch), 1)
         };
         let connections: Result<Vec<_>, Problem> = (0..self.connections).map(open).collect();
         measure(connections?, None, &self.span)

@@ -1,5 +1,6 @@
 //! The plain loads: topics, produce, fetch.
 
+use std::path::Path;
 use std::time::Instant;
 
 use serde::Serialize;
@@ -10,6 +11,7 @@ use super::admin::Admin;
 use super::layout::Layout;
 use super::measure::{Report, Span};
 use super::plan::{FetchLoad, Leader, ProduceLoad};
+use super::stream::Tls;
 
 /// Which broker, which topic.
 #[derive(Debug, Clone, clap::Args)]
@@ -36,6 +38,29 @@ impl Target {
             server: self.server.clone(),
             partitions: (0..self.partitions).map(|partition| (partition, 0)).collect(),
         }])
+    }
+}
+
+/// Where a load goes that is encrypted. The topic is still looked up at the plain address.
+#[derive(Debug, clap::Args)]
+struct Encrypted {
+    /// The same broker's listener with TLS, which then gets the load
+    #[arg(long, value_name = "SERVER", requires = "tls_trust")]
+    tls_server: Option<String>,
+    /// The certificate of that listener's issuer, as PEM
+    #[arg(long, value_name = "FILE", requires = "tls_server", value_parser = |file: &str| Tls::trusting(Path::new(file)))]
+    tls_trust: Option<Tls>,
+}
+
+impl Encrypted {
+    /// Sends the load there, if it is encrypted.
+    fn redirect(&self, leaders: &mut [Leader]) -> Result<Option<&Tls>, Problem> {
+        match (&self.tls_server, leaders) {
+            (None, _) => {}
+            (Some(server), [only]) => only.server.clone_from(server),
+            (Some(_), _) => return Err(Problem::Unexpected("--tls-server is for a single broker")),
+        }
+        Ok(self.tls_trust.as_ref())
     }
 }
 
@@ -146,6 +171,8 @@ pub(crate) struct ProduceOptions {
     rate: Option<f64>,
     #[command(flatten)]
     span: Span,
+    #[command(flatten)]
+    encrypted: Encrypted,
 }
 
 fn codec(name: &str) -> Result<Codec, String> {
@@ -161,7 +188,9 @@ fn codec(name: &str) -> Result<Codec, String> {
 
 impl ProduceOptions {
     pub(super) fn run(&self) -> Result<Report, Problem> {
-        self.load()?.run()
+        let mut load = self.load()?;
+        let tls = self.encrypted.redirect(&mut load.leaders)?;
+        load.run_over(tls)
     }
 
     /// The load, at the brokers that lead now.
@@ -197,12 +226,14 @@ pub(crate) struct FetchOptions {
     connections: usize,
     #[command(flatten)]
     span: Span,
+    #[command(flatten)]
+    encrypted: Encrypted,
 }
 
 impl FetchOptions {
     pub(super) fn run(&self) -> Result<Report, Problem> {
         let ends = Admin::connect(&self.target.server)?.await_ends(&self.target.topic, self.target.partitions)?;
-        let load = FetchLoad {
+        let mut load = FetchLoad {
             topic: self.target.topic.clone(),
             leaders: vec![Leader {
                 server: self.target.server.clone(),
@@ -213,6 +244,7 @@ impl FetchOptions {
             connections: self.connections,
             span: self.span.clone(),
         };
-        load.run()
+        let tls = self.encrypted.redirect(&mut load.leaders)?;
+        load.run_over(tls)
     }
 }

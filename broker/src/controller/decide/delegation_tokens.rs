@@ -91,11 +91,10 @@ pub fn change_token(
     let period_ms = match change {
         TokenChange::Renew(period_ms) => at_most(config.renewal_ms, period_ms),
         TokenChange::Expire(period_ms) if period_ms >= 0 => period_ms,
-        // Kafka gives the period back in the place of a time.
-        TokenChange::Expire(period_ms) => {
+        TokenChange::Expire(_) => {
             return Decision {
                 records: vec![removal(token)],
-                response: Ok(period_ms),
+                response: Ok(now_ms),
             };
         }
     };

@@ -58,6 +58,7 @@ final class Client {
             case "create-topic" -> files(bootstrap, transplant -> transplant.create(rest.get(0)));
             case "read-files" -> files(bootstrap, transplant -> transplant.read(rest.get(0), Path.of(rest.get(1))));
             case "write-rows" -> RowWriter.run(bootstrap, rest.get(0));
+            case "operator" -> OperatorChecks.run(bootstrap, Path.of(rest.get(0)), rest.subList(1, rest.size()));
             case "dump-log" -> DumpFiles.main(Path.of(bootstrap));
             default -> throw new IllegalArgumentException("unknown command " + name);
         }

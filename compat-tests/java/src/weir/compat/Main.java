@@ -1,6 +1,7 @@
 package weir.compat;
 
 import java.io.PrintStream;
+import java.nio.file.Path;
 import java.util.Arrays;
 import java.util.List;
 
@@ -10,6 +11,7 @@ import java.util.List;
  * <pre>
  * matrix BOOTSTRAP [FILTER]…         the checks of kafka-clients
  * member BOOTSTRAP TOPIC [CONFIG]…   a group's member that can be killed
+ * logins FILE [FILTER]…              the logins that the file lists, on the secured broker
  *
  * with the newest version of kafka-clients, in the midst of all of Apache Kafka's jars, also:
  *
@@ -25,6 +27,7 @@ import java.util.List;
  * create-topic BOOTSTRAP TOPIC       makes an empty one of the same shape
  * read-files BOOTSTRAP TOPIC DUMP    dumps what can be read of it
  * write-rows BOOTSTRAP TOPIC         writes rows into a table
+ * operator LISTENERS KEYS [FILTER]…  tools, tokens and quotas on the secured broker; the folder of its keys
  * dump-log LIST                      runs DumpLogSegments over the files that the list names
  * </pre>
  */
@@ -39,6 +42,7 @@ public final class Main {
         switch (args[0]) {
             case "matrix" -> matrix(args[1], rest, System.out);
             case "member" -> ChildMember.main(args[1], rest.get(0), rest.subList(1, rest.size()));
+            case "logins" -> LoginChecks.run(Path.of(args[1]), rest);
             default -> Client.command(args[0], args[1], rest);
         }
         System.exit(0);
