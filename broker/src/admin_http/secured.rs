@@ -24,7 +24,7 @@ use crate::connection::ConnectionInfo;
 use crate::connection::stream::Stream;
 use crate::doors::Rights;
 use crate::doors::http::Login;
-use crate::entrance::{Entrance, Guest, TurnedAway};
+use crate::entrance::{Entrance, Guest, Port, TurnedAway};
 
 /// What everybody may ask.
 const PROBES: [&str; 2] = ["/livez", "/readyz"];
@@ -46,7 +46,7 @@ pub(super) async fn serve(
             continue;
         };
         let info = ConnectionInfo::new(0, peer, local, entrance.name().clone());
-        if let Ok(guest) = Guest::new(entrance.clone(), info) {
+        if let Ok(guest) = Guest::new(entrance.clone(), Port::Admin, info) {
             let (router, rights) = (router.clone(), rights.clone());
             tokio::spawn(async move { guest.beside(talk(socket, &guest, router, &rights), pending()).await });
         }

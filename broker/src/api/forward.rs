@@ -1,6 +1,6 @@
 //! What only the controller answers: another broker passes it on, and gives the answer to the client.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -33,6 +33,8 @@ const OF_CONTROLLER: [ApiKey; 18] = [
     ApiKey::RenewDelegationToken,
     ApiKey::ExpireDelegationToken,
 ];
+/// Where what is passed on has arrived.
+const NOWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 /// Kafka's number of a broker's loggers, which are its own.
 const BROKER_LOGGER: i8 = 8;
 
@@ -57,6 +59,11 @@ pub(super) fn where_it_belongs(context: &Arc<Context>, request: Request, handler
         true => forward(context, request, handler),
         false => handler(context, request),
     }
+}
+
+/// Whether a request has come by another broker, and not by a connection.
+pub(super) fn is_passed_on(request: &Request) -> bool {
+    request.connection.local == NOWHERE
 }
 
 /// Whether this request is for the controller, which is elsewhere.
@@ -110,9 +117,8 @@ impl Api {
     /// Answers a request that another broker has passed on: the whole frame of the answer, or why there is none.
     pub(crate) async fn answer_forwarded(&self, asker: &Asker, mut frame: Bytes) -> Result<Bytes, String> {
         let header = RequestHeader::decode(&mut frame).map_err(|error| error.to_string())?;
-        let nowhere = SocketAddr::from(([127, 0, 0, 1], 0));
-        let client = asker.client.parse().unwrap_or(nowhere);
-        let connection = ConnectionInfo::new(0, client, nowhere, asker.listener.as_str().into());
+        let client = asker.client.parse().unwrap_or(NOWHERE);
+        let connection = ConnectionInfo::new(0, client, NOWHERE, asker.listener.as_str().into());
         let request = Request {
             header,
             body: frame,

@@ -1,12 +1,13 @@
-//! An IncrementalAlterConfigs that changes the TLS or SASL of this broker's listeners is tried here, where the files are, before the
-//! controller stores it. One that cannot be put in force is refused as a whole.
+//! A request that changes the TLS or SASL of a broker's listeners is tried by that broker, where the files are, before the controller stores
+//! it. One that cannot be put in force, or has come to another broker, is refused as a whole.
 
 use std::sync::Arc;
 
 use kafka_protocol::error::ResponseError;
-use kafka_protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
-use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
-use kafka_protocol::messages::{ApiKey, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
+use kafka_protocol::messages::{
+    AlterConfigsRequest, AlterConfigsResponse, ApiKey, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+    alter_configs_response, incremental_alter_configs_response,
+};
 use kafka_protocol::protocol::StrBytes;
 use node::metadata::image::{Overrides, ResourceType};
 
@@ -15,83 +16,161 @@ use super::{Context, Handler, answer, forward};
 use crate::access::{self, CLUSTER, Operation};
 use crate::connection::{Outcome, Request};
 
+/// An AlterConfigs or an IncrementalAlterConfigs.
+pub(super) struct Change {
+    /// Else what it does not name is taken back.
+    is_incremental: bool,
+    resources: Vec<Resource>,
+}
+
+struct Resource {
+    kind: i8,
+    name: StrBytes,
+    /// Each with what is done, and its value.
+    settings: Vec<(StrBytes, i8, Option<StrBytes>)>,
+}
+
 /// The request, if it is such a one, and of somebody who may send it: others are not told which files there are.
-pub(super) fn changed_by(context: &Context, request: &Request) -> Option<IncrementalAlterConfigsRequest> {
-    if !request.header.api.is(ApiKey::IncrementalAlterConfigs) {
-        return None;
-    }
-    let body: IncrementalAlterConfigsRequest = request.decode().ok()?;
-    let mut names = own(context, &body)?.configs.iter().map(|config| &config.name);
-    let is_of_listeners = names.any(|name| name.contains("ssl.") || name.contains("sasl."));
+pub(super) fn changed_by(context: &Context, request: &Request) -> Option<Change> {
+    // What another broker passes on it has tried.
+    let change = Change::read(request).filter(|_| !forward::is_passed_on(request))?;
     let cluster = access::ResourceType::Cluster;
     let may = || (context.access).may(&request.connection, Operation::AlterConfigs, cluster, CLUSTER);
-    (is_of_listeners && may()).then_some(body)
+    (change.brokers().next().is_some() && may()).then_some(change)
 }
 
 /// Refuses the request, or has it go on.
-pub(super) fn try_out(
-    context: &Arc<Context>,
-    request: Request,
-    body: IncrementalAlterConfigsRequest,
-    handler: Handler,
-) -> Outcome {
+pub(super) fn try_out(context: &Arc<Context>, request: Request, change: Change, handler: Handler) -> Outcome {
     let context = context.clone();
     Outcome::later(async move {
         let trying = context.clone();
-        let tried = tokio::task::spawn_blocking(move || problem(&trying, &body).map(|problem| refusal(&body, problem)));
-        match tried.await {
-            Ok(None) => forward::where_it_belongs(&context, request, handler),
-            Ok(Some(refusal)) => answer(&request, &refusal, true),
+        match tokio::task::spawn_blocking(move || (change.problem(&trying), change)).await {
+            Ok((None, _)) => forward::where_it_belongs(&context, request, handler),
+            Ok((Some(problem), change)) => change.refuse(&request, &problem),
             Err(error) => Outcome::Close(error.to_string().into()),
         }
     })
 }
 
-/// What a request changes of this broker.
-fn own<'b>(context: &Context, body: &'b IncrementalAlterConfigsRequest) -> Option<&'b AlterConfigsResource> {
-    let node_id = context.config.load().node_id;
-    let mut brokers = (body.resources.iter()).filter(|resource| resource.resource_type == ResourceType::Broker.code());
-    brokers.find(|broker| broker.resource_name.parse() == Ok(node_id))
-}
-
-/// Why the listeners cannot be changed so. What else is wrong with the request the controller says.
-fn problem(context: &Context, body: &IncrementalAlterConfigsRequest) -> Option<String> {
-    let (now, image) = (context.config.load_full(), context.node.image());
-    let overrides = image.overrides(ResourceType::Broker, &now.node_id.to_string());
-    let overrides = changed(overrides.clone(), own(context, body)?, |name| now.settings().list(name));
-    let wanted = now.with_dynamic(image.overrides(ResourceType::Broker, ""), &overrides);
-    let checked = context.entrances.get()?.check(&now, &wanted.ok()?);
-    checked.err().map(|error| error.to_string())
-}
-
-fn changed(mut overrides: Overrides, resource: &AlterConfigsResource, list: impl Fn(&str) -> Vec<String>) -> Overrides {
-    for config in &resource.configs {
-        let (name, value) = (config.name.to_string(), config.value.as_deref().unwrap_or_default());
-        let named = || value.split(',').map(|element| element.trim().to_owned());
-        let others = || list(&name).into_iter().filter(|had| named().all(|it| it != *had));
-        let value = match config.config_operation {
-            SET => value.to_owned(),
-            APPEND => others().chain(named()).collect::<Vec<_>>().join(","),
-            SUBTRACT => others().collect::<Vec<_>>().join(","),
-            DELETE => {
-                overrides.remove(&name);
-                continue;
-            }
-            _ => continue,
+impl Change {
+    fn read(request: &Request) -> Option<Self> {
+        let is_incremental = request.header.api.is(ApiKey::IncrementalAlterConfigs);
+        let resources = if is_incremental {
+            let each = request
+                .decode::<IncrementalAlterConfigsRequest>()
+                .ok()?
+                .resources
+                .into_iter();
+            each.map(|resource| Resource {
+                kind: resource.resource_type,
+                name: resource.resource_name,
+                settings: resource
+                    .configs
+                    .into_iter()
+                    .map(|it| (it.name, it.config_operation, it.value))
+                    .collect(),
+            })
+            .collect()
+        } else if request.header.api.is(ApiKey::AlterConfigs) {
+            let each = request.decode::<AlterConfigsRequest>().ok()?.resources.into_iter();
+            each.map(|resource| Resource {
+                kind: resource.resource_type,
+                name: resource.resource_name,
+                settings: resource
+                    .configs
+                    .into_iter()
+                    .map(|it| (it.name, SET, it.value))
+                    .collect(),
+            })
+            .collect()
+        } else {
+            return None;
         };
-        overrides.insert(name, value);
+        Some(Change {
+            is_incremental,
+            resources,
+        })
     }
-    overrides
+
+    /// The brokers whose listeners it changes, each with its id.
+    fn brokers(&self) -> impl Iterator<Item = (i32, &Resource)> {
+        let is_of_listeners = |resource: &&Resource| {
+            let mut names = resource.settings.iter().map(|(name, ..)| name);
+            resource.kind == ResourceType::Broker.code()
+                && names.any(|name| name.contains("ssl.") || name.contains("sasl."))
+        };
+        let brokers = self.resources.iter().filter(is_of_listeners);
+        brokers.filter_map(|broker| Some((broker.name.parse().ok()?, broker)))
+    }
+
+    /// Why the listeners cannot be changed so. What else is wrong with the request the controller says.
+    fn problem(&self, context: &Context) -> Option<String> {
+        let (now, image) = (context.config.load_full(), context.node.image());
+        if let Some((other, _)) = self.brokers().find(|(id, _)| *id != now.node_id) {
+            return Some(format!(
+                "send what changes the TLS or SASL of broker {other} to that broker, which tries it first"
+            ));
+        }
+        let overrides = match self.is_incremental {
+            true => image.overrides(ResourceType::Broker, &now.node_id.to_string()).clone(),
+            false => Overrides::new(),
+        };
+        let overrides = self
+            .brokers()
+            .next()?
+            .1
+            .applied_to(overrides, |name| now.settings().list(name));
+        let wanted = now.with_dynamic(image.overrides(ResourceType::Broker, ""), &overrides);
+        let checked = context.entrances.get()?.check(&now, &wanted.ok()?);
+        checked.err().map(|error| error.to_string())
+    }
+
+    fn refuse(&self, request: &Request, problem: &str) -> Outcome {
+        let code = ResponseError::InvalidRequest.code();
+        let problem = Some(StrBytes::from_string(format!("Nothing was changed: {problem}")));
+        // The two answers have the same fields, and no type in common.
+        macro_rules! refusal {
+            ($response:ty, $module:ident) => {{
+                let each = self.resources.iter().map(|resource| {
+                    $module::AlterConfigsResourceResponse::default()
+                        .with_resource_type(resource.kind)
+                        .with_resource_name(resource.name.clone())
+                        .with_error_code(code)
+                        .with_error_message(problem.clone())
+                });
+                answer(
+                    request,
+                    &<$response>::default().with_responses(each.collect()),
+                    true,
+                )
+            }};
+        }
+        match self.is_incremental {
+            true => refusal!(IncrementalAlterConfigsResponse, incremental_alter_configs_response),
+            false => refusal!(AlterConfigsResponse, alter_configs_response),
+        }
+    }
 }
 
-fn refusal(body: &IncrementalAlterConfigsRequest, problem: String) -> IncrementalAlterConfigsResponse {
-    let problem = StrBytes::from_string(format!("Nothing was changed: {problem}"));
-    let each = body.resources.iter().map(|resource| {
-        AlterConfigsResourceResponse::default()
-            .with_resource_type(resource.resource_type)
-            .with_resource_name(resource.resource_name.clone())
-            .with_error_code(ResponseError::InvalidRequest.code())
-            .with_error_message(Some(problem.clone()))
-    });
-    IncrementalAlterConfigsResponse::default().with_responses(each.collect())
+impl Resource {
+    /// `list`: the elements that a setting has now.
+    fn applied_to(&self, mut overrides: Overrides, list: impl Fn(&str) -> Vec<String>) -> Overrides {
+        for (name, operation, value) in &self.settings {
+            let (name, value) = (name.to_string(), value.as_deref().unwrap_or_default());
+            let named = || value.split(',').map(|element| element.trim().to_owned());
+            let others = || list(&name).into_iter().filter(|had| named().all(|it| it != *had));
+            let value = match *operation {
+                SET => value.to_owned(),
+                APPEND => others().chain(named()).collect::<Vec<_>>().join(","),
+                SUBTRACT => others().collect::<Vec<_>>().join(","),
+                DELETE => {
+                    overrides.remove(&name);
+                    continue;
+                }
+                _ => continue,
+            };
+            overrides.insert(name, value);
+        }
+        overrides
+    }
 }

@@ -333,7 +333,7 @@ impl Api {
         let api = request.header.api;
         match self.handlers.get(api.key as usize).copied().flatten() {
             Some(handler) => match listener_settings::changed_by(&self.context, &request) {
-                Some(body) => listener_settings::try_out(&self.context, request, body, handler),
+                Some(change) => listener_settings::try_out(&self.context, request, change, handler),
                 None => forward::where_it_belongs(&self.context, request, handler),
             },
             None => Outcome::Close(format!("{} is not served", api.name).into()),

@@ -22,6 +22,8 @@ pub(super) enum Need {
     Write,
     /// To make it, if it does not exist.
     Create,
+    /// To make it, also if somebody else has done so meanwhile.
+    Make,
     /// To change its settings or indexes.
     Configure,
 }
@@ -77,8 +79,9 @@ impl Rights {
             Need::Describe => (Operation::Describe, "describe"),
             Need::Read => (Operation::Read, "read"),
             Need::Write => (Operation::Write, "write"),
-            Need::Create if self.exists(topic) || makes_any() => return Ok(()),
-            Need::Create => (Operation::Create, "create"),
+            Need::Create if self.exists(topic) => return Ok(()),
+            Need::Create | Need::Make if makes_any() => return Ok(()),
+            Need::Create | Need::Make => (Operation::Create, "create"),
             Need::Configure => (Operation::AlterConfigs, "alter the settings or indexes of"),
         };
         match self.decide(visitor, operation, (ResourceType::Topic, topic), audits) {

@@ -3,15 +3,17 @@
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
+use rustls::server::Acceptor;
 use security::tls;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
-use tokio::sync::OwnedSemaphorePermit;
-use tokio_rustls::TlsAcceptor;
+use tokio_rustls::LazyConfigAcceptor;
 
 use super::hall::{Fate, Stranger};
-use super::{Entrance, Hall};
+use super::lanes::Taken;
+use super::{Checks, Entrance, Hall, Port};
 use crate::connection::ConnectionInfo;
 use crate::connection::foreign::Foreign;
 use crate::connection::stream::{ReadAhead, Stream};
@@ -20,6 +22,7 @@ use crate::metrics::Limit;
 /// What every handshake of TLS begins with.
 const HANDSHAKE: u8 = 0x16;
 const FULL: &str = "too many connections have not shown yet who they are (weir.max.handshakes)";
+const SHUT: &str = "the listener is shut until its stored settings can be put in force: see the error at the start";
 const LATE: &str = "it has not shown in time who it is (weir.handshake.timeout.ms)";
 const USE_HTTPS: &str = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nContent-Length: 36\r\nConnection: close\r\n\r\n\
                          This port speaks TLS: use https://.\n";
@@ -40,14 +43,18 @@ pub struct Guest {
 
 impl Guest {
     /// One that was just accepted, if there is a place for it.
-    pub fn new(entrance: Arc<Entrance>, info: ConnectionInfo) -> Result<Self, TurnedAway> {
-        let enter = |hall: &Arc<Hall>| {
-            hall.enter(info.peer).map(Arc::new).ok_or_else(|| {
-                hall.closed(&info, FULL);
+    pub fn new(entrance: Arc<Entrance>, port: Port, info: ConnectionInfo) -> Result<Self, TurnedAway> {
+        let enter = |Checks { hall, is_shut, .. }: &Checks| {
+            let entered = match is_shut.load(Relaxed) {
+                true => Err(SHUT),
+                false => hall.enter(port, info.peer).ok_or(FULL),
+            };
+            entered.map(Arc::new).map_err(|reason| {
+                hall.closed(&info, reason);
                 TurnedAway
             })
         };
-        let stranger = entrance.checks.as_ref().map(|checks| enter(&checks.hall));
+        let stranger = entrance.checks.as_ref().map(enter);
         Ok(Guest {
             stranger: stranger.transpose()?,
             entrance,
@@ -132,8 +139,16 @@ impl Guest {
                 "the client speaks HTTP or Redis' protocol without TLS, which this listener has",
             ));
         }
-        let accepted = TlsAcceptor::from(tls.config()).accept(ReadAhead::new(socket)).await;
-        let stream = accepted.map_err(|error| failed(&self.explain(first, &error)))?;
+        let accepted = async {
+            let hello = LazyConfigAcceptor::new(Acceptor::default(), ReadAhead::new(socket)).await?;
+            let config = tls.config();
+            // It signs, which takes a millisecond with some keys.
+            self.hall()
+                .compute(self, move || hello.into_stream(config))
+                .await?
+                .await
+        };
+        let stream = accepted.await.map_err(|error| failed(&self.explain(first, &error)))?;
         if self.entrance.logins().is_none() {
             let identity = tls.identity(stream.get_ref().1.peer_certificates());
             let _ = self
@@ -166,9 +181,9 @@ impl Guest {
         self.hall().config.max_frame_bytes
     }
 
-    /// Waits until a stranger may send a frame of this size; the room is taken as long as the answer is kept.
-    pub async fn room_for(&self, size: usize) -> Option<OwnedSemaphorePermit> {
-        self.hall().room_for(size).await
+    /// Waits until a stranger may send a large frame; the room is taken as long as the answer is kept.
+    pub async fn room_for(&self, size: usize) -> Taken {
+        self.hall().room_for(self.info.peer, size).await
     }
 
     /// Whether it has shown who it is, at any time.

@@ -8,26 +8,39 @@ use std::time::Instant;
 use node::Repeats;
 use parking_lot::Mutex;
 use security::sasl::Refusal;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::watch;
+use tokio::task::JoinError;
 
+use super::Guest;
+use super::lanes::{Lanes, Taken};
 use super::strangers::{Place, Strangers};
 use crate::audit::Audit;
 use crate::config::HandshakeConfig;
 use crate::connection::ConnectionInfo;
 use crate::metrics::{Collector, Kind, Limit, LimitCounters, TextWriter};
 
-/// A stranger's frame may have so many bytes without a wait for room.
-const SMALL_FRAME: usize = 16 << 10;
-/// Bytes of all larger ones together.
-const LARGE_FRAMES: u32 = 16 << 20;
+/// Bytes of all large frames of strangers together, and of those of one network.
+const LARGE_FRAMES: (u32, u32) = (16 << 20, 2 << 20);
+/// Strangers at the admin listener. They have places of their own, so that no flood of the others fails a probe.
+const AT_ADMIN: usize = 256;
+
+/// Where somebody has come.
+#[derive(Debug, Clone, Copy)]
+pub enum Port {
+    /// To a listener for clients.
+    Clients,
+    /// To the admin listener.
+    Admin,
+}
 
 /// What all secured listeners share.
 pub struct Hall {
     pub(super) config: HandshakeConfig,
-    strangers: Mutex<Strangers<watch::Sender<Fate>>>,
-    large_frames: Arc<Semaphore>,
-    /// Turns at checking passwords: for strangers, and for those who log in again.
-    turns: [Arc<Semaphore>; 2],
+    /// By [`Port`].
+    strangers: [Mutex<Strangers<watch::Sender<Fate>>>; 2],
+    large_frames: Lanes,
+    /// Turns at signing handshakes and checking passwords: for strangers, and for those who log in again.
+    turns: [Lanes; 2],
     audit: Arc<Audit>,
     pub(super) limits: Arc<LimitCounters>,
     repeats: Mutex<Repeats>,
@@ -47,19 +60,22 @@ pub(super) enum Fate {
 /// A place among the strangers, until it is dropped.
 pub(super) struct Stranger {
     hall: Arc<Hall>,
+    port: Port,
     place: Place,
     pub(super) fate: watch::Sender<Fate>,
 }
 
 impl Hall {
-    /// Without strangers. Checking passwords takes half of the processors at most.
+    /// Without strangers. Their handshakes and passwords take half of the processors at most.
     pub fn new(config: HandshakeConfig, audit: Arc<Audit>, limits: Arc<LimitCounters>) -> Arc<Self> {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         Arc::new(Hall {
-            strangers: Mutex::new(Strangers::new(config.max_handshakes)),
+            strangers: [config.max_handshakes, AT_ADMIN].map(|most| Mutex::new(Strangers::new(most))),
             config,
-            large_frames: Arc::new(Semaphore::new(LARGE_FRAMES as usize)),
-            turns: [2, 4].map(|part| Arc::new(Semaphore::new((processors / part).max(1)))),
+            large_frames: Lanes::new(LARGE_FRAMES.0, LARGE_FRAMES.1),
+            turns: [2, 4]
+                .map(|part| (processors / part).max(1) as u32)
+                .map(|turns| Lanes::new(turns, turns)),
             audit,
             limits,
             repeats: Mutex::default(),
@@ -70,9 +86,11 @@ impl Hall {
     }
 
     /// A place for one more, if there is one.
-    pub(super) fn enter(self: &Arc<Self>, peer: SocketAddr) -> Option<Stranger> {
+    pub(super) fn enter(self: &Arc<Self>, port: Port, peer: SocketAddr) -> Option<Stranger> {
         let fate = watch::Sender::new(Fate::Open);
-        let entered = self.strangers.lock().enter(peer.ip(), fate.clone(), Instant::now());
+        let entered = self.strangers[port as usize]
+            .lock()
+            .enter(peer.ip(), fate.clone(), Instant::now());
         if !matches!(entered, Some((_, None))) {
             self.limits.reached(Limit::MaxHandshakes);
         }
@@ -81,29 +99,44 @@ impl Hall {
             put_out.send_replace(Fate::PutOut);
         }
         let hall = self.clone();
-        Some(Stranger { hall, place, fate })
+        Some(Stranger {
+            hall,
+            port,
+            place,
+            fate,
+        })
     }
 
-    /// Waits until a stranger may send a frame of this size; the room is taken as long as the answer is kept.
-    pub(super) async fn room_for(&self, size: usize) -> Option<OwnedSemaphorePermit> {
-        if size <= SMALL_FRAME {
-            return None;
-        }
-        let bytes = u32::try_from(size).map_or(LARGE_FRAMES, |size| size.min(LARGE_FRAMES));
-        self.large_frames.clone().acquire_many_owned(bytes).await.ok()
+    /// Waits until a stranger may send a large frame.
+    pub(super) async fn room_for(&self, peer: SocketAddr, size: usize) -> Taken {
+        self.large_frames
+            .take(peer.ip(), u32::try_from(size).unwrap_or(u32::MAX))
+            .await
     }
 
-    /// Checks a password or a token in its turn, on a thread that may take its time.
-    pub(super) async fn check<T: Send + 'static>(
+    /// Computes for a guest in its turn, on a thread that may take its time.
+    pub(super) async fn compute<T: Send + 'static>(
         &self,
-        is_known: bool,
-        work: impl FnOnce() -> Result<T, Refusal> + Send + 'static,
-    ) -> Result<T, Refusal> {
-        let turn = self.turns[usize::from(is_known)].clone().acquire_owned().await;
+        guest: &Guest,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, JoinError> {
+        let turn = self.turns[usize::from(guest.is_known())]
+            .take(guest.info().peer.ip(), 1)
+            .await;
         let done = tokio::task::spawn_blocking(move || {
             let _turn = turn;
             work()
         });
+        done.await
+    }
+
+    /// Checks a password or a token so.
+    pub(super) async fn check<T: Send + 'static>(
+        &self,
+        guest: &Guest,
+        work: impl FnOnce() -> Result<T, Refusal> + Send + 'static,
+    ) -> Result<T, Refusal> {
+        let done = self.compute(guest, work);
         done.await.unwrap_or_else(|error| {
             Err(Refusal {
                 told: "Authentication failed: see the broker's log".to_owned(),
@@ -153,7 +186,12 @@ impl Hall {
 impl Collector for Hall {
     fn collect(&self, out: &mut TextWriter) {
         let help = "Connections that have not shown yet who they are.";
-        out.single("weir_handshakes", Kind::Gauge, help, self.strangers.lock().count());
+        out.single(
+            "weir_handshakes",
+            Kind::Gauge,
+            help,
+            self.strangers[Port::Clients as usize].lock().count(),
+        );
         let (name, help) = ("weir_tls_handshakes_failed_total", "Handshakes of TLS that failed.");
         out.single(name, Kind::Counter, help, self.failed_handshakes.load(Relaxed));
         out.family("weir_logins_total", Kind::Counter, "Logins, by how they ended.");
@@ -165,7 +203,11 @@ impl Collector for Hall {
 impl Stranger {
     /// It has shown who it is, and needs its place no longer.
     pub(super) fn become_known(&self) {
-        if self.hall.strangers.lock().leave(self.place).is_some() {
+        if self.hall.strangers[self.port as usize]
+            .lock()
+            .leave(self.place)
+            .is_some()
+        {
             self.fate.send_replace(Fate::Known);
         }
     }
@@ -177,6 +219,6 @@ impl Stranger {
 
 impl Drop for Stranger {
     fn drop(&mut self) {
-        self.hall.strangers.lock().leave(self.place);
+        self.hall.strangers[self.port as usize].lock().leave(self.place);
     }
 }

@@ -8,12 +8,14 @@
 
 mod guest;
 mod hall;
+mod lanes;
 pub mod renew;
 mod session;
 mod strangers;
 mod visitor;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use arc_swap::ArcSwap;
@@ -23,7 +25,7 @@ use security::{Properties, tls};
 use crate::config::Listener;
 
 pub use guest::{Guest, TurnedAway};
-pub use hall::Hall;
+pub use hall::{Hall, Port};
 pub use session::Session;
 pub use visitor::{Credential, Visitor};
 
@@ -58,6 +60,8 @@ struct Checks {
     hall: Arc<Hall>,
     tls: Option<tls::Server>,
     logins: Option<ArcSwap<Logins>>,
+    /// What requests had set before this start is not in force yet, and may ask more than the file does: nobody is let in.
+    is_shut: AtomicBool,
 }
 
 /// How clients log in.
@@ -94,7 +98,12 @@ impl Entrance {
         let hall = hall.clone();
         Ok(Arc::new(Entrance {
             name: listener.name.as_str().into(),
-            checks: (tls.is_some() || logins.is_some()).then_some(Checks { hall, tls, logins }),
+            checks: (tls.is_some() || logins.is_some()).then_some(Checks {
+                hall,
+                tls,
+                logins,
+                is_shut: AtomicBool::new(false),
+            }),
         }))
     }
 

@@ -1,8 +1,9 @@
 //! Keeps the listeners up to date: with their files, with settings that requests have changed, and with the keys of identity providers.
 //!
-//! Invariant: what cannot be put in force changes nothing, and is said once. Open connections keep what they began with.
+//! Invariant: what cannot be put in force changes nothing, and is said once; at a start it keeps its listener shut. Open connections keep what they began with.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -35,6 +36,8 @@ struct Kept {
     problem: Option<String>,
     /// Fetches the keys of tokens.
     fetching: Option<JoinHandle<()>>,
+    /// It has the settings of the start still, without those that are stored.
+    is_first: bool,
 }
 
 impl Entrances {
@@ -87,6 +90,7 @@ impl Entrances {
                 properties: listener.security.clone(),
                 problem: None,
                 fetching: None,
+                is_first: true,
             };
             kept.fetch_keys();
             let (credentials, config) = (self.credentials.clone(), config.clone());
@@ -111,6 +115,9 @@ impl Kept {
         let mut listeners = config.listeners.clients.iter();
         let changed = listeners.find(|listener| listener.name == *name && listener.security != self.properties);
         let problem = changed.and_then(|listener| self.change(listener, credentials).err());
+        self.is_first &= problem.is_some();
+        let checks = self.entrance.checks.as_ref();
+        checks.inspect(|checks| checks.is_shut.store(self.is_first, Relaxed));
         let unread = match self.entrance.tls().map(|tls| tls.reload()) {
             Some(Ok(true)) => {
                 tracing::info!(listener = &*name, "certificates and keys were read anew");
@@ -121,7 +128,12 @@ impl Kept {
         };
         let problem = problem.or(unread).map(|problem| problem.to_string());
         if let Some(problem) = problem.as_ref().filter(|_| problem != self.problem) {
-            tracing::error!("{problem}; it goes on with what it had");
+            match self.is_first {
+                true => tracing::error!(
+                    "{problem}; it lets nobody in until that is mended, or taken back by `weir config set --unset`"
+                ),
+                false => tracing::error!("{problem}; it goes on with what it had"),
+            }
         }
         self.problem = problem;
         self

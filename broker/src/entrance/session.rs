@@ -216,7 +216,7 @@ impl Session {
             unreachable!("a step is answered before the next request is looked at");
         };
         let work = move || exchange.step(&token, now_ms()).map(|step| (step, exchange));
-        let stepped = match self.guest.hall().check(self.guest.is_known(), work).await {
+        let stepped = match self.guest.hall().check(&self.guest, work).await {
             Ok((Step::Challenge(reply), exchange)) => {
                 self.state.lock().stage = Stage::Talking { exchange, is_bare };
                 Ok(Stepped { reply, lifetime: None })

@@ -79,7 +79,7 @@ impl<T> Strangers<T> {
 }
 
 /// Who has an address of IPv6 has all that begin with the same 64 bits.
-fn network_of(address: IpAddr) -> IpAddr {
+pub(super) fn network_of(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
         address => address,

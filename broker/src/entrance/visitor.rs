@@ -83,7 +83,7 @@ impl Guest {
             };
             Ok((logins.lifetime(mechanism, &login), login.identity))
         };
-        match hall.check(self.is_known(), check).await {
+        match hall.check(self, check).await {
             Ok((lifetime, identity)) => {
                 hall.logged_in();
                 self.become_known();

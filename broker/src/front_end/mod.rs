@@ -32,7 +32,7 @@ use crate::connection::driver::Ended;
 use crate::connection::handover::Door;
 use crate::connection::stream::ReadAhead;
 use crate::connection::{Connection, ConnectionInfo, Control, Limits, Order, Service, Shared};
-use crate::entrance::{Entrance, Guest};
+use crate::entrance::{Entrance, Guest, Port};
 use crate::metrics::{Limit, Metrics};
 use crate::peers::Session;
 use crate::quotas::Quotas;
@@ -290,7 +290,7 @@ impl<S: Service> Server<S> {
         if entrance.name().is_empty() {
             info = info.of(Identity::node());
         }
-        let Ok(guest) = Guest::new(entrance.clone(), info) else {
+        let Ok(guest) = Guest::new(entrance.clone(), Port::Clients, info) else {
             return;
         };
         // Its reactor is another one from now on.

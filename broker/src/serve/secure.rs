@@ -50,7 +50,7 @@ impl Keys {
 /// Says in one line what other machines reach, and nothing protects.
 pub(super) fn warn_of_open(config: &BrokerConfig, listeners: &[Bound], admin: SocketAddr) {
     let is_reached = |address: &SocketAddr| !address.ip().to_canonical().is_loopback();
-    let mut open = Vec::new();
+    let (mut open, mut is_admin_open) = (Vec::new(), config.admin_security.is_none());
     for (bound, listener) in listeners.iter().zip(&config.listeners.clients) {
         let asks_for_certificate = listener.security.get("ssl.client.auth") == Some("required");
         let lacks = match bound.protocol {
@@ -59,12 +59,13 @@ pub(super) fn warn_of_open(config: &BrokerConfig, listeners: &[Bound], admin: So
             Protocol::Ssl if !asks_for_certificate => "does not ask who comes",
             Protocol::Ssl | Protocol::SaslSsl => continue,
         };
+        is_admin_open |= bound.protocol == Protocol::Ssl && config.admin_security.as_deref() == Some(&bound.name);
         if is_reached(&bound.address) {
             open.push(format!("{} at {} {lacks}", bound.name, bound.address));
         }
     }
-    if is_reached(&admin) && config.admin_security.is_none() {
-        open.push(format!("the admin listener at {admin} shows its metrics to everybody"));
+    if is_reached(&admin) && is_admin_open {
+        open.push(format!("the admin listener at {admin} does not ask who comes"));
     }
     if !open.is_empty() {
         tracing::warn!(

@@ -71,6 +71,8 @@ pub struct Broker {
     process: Process,
     /// Where it serves Kafka's protocol.
     pub address: SocketAddr,
+    /// Its ready line.
+    line: String,
     /// Where it serves its admin pages.
     pub admin: SocketAddr,
     /// From exec to ready as it says itself.
@@ -122,14 +124,11 @@ pub fn start(binary: &Path, options: &BrokerOptions) -> Result<Starting, String>
     } else {
         Command::new(binary)
     };
-    command.args([
-        "serve",
-        "--listen",
-        "127.0.0.1:0",
-        "--admin-listen",
-        "127.0.0.1:0",
-        "--data-dir",
-    ]);
+    command.arg("serve");
+    if options.settings.iter().all(|(name, _)| name != "listeners") {
+        command.args(["--listen", "127.0.0.1:0"]);
+    }
+    command.args(["--admin-listen", "127.0.0.1:0", "--data-dir"]);
     command.arg(&options.data_dir);
     for (name, value) in &options.settings {
         command.arg("--set").arg(format!("{name}={value}"));
@@ -171,6 +170,7 @@ impl Starting {
         Ok(Broker {
             process: self.process,
             address,
+            line,
             admin,
             ready_in,
             started_in,
@@ -198,6 +198,13 @@ impl Broker {
     /// Ends it at once with SIGKILL.
     pub fn kill(self) {
         drop(self);
+    }
+
+    /// The address of one of several listeners.
+    pub fn listener(&self, name: &str) -> Option<SocketAddr> {
+        let all = self.line.split(' ').find_map(|word| word.strip_prefix("listeners="))?;
+        let mut each = all.split(',').filter_map(|listener| listener.split_once("://"));
+        each.find(|(known, _)| *known == name)?.1.parse().ok()
     }
 
     /// Its process id.

@@ -4,13 +4,17 @@
 //! `WEIR_ATTACK_SECONDS` says how long each lasts (2), `WEIR_ATTACKS` names those that are tried, separated by commas (all).
 
 use std::collections::BTreeMap;
+use std::fs;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use crash_tests::broker_process::Broker;
 use crash_tests::ledger::Ledger;
 use crash_tests::scene::Scene;
 use crash_tests::summary::{from_env, say};
-use hostile_tests::attack::{ATTACKS, Attack, prepare, run};
+use hostile_tests::attack::{ATTACKS, Attack, OF_STRANGERS, prepare, run};
 use hostile_tests::good::{GoodClients, Seen};
 use hostile_tests::metrics::{limits, rss_anon};
 use hostile_tests::watch::MemoryWatch;
@@ -27,9 +31,6 @@ const MOST_MORE: Duration = Duration::from_secs(240);
 
 #[test]
 fn good_clients_do_not_notice_attacks() {
-    let seconds = from_env("WEIR_ATTACK_SECONDS", 2);
-    let only = std::env::var("WEIR_ATTACKS").unwrap_or_default();
-    let is_asked = |attack: &&Attack| only.is_empty() || only.split(',').any(|name| name == attack.name);
     let settings = [
         // So that they are reached within seconds.
         ("weir.max.partitions", "1000"),
@@ -37,7 +38,76 @@ fn good_clients_do_not_notice_attacks() {
         ("weir.max.config.bytes", "4000000"),
     ];
     prepare();
-    let mut scene = Scene::new(None, &settings, Ledger::default()).unwrap();
+    let attacks = |broker: &Broker| ATTACKS.iter().map(|attack| (*attack, broker.address)).collect();
+    stand(&settings, attacks, |_| Ok(()));
+}
+
+#[test]
+fn users_log_in_while_strangers_attack() {
+    let files = tempfile::tempdir().unwrap();
+    let file = |name: &str, text: &str| {
+        let path = files.path().join(name);
+        fs::write(&path, text).unwrap();
+        path.display().to_string()
+    };
+    let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let keys = file("broker.pem", &(made.signing_key.serialize_pem() + &made.cert.pem()));
+    let of_user = format!(
+        "security.protocol=SASL_SSL
+         ssl.truststore.location={}
+         sasl.mechanism=SCRAM-SHA-512
+         sasl.jaas.config=ScramLoginModule required username=\"admin\" password=\"right\";",
+        file("trusted.pem", &made.cert.pem())
+    );
+    let (of_user, password) = (file("user.properties", &of_user), file("password", "right"));
+    let settings = [
+        (
+            "listeners",
+            "PLAINTEXT://127.0.0.1:0,SASL_SSL://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0",
+        ),
+        ("ssl.keystore.location", &keys),
+        ("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-512"),
+        ("weir.admin.user", "admin"),
+        ("weir.admin.password.file", &password),
+        // So that it is reached with the descriptors that everybody has.
+        ("weir.max.handshakes", "512"),
+    ];
+    let attacks = |broker: &Broker| {
+        let at = |has_tls| {
+            broker
+                .listener(if has_tls { "SASL_SSL" } else { "SASL_PLAINTEXT" })
+                .unwrap()
+        };
+        OF_STRANGERS
+            .iter()
+            .map(|(attack, has_tls)| (*attack, at(*has_tls)))
+            .collect()
+    };
+    stand(&settings, attacks, |broker| log_in(broker, Path::new(&of_user)));
+}
+
+/// Has a tool log in, and ask something.
+fn log_in(broker: &Broker, properties: &Path) -> Result<(), String> {
+    let address = broker.listener("SASL_SSL").ok_or("no listener")?.to_string();
+    let mut tool = Command::new(crash_tests::binary::weir()?);
+    tool.args(["topic", "list", "--timeout", "60", "-b", &address, "--command-config"]);
+    let done = tool.arg(properties).output().map_err(|error| error.to_string())?;
+    match done.status.success() {
+        true => Ok(()),
+        false => Err(String::from_utf8_lossy(&done.stderr).into_owned()),
+    }
+}
+
+/// Has a broker stand attacks, each at its address. `meanwhile` has to succeed in the middle of each.
+fn stand(
+    settings: &[(&str, &str)],
+    attacks: impl FnOnce(&Broker) -> Vec<(Attack, SocketAddr)>,
+    meanwhile: impl Fn(&Broker) -> Result<(), String>,
+) {
+    let seconds = from_env("WEIR_ATTACK_SECONDS", 2);
+    let only = std::env::var("WEIR_ATTACKS").unwrap_or_default();
+    let is_asked = |attack: &Attack| only.is_empty() || only.split(',').any(|name| name == attack.name);
+    let mut scene = Scene::new(None, settings, Ledger::default()).unwrap();
     let mut broker = scene.start().unwrap();
     let watch = MemoryWatch::of(broker.pid());
     let clients = GoodClients::start(broker.address).unwrap();
@@ -55,14 +125,23 @@ fn good_clients_do_not_notice_attacks() {
     let mut problems = Vec::new();
     let mut before = limits(broker.admin).unwrap();
     report("none", 0, &clients.take(), watch.take_most(), "", &mut problems);
-    for attack in ATTACKS.iter().filter(is_asked) {
-        let mut times = run(attack, broker.address, lasting);
+    for (attack, address) in attacks(&broker).iter().filter(|(attack, _)| is_asked(attack)) {
+        let mut times = std::thread::scope(|scope| {
+            let attacking = scope.spawn(|| run(attack, *address, lasting));
+            std::thread::sleep(lasting / 3);
+            problems.extend(
+                meanwhile(&broker)
+                    .err()
+                    .map(|problem| format!("{}: {problem}", attack.name)),
+            );
+            attacking.join().unwrap()
+        });
         let since = Instant::now();
         // A slow machine may need more of it to get to the limit, and more at a stretch: some of it goes with its connections.
         let mut stretch = lasting;
         while !is_reached(attack, &before, &broker) && since.elapsed() < MOST_MORE {
             stretch *= 2;
-            times += run(attack, broker.address, stretch);
+            times += run(attack, *address, stretch);
         }
         let seen = clients.take();
         if let Some(problem) = broker.ended() {

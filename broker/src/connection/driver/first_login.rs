@@ -21,24 +21,28 @@ use crate::wire::{RequestHeader, Response, versions};
 
 /// So often a client may ask for the versions: it asks again where its own are too new.
 const MOST_ASKED: usize = 4;
+/// A frame may have so many bytes without a wait for room.
+const SMALL: usize = 16 << 10;
 
 impl<S: Service> Connection<S> {
     /// Reads and answers until the client has logged in.
     pub(super) async fn log_in(&mut self, session: &Arc<Session>) -> Result<(), Ended> {
-        let most = self.guest.most_login_bytes();
-        self.frames.set_limits(most, most);
-        let mut asked = 0;
+        // What a mechanism makes of a large message may stay until the login is over, and so does its room.
+        let (mut asked, mut rooms) = (0, Vec::new());
         while !session.is_logged_in() {
-            let mut room = None;
+            let most = self.most_bytes(session);
+            self.frames.set_limits(most, most);
+            let mut has_room = false;
             let frame = loop {
                 match self.frames.next_frame() {
                     Ok(Some(frame)) => break frame,
                     Ok(None) => {}
-                    Err(error) => return Err(self.turn_away(&error).await),
+                    Err(error) => return Err(self.turn_away(&error, most).await),
                 }
                 let declared = self.frames.declared().ok().flatten();
-                if let Some(size) = declared.filter(|_| room.is_none()) {
-                    room = Some(self.guest.room_for(size).await);
+                if let Some(size) = declared.filter(|size| *size > SMALL && !has_room) {
+                    rooms.push(self.guest.room_for(size).await);
+                    has_room = true;
                 }
                 self.read_some(declared).await?;
             };
@@ -56,6 +60,12 @@ impl<S: Service> Connection<S> {
         Ok(())
     }
 
+    /// Only a mechanism's messages can be large.
+    fn most_bytes(&self, session: &Session) -> usize {
+        let most = self.guest.most_login_bytes();
+        if session.is_new() { most.min(SMALL) } else { most }
+    }
+
     async fn read_some(&mut self, declared: Option<usize>) -> Result<(), Ended> {
         let limit = declared.map_or(FREE_BYTES, |size| 4 + size - self.frames.buffered());
         match poll_fn(|cx| self.frames.poll_read(&mut self.stream, cx, declared, limit, true)).await? {
@@ -68,7 +78,7 @@ impl<S: Service> Connection<S> {
     }
 
     /// What becomes of a connection whose bytes are no frame that is taken.
-    async fn turn_away(&mut self, error: &FrameError) -> Ended {
+    async fn turn_away(&mut self, error: &FrameError, most: usize) -> Ended {
         let reason = match error {
             FrameError::Foreign(foreign) => match (self.shared.doors.of(*foreign), foreign) {
                 (Some(door), _) => return Ended::Elsewhere(door),
@@ -85,8 +95,7 @@ impl<S: Service> Connection<S> {
             },
             FrameError::Size { .. } | FrameError::Request { .. } => {
                 self.shared.metrics.limits.reached(Limit::SaslServerMaxReceiveSize);
-                let most = self.guest.most_login_bytes();
-                format!("before the login a frame has {most} bytes at most (sasl.server.max.receive.size)")
+                format!("at this point of a login a frame has {most} bytes at most (sasl.server.max.receive.size)")
             }
         };
         Ended::Refused(reason)

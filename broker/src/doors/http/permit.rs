@@ -53,7 +53,7 @@ impl Inner {
             (Path::Table(topic), &Method::POST) => {
                 let asked = parsed(whole.body.clone(), each::Asked::read).await?;
                 let mut needs = asked.needs().to_vec();
-                needs.extend(self.adds_indexes(topic, &asked)?.then_some(Need::Configure));
+                needs.extend(self.need_for_indexes(topic, &asked)?);
                 (topic, needs)
             }
             (Path::Row(topic, _), &Method::PUT | &Method::DELETE) if !is_asked_first => (topic, TO_PUT.to_vec()),
@@ -63,15 +63,21 @@ impl Inner {
         Ok(needs.into_iter().map(|need| (topic.clone(), need)).collect())
     }
 
-    /// Whether a request gives an existing table indexes, which even one that only reads may do.
-    fn adds_indexes(&self, name: &str, asked: &each::Asked) -> Result<bool, Refusal> {
+    /// A request gives a table the indexes that it names, even one that only reads, and also a table that is just being made by another.
+    fn need_for_indexes(&self, name: &str, asked: &each::Asked) -> Result<Option<Need>, Refusal> {
         let wanted = asked.indexes()?;
-        let id = self.node.image().topic(name).map(|topic| topic.id);
-        if wanted.is_empty() || id.is_none() || asked.given().id() == id {
-            return Ok(false);
-        }
-        let has = Topic::new(self.tables.clone(), name, Values::Json, Vec::new()).indexes();
-        Ok(!wanted.iter().all(|index| has.contains(index)))
+        Ok(match self.node.image().topic(name).map(|topic| topic.id) {
+            _ if wanted.is_empty() => None,
+            None => Some(Need::Make),
+            id if id == asked.given().id() => None,
+            Some(_) => {
+                let has = Topic::new(self.tables.clone(), name, Values::Json, Vec::new()).indexes();
+                wanted
+                    .iter()
+                    .any(|index| !has.contains(index))
+                    .then_some(Need::Configure)
+            }
+        })
     }
 }
 

@@ -79,10 +79,18 @@ impl Door for Redis {
         let inner = self.inner.clone();
         Box::pin(async move {
             inner.connections.fetch_add(1, Relaxed);
-            let counted = inner.clone();
+            let _counted = Counted(inner.clone());
             serve::serve(inner, stream, &control).await;
-            counted.connections.fetch_sub(1, Relaxed);
         })
+    }
+}
+
+/// A connection counts until this is dropped, however it ends.
+struct Counted(Arc<Inner>);
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        self.0.connections.fetch_sub(1, Relaxed);
     }
 }
 

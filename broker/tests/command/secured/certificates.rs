@@ -10,7 +10,7 @@ use kafka_protocol::protocol::StrBytes;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
-use super::wire::{Wire, frame};
+use super::wire::{Wire, frame, handshake};
 use super::{Authority, Secured, eventually};
 
 fn topic(name: &'static str) -> TopicName {
@@ -139,4 +139,14 @@ fn a_new_certificate_is_for_new_connections_and_a_bad_one_for_none() {
     assert_eq!(taken.code, Some(0), "{}", taken.err);
     eventually(|| shows(&third), || broker.log());
     assert!(before.is_served());
+
+    // What is stored may ask more of clients than the file does.
+    fs::write(broker.file("broker.pem"), &second).unwrap();
+    fs::rename(broker.file("third.pem"), broker.file("lost.pem")).unwrap();
+    let broker = broker.restarted();
+    broker.await_log("it lets nobody in until that is mended");
+    let is_answered = || broker.encrypted("BOTH", None).ask(1, &handshake("PLAIN")).is_ok();
+    assert!(!is_answered());
+    fs::rename(broker.file("lost.pem"), broker.file("third.pem")).unwrap();
+    eventually(is_answered, || broker.log());
 }

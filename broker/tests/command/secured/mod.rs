@@ -1,13 +1,14 @@
 //! A broker with TLS, logins and rules, as clients of all its doors meet it.
 
 mod certificates;
+mod doors;
 mod logins;
 mod strangers;
 mod users;
 mod wire;
 
 use std::fs::{self, File};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
@@ -71,16 +72,25 @@ impl Secured {
             more.join("\n"),
         );
         fs::write(file("server.properties"), settings).unwrap();
-        let data = tempfile::tempdir().unwrap();
+        let weir = Self::serve(tempfile::tempdir().unwrap(), files.path());
+        Secured { weir, authority, files }
+    }
+
+    fn serve(data: tempfile::TempDir, files: &Path) -> Weir {
         let mut command = weir();
         command.args(["serve", "--log", "debug", "--data-dir"]).arg(data.path());
-        command.arg("--config").arg(file("server.properties"));
-        command.stdin(Stdio::null()).stderr(File::create(file("log")).unwrap());
-        Secured {
-            weir: Weir::spawn(command, data),
-            authority,
-            files,
-        }
+        command.arg("--config").arg(files.join("server.properties"));
+        command
+            .stdin(Stdio::null())
+            .stderr(File::create(files.join("log")).unwrap());
+        Weir::spawn(command, data)
+    }
+
+    fn restarted(mut self) -> Self {
+        assert_eq!(self.weir.stop(), Some(0));
+        let data = std::mem::replace(&mut self.weir.data, tempfile::tempdir().unwrap());
+        self.weir = Self::serve(data, self.files.path());
+        self
     }
 
     fn file(&self, name: &str) -> PathBuf {

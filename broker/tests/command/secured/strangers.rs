@@ -45,7 +45,7 @@ fn strangers_are_few_and_their_frames_small() {
         wire.write_all(large).unwrap();
         await_end(wire);
     }
-    broker.await_log("before the login a frame has 524288 bytes at most (sasl.server.max.receive.size)");
+    broker.await_log("a frame has 16384 bytes at most (sasl.server.max.receive.size)");
 
     let _flood: Vec<_> = (0..40).map(|_| broker.plain("BOTH")).collect();
     broker.await_log("(weir.max.handshakes)");

@@ -6,6 +6,7 @@ mod reading;
 mod records;
 mod sizes;
 mod state;
+mod strangers;
 mod telemetry;
 
 pub use counts::Ones;
@@ -92,6 +93,28 @@ pub const ATTACKS: &[Attack] = &[
     attack("topics", 2, state::topics, &["weir.max.partitions"]),
     attack("connections", 4, connections::open_and_close, &[]),
     attack("idle connections", 4, connections::idle, &[]),
+];
+
+/// Those of who does not log in, each with whether it is for a listener with TLS. Both have SASL.
+pub const OF_STRANGERS: &[(Attack, bool)] = &[
+    (attack("silence", 4, strangers::silent, &["weir.max.handshakes"]), true),
+    (attack("hellos of TLS", 4, strangers::hellos, &[]), true),
+    (
+        attack("endless hellos", 4, strangers::endless_hellos, &["weir.max.handshakes"]),
+        true,
+    ),
+    (attack("noise", 4, strangers::noise, &[]), true),
+    (attack("array counts", 3, counts::everywhere, &[]), false),
+    (
+        attack("declared sizes", 4, sizes::declared, &["sasl.server.max.receive.size"]),
+        false,
+    ),
+    (
+        attack("half logins", 4, strangers::half_logins, &["weir.max.handshakes"]),
+        false,
+    ),
+    (attack("guessing", 4, strangers::guesses, &[]), false),
+    (attack("guessing at doors", 4, strangers::guesses_at_doors, &[]), false),
 ];
 
 const fn attack(

@@ -1,0 +1,209 @@
+//! HTTP, Redis' protocol and the admin listener have the users and rules of Kafka's clients.
+
+use std::io::{BufRead, BufReader, Read, Write};
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+
+use super::Secured;
+use super::wire::Wire;
+
+const RULES: [&str; 2] = [
+    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "super.users=User:ANONYMOUS",
+];
+
+impl Secured {
+    fn rule(&self, command: &str, user: &str, operation: &str, topic: &str) {
+        self.weir
+            .ok(&["acl", command, user, operation, &format!("topic:{topic}")], "");
+    }
+}
+
+fn head(user: &str, line: &str, body: &str) -> String {
+    let login = match user {
+        "" => String::new(),
+        user => format!(
+            "Authorization: Basic {}\r\n",
+            BASE64_STANDARD.encode(format!("{user}:{user}-secret"))
+        ),
+    };
+    format!(
+        "{line} HTTP/1.1\r\nHost: localhost\r\n{login}Connection: close\r\nContent-Length: {}\r\n\r\n{body}",
+        body.len()
+    )
+}
+
+/// The status, and all of the answer.
+fn http(mut wire: Wire, user: &str, line: &str, body: &str) -> (u16, String) {
+    wire.write_all(head(user, line, body).as_bytes()).unwrap();
+    let mut answer = String::new();
+    wire.read_to_string(&mut answer).unwrap();
+    (answer[9..12].parse().unwrap(), answer)
+}
+
+#[test]
+fn every_request_over_http_needs_its_rules() {
+    let broker = Secured::start(&RULES);
+    let ask = |user, line: &str, body: &str| http(broker.encrypted("BOTH", None), user, line, body);
+    for nobody in ["", "mallory"] {
+        let (status, answer) = ask(nobody, "GET /kv/t/k", "");
+        assert!(status == 401 && answer.contains("www-authenticate: Basic"), "{answer}");
+    }
+    let rights: [&[&str]; 5] = [&[], &["read"], &["write"], &["read", "write"], &["all"]];
+    // Each with the rights that are enough for it, by their places above.
+    let requests: [(&str, &str, &[usize]); 17] = [
+        ("GET /kv/TOPIC/k", "", &[1, 3, 4]),
+        ("GET /kv/TOPIC?all", "", &[1, 3, 4]),
+        ("GET /kv/TOPIC?stats", "", &[1, 3, 4]),
+        ("POST /kv/TOPIC", r#"{"get":["k"]}"#, &[1, 3, 4]),
+        ("POST /kv/TOPIC", r#"{"find":{}}"#, &[1, 3, 4]),
+        ("POST /kv/TOPIC", "{}", &[1, 2, 3, 4]),
+        ("PUT /kv/TOPIC/k", r#"{"a":1}"#, &[2, 3, 4]),
+        ("PATCH /kv/TOPIC/k", r#"{"b":1}"#, &[3, 4]),
+        ("DELETE /kv/TOPIC/k", "", &[2, 3, 4]),
+        ("POST /kv/TOPIC", r#"{"writes":[{"key":"k","put":{}}]}"#, &[2, 3, 4]),
+        ("POST /kv/TOPIC", r#"{"writes":[{"key":"n","add":0}]}"#, &[3, 4]),
+        (
+            "POST /kv",
+            r#"{"writes":[{"topic":"TOPIC","key":"k","put":{}}]}"#,
+            &[2, 3, 4],
+        ),
+        (
+            "POST /kv",
+            r#"{"reads":[{"topic":"t0","key":"x","revision":null}],"writes":[{"topic":"TOPIC","key":"k","put":{}}]}"#,
+            &[],
+        ),
+        ("POST /kv/TOPIC", r#"{"get":["k"],"indexes":"a"}"#, &[4]),
+        ("POST /kv/TOPIC", r#"{"dropIndex":"a"}"#, &[4]),
+        ("POST /kv/TOPIC", r#"{"settings":{"segment.ms":"100000"}}"#, &[4]),
+        ("GET /cluster", "", &[]),
+    ];
+    for (place, operations) in rights.iter().enumerate() {
+        let topic = format!("t{place}");
+        assert!(http(broker.plain("OPEN"), "", &format!("PUT /kv/{topic}/k"), "{}").0 < 300);
+        operations
+            .iter()
+            .for_each(|operation| broker.rule("allow", "alice", operation, &topic));
+        for (line, body, enough) in requests {
+            let (status, answer) = ask("alice", &line.replace("TOPIC", &topic), &body.replace("TOPIC", &topic));
+            let is_right = if enough.contains(&place) {
+                status < 300
+            } else {
+                status == 403
+            };
+            assert!(is_right, "{operations:?}: {line} {body}: {answer}");
+        }
+    }
+    broker.rule("allow", "alice", "read", "new");
+    assert_eq!(ask("alice", "POST /kv/new", r#"{"get":[],"indexes":"a"}"#).0, 403);
+    broker.rule("allow", "alice", "write", "new");
+    assert!(
+        ask("alice", "PUT /kv/new/k", "1")
+            .1
+            .contains("User:alice is not allowed to create the topic 'new'")
+    );
+    broker.rule("allow", "alice", "create", "new");
+    assert!(ask("alice", "PUT /kv/new/k", "1").0 < 300);
+
+    let by_certificate = |name| {
+        http(
+            broker.encrypted("CERTS", Some(&broker.authority.issue(name, 2100))),
+            "",
+            "GET /kv/t1/k",
+            "",
+        )
+        .0
+    };
+    assert_eq!((by_certificate("alice"), by_certificate("bob")), (200, 403));
+
+    let mut watcher = BufReader::new(broker.encrypted("BOTH", None));
+    watcher
+        .get_mut()
+        .write_all(head("alice", "GET /kv/t1?watch", "").as_bytes())
+        .unwrap();
+    let mut lines = watcher.lines().map_while(Result::ok);
+    assert!(lines.any(|line| line.starts_with("event: place")));
+    broker.rule("deny", "alice", "read", "t1");
+    http(broker.plain("OPEN"), "", "PUT /kv/t1/hidden", "1");
+    assert!(lines.all(|line| !line.contains("hidden")));
+}
+
+/// Sends commands at once, and takes the first word of each line that is answered up to the last one's.
+fn redis(wire: &mut BufReader<Wire>, commands: &[&str], lines: usize) -> Vec<String> {
+    let mut sent = String::new();
+    for command in commands {
+        sent += &format!("*{}\r\n", command.split(' ').count());
+        command
+            .split(' ')
+            .for_each(|word| sent += &format!("${}\r\n{word}\r\n", word.len()));
+    }
+    wire.get_mut().write_all(sent.as_bytes()).unwrap();
+    let first_word = |line: std::io::Result<String>| line.unwrap().split(' ').next().unwrap().to_owned();
+    wire.lines().take(lines).map(first_word).collect()
+}
+
+#[test]
+fn every_command_of_redis_needs_its_rules() {
+    let broker = Secured::start(&RULES);
+    let mut admin = BufReader::new(broker.plain("OPEN"));
+    assert_eq!(
+        redis(&mut admin, &["SET k v", "SELECT 1", "SET k hidden"], 3),
+        ["+OK"; 3]
+    );
+    broker.rule("allow", "alice", "read", "redis");
+    broker.rule("allow", "bob", "write", "redis");
+
+    let mut wire = BufReader::new(broker.encrypted("BOTH", None));
+    let mut says = |commands: &[&str], answers: &str| {
+        let answers: Vec<_> = answers.split(' ').collect();
+        assert_eq!(redis(&mut wire, commands, answers.len()), answers, "{commands:?}");
+    };
+    says(
+        &["PING", "GET k", "HELLO 3", "AUTH alice wrong", "GET k"],
+        "-NOAUTH -NOAUTH -NOAUTH -WRONGPASS -NOAUTH",
+    );
+    says(
+        &["AUTH alice alice-secret", "GET k", "SET k w", "PING", "DBSIZE"],
+        "+OK $1 v -NOPERM +PONG :1",
+    );
+    says(
+        &["GET k", "SELECT 1", "WEIR.FOR 1 2", "WEIR.OFFSET k", "GET k"],
+        "$1 v -NOPERM -ERR -ERR $1 v",
+    );
+    says(&["MULTI", "GET k", "DEL k", "EXEC"], "+OK +QUEUED -NOPERM -EXECABORT");
+    says(
+        &["PING", "AUTH bob bob-secret", "SET k w", "GET k"],
+        "+PONG +OK +OK -NOPERM",
+    );
+    says(
+        &["SET k x GET", "GETDEL k", "INCR n", "KEYS *", "WATCH k"],
+        "-NOPERM -NOPERM -NOPERM -NOPERM -NOPERM",
+    );
+    says(&["MULTI", "SET k late"], "+OK +QUEUED");
+    broker.rule("deny", "bob", "write", "redis");
+    says(&["EXEC", "RESET", "PING"], "-EXECABORT +RESET -NOAUTH");
+    assert_eq!(
+        redis(&mut wire, &["HELLO 3 AUTH alice alice-secret", "GET k"], 28)[26..],
+        ["$1", "w"]
+    );
+    assert!(!broker.log().contains("-secret"));
+}
+
+#[test]
+fn the_admin_listener_tells_probes_little_and_strangers_nothing() {
+    let broker = Secured::start(&[RULES[0], "super.users=User:alice", "weir.admin.listener.name=BOTH"]);
+    let encrypted = || Wire::encrypted(&broker.weir.admin, &broker.authority.0.pem(), None);
+    assert!(
+        http(Wire::plain(&broker.weir.admin), "", "GET /livez", "")
+            .1
+            .ends_with("\r\nalive\n")
+    );
+    assert!(http(encrypted(), "", "GET /readyz", "").1.ends_with("ready\n"));
+    assert_eq!(
+        http(Wire::plain(&broker.weir.admin), "alice", "GET /metrics", "").0,
+        400
+    );
+    let status = |user| http(encrypted(), user, "GET /metrics", "").0;
+    assert_eq!(["", "mallory", "bob", "alice"].map(status), [401, 401, 403, 200]);
+}

@@ -1,0 +1,99 @@
+//! What somebody can do who has no password: keep handshakes open, have the broker compute, guess.
+
+use std::io;
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use kafka_protocol::messages::ApiKey;
+use rand::Rng;
+use rustls::crypto::aws_lc_rs::default_provider;
+use rustls::{ClientConfig, ClientConnection, RootCertStore};
+
+use super::Target;
+use crate::raw::{frame, text};
+
+/// Connections that a thread keeps at a time.
+const KEPT: usize = 200;
+
+/// What a client of TLS begins with, and the broker has to sign for.
+static HELLO: LazyLock<Vec<u8>> = LazyLock::new(|| {
+    let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()));
+    let builder = builder.with_safe_default_protocol_versions().expect("they are its own");
+    let config = builder
+        .with_root_certificates(RootCertStore::empty())
+        .with_no_client_auth();
+    let name = "localhost".try_into().expect("it is a name");
+    let mut client = ClientConnection::new(Arc::new(config), name).expect("nothing is special");
+    let mut hello = Vec::new();
+    client.write_tls(&mut hello).expect("there is room");
+    hello
+});
+
+/// Sends this on each of many connections, as far as there is room, and keeps them for a while.
+fn keep(target: &Target<'_>, bytes: &[u8]) -> io::Result<()> {
+    let mut kept = Vec::new();
+    while kept.len() < KEPT && target.goes_on() {
+        let mut client = target.open()?;
+        client.send_without_waiting(bytes);
+        kept.push(client);
+    }
+    std::thread::sleep(Duration::from_millis(300));
+    Ok(())
+}
+
+pub(super) fn silent(target: &Target<'_>) -> io::Result<()> {
+    keep(target, b"")
+}
+
+pub(super) fn hellos(target: &Target<'_>) -> io::Result<()> {
+    let mut client = target.open()?;
+    client.send(&HELLO)?;
+    client.read_a_byte();
+    Ok(())
+}
+
+/// The largest hello that is taken, but for its end.
+pub(super) fn endless_hellos(target: &Target<'_>) -> io::Result<()> {
+    let mut records = [&[0x16, 3, 1, 0x3e, 0][..], &[0; 0x3e00]].concat().repeat(4);
+    records[5..9].copy_from_slice(&[1, 0, 0xff, 0]);
+    keep(target, &records)
+}
+
+/// A hello with some bytes changed.
+pub(super) fn noise(target: &Target<'_>) -> io::Result<()> {
+    let mut hello = HELLO.clone();
+    let at = target.number() as usize % (hello.len() - 4);
+    rand::rng().fill_bytes(&mut hello[at..at + 4]);
+    let mut client = target.open()?;
+    client.send(&hello)?;
+    client.read_a_byte();
+    Ok(())
+}
+
+/// The largest frame that is taken, but for its last byte.
+pub(super) fn half_logins(target: &Target<'_>) -> io::Result<()> {
+    let mut half = vec![0; 4 + (512 << 10) - 1];
+    half[..4].copy_from_slice(&(512_u32 << 10).to_be_bytes());
+    keep(
+        target,
+        &[frame(ApiKey::SaslHandshake, 1, &text("PLAIN")), half].concat(),
+    )
+}
+
+pub(super) fn guesses(target: &Target<'_>) -> io::Result<()> {
+    let guess = format!("\0admin\0guess-{}", target.number());
+    let guess = [&(guess.len() as u32).to_be_bytes(), guess.as_bytes()].concat();
+    let handshake = frame(ApiKey::SaslHandshake, 1, &text("PLAIN"));
+    keep(
+        target,
+        &[handshake, frame(ApiKey::SaslAuthenticate, 1, &guess)].concat(),
+    )
+}
+
+pub(super) fn guesses_at_doors(target: &Target<'_>) -> io::Result<()> {
+    let guess = match target.number() % 2 {
+        0 => "*3\r\n$4\r\nAUTH\r\n$5\r\nadmin\r\n$5\r\nguess\r\n",
+        _ => "GET /kv/t/k HTTP/1.1\r\nHost: weir\r\nAuthorization: Basic YWRtaW46Z3Vlc3M=\r\n\r\n",
+    };
+    keep(target, guess.repeat(100).as_bytes())
+}
