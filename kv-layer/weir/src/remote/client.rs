@@ -1,6 +1,7 @@
 //! A thread of its own for what goes over the network, so that whoever asks needs no runtime.
 
 use std::collections::HashMap;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::Builder;
 use std::time::Duration;
@@ -41,7 +42,7 @@ impl Client {
             address::settings(addresses, properties)?,
         ))?;
         let pool = client.pool.clone();
-        client.run(async move { pool.greet().await }).await?;
+        client.run(Box::pin(async move { pool.greet().await })).await?;
         Ok(Arc::new(client))
     }
 
@@ -97,7 +98,10 @@ impl Client {
     }
 
     /// Lets the thread do something, and waits for what comes of it. Who gives up waiting does not stop it.
-    async fn run<T: Send + 'static>(&self, work: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
+    ///
+    /// The work is boxed: else its type, with all of HTTP and TLS, lies within each future of a program that awaits a table, whose
+    /// compiler then gives up for their depth.
+    async fn run<T: Send + 'static>(&self, work: Pin<Box<dyn Future<Output = Result<T>> + Send>>) -> Result<T> {
         let (tell, told) = oneshot::channel();
         self.spawn(async move {
             let done = timeout(TIME_ALLOWED, work).await;
@@ -110,7 +114,7 @@ impl Client {
     /// Sends a request, and gives what is answered; `None` where there is no such table.
     pub(super) async fn post(&self, question: Question) -> Result<Option<Bytes>> {
         let pool = self.pool.clone();
-        let (status, body) = self.run(async move { pool.ask(&question).await }).await?;
+        let (status, body) = self.run(Box::pin(async move { pool.ask(&question).await })).await?;
         accepted(status, body)
     }
 }
