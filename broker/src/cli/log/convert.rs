@@ -5,7 +5,7 @@ use std::sync::Arc;
 use storage::disk::{DirLock, RealDisk};
 
 use super::ConvertArgs;
-use super::owner::give_to_owner;
+use super::owner::is_root_among_anothers;
 use super::target::MAX_DESCRIPTORS;
 use super::verify::say;
 use crate::encryption;
@@ -16,11 +16,15 @@ pub(super) fn run_convert(args: &ConvertArgs, encrypts: bool) -> Result<(), Stri
         .key
         .source()
         .ok_or("name the key with --key-file or --key-command")?;
+    if is_root_among_anothers(dir).is_ok_and(|is| is) {
+        return Err(format!(
+            "run this as the user who owns {}: the broker could not open files that root has made",
+            dir.display()
+        ));
+    }
     let _lock = DirLock::acquire(dir).map_err(|error| error.to_string())?;
     let converted = encryption::convert(Arc::new(RealDisk::new(MAX_DESCRIPTORS)), dir, &source, encrypts);
-    let given = give_to_owner(dir);
     let converted = converted.map_err(|error| error.to_string())?;
-    given.map_err(|error| format!("cannot give the new files to the owner of {}: {error}", dir.display()))?;
     for path in &converted.left {
         say(&format!("left as it is: {}", path.display()));
     }

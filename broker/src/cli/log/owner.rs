@@ -10,10 +10,15 @@ const NOT_OURS: &str = "lost+found";
 /// Gives what root has made in a directory, and below, to the directory's owner: the broker could not open it.
 pub(in crate::cli) fn give_to_owner(dir: &Path) -> io::Result<()> {
     let owner = std::fs::metadata(dir)?;
-    match rustix::process::geteuid().is_root() && owner.uid() != 0 {
+    match is_root_among_anothers(dir)? {
         true => give(dir, owner.uid(), owner.gid()),
         false => Ok(()),
     }
+}
+
+/// Whether this is root, and the directory another user's.
+pub(super) fn is_root_among_anothers(dir: &Path) -> io::Result<bool> {
+    Ok(rustix::process::geteuid().is_root() && std::fs::metadata(dir)?.uid() != 0)
 }
 
 fn give(dir: &Path, user: u32, group: u32) -> io::Result<()> {

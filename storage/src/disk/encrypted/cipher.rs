@@ -9,7 +9,10 @@
 
 use std::{fmt, io};
 
-use aws_lc_rs::cipher::{AES_256, EncryptingKey, EncryptionContext, StreamingEncryptingKey, UnboundCipherKey};
+use aws_lc_rs::cipher::{
+    AES_256, DecryptingKey, DecryptionContext, EncryptingKey, EncryptionContext, StreamingEncryptingKey,
+    UnboundCipherKey,
+};
 use aws_lc_rs::error::Unspecified;
 use aws_lc_rs::hmac;
 use zeroize::Zeroizing;
@@ -20,19 +23,24 @@ use super::keyring::KEY_LEN;
 pub(super) const BLOCK: usize = 16;
 /// Bytes that are decrypted at once: they stay in the processor's nearest cache.
 const STEP: usize = 4096;
+/// Up to so many are decrypted block by block, which needs nothing to be set up: batches' headers, and most rows.
+const SHORT: usize = 256;
 const FILE_KEY_LABEL: &[u8] = b"weir file key";
 
 /// The key of one file.
 pub(super) struct Cipher {
     key: Zeroizing<[u8; KEY_LEN]>,
     encrypting: EncryptingKey,
+    decrypting: DecryptingKey,
     pub(super) iv: [u8; BLOCK],
 }
 
 impl Cipher {
     pub(super) fn new(key: &[u8; KEY_LEN], iv: [u8; BLOCK]) -> io::Result<Cipher> {
         let encrypting = UnboundCipherKey::new(&AES_256, key).and_then(EncryptingKey::cfb128);
+        let decrypting = UnboundCipherKey::new(&AES_256, key).and_then(DecryptingKey::cfb128);
         Ok(Cipher {
+            decrypting: decrypting.map_err(failed)?,
             key: Zeroizing::new(*key),
             encrypting: encrypting.map_err(failed)?,
             iv,
@@ -71,9 +79,16 @@ impl Cipher {
     /// All stored blocks are at hand, so they go through AES side by side (which is what the library calls ECB): its own CFB takes
     /// one after the other, at a fraction of the speed.
     pub(super) fn decrypt(&self, chain: &[u8], out: &mut [u8]) -> io::Result<()> {
+        let (first, stored) = chain.split_first_chunk::<BLOCK>().expect("a chain begins with a block");
+        if let Some(bytes) = [0; SHORT].get_mut(..stored.len()) {
+            bytes.copy_from_slice(stored);
+            let context = DecryptionContext::Iv128((*first).into());
+            let plain = self.decrypting.decrypt(bytes, context).map_err(failed)?;
+            out.copy_from_slice(&plain[plain.len() - out.len()..]);
+            return Ok(());
+        }
         let key = UnboundCipherKey::new(&AES_256, &*self.key);
         let mut aes = key.and_then(StreamingEncryptingKey::ecb_pkcs7).map_err(failed)?;
-        let stored = &chain[BLOCK..];
         let mut skipped = stored.len() - out.len();
         let mut done = 0;
         let mut pad = [0; STEP + BLOCK];

@@ -46,7 +46,7 @@ pub struct Converted {
     pub files: u64,
     /// Bytes of their content.
     pub bytes: u64,
-    /// Files that stay as they are, since they are not Weir's, or cannot be read with this keyring.
+    /// Files that stay as they are, since they are not Weir's.
     pub left: Vec<PathBuf>,
 }
 
@@ -170,19 +170,24 @@ impl Walk {
     }
 
     /// The content of a file that has to be written anew.
-    fn source(&mut self, path: &Path) -> io::Result<Option<Arc<dyn DiskFile>>> {
+    fn source(&self, path: &Path) -> io::Result<Option<Arc<dyn DiskFile>>> {
         let ring = &self.disk.keys.ring;
         let stored = self.disk.below.open(path)?;
         let file = EncryptedFile::new(stored.clone(), self.disk.keys.clone());
+        // One that was passed over would be taken for damage by the next start.
         match file.header()? {
-            Some(header) if self.encrypts && header.key == ring.newest() => return Ok(None),
-            Some(header) if ring.find(header.key).is_some() => return Ok(Some(Arc::new(file))),
-            None if stored.is_empty()? => return Ok(None),
-            None if self.has_plain => return Ok(self.encrypts.then_some(stored)),
-            _ => {}
+            Some(header) if self.encrypts && header.key == ring.newest() => Ok(None),
+            Some(header) if ring.find(header.key).is_some() => Ok(Some(Arc::new(file))),
+            Some(_) => Err(io::Error::other(format!(
+                "it is under a key that {KEYRING} does not have: restore the newest keyring, or move the file away"
+            ))),
+            None if stored.is_empty()? => Ok(None),
+            None if self.has_plain => Ok(self.encrypts.then_some(stored)),
+            None => Err(io::Error::other(
+                "it is plain, or damaged. If its disk was not mounted when the directory was encrypted, run `weir log decrypt` \
+                 first; else start the broker once, and see `weir log verify`",
+            )),
         }
-        self.converted.left.push(path.to_owned());
-        Ok(None)
     }
 }
 

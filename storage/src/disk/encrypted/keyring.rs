@@ -1,11 +1,13 @@
 //! The data keys of a directory, sealed with the operator's key.
 //!
 //! ```text
-//! weir.keyring:  "WEIRKEYS" | version u8 = 1 | half done u8 | fingerprint of the master key 8 | nonce 12
+//! weir.keyring:  record | 4,096 zeroes | the same record
+//! record:        "WEIRKEYS" | version u8 = 1 | half done u8 | fingerprint of the master key 8 | nonce 12
 //!                | sealed: (id 8 | data key 32), oldest first | tag 16 | CRC32C of all before u32
 //! ```
 //!
-//! Sealed by AES-256-GCM-SIV, which also vouches for the 18 bytes before the nonce. The CRC tells damage from a wrong key.
+//! Sealed by AES-256-GCM-SIV, which also vouches for the 18 bytes before the nonce. The CRC tells damage from a wrong key. All data
+//! depends on the record, so it stands twice, in different blocks of the disk.
 //!
 //! Invariant: the file is replaced as a whole, no data key ever leaves it, and a data key is durable before a file is under it.
 
@@ -35,6 +37,8 @@ const TAG_LEN: usize = 16;
 /// One for each change of the master key: one a day for 27 years.
 const MAX_DATA_KEYS: usize = 10_000;
 const MAX_FILE_LEN: u64 = 1 << 20;
+/// Between the two records.
+pub(super) const GAP: usize = 4096;
 
 /// Names a data key. Random, so that a file of another directory is known as that.
 pub(super) type KeyId = [u8; 8];
@@ -84,6 +88,8 @@ pub struct Keyring {
     master: [u8; 8],
     /// A conversion has begun: a file without a header is a plain one.
     pub(super) is_half_done: bool,
+    /// One of the two records that it was read from is damaged.
+    is_worn: bool,
 }
 
 impl Keyring {
@@ -93,6 +99,7 @@ impl Keyring {
             entries: Zeroizing::default(),
             master: [0; 8],
             is_half_done: false,
+            is_worn: false,
         };
         none.with_new_key(entropy)
     }
@@ -129,13 +136,23 @@ impl Keyring {
     /// The keyring of a directory, opened with whichever of the keys has sealed it; `None` where there is none.
     pub(super) fn read(disk: &dyn Disk, dir: &Path, masters: &[MasterKey]) -> Result<Option<Keyring>, EncryptionError> {
         let path = dir.join(KEYRING);
-        let read = disk.open(&path).and_then(|file| {
-            let mut bytes = vec![0; file.len()?.min(MAX_FILE_LEN) as usize];
-            read_exact_at(&*file, &mut bytes, 0).map(|()| bytes)
+        let (file, len) = match disk.open(&path).and_then(|file| Ok((file.len()?, file))) {
+            Ok((len, file)) => (file, len.min(MAX_FILE_LEN).saturating_sub(GAP as u64) / 2),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(error) => return Err(EncryptionError::io("read", &path)(error)),
+        };
+        let records = [0, len + GAP as u64].map(|position| {
+            let mut bytes = vec![0; len as usize];
+            read_exact_at(&*file, &mut bytes, position).map_err(EncryptionError::io("read", &path))?;
+            Self::decode(&bytes, dir, masters)
         });
-        match read {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            read => Self::decode(&read.map_err(EncryptionError::io("read", &path))?, dir, masters).map(Some),
+        match records {
+            [Ok(ring), Ok(_)] => Ok(Some(ring)),
+            [Ok(ring), Err(error)] | [Err(error), Ok(ring)] => {
+                tracing::warn!(%error, "one of the keyring's two records is lost; a start writes it anew of the other");
+                Ok(Some(Keyring { is_worn: true, ..ring }))
+            }
+            [Err(EncryptionError::Damaged(_)), Err(error)] | [Err(error), Err(_)] => Err(error),
         }
     }
 
@@ -172,6 +189,7 @@ impl Keyring {
             entries,
             master,
             is_half_done: half_done != 0,
+            is_worn: false,
         })
     }
 
@@ -187,7 +205,7 @@ impl Keyring {
             .map_err(failed)?;
         let mut bytes = [&head[..], &nonce, &sealed].concat();
         bytes.extend(crc32c(&bytes).to_be_bytes());
-        Ok(bytes)
+        Ok([&bytes[..], &[0; GAP], &bytes].concat())
     }
 
     /// Makes the directory's keyring, of the one that was `found` there, one that the first of the `masters` opens, and durable.
@@ -204,7 +222,7 @@ impl Keyring {
         let path = dir.join(KEYRING);
         let master = masters.first().ok_or(EncryptionError::NoKey)?;
         let ring = match found {
-            Some(ring) if ring.master == master.print() && ring.is_half_done == is_half_done => {
+            Some(ring) if ring.master == master.print() && ring.is_half_done == is_half_done && !ring.is_worn => {
                 // The life before may have been killed between the rename and this.
                 if !is_planted(Bug::KeyringUsedUnsynced) {
                     disk.sync_dir(dir).map_err(EncryptionError::io("sync", dir))?;
@@ -223,7 +241,7 @@ impl Keyring {
             None => Keyring::new(entropy),
         };
         let written = ring.and_then(|mut ring| {
-            (ring.master, ring.is_half_done) = (master.print(), is_half_done);
+            (ring.master, ring.is_half_done, ring.is_worn) = (master.print(), is_half_done, false);
             replace_file(disk, &path, &ring.encode(master, entropy)?).map(|()| ring)
         });
         written.map_err(EncryptionError::io("write", &path))

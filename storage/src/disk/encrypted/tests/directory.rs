@@ -58,20 +58,29 @@ fn a_wrong_key_a_damaged_keyring_and_a_lost_one_are_told_apart_and_change_nothin
         "{wrong}"
     );
     assert_eq!(read_file(&disk, &path).unwrap(), sound);
-    for at in 0..sound.len() {
-        let mut flipped = sound.clone();
+    let record = &sound[..(sound.len() - keyring::GAP) / 2];
+    let file = |first: &[u8], second: &[u8]| [first, &[0; keyring::GAP], second].concat();
+    for at in 0..record.len() {
+        let mut flipped = record.to_vec();
         flipped[at] ^= 1;
-        for bytes in [&flipped, &sound[..at]] {
-            replace_file(&disk, &path, bytes).unwrap();
+        for bytes in [file(&flipped, &flipped), sound[..at].to_vec()] {
+            replace_file(&disk, &path, &bytes).unwrap();
             let refused = open(&disk, &keys([0]), &entropy);
             assert!(matches!(refused, Err(EncryptionError::Damaged(_))), "{at}: {refused:?}");
             assert_eq!(read_file(&disk, &path).unwrap(), bytes);
         }
+        // Either record is enough, and the other is made of it.
+        for bytes in [file(&flipped, record), file(record, &flipped)] {
+            replace_file(&disk, &path, &bytes).unwrap();
+            open(&disk, &keys([0]), &entropy).unwrap();
+            let healed = read_file(&disk, &path).unwrap();
+            assert_eq!(healed[..record.len()], healed[record.len() + keyring::GAP..]);
+        }
         // With a CRC that fits, the seal is what refuses.
         let (content, crc) = flipped.split_last_chunk_mut::<4>().unwrap();
         *crc = crc32c::crc32c(content).to_be_bytes();
-        replace_file(&disk, &path, &flipped).unwrap();
-        assert_eq!(open(&disk, &keys([0]), &entropy).is_ok(), flipped == sound);
+        replace_file(&disk, &path, &file(&flipped, &flipped)).unwrap();
+        assert_eq!(open(&disk, &keys([0]), &entropy).is_ok(), flipped == record);
     }
     disk.rename(&path, &Path::new(DIR).join(META)).unwrap();
     let refused = open(&disk, &keys([0]), &entropy);
@@ -212,4 +221,24 @@ fn a_partition_whose_disk_is_not_mounted_stops_a_conversion() {
     };
     let refused = conversion.encrypt().unwrap_err().to_string();
     assert!(refused.contains("mount its filesystem"), "{refused}");
+}
+
+#[test]
+fn a_file_of_weirs_that_cannot_be_converted_stops_a_conversion() {
+    let (disk, entropy) = begun(1);
+    replace_file(&disk, &Path::new(DIR).join(META), &[1]).unwrap();
+    let path = Path::new(FILES[2]);
+    replace_file(&disk, path, b"it was not mounted").unwrap();
+    let refused = convert(&disk, &keys([0]), &entropy, true).unwrap_err().to_string();
+    assert!(refused.contains("`weir log decrypt` first"), "{refused}");
+    assert_eq!(read_file(&disk, path).unwrap(), b"it was not mounted");
+
+    let others = EncryptedDisk::new(Arc::new(disk.clone()), Keyring::new(&entropy).unwrap(), entropy.clone());
+    replace_file(&others, path, b"of another directory").unwrap();
+    for encrypts in [true, false] {
+        let refused = convert(&disk, &keys([0]), &entropy, encrypts).unwrap_err().to_string();
+        assert!(refused.contains("restore the newest keyring"), "{refused}");
+        assert!(is_marked(&disk));
+        assert_eq!(read_file(&others, path).unwrap(), b"of another directory");
+    }
 }
