@@ -147,6 +147,7 @@ def roll(cluster: Cluster, earlier: Path, ours: Path, options: argparse.Namespac
     quota = ("quota", "set", "producer_byte_rate=100MB", "--default-user")
     cluster.start(NODES, earlier)
     cluster.does("topic", "create", "rolled", "--partitions", str(len(PARTITIONS)), "--replication-factor", "3")
+    refused(1, "runs an earlier release", "cluster", "upgrade")
     bootstrap = ",".join(map(cluster.address, NODES))
     for family in options.clients:
         cluster.clients.append(load.Client(family, family, 1, cluster.directory, bootstrap, PARTITIONS, options.rate, options.transactions))
@@ -159,6 +160,8 @@ def roll(cluster: Cluster, earlier: Path, ours: Path, options: argparse.Namespac
             cluster.does("topic", "create", f"made.{step}.{node}", "--partitions", "1")
             which = "this release" if binary == ours else "the earlier one"
             print(f"  node {node} runs {which} after {time.monotonic() - begun:.1f} s; {len(cluster.errors)} errors", flush=True)
+            if step == 0 and node == 1:
+                refused(1, "weir cluster upgrade", *quota)
             if step == 0 and node == 2:
                 for asked in (1, 3):
                     refused(asked, "node 3 runs an earlier release", "cluster", "upgrade")

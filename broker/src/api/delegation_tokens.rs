@@ -59,10 +59,13 @@ pub(super) fn create(context: &Arc<Context>, request: Request) -> Outcome {
         Ok(config) => config,
         Err(error) => return created(&request, &wanted, Err(error)),
     };
-    let now_ms = context.node.clock().wall_ms();
-    let change = propose(context, &request, |it| create_token(it.image, &config, &wanted, now_ms));
     let context = context.clone();
     Outcome::later(async move {
+        await_turn(&context, &request).await;
+        let now_ms = context.node.clock().wall_ms();
+        let change = propose(&context, &request, |it| {
+            create_token(it.image, &config, &wanted, now_ms)
+        });
         let token = settled(&context, change).await;
         created(&request, &wanted, token.map(|token| (token, config.hmac(&wanted.id))))
     })
@@ -161,6 +164,7 @@ fn change<R: Encodable + 'static>(
     Outcome::later(async move {
         let changed = async {
             let config = may_ask(&request).and_then(|()| settings(&context))?;
+            await_turn(&context, &request).await;
             let id = find(&context, config.clone(), hmac).await?;
             let (asker, now_ms) = (&request.connection.identity().principal, context.node.clock().wall_ms());
             let change = propose(&context, &request, |it| {
@@ -173,6 +177,13 @@ fn change<R: Encodable + 'static>(
             Err(error) => answer(&request, &response(error.code(), time_of(error)), true),
         }
     })
+}
+
+async fn await_turn(context: &Context, request: &Request) {
+    let pause = context.quotas.pause_for_token(request.connection.identity());
+    if !pause.is_zero() {
+        tokio::time::sleep(pause).await;
+    }
 }
 
 /// The id of the token with this secret. No secret is stored, so that of each token is computed, off the connection's thread.

@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{ApiKey, IncrementalAlterConfigsRequest, InitProducerIdRequest};
+use node::metadata::features::knows_security;
 
 use super::{Api, Context, Handler};
 use crate::connection::{ConnectionInfo, Outcome, Request, Service};
@@ -101,9 +102,18 @@ pub(super) fn forward(context: &Arc<Context>, request: Request, handler: Handler
         match cluster.forward(Asker::on(&request.connection), frame(&request)).await {
             Forwarded::Answered(response) => Response::whole(response).into(),
             Forwarded::NotSent => handler(&context, request),
+            // A controller of an earlier release hangs up on these. This node can say why.
+            Forwarded::Unknown if is_new(&request) && !knows_security(&context.node.image()) => {
+                handler(&context, request)
+            }
             Forwarded::Unknown => Outcome::Close("nobody knows what the controller has made of the request".into()),
         }
     })
+}
+
+fn is_new(request: &Request) -> bool {
+    let new = [ApiKey::AlterClientQuotas, ApiKey::AlterUserScramCredentials];
+    new.into_iter().any(|key| request.header.api.is(key))
 }
 
 fn frame(request: &Request) -> Bytes {

@@ -43,11 +43,11 @@ pub(super) fn alter(context: &Arc<Context>, request: Request) -> Outcome {
     if let Err(close) = check_names(&context.limits, body.deletions.len() + body.upsertions.len()) {
         return close;
     }
-    let max_users = context.config.load().users.max_users;
+    let config = context.config.load_full();
     let change = propose(context, &request, |decide| {
         match request.connection.identity().is_node() {
             true => add_first_user(decide.image, &body),
-            false => alter_users(decide.image, max_users, &body),
+            false => alter_users(decide.image, &config.users, &body),
         }
     });
     let context = context.clone();

@@ -83,20 +83,7 @@ impl Audit {
         });
     }
 
-    /// The client of a connection has done this to a resource.
-    pub fn act(&self, connection: &ConnectionInfo, what: &str, resource: &str) {
-        self.act_as(
-            Kind::Act,
-            connection,
-            Act {
-                what,
-                resource,
-                ..Act::default()
-            },
-        );
-    }
-
-    /// The same in full. One that was done counts as of this kind.
+    /// The client of a connection has asked for this. One that was done counts as of this kind.
     pub fn act_as(&self, kind: Kind, connection: &ConnectionInfo, act: Act<'_>) {
         let (kind, outcome, error) = match act.ending {
             Ending::Done => (kind, "done", None),

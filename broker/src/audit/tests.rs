@@ -15,6 +15,14 @@ fn audit(target: Option<AuditTarget>) -> Audit {
     Audit::new(&config, Arc::new(SystemClock::default()))
 }
 
+fn act<'a>(what: &'a str, resource: &'a str) -> Act<'a> {
+    Act {
+        what,
+        resource,
+        ..Act::default()
+    }
+}
+
 fn connection(identity: Identity) -> ConnectionInfo {
     let address = "[::ffff:127.0.0.1]:1".parse().unwrap();
     ConnectionInfo::new(0, address, address, "CLIENTS".into()).of(identity)
@@ -47,7 +55,7 @@ fn a_flood_of_refusals_pushes_out_no_act_and_is_counted() {
         audit.login_refused(&client, Some("mallory"), "wrong password");
         audit.act_as(Kind::Act, &client, failed);
     }
-    audit.act(&client, "DeleteTopics", "Topic:orders");
+    audit.act_as(Kind::Act, &client, act("DeleteTopics", "Topic:orders"));
     let lines = take_all(&audit);
     assert_eq!(lines.len(), 3 * 1_000 + 1 + 3);
     let act = &lines[3_000];
@@ -77,7 +85,7 @@ fn nothing_is_noted_of_nodes_nor_without_a_target() {
         (None, Identity::anonymous()),
     ] {
         let audit = audit(target);
-        audit.act(&connection(identity), "CreateTopics", "Topic:t");
+        audit.act_as(Kind::Act, &connection(identity), act("CreateTopics", "Topic:t"));
         assert!(take_all(&audit).is_empty());
     }
 }

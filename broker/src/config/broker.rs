@@ -334,6 +334,7 @@ impl BrokerConfig {
         }
         warnings.extend(node_id::warning(self.settings()));
         warnings.extend(access::warnings(self.settings()));
+        warnings.extend(super::secured::warnings(self.settings()));
         warnings.extend(super::quotas::warnings(self.settings(), &self.listeners));
         warnings.extend(hidden::warnings(self.settings()));
         warnings

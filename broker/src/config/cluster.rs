@@ -149,7 +149,7 @@ impl PeerTls {
         let mut names = names.into_iter().flatten().map(|name| name.to_ascii_uppercase());
         let listener = names.find(|name| Protocol::named(map.get(name).unwrap_or(name)).is_some_and(Protocol::has_tls));
         Ok(listener.map(|listener| PeerTls {
-            properties: secured::of_listener(settings, &listener),
+            properties: secured::of_listener(settings, &listener, Protocol::Ssl),
             listener,
             allows_plaintext: settings.bool("weir.peer.plaintext.allowed"),
         }))

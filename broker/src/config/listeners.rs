@@ -62,7 +62,7 @@ impl Listeners {
         warnings.extend(doubt_default(settings, &clients));
         let listener = |((name, listen), protocol): ((String, HostPort), Protocol)| Listener {
             protocol,
-            security: secured::of_listener(settings, &name),
+            security: secured::of_listener(settings, &name, protocol),
             advertised: advertised.of(&name, &listen, host_name),
             name,
             listen,

@@ -5,11 +5,13 @@ use std::time::Duration;
 use security::{Properties, Protocol};
 
 use super::listeners::{Listener, conflict, protocol_map};
-use super::settings::Settings;
+use super::properties::{BrokerName, find_broker_name};
+use super::settings::{Origin, Settings};
 use super::{ConfigError, HostPort, PeerTls};
 
 /// Beside `ssl.*` and `sasl.*`, what a listener's security goes by.
 const OTHERS: [&str; 2] = ["connections.max.reauth.ms", PRINCIPALS];
+const CLIENT_AUTH: &str = "ssl.client.auth";
 const PRINCIPALS: &str = "principal.builder.class";
 /// The one way to make principals that is served.
 const KAFKAS_PRINCIPALS: &str = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
@@ -42,10 +44,13 @@ impl HandshakeConfig {
 }
 
 /// What was set for all listeners, and over it what was for this one. Behind `listener.name.<listener>.` a mechanism may stand, which
-/// stays: `plain.sasl.jaas.config`.
-pub fn of_listener(settings: &Settings, listener: &str) -> Properties {
+/// stays: `plain.sasl.jaas.config`. As in Kafka, a listener with logins asks for certificates only if it is told so by name.
+pub fn of_listener(settings: &Settings, listener: &str, protocol: Protocol) -> Properties {
     let prefix = format!("listener.name.{}.", listener.to_ascii_lowercase());
-    let is_common = |name: &str| name.starts_with("ssl.") || name.starts_with("sasl.") || OTHERS.contains(&name);
+    let is_common = |name: &str| match name {
+        CLIENT_AUTH => !protocol.has_sasl(),
+        _ => name.starts_with("ssl.") || name.starts_with("sasl.") || OTHERS.contains(&name),
+    };
     let names = settings.names();
     let common = names.iter().filter(|name| is_common(name)).map(|name| (*name, *name));
     let own = names.iter().filter_map(|name| {
@@ -105,6 +110,17 @@ pub(super) fn of_admin(
     }
 }
 
+/// A sentence for each secret that stands among the arguments of the process.
+pub(super) fn warnings(settings: &Settings) -> Vec<String> {
+    let is_secret = |name| matches!(find_broker_name(name), Some(BrokerName::Property(it) | BrokerName::OfListener(it)) if it.is_sensitive());
+    let shown = settings
+        .set_at_start()
+        .filter(|(name, _, origin)| **origin == Origin::Set && is_secret(name));
+    shown
+        .map(|(name, ..)| format!("--set {name}: everybody on this machine can read it in the list of processes. Put it into a file (--config)"))
+        .collect()
+}
+
 /// Why a setting of TLS or SASL that is served has no effect, if it has none: no listener that it is for speaks that.
 pub(super) fn unused(settings: &Settings, name: &str) -> Option<&'static str> {
     let (only, rest) = match name
@@ -115,6 +131,10 @@ pub(super) fn unused(settings: &Settings, name: &str) -> Option<&'static str> {
         None => (None, name),
     };
     let (speaks, why): (fn(Protocol) -> bool, _) = match rest {
+        CLIENT_AUTH if only.is_none() => (
+            |protocol| protocol == Protocol::Ssl,
+            "it is for listeners with the protocol SSL; one with SASL_SSL takes it behind listener.name.NAME.",
+        ),
         _ if rest.starts_with("ssl.") => (
             Protocol::has_tls,
             "no listener that it is for has the protocol SSL or SASL_SSL",

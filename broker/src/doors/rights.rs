@@ -8,7 +8,7 @@ use node::Node;
 
 use crate::access::{Access, CLUSTER, Operation, ResourceType};
 use crate::api::Context;
-use crate::audit::Audit;
+use crate::audit::{Act, Audit, Ending, Kind};
 use crate::entrance::Visitor;
 
 /// What is to be done with a table.
@@ -32,6 +32,12 @@ pub(super) enum Need {
 pub(super) const TO_PUT: &[Need] = &[Need::Write, Need::Create];
 /// What any other needs.
 pub(super) const TO_CHANGE: &[Need] = &[Need::Read, Need::Write, Need::Create];
+
+/// What the audit log calls the making of a table.
+pub(super) const CREATE_TABLE: &str = "CreateTable";
+/// What a client is told that makes tables too fast.
+pub(super) const TOO_MANY_MADE: &str =
+    "topics are made faster than the quota controller_mutation_rate allows: try again later";
 
 /// No rule allows it.
 #[derive(Debug, thiserror::Error)]
@@ -90,18 +96,26 @@ impl Rights {
         }
     }
 
-    /// Notes in the audit log that somebody is let change more than rows: make a table that does not exist, or configure one.
-    pub(super) fn note(&self, visitor: &Visitor, need: Need, topic: &str) {
-        let what = match need {
-            _ if visitor.info().identity().is_node() => return,
-            Need::Create if !self.exists(topic) => "CreateTable",
-            Need::Configure => "AlterTable",
-            _ => return,
-        };
-        self.audit.act(visitor.info(), what, &format!("Topic:{topic}"));
+    /// Whether what somebody does with tables beyond their rows is noted.
+    pub(super) fn witness(&self, visitor: &Visitor) -> bool {
+        self.audit.target().is_some() && !visitor.info().identity().is_node()
     }
 
-    fn exists(&self, topic: &str) -> bool {
+    /// Notes that in the audit log.
+    pub(super) fn note(&self, visitor: &Visitor, what: &str, topic: &str, detail: Option<&str>, ending: Ending<'_>) {
+        if self.witness(visitor) {
+            let act = Act {
+                what,
+                resource: &format!("Topic:{topic}"),
+                detail,
+                client_id: None,
+                ending,
+            };
+            self.audit.act_as(Kind::Act, visitor.info(), act);
+        }
+    }
+
+    pub(super) fn exists(&self, topic: &str) -> bool {
         self.node.image().topic(topic).is_some()
     }
 

@@ -20,6 +20,9 @@ use super::{Guest, Logins, now_ms};
 use crate::connection::{Outcome, Request};
 use crate::wire::{RequestHeader, Response};
 
+/// Of a SaslAuthenticate, which has one: a stranger's tagged fields would keep the connection's thread busy.
+const MOST_FIELDS: usize = 64;
+
 /// A client logs in again no more often than this.
 const AGAIN_AFTER: Duration = Duration::from_secs(1);
 const ILLEGAL_STATE: i16 = ResponseError::IllegalSaslState.code();
@@ -181,6 +184,10 @@ impl Session {
 
     /// SaslAuthenticate.
     fn authenticate(self: &Arc<Self>, request: &Request) -> Outcome {
+        let (key, version) = (request.header.api.key, request.header.api_version);
+        if let Err(error) = client::schema::check_request(key, version, &request.body, MOST_FIELDS) {
+            return error.into();
+        }
         let token = match request.decode::<SaslAuthenticateRequest>() {
             Ok(body) => body.auth_bytes,
             Err(error) => return error.into(),

@@ -75,13 +75,16 @@ impl Guest {
         };
         let (hall, came) = (self.hall(), self.info());
         let check = move || -> Result<_, Refusal> {
-            let (mechanism, login) = match credential {
-                Credential::Password(user, password) => {
-                    ("PLAIN", logins.sasl.check_password(&user, &password, now_ms())?)
-                }
-                Credential::Bearer(token) => ("OAUTHBEARER", logins.sasl.check_bearer(&token, now_ms())?),
+            let login = match &credential {
+                Credential::Password(user, password) => logins.sasl.check_password(user, password, now_ms())?,
+                Credential::Bearer(token) => logins.sasl.check_bearer(token, now_ms())?,
             };
-            Ok((logins.lifetime(mechanism, &login), login.identity))
+            // It holds no longer than by any mechanism that would take it.
+            let is_bearer = matches!(credential, Credential::Bearer(_));
+            let mechanisms = logins.sasl.mechanisms().into_iter();
+            let taking = mechanisms.filter(|mechanism| (*mechanism == "OAUTHBEARER") == is_bearer);
+            let lifetime = taking.filter_map(|mechanism| logins.lifetime(mechanism, &login)).min();
+            Ok((lifetime, login.identity))
         };
         match hall.check(self, check).await {
             Ok((lifetime, identity)) => {

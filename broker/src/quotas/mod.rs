@@ -6,7 +6,7 @@
 mod client;
 mod toll;
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -17,13 +17,16 @@ use node::metadata::image::ClientQuotas;
 use node::metadata::record::EntityPart;
 use parking_lot::Mutex;
 use security::Identity;
-use security::quota::{Entity, Kind, Ledger, Rules};
+use security::quota::{Allowance, Entity, Kind, Ledger, Rules};
 
 use crate::config::quotas::QuotaConfig;
 use crate::metrics::{Collector, Kind as Family, TextWriter};
 
 pub use client::Client;
 pub use toll::Toll;
+
+/// So many times a second one user may make, renew or end delegation tokens.
+const TOKEN_CHANGES: f64 = 10.0;
 
 /// The quotas of a broker's clients.
 #[derive(Debug)]
@@ -76,6 +79,20 @@ impl Quotas {
             self.note(Kind::Connection, verdict.pause_ms, &address);
             Duration::from_millis(verdict.pause_ms)
         })
+    }
+
+    /// Counts a change of a delegation token; how long it has to wait. It takes no rule, and stays in the metadata's log for good.
+    pub fn pause_for_token(&self, identity: &Identity) -> Duration {
+        let account = self.ledger.account(&Allowance {
+            kind: Kind::Mutation,
+            limit: TOKEN_CHANGES,
+            user: Some(&identity.principal.name),
+            client_id: None,
+            // No quota has both a user and an address.
+            address: Some(Ipv4Addr::UNSPECIFIED.into()),
+            is_default: true,
+        });
+        Duration::from_millis(self.ledger.charge(account, 1.0, self.now_ms()))
     }
 
     fn in_force(&self) -> Option<Guard<Arc<InForce>>> {

@@ -16,6 +16,11 @@ use security::quota::Kind;
 use super::{Client, Quotas};
 use crate::connection::{Control, Order};
 
+/// Nobody notices that a client has gone which pauses, and its connection counts until then.
+const LONGEST_PAUSE: Duration = Duration::from_secs(600);
+/// So often a pause looks whether there still are quotas.
+const LOOKS_EACH: Duration = Duration::from_secs(1);
+
 /// Counts the bytes of one connection.
 #[derive(Debug)]
 pub struct Toll {
@@ -51,16 +56,36 @@ impl Toll {
         }
     }
 
-    /// A request of this identity is next: waits while it is above a quota, unless the server stops. The door's name is its client id.
+    /// Whether who has sent the last request has any quota.
+    pub fn has_payer(&self) -> bool {
+        self.payer.load().is_some()
+    }
+
+    /// Counts tables that are about to be made, unless the quota of mutations is used up.
+    pub fn may_make(&self, tables: usize) -> bool {
+        let payer = self.payer.load();
+        payer
+            .as_ref()
+            .is_none_or(|it| it.ask(Kind::Mutation, tables as f64).is_granted)
+    }
+
+    /// A request of this identity is next: waits while it is above a quota, unless the server stops or the quotas are taken away. The
+    /// door's name is its client id.
     pub async fn pay(&self, identity: &Identity, door: &str, control: &Control) {
         let Some(pause) = self.pause(identity, door) else {
             return;
         };
-        let stop = poll_fn(|cx| match control.order(cx) {
-            Order::GoOn => Poll::Pending,
-            Order::Drain | Order::Abort => Poll::Ready(()),
-        });
-        _ = Box::pin(tokio::time::timeout(pause, stop)).await;
+        let mut left = pause.min(LONGEST_PAUSE);
+        while !left.is_zero() && self.quotas.as_ref().is_some_and(|it| it.of(identity, door).is_some()) {
+            let stop = poll_fn(|cx| match control.order(cx) {
+                Order::GoOn => Poll::Pending,
+                Order::Drain | Order::Abort => Poll::Ready(()),
+            });
+            if Box::pin(tokio::time::timeout(left.min(LOOKS_EACH), stop)).await.is_ok() {
+                return;
+            }
+            left = left.saturating_sub(LOOKS_EACH);
+        }
     }
 
     /// How long that is, if at all.

@@ -231,7 +231,7 @@ async fn serve(
     let ready = ReadyLine::new(&listeners, admin.address, &config.data_dir);
     let told = listeners
         .iter()
-        .map(|listener| (listener.advertised.clone(), listener.address));
+        .map(|listener| (listener.advertised.clone(), listener.address, listener.protocol));
     let told = told.collect();
     let address = listeners[0].address.to_string();
     // It is given back by the system when the last thread has ended: until then one may touch a file.
@@ -256,6 +256,7 @@ async fn serve(
     match &cluster {
         None => listen::register(&node, &config, &listeners).await?,
         Some(cluster) => {
+            cluster.recall_tls(&LiveConfig::of(&config, &node.image()));
             cluster.connect(&node)?;
             tokio::spawn(housekeep_node(node.clone()));
             let (cluster, registration) = (cluster.clone(), listen::registration(&config, &listeners));
@@ -263,7 +264,8 @@ async fn serve(
             registering.await.map_err(ServeError::Threads)?;
         }
     }
-    let context = Context::new(node.clone(), config.clone()).with_loggers(loggers);
+    let in_force = Arc::new(LiveConfig::of(&config, &node.image()));
+    let context = Context::new(node.clone(), in_force).with_loggers(loggers);
     let context = Arc::new(context.with_cluster(cluster.clone()));
     let metrics = Arc::new(Metrics::with_limits(context.limits.clone()));
     let coordinators = context.coordinators.clone();

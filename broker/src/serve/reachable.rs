@@ -8,6 +8,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use security::Protocol;
 use tokio::net::lookup_host;
 
 use crate::config::HostPort;
@@ -58,15 +59,16 @@ impl Place {
     }
 }
 
-/// Warns of each address by which clients will not reach this cluster, in a line. `told`: each with the one that is listened on.
-pub(super) async fn warn(place: Place, told: Vec<(HostPort, SocketAddr)>, cluster_id: &str) {
-    for (address, listens_on) in told {
+/// Warns of each address by which clients will not reach this cluster, in a line. `told`: each with the one that is listened on, and its protocol.
+pub(super) async fn warn(place: Place, told: Vec<(HostPort, SocketAddr, Protocol)>, cluster_id: &str) {
+    for (address, listens_on, protocol) in told {
         let is_ip = address.host.parse::<IpAddr>().is_ok();
         let mut doubt = place.doubt(&address.host);
         if doubt.is_none() && !is_ip {
             doubt = unknown(lookup_host((address.host.as_str(), address.port)).await);
         }
-        if doubt.is_none() && address.to_string() != listens_on.to_string() {
+        // A secured listener would take the question for a stranger's.
+        if doubt.is_none() && protocol == Protocol::Plaintext && address.to_string() != listens_on.to_string() {
             doubt = anothers(&address, cluster_id).await;
         }
         if let Some(why) = doubt {

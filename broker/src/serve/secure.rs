@@ -67,6 +67,11 @@ pub(super) fn warn_of_open(config: &BrokerConfig, listeners: &[Bound], admin: So
     if is_reached(&admin) && is_admin_open {
         open.push(format!("the admin listener at {admin} does not ask who comes"));
     }
+    let of_others = config
+        .cluster
+        .as_ref()
+        .filter(|it| it.tls.is_none() && !it.peer_listen.is_loopback());
+    open.extend(of_others.map(|it| format!("the port for other nodes at {} does not encrypt", it.peer_listen)));
     if !open.is_empty() {
         tracing::warn!(
             "OPEN TO THE NETWORK: {}. docs/security.md says how to close that",

@@ -47,6 +47,13 @@ impl LiveConfig {
     pub fn new(config: Arc<ArcSwap<BrokerConfig>>) -> Self {
         LiveConfig { config }
     }
+
+    /// A broker's configuration with what requests have set, according to this image.
+    pub fn of(config: &BrokerConfig, image: &Image) -> BrokerConfig {
+        let of_all = image.overrides(ResourceType::Broker, "");
+        let own = image.overrides(ResourceType::Broker, &config.node_id.to_string());
+        with_sound(config, BrokerConfig::with_dynamic, of_all, own)
+    }
 }
 
 impl TopicObserver for LiveConfig {
@@ -56,9 +63,7 @@ impl TopicObserver for LiveConfig {
 
     fn configured(&self, image: &Image) {
         let now = self.config.load();
-        let of_all = image.overrides(ResourceType::Broker, "");
-        let own = image.overrides(ResourceType::Broker, &now.node_id.to_string());
-        let config = with_sound(&**now, BrokerConfig::with_dynamic, of_all, own);
+        let config = Self::of(&now, image);
         if config != **now {
             self.config.store(Arc::new(config));
         }

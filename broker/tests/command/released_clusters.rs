@@ -94,10 +94,12 @@ fn a_cluster_of_each_release_goes_on_and_is_finalized() {
         let mut cluster = Cluster::unpack(&archive.unwrap().path());
         cluster.start(1);
         cluster.start(2);
-        until(&["cluster", "upgrade"], |said| {
-            assert_ne!(said.code, Some(0), "{}", said.out);
-            said.err.contains("node 3 is not heard")
-        });
+        for command in [&["cluster", "upgrade"][..], &["cluster", "upgrade", "--dry-run"]] {
+            until(command, |said| {
+                assert_ne!(said.code, Some(0), "{}", said.out);
+                said.err.contains("node 3 is not heard")
+            });
+        }
         cluster.start(3);
         until(&["cluster", "health"], |said| said.code == Some(0));
 

@@ -51,8 +51,8 @@ pub struct ApiRange {
 }
 
 impl Cluster {
-    /// Raises features to these levels: all of them, or none.
-    pub async fn raise_features(&self, features: &[Feature]) -> Result<(), ClientError> {
+    /// Raises features to these levels: all of them, or none. A `dry_run` is refused as that would be.
+    pub async fn raise_features(&self, features: &[Feature], dry_run: bool) -> Result<(), ClientError> {
         let update = |feature: &Feature| {
             FeatureUpdateKey::default()
                 .with_feature(text(&feature.name))
@@ -60,6 +60,7 @@ impl Cluster {
         };
         let request = UpdateFeaturesRequest::default()
             .with_timeout_ms(self.timeout_ms())
+            .with_validate_only(dry_run)
             .with_feature_updates(features.iter().map(update).collect());
         self.retry(Effect::None, async || {
             let answer = self.controller().await?.call(&request).await?;

@@ -27,6 +27,8 @@ pub struct Account {
     /// So much a second.
     pub limit: f64,
     key: u64,
+    /// The key of the account that a user's clients share which find no room, so that no other user pays for them.
+    of_user: Option<u64>,
     is_default: bool,
 }
 
@@ -81,6 +83,7 @@ impl Ledger {
             kind: of.kind,
             limit: of.limit,
             key: self.hasher.hash_one((of.kind, of.user, of.client_id, of.address)),
+            of_user: (of.user.and(of.client_id)).map(|_| self.hasher.hash_one((of.kind, of.user))),
             is_default: of.is_default,
         }
     }
@@ -151,7 +154,7 @@ impl Ledger {
     }
 
     fn with<R>(&self, account: Account, now_ms: u64, act: impl FnOnce(&mut Usage) -> R) -> R {
-        let shard = &mut *self.shards[(account.key % SHARDS as u64) as usize].lock();
+        let mut shard = self.shards[(account.key % SHARDS as u64) as usize].lock();
         if let Some(usage) = shard.accounts.get_mut(&account.key) {
             return act(usage);
         }
@@ -159,9 +162,17 @@ impl Ledger {
             shard.accounts.retain(|_, usage| usage.idle_at_ms > now_ms);
             shard.swept_at_ms = now_ms;
         }
-        match account.is_default && shard.accounts.len() >= MAX_ACCOUNTS / SHARDS {
-            true => act(&mut shard.crowd[account.kind as usize]),
-            false => act(shard.accounts.entry(account.key).or_default()),
+        if !account.is_default || shard.accounts.len() < MAX_ACCOUNTS / SHARDS {
+            return act(shard.accounts.entry(account.key).or_default());
         }
+        let Some(key) = account.of_user else {
+            return act(&mut shard.crowd[account.kind as usize]);
+        };
+        drop(shard);
+        act(self.shards[(key % SHARDS as u64) as usize]
+            .lock()
+            .accounts
+            .entry(key)
+            .or_default())
     }
 }

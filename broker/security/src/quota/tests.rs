@@ -126,6 +126,26 @@ fn ids_without_end_fill_no_memory_and_escape_no_quota() {
     assert_eq!(ledger.accounts(), 1000);
 }
 
+#[test]
+fn one_users_ids_without_end_cost_no_other_user() {
+    let ledger = ledger();
+    let charge = |user, id: &str| {
+        let allowance = Allowance {
+            kind: Kind::Produce,
+            limit: 1.0,
+            user: Some(user),
+            client_id: Some(id),
+            address: None,
+            is_default: true,
+        };
+        ledger.charge(ledger.account(&allowance), 10.0, 0)
+    };
+    let paused = (0..2 * MAX_ACCOUNTS).filter(|id| charge("mallory", &id.to_string()) > 0);
+    assert!(paused.count() > MAX_ACCOUNTS - 100);
+    assert_eq!(charge("alice", "new"), 0);
+    assert!(ledger.accounts() <= MAX_ACCOUNTS + 2);
+}
+
 proptest! {
     /// Over a long time a client that keeps its pauses gets about its quota, whatever it takes at once.
     #[test]

@@ -45,7 +45,9 @@ impl Server {
             }
         }
         let has = |mechanism| mechanisms.contains(&mechanism);
-        let counts = |hash: &Hash| has(Mechanism::Plain) || has(Mechanism::Scram(*hash));
+        // A credential of a mechanism that is switched off may be one that nobody has thought of changing.
+        let has_scram = Hash::ALL.into_iter().any(|hash| has(Mechanism::Scram(hash)));
+        let counts = |hash: &Hash| has(Mechanism::Scram(*hash)) || (has(Mechanism::Plain) && !has_scram);
         let hashes = Hash::ALL.into_iter().filter(counts).collect();
         Ok(Server(Arc::new(Shared {
             passwords: Passwords::new(&users, stored.clone(), hashes),

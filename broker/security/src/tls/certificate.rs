@@ -70,18 +70,18 @@ impl Facts {
         self.hosts.iter().cloned().chain(addresses).collect()
     }
 
-    /// Whether it is for this host. As in Java, the common name may stand for the hosts of one that lists none.
-    pub(super) fn check_host(&self, host: &ServerName, by_common_name: bool) -> Result<(), CertificateError> {
+    /// Whether it is for this host. As in Java, an issuer that `is_private` may let the common name stand for the hosts of one that
+    /// lists none, and use wildcards freely.
+    pub(super) fn check_host(&self, host: &ServerName, is_private: bool) -> Result<(), CertificateError> {
         let common_name = self
             .common_name
             .as_ref()
-            .filter(|_| by_common_name && self.hosts.is_empty());
+            .filter(|_| is_private && self.hosts.is_empty());
         let fits = match host {
             ServerName::IpAddress(address) => self.addresses.contains(&IpAddr::from(*address)),
             _ => {
                 let host = host.to_str().trim_end_matches('.').to_ascii_lowercase();
-                let domain = host.split_once('.').map(|it| it.1).filter(|it| it.contains('.'));
-                let fits = |it: &String| *it == host || (domain.is_some() && it.strip_prefix("*.") == domain);
+                let fits = |it: &String| *it == host || is_wildcard_for(it, &host, is_private);
                 self.hosts.iter().chain(common_name).any(fits)
             }
         };
@@ -132,4 +132,18 @@ pub(super) fn date(seconds: i64) -> String {
         at.minute(),
         at.second()
     )
+}
+
+/// A `*` stands for the first label of a host. That of a private issuer also for a part of it, and before a single label.
+fn is_wildcard_for(name: &str, host: &str, is_private: bool) -> bool {
+    let (Some((wild, domain)), Some((label, rest))) = (name.split_once('.'), host.split_once('.')) else {
+        return false;
+    };
+    let Some((before, behind)) = wild.split_once('*').filter(|_| domain == rest) else {
+        return false;
+    };
+    match is_private {
+        true => label.strip_prefix(before).is_some_and(|it| it.ends_with(behind)),
+        false => wild == "*" && domain.contains('.'),
+    }
 }

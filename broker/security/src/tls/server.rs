@@ -83,12 +83,23 @@ impl Server {
         if *seen == fingerprint {
             return Ok(false);
         }
-        let new = old.successor(&old.properties, &stores);
+        let new = old.successor(&old.properties, &stores).or_else(|refusal| {
+            // Whom it trusts does not wait for a key store that is refused, and may be what that has lacked.
+            let trusting = old.with_trust_of(&stores).ok_or(refusal)?;
+            let new = trusting.successor(&old.properties, &stores);
+            self.in_force.store(Arc::new(trusting));
+            new
+        });
         if !matches!(new, Err(TlsError::NotYetValid { .. })) {
             *seen = fingerprint;
         }
         self.in_force.store(Arc::new(new?));
         Ok(true)
+    }
+
+    /// Whether these are the properties in force.
+    pub fn goes_by(&self, properties: &Properties) -> bool {
+        self.in_force.load().properties == *properties
     }
 
     /// Whether [`Server::reconfigure`] would take these properties.
@@ -104,6 +115,15 @@ impl Server {
         let new = self.in_force.load_full().successor(properties, &stores)?;
         *seen = stores.fingerprint();
         self.in_force.store(Arc::new(new));
+        Ok(())
+    }
+
+    /// The same before anybody has relied on the old ones: these are judged as at a start.
+    pub fn begin_anew(&self, properties: &Properties) -> Result<(), TlsError> {
+        let mut seen = self.seen.lock();
+        let new = Self::open(properties, self.dialling().is_some())?;
+        *seen = new.seen.into_inner();
+        self.in_force.store(new.in_force.into_inner());
         Ok(())
     }
 
@@ -138,7 +158,22 @@ impl State {
     fn new(properties: &Properties, stores: &Stores, between_nodes: bool) -> Result<Self, TlsError> {
         let no_key = "a listener with TLS needs a key and its certificate; set it to a file of PEM, PKCS#12 or JKS";
         let own = stores.own()?.ok_or_else(|| TlsError::setting(KEY_STORE, no_key))?;
-        let trust = stores.trust()?;
+        Self::of(properties, own, stores.trust()?, between_nodes)
+    }
+
+    /// The same key with other trust, if that works.
+    fn with_trust_of(&self, stores: &Stores) -> Option<Self> {
+        let next = Self::of(
+            &self.properties,
+            self.own.clone(),
+            stores.trust().ok()?,
+            self.dialling.is_some(),
+        )
+        .ok()?;
+        next.check_accepts(&next).is_ok().then_some(next)
+    }
+
+    fn of(properties: &Properties, own: Own, trust: Option<Trust>, between_nodes: bool) -> Result<Self, TlsError> {
         let insists = match properties.get(CLIENT_AUTH).map(str::to_ascii_lowercase).as_deref() {
             _ if between_nodes => Some(true),
             None | Some("none") => None,

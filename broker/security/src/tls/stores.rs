@@ -40,6 +40,7 @@ pub(super) struct Entry {
 }
 
 /// What one end shows of itself.
+#[derive(Clone)]
 pub(super) struct Own {
     pub key: Arc<CertifiedKey>,
     pub facts: Facts,

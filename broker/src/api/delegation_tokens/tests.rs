@@ -134,7 +134,8 @@ async fn a_token_lives_as_its_owner_and_its_renewers_say() {
     assert_eq!(bob.expire(hmac, i64::MAX).await, (0, made + 7 * DAY));
     assert!(login(&node, &token, made + 7 * DAY).is_some());
 
-    assert_eq!(alice.expire(hmac, -1).await, (0, node.context.node.clock().wall_ms()));
+    let (code, ended) = alice.expire(hmac, -1).await;
+    assert!(code == 0 && (made..made + DAY).contains(&ended));
     assert_eq!(login(&node, &token, made), None);
     assert_eq!(alice.renew(hmac, 1).await.0, 62);
 }

@@ -2,7 +2,7 @@
 //!
 //! Invariant: each deed gets a line, also where the client goes before the answer: a change is under way by then.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
@@ -17,6 +17,9 @@ use crate::wire::{Part, RequestHeader, Response};
 
 /// The key of an error that is of the whole request.
 pub(super) const WHOLE: Option<String> = None;
+
+/// Bytes of a name; no topic's is longer.
+const LONG_NAME: usize = 512;
 
 /// One thing that a request asks for.
 pub(super) struct Deed {
@@ -52,9 +55,15 @@ impl Acts {
         // The versions that the codec lacks are answered as its newest.
         let read =
             move |mut body: Bytes, version: i16| R::decode(&mut body, version.min(R::VERSIONS.max)).ok().map(told);
+        // What is asked for many times costs no more here than in the answer. A long name is not hashed for each deed that shares it.
+        let mut seen = HashSet::new();
+        let is_new = |it: &Deed| {
+            let is_long = it.key.iter().chain([&it.resource]).any(|name| name.len() > LONG_NAME);
+            is_long || seen.insert((it.key.clone(), it.resource.clone(), it.detail.clone()))
+        };
         Acts {
             kind: Kind::Act,
-            deeds: deeds.into_iter().collect(),
+            deeds: deeds.into_iter().filter(is_new).collect(),
             read: Some(Box::new(read)),
         }
     }

@@ -107,6 +107,33 @@ async fn a_node_makes_the_first_user_and_no_other() {
     assert!(is_in(&node, "admin", "first") && !is_in(&node, "admin", "second"));
 }
 
+#[tokio::test]
+async fn the_last_credential_stays_while_a_start_would_make_the_first_user_again() {
+    let node = TestNode::start(&[("weir.admin.user", "admin")]);
+    node.context.add_first_user("admin", "first").await.unwrap();
+    assert_eq!(alter(&node, &[], &[set("other", 1, 4096)]).await, [0]);
+    assert_eq!(alter(&node, &[("admin", 1)], &[]).await, [0]);
+    assert_eq!(alter(&node, &[("admin", 2), ("other", 1)], &[]).await, [0, 44]);
+    assert_eq!(described(&node, &[]).await, [("other".into(), 0, vec![(1, 4096)])]);
+}
+
+#[tokio::test]
+async fn the_password_of_a_mechanism_that_is_switched_off_does_not_count() {
+    let node = TestNode::start(&[]);
+    node.context.add_first_user("a", "old").await.unwrap();
+    assert_eq!(
+        alter(&node, &[], &[credential_of("a", "new", Hash::Sha512, 4096)]).await,
+        [0]
+    );
+    let stored = credentials(&node.context.node, &node.context.config.load());
+    let mechanisms = Properties::from_iter([("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-512")]);
+    let server = Server::new(&mechanisms, stored).unwrap();
+    assert_eq!(
+        ["old", "new"].map(|it| server.check_password("a", it, 0).is_ok()),
+        [false, true]
+    );
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(8))]
 

@@ -10,6 +10,8 @@ use crate::cli::error::ToolError;
 
 /// Between two questions.
 const PAUSE: Duration = Duration::from_millis(250);
+/// So long a node has to be spared: one that has stopped counts for three more seconds.
+const HOLDS_FOR: Duration = Duration::from_secs(4);
 /// Where a container has its id: a hook there has no shell that would put it on the command line.
 const OWN_ID: &str = "KAFKA_NODE_ID";
 
@@ -30,14 +32,30 @@ impl SpareArgs {
         let unnamed = || ToolError::Usage(format!("{OWN_ID} names no node: say which, as in --spare 2"));
         let id = self.spare.map(|id| id.or_else(own).ok_or_else(unnamed)).transpose()?;
         let end = Instant::now() + Duration::from_secs(self.wait.unwrap_or(0));
+        let mut spared_since = None;
         loop {
-            let status = status::ask(cluster).await?;
+            let status = match status::ask(cluster).await {
+                // Who gives up is taken to have said that nothing can be done.
+                Err(ToolError::Failed(_)) if Instant::now() < end => {
+                    spared_since = None;
+                    tokio::time::sleep(PAUSE).await;
+                    continue;
+                }
+                status => status?,
+            };
             let Some(id) = id else { return Ok((status, Ok(()))) };
             // Partitions with one or two replicas can never spare one, and are only shown.
             let refusal = match status.nodes.iter().find(|node| node.id == id) {
                 None => format!("the cluster has no node {id}"),
-                Some(node) if node.needed_by.is_empty() => return Ok((status, Ok(()))),
+                Some(node) if node.needed_by.is_empty() => {
+                    if status.nodes.len() == 1 || spared_since.get_or_insert_with(Instant::now).elapsed() >= HOLDS_FOR {
+                        return Ok((status, Ok(())));
+                    }
+                    tokio::time::sleep(PAUSE).await;
+                    continue;
+                }
                 Some(_) if Instant::now() < end => {
+                    spared_since = None;
                     tokio::time::sleep(PAUSE).await;
                     continue;
                 }

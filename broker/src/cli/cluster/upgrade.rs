@@ -67,8 +67,8 @@ pub(super) fn run(args: &UpgradeArgs) -> Result<(), ToolError> {
         let level = |name: &str| info.features.iter().find(|it| it.name == name).map_or(0, |it| it.level);
         let is_raised = |it: &&Feature| RAISED.contains(&it.name.as_str()) && level(&it.name) < it.level;
         let raised: Vec<Feature> = info.supported.iter().filter(is_raised).cloned().collect();
-        if !(args.dry_run || raised.is_empty()) {
-            cluster.raise_features(&raised).await?;
+        if !raised.is_empty() {
+            cluster.raise_features(&raised, args.dry_run).await?;
         }
         let features = raised.into_iter().map(|it| Raised {
             from: level(&it.name),
@@ -94,7 +94,9 @@ async fn check_releases(cluster: &Cluster, info: &ClusterInfo) -> Result<(), Too
                 .map(|level| (node.id, level)),
         );
     }
-    let newest = levels.iter().map(|(_, level)| *level).max().unwrap_or(0);
+    // A broker by itself tells no level.
+    let least = i16::from(info.nodes.len() > 1);
+    let newest = levels.iter().map(|(_, level)| *level).fold(least, i16::max);
     let behind = levels.iter().filter(|(_, level)| *level < newest);
     let behind: Vec<String> = behind
         .map(|(id, _)| format!("node {id} runs an earlier release"))

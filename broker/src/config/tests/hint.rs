@@ -58,3 +58,36 @@ fn what_is_typed_on_the_command_line_may_have_a_hash() {
     };
     start(vec![assignment]).unwrap();
 }
+
+#[test]
+fn a_reference_that_was_not_resolved_is_no_secret() {
+    for (name, value) in [
+        ("delegation.token.secret.key", "${env:KEY}"),
+        (
+            "listener.name.out.plain.sasl.jaas.config",
+            r#"PlainLoginModule required user_admin="${file:/none:admin}";"#,
+        ),
+    ] {
+        assert!(said(name, value).contains("config.providers"), "{name}");
+    }
+}
+
+#[test]
+fn a_secret_among_the_arguments_is_warned_of() {
+    let assignment = Assignment {
+        name: "delegation.token.secret.key".to_owned(),
+        value: "Marmalade".to_owned(),
+        origin: Origin::Set,
+    };
+    let warnings = start(vec![assignment]).unwrap().warnings().concat();
+    assert!(
+        warnings.contains("list of processes") && !warnings.contains("Marmalade"),
+        "{warnings}"
+    );
+}
+
+#[test]
+fn the_time_of_a_mechanisms_logins_is_checked() {
+    let name = "listener.name.out.scram-sha-512.connections.max.reauth.ms";
+    assert!(said(name, "1h").contains("3600000"));
+}

@@ -18,14 +18,15 @@ use node::metadata::record::{Record, RemoveUserScramCredentialRecord, UserScramC
 use security::sasl::{Credential, Hash, ITERATIONS};
 
 use super::{ApiError, Decision};
+use crate::config::users::UsersConfig;
 
 /// Of a user's name, and of a salt.
 const MAX_FIELD_BYTES: usize = 1024;
 
-/// Sets and deletes credentials, of at most `max_users` users.
+/// Sets and deletes credentials. The last one stays where a start that finds none would make the first user again.
 pub fn alter_users(
     image: &Image,
-    max_users: usize,
+    config: &UsersConfig,
     request: &AlterUserScramCredentialsRequest,
 ) -> Decision<AlterUserScramCredentialsResponse> {
     if request.deletions.len() + request.upsertions.len() > MAX_RECORDS_PER_OPERATION {
@@ -45,6 +46,7 @@ pub fn alter_users(
         };
         wishes.entry(user).and_modify(twice).or_insert(wish);
     }
+    let (max_users, mut left) = (config.max_users, image.credentials().iter().count());
     let mut room = max_users.saturating_sub(image.credentials().len());
     let (mut records, mut results) = (Vec::new(), Vec::new());
     for (user, wish) in wishes {
@@ -52,6 +54,14 @@ pub fn alter_users(
             if image.credentials().of_user(user).next().is_none() {
                 let message = format!("There are {max_users} users, as many as weir.max.users allows.");
                 room = (room.checked_sub(1)).ok_or(ApiError::new(ResponseError::PolicyViolation, message))?;
+            }
+            if matches!(record, Record::RemoveUserScramCredential(_)) {
+                if left == 1 && config.admin.is_some() {
+                    let message = "This is the last credential, and the next start would make the first user again, with its first \
+                                   password: take weir.admin.user out of the settings first.";
+                    return Err(ApiError::new(ResponseError::PolicyViolation, message));
+                }
+                left -= 1;
             }
             records.push(record);
             Ok(())

@@ -1,5 +1,5 @@
-//! Which operations a client may do. There is no authorizer: whoever asks may do everything that Kafka knows of the
-//! resource (`AclEntry.supportedOperations`), each operation a bit at its number in `AclOperation`.
+//! All operations that Kafka knows of a resource (`AclEntry.supportedOperations`), each a bit at its number in `AclOperation`. Where
+//! there are access rules, `api` puts in their place what these allow.
 
 const READ: i32 = 1 << 3;
 const WRITE: i32 = 1 << 4;

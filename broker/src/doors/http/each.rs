@@ -119,6 +119,18 @@ pub(super) enum Touched {
 }
 
 impl Asked {
+    /// What it changes beyond rows, for the audit log.
+    pub(super) fn changes(&self) -> String {
+        let settings = self
+            .settings
+            .iter()
+            .flatten()
+            .map(|(name, value)| format!("{name}={value}"));
+        let dropped = self.drop_index.iter().map(|index| format!("drop index {index}"));
+        let indexes = (!self.indexes.is_empty()).then(|| format!("indexes {}", self.indexes));
+        settings.chain(dropped).chain(indexes).collect::<Vec<_>>().join(", ")
+    }
+
     /// What it is about.
     pub(super) fn touches(&self) -> Touched {
         match (&self.writes, &self.find) {

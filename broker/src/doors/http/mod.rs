@@ -8,6 +8,7 @@
 mod all;
 mod answer;
 mod cluster;
+mod deeds;
 mod each;
 mod guard;
 mod login;
@@ -169,7 +170,7 @@ impl Inner {
         let mut response = match login.visitor(request.headers()).await {
             Some(visitor) => {
                 toll.pay(visitor.info().identity(), "http", control).await;
-                let answered = self.answer_visitor(request, client, visitor).await;
+                let answered = self.answer_visitor(request, client, visitor, toll).await;
                 answered.unwrap_or_else(Refusal::into_response)
             }
             None => {
@@ -180,25 +181,39 @@ impl Inner {
         response
     }
 
-    async fn answer_visitor(self: Arc<Self>, request: Request<Incoming>, client: Client, visitor: Visitor) -> Answer {
-        let is_asked_about = self.rights.restrict(&visitor) || visitor.has_logged_in();
+    async fn answer_visitor(
+        self: Arc<Self>,
+        request: Request<Incoming>,
+        client: Client,
+        visitor: Visitor,
+        toll: &Toll,
+    ) -> Answer {
+        let is_asked_about = self.rights.restrict(&visitor)
+            || self.rights.witness(&visitor)
+            || visitor.has_logged_in()
+            || toll.has_payer();
         if self.others.is_none() && !is_asked_about {
             return self.dispatch(request, client).await;
         }
         let path = Path::read(request.uri().path())?;
         let (whole, _held) = Whole::read(request, &path, &client, &self.tables).await?;
-        let mut watched = None;
+        let (mut watched, mut deeds) = (None, None);
         if is_asked_about {
-            self.permit(&path, &whole, &visitor).await?;
+            deeds = Some(self.permit(&path, &whole, &visitor, toll).await?);
             if let Path::Table(topic) = &path {
                 watched = Some((self.rights.clone(), topic.clone()));
             }
         }
         let client = client.with_counted_body();
         let response = match self.others.is_some() {
-            true => self.answer_in_cluster(path, &whole, client).await?,
-            false => self.dispatch(whole.request(), client).await?,
+            true => self.answer_in_cluster(path, &whole, client).await,
+            false => self.dispatch(whole.request(), client).await,
         };
+        let response = response.unwrap_or_else(Refusal::into_response);
+        if let Some(mut deeds) = deeds {
+            deeds.status = Some(response.status());
+            drop(deeds);
+        }
         Ok(match watched {
             Some((rights, topic)) => permit::while_allowed(response, rights, visitor, topic),
             None => response,

@@ -6,35 +6,63 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use axum::body::Body;
-use axum::http::{Method, header};
+use axum::http::{Method, StatusCode, header};
 use axum::response::Response;
 use bytes::Bytes;
 use hyper::body::{Body as HttpBody, Frame};
 use tables::{Topic, Values};
 
 use super::answer::Refusal;
+use super::deeds::Deeds;
 use super::request::Path;
 use super::route::Whole;
 use super::{Inner, each, parsed, transaction};
 use crate::doors::Rights;
-use crate::doors::rights::{Denied, Need, TO_CHANGE, TO_PUT};
+use crate::doors::rights::{Denied, Need, TO_CHANGE, TO_PUT, TOO_MANY_MADE};
 use crate::entrance::Visitor;
+use crate::quotas::Toll;
 
 impl Inner {
-    /// Refuses a request unless all that it needs is allowed.
-    pub(super) async fn permit(&self, path: &Path, whole: &Whole, visitor: &Visitor) -> Result<(), Refusal> {
+    /// Refuses a request unless all that it needs is allowed, by the rules and by the quota of mutations.
+    pub(super) async fn permit(
+        &self,
+        path: &Path,
+        whole: &Whole,
+        visitor: &Visitor,
+        toll: &Toll,
+    ) -> Result<Deeds, Refusal> {
         let forbidden = |denied: Denied| Refusal::of_guard(denied.to_string());
         if *path == Path::Cluster {
-            return self.rights.of_cluster(visitor, true).map_err(forbidden);
+            self.rights.of_cluster(visitor, true).map_err(forbidden)?;
         }
         let needs = self.needs(path, whole).await?;
         for (topic, need) in &needs {
             self.rights.of_table(visitor, *need, topic, true).map_err(forbidden)?;
         }
-        needs
-            .iter()
-            .for_each(|(topic, need)| self.rights.note(visitor, *need, topic));
-        Ok(())
+        let (mut missing, mut altered) = (Vec::new(), None);
+        for (topic, need) in needs {
+            match need {
+                Need::Create if self.creates && !self.rights.exists(&topic) => missing.push(topic),
+                Need::Configure => {
+                    altered = Some((topic, parsed(whole.body.clone(), each::Asked::read).await?.changes()))
+                }
+                _ => {}
+            }
+        }
+        if !missing.is_empty() && !toll.may_make(missing.len()) {
+            return Err(Refusal::new(
+                StatusCode::TOO_MANY_REQUESTS,
+                "unavailable",
+                TOO_MANY_MADE,
+            ));
+        }
+        Ok(Deeds {
+            rights: self.rights.clone(),
+            visitor: visitor.clone(),
+            missing,
+            altered,
+            status: None,
+        })
     }
 
     async fn needs(&self, path: &Path, whole: &Whole) -> Result<BTreeSet<(String, Need)>, Refusal> {

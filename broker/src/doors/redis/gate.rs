@@ -90,6 +90,7 @@ impl Gate {
             return Err("ERR Command not allowed inside a transaction".into());
         }
         self.visitor = Some(self.guest.log_in(credential).await.ok_or(WRONG)?);
+        runner.visitor.clone_from(&self.visitor);
         match hello {
             Some(words) => runner.talk(talk::hello, &words, out),
             None => out.ok(),
@@ -114,7 +115,6 @@ impl Gate {
             for need in needs {
                 if !granted.contains(need) {
                     self.rights.of_table(visitor, *need, topic, audits)?;
-                    self.rights.note(visitor, *need, topic);
                     granted.push(*need);
                 }
             }

@@ -20,6 +20,10 @@ use super::rows::{Halt, OfTurn, stored, told};
 use super::session::{Queue, Session, Watched};
 use super::talk::{self, Client, Talker};
 use super::{Inner, number, others, whole};
+use crate::audit::Ending;
+use crate::doors::rights::{CREATE_TABLE, Need, TOO_MANY_MADE};
+use crate::entrance::Visitor;
+use crate::quotas::Toll;
 
 /// How long anything may take. What was written by then stays.
 pub(super) const TIME_ALLOWED: Duration = Duration::from_secs(30);
@@ -45,6 +49,9 @@ pub(super) struct Runner {
     apart: usize,
     /// Other nodes, in a cluster.
     pub(super) others: Option<Others>,
+    /// Who has logged in last, and what they have used: for a table that is made.
+    pub(super) visitor: Option<Visitor>,
+    toll: Arc<Toll>,
 }
 
 /// The answers to a turn.
@@ -63,11 +70,13 @@ pub(super) enum Asked<'c> {
 }
 
 impl Runner {
-    pub(super) fn new(inner: Arc<Inner>, client: Client) -> Self {
+    pub(super) fn new(inner: Arc<Inner>, client: Client, visitor: Option<Visitor>, toll: Arc<Toll>) -> Self {
         let topic = inner.topic(&client.database);
         let others = inner.cluster.clone().map(Others::new);
         Runner {
             others,
+            visitor,
+            toll,
             inner,
             session: Session {
                 client,
@@ -242,7 +251,8 @@ impl Runner {
                     return Ok(());
                 }
                 let Client { id, address, .. } = self.session.client;
-                self.session = Runner::new(self.inner.clone(), Client::new(id, address, "0".to_owned())).session;
+                let client = Client::new(id, address, "0".to_owned());
+                self.session = Runner::new(self.inner.clone(), client, None, self.toll.clone()).session;
                 out.is_3 = false;
                 out.simple("RESET");
                 return Ok(());
@@ -475,11 +485,25 @@ impl Runner {
                 topic.name()
             ));
         }
+        let rights = &self.inner.rights;
+        let maker = self.visitor.as_ref().filter(|_| !rights.exists(topic.name()));
+        if let Some(visitor) = maker {
+            // It may have been deleted since the gate has seen it.
+            let allowed = rights.of_table(visitor, Need::Make, topic.name(), true);
+            allowed.map_err(|denied| format!("NOPERM {denied}"))?;
+            if !self.toll.may_make(1) {
+                return Err(format!("ERR {TOO_MANY_MADE}"));
+            }
+        }
         match in_time(topic.make()).await {
             // It is made, and on other nodes.
-            Ok(()) | Err(Error::Elsewhere(_)) => Ok(()),
-            Err(error) => Err(told(&error)),
+            Ok(()) | Err(Error::Elsewhere(_)) => {}
+            Err(error) => return Err(told(&error)),
         }
+        if let Some(visitor) = maker {
+            rights.note(visitor, CREATE_TABLE, topic.name(), None, Ending::Done);
+        }
+        Ok(())
     }
 
     /// Waits until no answer rests on what can still be lost. If one may be wrong the session quits, and nothing is to be answered behind

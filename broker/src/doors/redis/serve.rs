@@ -90,10 +90,10 @@ impl Connection {
         Connection {
             gate: Gate::new(&stream.guest, &inner.rights),
             answers: ResponseShare::new(stream.memory.answers.clone(), stream.address),
+            runner: Runner::new(inner, client, stream.guest.as_it_comes(), stream.toll.clone()),
             stream,
             buffer: BytesMut::new(),
             parser: Parser::default(),
-            runner: Runner::new(inner, client),
             out: Replies::default(),
             held: None,
             timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
@@ -119,14 +119,11 @@ impl Connection {
         let mut commands = self.parser.take(&mut self.buffer);
         if !commands.is_empty() {
             self.command_since = None;
-            // Nobody waits with memory that others need.
             let pays_first = self.held.is_none();
-            if pays_first {
-                self.pay(control).await;
-            }
             let begun = Instant::now();
             let mut next = 0;
             while next < commands.len() && !self.runner.session.quits {
+                self.pay(control).await;
                 self.answers.room().free().await;
                 next = match &mut self.gate {
                     Some(gate) => Box::pin(gate.run(&mut self.runner, &mut commands, next, &mut self.out)).await,
@@ -165,8 +162,11 @@ impl Connection {
             Some(gate) => gate.visitor().map(Visitor::info),
             None => Some(&**self.stream.guest.info()),
         };
-        if let Some(info) = info {
-            self.stream.toll.pay(info.identity(), "redis", control).await;
+        match info {
+            // Nobody waits with memory that others need; it is counted all the same.
+            Some(info) if self.held.is_some() => _ = self.stream.toll.pause(info.identity(), "redis"),
+            Some(info) => self.stream.toll.pay(info.identity(), "redis", control).await,
+            None => {}
         }
     }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use security::tls;
 
 use super::Cluster;
+use crate::config::BrokerConfig;
 
 /// So often files and settings are looked at.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -16,6 +17,18 @@ impl Cluster {
     /// What this node shows to the others, if they speak TLS.
     pub fn tls(&self) -> Option<Arc<tls::Server>> {
         self.keys.tls.clone()
+    }
+
+    /// Takes the stores that requests have named in an earlier life, before the others are dialled: those of the file may have expired.
+    pub fn recall_tls(&self, stored: &BrokerConfig) {
+        let wanted = stored.cluster.as_ref().and_then(|cluster| cluster.tls.as_ref());
+        if let (Some(tls), Some(wanted)) = (self.tls(), wanted.filter(|it| Some(*it) != self.config.tls.as_ref()))
+            && let Err(error) = tls.begin_anew(&wanted.properties)
+        {
+            tracing::error!(
+                "TLS between nodes, as requests have set it: {error}; it goes on with what its settings say"
+            );
+        }
     }
 
     pub(super) fn keep_tls_fresh(self: &Arc<Self>) -> io::Result<()> {
@@ -28,14 +41,14 @@ impl Cluster {
                  nodes have TLS"
             );
         }
-        let (cluster, mut in_force, mut said) = (self.clone(), config.properties, None);
+        let (cluster, mut said) = (self.clone(), None);
         let renew = move || {
             while !cluster.is_ending() {
                 cluster.pause(INTERVAL);
                 let config = cluster.api.get().map(|api| api.config());
                 let wanted = config.as_ref().and_then(|config| config.cluster.as_ref()?.tls.as_ref());
-                let changed = wanted.map(|it| &it.properties).filter(|it| **it != in_force);
-                let taken = changed.map(|changed| tls.reconfigure(changed).map(|()| in_force = changed.clone()));
+                let changed = wanted.map(|it| &it.properties).filter(|it| !tls.goes_by(it));
+                let taken = changed.map(|changed| tls.reconfigure(changed));
                 let read = tls.reload();
                 if matches!(taken, Some(Ok(()))) || matches!(read, Ok(true)) {
                     tracing::info!("certificates and keys for the other nodes were read anew");

@@ -181,6 +181,7 @@ async fn tasks_go_on_where_threads_have_stopped() {
     let (mut answered, mut read) = (session.unwrap().over(socket).await.unwrap(), [0; 5]);
     answered.read_exact(&mut read).await.unwrap();
     answered.write_all(&read).await.unwrap();
+    answered.flush().await.unwrap();
     drop(answered);
     let mut echo = String::new();
     dialled.read_to_string(&mut echo).await.unwrap();

@@ -5,8 +5,9 @@ use std::io::{BufRead, BufReader, Read, Write};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
-use super::Secured;
 use super::wire::Wire;
+use super::{Secured, eventually};
+use crate::starter::{said, weir};
 
 const RULES: [&str; 2] = [
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -99,12 +100,13 @@ fn every_request_over_http_needs_its_rules() {
     assert_eq!(ask("alice", "POST /kv/new", r#"{"get":[],"indexes":"a"}"#).0, 403);
     broker.rule("allow", "alice", "write", "new");
     assert!(
-        ask("alice", "PUT /kv/new/k", "1")
+        ask("alice", "PUT /kv/new/k", "{}")
             .1
             .contains("User:alice is not allowed to create the topic 'new'")
     );
     broker.rule("allow", "alice", "create", "new");
-    assert!(ask("alice", "PUT /kv/new/k", "1").0 < 300);
+    let (status, answer) = ask("alice", "PUT /kv/new/k", "{}");
+    assert!(status < 300, "{answer}");
 
     let by_certificate = |name| {
         http(
@@ -125,7 +127,7 @@ fn every_request_over_http_needs_its_rules() {
     let mut lines = watcher.lines().map_while(Result::ok);
     assert!(lines.any(|line| line.starts_with("event: place")));
     broker.rule("deny", "alice", "read", "t1");
-    http(broker.plain("OPEN"), "", "PUT /kv/t1/hidden", "1");
+    assert!(http(broker.plain("OPEN"), "", "PUT /kv/t1/hidden", "{}").0 < 300);
     assert!(lines.all(|line| !line.contains("hidden")));
 }
 
@@ -188,6 +190,84 @@ fn every_command_of_redis_needs_its_rules() {
         ["$1", "w"]
     );
     assert!(!broker.log().contains("-secret"));
+}
+
+#[test]
+fn the_doors_note_what_was_done_to_tables_and_no_more() {
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let broker = Secured::start(&[&format!("weir.audit.to=file:{}", log.path().display())]);
+    let ask = |line: &str, body: &str| http(broker.plain("OPEN"), "", line, body).0;
+    ask("DELETE /kv/missing/k", "");
+    assert!(ask("PUT /kv/made/k", "{}") < 300 && ask("PUT /kv/made/l", "{}") < 300);
+    assert_eq!(ask("POST /kv/made", r#"{"settings":{"nonsense":"1"}}"#), 400);
+    assert!(ask("POST /kv/made", r#"{"settings":{"segment.ms":"100000"}}"#) < 300);
+    let commands = ["DEL k", "SELECT 1", "SET k v", "SET k w"];
+    assert_eq!(
+        redis(&mut BufReader::new(broker.plain("OPEN")), &commands, 4),
+        [":0", "+OK", "+OK", "+OK"]
+    );
+
+    let read = || std::fs::read_to_string(log.path()).unwrap();
+    eventually(|| read().contains("redis-1") && read().ends_with('\n'), read);
+    let noted = |line: &str| {
+        let line: serde_json::Value = serde_json::from_str(line).unwrap();
+        ["what", "resource", "outcome", "detail"]
+            .map(|it| line[it].as_str().unwrap_or("-"))
+            .join(" ")
+    };
+    assert_eq!(
+        read().lines().map(noted).collect::<Vec<_>>(),
+        [
+            "CreateTable Topic:made done -",
+            "AlterTable Topic:made failed nonsense=1",
+            "AlterTable Topic:made done segment.ms=100000",
+            "CreateTable Topic:redis-1 done -",
+        ]
+    );
+}
+
+#[test]
+fn quotas_hold_at_the_doors() {
+    let broker = Secured::start(&["quota.window.num=100"]);
+    let large = "1".repeat(500_000);
+    let mut open = BufReader::new(broker.plain("OPEN"));
+    assert_eq!(redis(&mut open, &[&format!("SET k {large}")], 1), ["+OK"]);
+    let quota = |words: &[&str]| {
+        let open = broker.address("OPEN");
+        let done = weir()
+            .arg("quota")
+            .args(words)
+            .args(["--default-user", "-b", &open])
+            .output();
+        assert_eq!(said(done.unwrap()).code, Some(0));
+    };
+    quota(&["set", "consumer_byte_rate=1000"]);
+    let alice = |commands: &[&str], lines: usize| {
+        let commands = [&["AUTH alice alice-secret"], commands].concat();
+        redis(&mut BufReader::new(broker.plain("LOGIN")), &commands, 1 + lines)
+    };
+    // Who logs in with the command, and is gone at once, has used it all the same.
+    assert_eq!(alice(&["GET k"], 2)[2], large);
+    assert_eq!(http(broker.plain("LOGIN"), "bob", "GET /kv/redis/k", "").0, 200);
+    std::thread::scope(|scope| {
+        let by_redis = scope.spawn(|| alice(&["PING"], 1));
+        let by_http = scope.spawn(|| http(broker.plain("LOGIN"), "bob", "GET /kv/redis/none", "").0);
+        let paused = "weir_quota_throttled_total{quota=\"consumer_byte_rate\"} 2";
+        let metrics = || broker.weir.metrics();
+        eventually(|| metrics().contains(paused), metrics);
+        assert!(!by_redis.is_finished() && !by_http.is_finished());
+        quota(&["remove", "consumer_byte_rate"]);
+        assert_eq!(
+            (by_redis.join().unwrap()[1].as_str(), by_http.join().unwrap()),
+            ("+PONG", 404)
+        );
+    });
+
+    quota(&["set", "controller_mutation_rate=0.001"]);
+    let put = |table| http(broker.plain("LOGIN"), "alice", &format!("PUT /kv/{table}/k"), "{}").0;
+    assert!(put("first") < 300 && put("first") < 300);
+    assert_eq!(put("second"), 429);
+    assert_eq!(alice(&["SELECT 1", "SET k v"], 2)[2], "-ERR");
 }
 
 #[test]

@@ -61,7 +61,7 @@ impl Secured {
              ssl.keystore.location={}
              ssl.truststore.type=PEM
              ssl.truststore.location={}
-             listener.name.certs.ssl.client.auth=required
+             ssl.client.auth=required
              ssl.principal.mapping.rules=RULE:^CN=(.*)$/$1/
              sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256
              listener.name.both.plain.sasl.jaas.config={USERS}

@@ -47,11 +47,13 @@ fn strangers_are_few_and_their_frames_small() {
     }
     broker.await_log("a frame has 16384 bytes at most (sasl.server.max.receive.size)");
 
+    let await_strangers = |count| {
+        let line = format!("\nweir_handshakes {count}\n");
+        eventually(|| broker.weir.metrics().contains(&line), || broker.weir.metrics());
+    };
+    await_strangers(0);
     let _flood: Vec<_> = (0..40).map(|_| broker.plain("BOTH")).collect();
     broker.await_log("(weir.max.handshakes)");
-    eventually(
-        || broker.weir.metrics().contains("\nweir_handshakes 8\n"),
-        || broker.weir.metrics(),
-    );
+    await_strangers(8);
     assert!(alice.is_served());
 }

@@ -166,3 +166,50 @@ fn a_node_that_could_not_speak_tls_with_the_others_does_not_start() {
         assert!(said.code != Some(0) && said.err.contains(why), "{}", said.err);
     }
 }
+
+/// Two of the three encrypt their disks, each with a key of its own.
+#[test]
+fn nodes_come_back_with_a_certificate_that_a_request_has_named_and_with_their_keys() {
+    let nodes = &Nodes::new(202);
+    let key = |node: usize| {
+        nodes
+            .root
+            .file(&format!("{node}.key"), &format!("{node:02}").repeat(32))
+    };
+    let settings = [0, 1, 2].map(|node| {
+        let at_rest = (node < 2).then(|| format!("weir.encryption.key.file={}", key(node)));
+        nodes.tls(node).into_iter().chain(at_rest).collect::<Vec<_>>()
+    });
+    let mut brokers = thread::scope(|scope| {
+        let start = |node: usize| nodes.start(node, tempfile::tempdir().unwrap(), &settings[node]);
+        [0, 1, 2]
+            .map(|node| scope.spawn(move || start(node)))
+            .map(|broker| broker.join().unwrap())
+    });
+    brokers[0].ok(&["topic", "create", "t", "-p", "1", "-r", "3"], "");
+    let record = format!("{}\n", "Marmalade".repeat(30_000));
+    brokers[0].ok(&["produce", "t"], &record);
+
+    let renewed = nodes.root.issue("node-0", &[&nodes.hosts[0]], 2999);
+    let renewed = nodes.root.file("renewed.pem", &fs::read_to_string(renewed).unwrap());
+    let setting = format!("listener.name.ssl.ssl.keystore.location={renewed}");
+    brokers[0].ok(&["config", "set", &setting, "--broker", "1"], "");
+    await_that("it is taken", || {
+        nodes.log(0).contains("for the other nodes were read anew")
+    });
+    // The file that its settings name.
+    nodes.root.issue("node-0", &[&nodes.hosts[0]], 2021);
+    for node in [0, 1] {
+        let data = std::mem::replace(&mut brokers[node].data, tempfile::tempdir().unwrap());
+        brokers[node].stop();
+        brokers[2].ok(&["produce", "t"], &record);
+        brokers[node] = nodes.start(node, data, &settings[node]);
+        await_that("all have it", || is_whole(&brokers[node]));
+    }
+    for (node, broker) in brokers.iter().enumerate() {
+        assert!(broker.ok(&["consume", "t", "--exit"], "") == record.repeat(3));
+        let stored = fs::read(broker.data.path().join("t-0/00000000000000000000.log")).unwrap();
+        assert!(stored.len() > 3 * 270_000);
+        assert_eq!(stored.windows(9).any(|it| it == b"Marmalade"), node == 2);
+    }
+}

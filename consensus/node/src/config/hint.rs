@@ -9,6 +9,9 @@ use super::unit::{bytes, milliseconds};
 /// Properties whose value may be any text, so that no check would notice a slip.
 const FREE_TEXTS: [&str; 3] = ["broker.rack", "log.dir", "log.dirs"];
 
+const UNRESOLVED: &str =
+    "no value was found for ${…}: write the value itself, or name what resolves it in config.providers";
+
 /// What to write in place of a value that was refused.
 pub fn of_refused(property: &Property, text: &str, origin: &Origin) -> Option<String> {
     let text = text.trim();
@@ -23,6 +26,14 @@ pub fn of_refused(property: &Property, text: &str, origin: &Origin) -> Option<St
 pub fn of_value(name: &str, text: &str) -> Option<String> {
     let property = properties::topic_property(name).or_else(|| properties::broker_property(name))?;
     of_refused(property, text, &Origin::Set)
+}
+
+/// A reference that was not resolved would be a secret that everybody can guess.
+pub fn of_secret(text: &str) -> Option<String> {
+    let mut references = text.split("${").skip(1).filter_map(|rest| rest.split_once('}'));
+    references
+        .any(|(it, _)| it.contains(':'))
+        .then(|| UNRESOLVED.to_owned())
 }
 
 /// What is probably wrong with a value that every check lets pass.
@@ -63,10 +74,7 @@ pub fn of_form(text: &str, origin: &Origin) -> Option<String> {
         return Some("put the comment on a line of its own, behind a value it is a part of it".to_owned());
     }
     if text.contains("${") {
-        return Some(
-            "no value was found for ${…}: write the value itself, or name what resolves it in config.providers"
-                .to_owned(),
-        );
+        return Some(UNRESOLVED.to_owned());
     }
     None
 }

@@ -145,7 +145,7 @@ fn listener_property(rest: &str) -> Option<&'static Property> {
         return broker_property(rest);
     }
     let (_mechanism, sasl) = rest.split_once('.')?;
-    if sasl.starts_with("sasl.") {
+    if sasl.starts_with("sasl.") || sasl == "connections.max.reauth.ms" {
         broker_property(sasl)
     } else {
         None

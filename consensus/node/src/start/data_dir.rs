@@ -191,7 +191,12 @@ pub(crate) fn raise_format(disk: &dyn Disk, dir: &Path, format: u32) -> Result<(
         return Ok(());
     }
     let meta = read(disk, dir)?.ok_or_else(|| DataDirError::Unreadable(dir.join(META)))?;
-    write_as(disk, dir, &meta, format, disk.is_encrypted())
+    write_as(disk, dir, &meta, format, disk.is_encrypted())?;
+    crate::say::info!(
+        format,
+        "the data directory has a newer format now: there is no way back to releases that do not read it"
+    );
+    Ok(())
 }
 
 /// Says that the files of a directory are encrypted, or that they are not, for who converts them; on return that is durable.

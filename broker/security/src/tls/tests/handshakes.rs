@@ -65,7 +65,10 @@ fn hosts_are_checked_as_java_does() {
     };
     assert!(fits("b", &["*.kafka.example"], "B1.kafka.example"));
     assert!(!fits("b", &["*.kafka.example"], "a.b1.kafka.example"));
-    assert!(!fits("b", &["*.example"], "kafka.example"));
+    assert!(fits("b", &["*.kafka-headless"], "kafka-0.kafka-headless"));
+    assert!(fits("b", &["kafka-*.example"], "kafka-0.example"));
+    assert!(!fits("b", &["kafka-*.example"], "other-0.example"));
+    assert!(!fits("b", &["*"], "kafka"));
     assert!(fits("b", &["::1"], "[::1]"));
     assert!(fits("b.example", &[], "b.example"));
     assert!(!fits("b.example", &["c.example"], "b.example"));

@@ -87,3 +87,32 @@ fn nodes_change_their_issuer_by_way_of_trusting_both() {
         server.reconfigure(&step).unwrap();
     }
 }
+
+#[test]
+fn a_refused_key_store_does_not_hold_back_the_trust_store() {
+    let (old, new, dir) = (
+        Authority::new("old"),
+        Authority::new("new"),
+        tempfile::tempdir().unwrap(),
+    );
+    let [keys, trusted] = ["node.pem", "trusted.pem"].map(|name| dir.path().join(name));
+    let put = |root: &Authority, year| {
+        let end = root.end_in((2020, year), "b", &["localhost"]);
+        let parts = ["ssl.keystore.key", "ssl.keystore.certificate.chain"].map(|it| end.exact(it).unwrap());
+        fs::write(&keys, parts.concat()).unwrap();
+    };
+    let pem = |root: &Authority| root.trusted().exact("ssl.truststore.certificates").unwrap().to_owned();
+    put(&old, 2998);
+    fs::write(&trusted, pem(&old)).unwrap();
+    let server = Server::between_nodes(&Properties::from_iter([
+        ("ssl.keystore.location", keys.to_str().unwrap()),
+        ("ssl.truststore.location", trusted.to_str().unwrap()),
+    ]))
+    .unwrap();
+    let first_end = server.expires_at();
+    put(&new, 2999);
+    assert_says(server.reload().unwrap_err(), "would not accept each other");
+    fs::write(&trusted, pem(&old) + &pem(&new)).unwrap();
+    assert!(server.reload().unwrap());
+    assert!(server.expires_at() > first_end);
+}

@@ -51,20 +51,24 @@ pub(in crate::api::guard) fn offset_commit(context: &Context, request: &Request)
     let body = codec_gaps::offset_commit::decode(&request.body, request.header.api_version).ok();
     let body = body.filter(|body| body.generation_id_or_member_epoch < 0)?;
     let (group, image) = (group(&body.group_id), context.node.image());
-    let deeds = body.topics.iter().map(|topic| {
-        let name = image
-            .topic_by_id(topic.topic_id)
-            .map_or(topic.name.as_str(), |it| &it.name);
-        let offsets = topic
-            .partitions
-            .iter()
-            .map(|it| format!("{}={}", it.partition_index, it.committed_offset));
-        deed(
-            &format!("{}{}", topic.topic_id, topic.name.as_str()),
-            group.clone(),
-            listed(name, offsets),
-        )
-    });
+    let deeds = body
+        .topics
+        .iter()
+        .filter(|topic| !topic.partitions.is_empty())
+        .map(|topic| {
+            let name = image
+                .topic_by_id(topic.topic_id)
+                .map_or(topic.name.as_str(), |it| &it.name);
+            let offsets = topic
+                .partitions
+                .iter()
+                .map(|it| format!("{}={}", it.partition_index, it.committed_offset));
+            deed(
+                &format!("{}{}", topic.topic_id, topic.name.as_str()),
+                group.clone(),
+                listed(name, offsets),
+            )
+        });
     let mut acts = Acts::new(deeds, |answer: OffsetCommitResponse| {
         let each = answer.topics.iter().flat_map(|topic| {
             let key = format!("{}{}", topic.topic_id, topic.name.as_str());
@@ -79,10 +83,14 @@ pub(in crate::api::guard) fn offset_commit(context: &Context, request: &Request)
 pub(in crate::api::guard) fn offset_delete(_: &Context, request: &Request) -> Option<Acts> {
     let body: OffsetDeleteRequest = request.decode().ok()?;
     let group = group(&body.group_id);
-    let deeds = body.topics.iter().map(|topic| {
-        let partitions = topic.partitions.iter().map(|it| it.partition_index);
-        deed(&topic.name, group.clone(), listed(topic.name.as_str(), partitions))
-    });
+    let deeds = body
+        .topics
+        .iter()
+        .filter(|topic| !topic.partitions.is_empty())
+        .map(|topic| {
+            let partitions = topic.partitions.iter().map(|it| it.partition_index);
+            deed(&topic.name, group.clone(), listed(topic.name.as_str(), partitions))
+        });
     Some(Acts::new(deeds, |answer: OffsetDeleteResponse| {
         let topics = answer.topics.iter();
         let each = topics.flat_map(|topic| of_parts(&topic.name, topic.partitions.iter().map(|it| it.error_code)));
@@ -93,17 +101,21 @@ pub(in crate::api::guard) fn offset_delete(_: &Context, request: &Request) -> Op
 pub(in crate::api::guard) fn alter_share_offsets(_: &Context, request: &Request) -> Option<Acts> {
     let body: AlterShareGroupOffsetsRequest = request.decode().ok()?;
     let group = group(&body.group_id);
-    let deeds = body.topics.iter().map(|topic| {
-        let offsets = topic
-            .partitions
-            .iter()
-            .map(|it| format!("{}={}", it.partition_index, it.start_offset));
-        deed(
-            &topic.topic_name,
-            group.clone(),
-            listed(topic.topic_name.as_str(), offsets),
-        )
-    });
+    let deeds = body
+        .topics
+        .iter()
+        .filter(|topic| !topic.partitions.is_empty())
+        .map(|topic| {
+            let offsets = topic
+                .partitions
+                .iter()
+                .map(|it| format!("{}={}", it.partition_index, it.start_offset));
+            deed(
+                &topic.topic_name,
+                group.clone(),
+                listed(topic.topic_name.as_str(), offsets),
+            )
+        });
     Some(Acts::new(deeds, |answer: AlterShareGroupOffsetsResponse| {
         let topics = answer.responses.iter();
         let each =

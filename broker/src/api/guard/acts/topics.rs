@@ -71,13 +71,17 @@ pub(in crate::api::guard) fn create_partitions(_: &Context, request: &Request) -
 
 pub(in crate::api::guard) fn delete_records(_: &Context, request: &Request) -> Option<Acts> {
     let body: DeleteRecordsRequest = request.decode().ok()?;
-    let deeds = body.topics.iter().map(|topic| {
-        let offsets = topic
-            .partitions
-            .iter()
-            .map(|it| format!("{}={}", it.partition_index, it.offset));
-        on_topic(&topic.name, listed("before", offsets))
-    });
+    let deeds = body
+        .topics
+        .iter()
+        .filter(|topic| !topic.partitions.is_empty())
+        .map(|topic| {
+            let offsets = topic
+                .partitions
+                .iter()
+                .map(|it| format!("{}={}", it.partition_index, it.offset));
+            on_topic(&topic.name, listed("before", offsets))
+        });
     Some(Acts::new(deeds, |answer: DeleteRecordsResponse| {
         let topics = answer.topics.iter();
         topics

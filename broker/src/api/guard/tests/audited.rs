@@ -189,3 +189,25 @@ async fn lines_wait_for_a_file_that_cannot_be_written() {
     node.context.write_waiting(true).await.unwrap();
     assert_eq!(std::fs::read_to_string(path).unwrap().lines().count(), 2);
 }
+
+#[tokio::test]
+async fn what_asks_for_nothing_has_no_line_and_what_asks_twice_has_one() {
+    let node = start(&[]).await;
+    let client = Client::with(&node, "mallory", &[]).await;
+    lines(&node);
+    let topics = vec![message!(delete_records_request::DeleteRecordsTopic { name: name("t") }); 1_000];
+    client.call(2, &message!(DeleteRecordsRequest { topics: topics })).await;
+    assert_eq!(lines(&node), [""; 0]);
+
+    let groups_names = vec![GroupId(text("g")); 1_000];
+    client
+        .call(
+            2,
+            &message!(DeleteGroupsRequest {
+                groups_names: groups_names
+            }),
+        )
+        .await;
+    let failed = lines(&node).into_iter().filter(|line| line.contains("| failed"));
+    assert_eq!(failed.count(), 1);
+}
