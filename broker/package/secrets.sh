@@ -1,5 +1,5 @@
 #!/bin/sh
-# Makes what a secured broker needs, in a new folder: `secrets.sh FOLDER HOST…`, with the names by which clients reach it.
+# Makes what a secured broker needs, in a new folder: `secrets.sh FOLDER HOST…`, with the names or addresses by which clients reach it.
 #
 #   broker.pem        the broker's key, and a certificate for those names that holds for a year, or for $DAYS
 #   ca.pem            the authority that has signed it, for clients to trust; its key is thrown away
@@ -17,7 +17,15 @@ umask 027
 mkdir "$1"
 cd "$1"
 shift
-names=$(printf 'DNS:%s,' "$@")
+names=
+for host; do
+    case $host in
+    *:*) kind=IP ;;
+    *[!0-9.]*) kind=DNS ;;
+    *) kind=IP ;;
+    esac
+    names=$names$kind:$host,
+done
 
 new() {
     said=$(openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days "${DAYS:-365}" "$@" 2>&1) && return

@@ -138,6 +138,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} keeps refusing logins"
           description: A client has an old password, or somebody guesses. The broker's log names address and user.
+      - alert: WeirAuditLinesLeftOut
+        expr: increase(weir_audit_left_out_total{kind="act"}[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The audit log of {{ $labels.instance }} lacks acts of admins"
+          description: There were more than weir.audit.lines.per.second allows. Its last lines say whose they were.
 
   - name: weir-cluster
     rules:

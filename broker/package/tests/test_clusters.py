@@ -149,11 +149,11 @@ class Kubernetes(Three):
         pods[0].run("weir", "topic", "create", "orders", "--partitions", "3")
         pods[2].run(*self.hook)
         self.assertEqual(pods[2].stop(), 0)
-        pods[0].run("weir", "produce", "orders", "--partition", "0", text="hello\n")
-
-        refused = until(lambda: (done := pods[1].run(*self.hook[:-2], check=False)).returncode and done, pods[1].said)
-        assert isinstance(refused, subprocess.CompletedProcess)
+        # At once, while the others still count on that one.
+        refused = pods[1].run(*self.hook[:-2], check=False)
         self.assertIn("node 1 is needed by ", refused.stdout)
+        self.assertEqual(refused.returncode, 1)
+        pods[0].run("weir", "produce", "orders", "--partition", "0", text="hello\n")
         with ThreadPoolExecutor() as beside:
             hook = beside.submit(pods[1].run, *self.hook)
             self.assertRaises(TimeoutError, hook.result, 1)
