@@ -32,9 +32,13 @@ const FILE_STEP: u64 = 512 * 1024;
 /// Bytes copied at a time from a file that has no descriptor.
 const COPY_STEP: u64 = 64 * 1024;
 
+/// So far into its buffer a file is read that is to be encrypted. TLS copies it behind a head of five bytes, in blocks that begin with
+/// a page, as that buffer does; and AMD's processors copy many times slower to a place in a page that lies just behind the source's.
+const SHIFT: usize = 2048;
+
 thread_local! {
     /// What is read of a file to be encrypted.
-    static READ: RefCell<Vec<u8>> = RefCell::new(vec![0; BATCH]);
+    static READ: RefCell<Vec<u8>> = RefCell::new(vec![0; SHIFT + BATCH]);
 }
 
 #[derive(Default)]
@@ -242,13 +246,13 @@ impl Output {
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<()>> {
         ready!(encrypted.poll_room(cx))?;
-        let taken =
-            READ.with_borrow_mut(
-                |buffer| match file.read_at(&mut buffer[..BATCH.min(step as usize)], position)? {
-                    0 => Err(io::ErrorKind::UnexpectedEof.into()),
-                    read => encrypted.put(&[IoSlice::new(&buffer[..read])]),
-                },
-            )?;
+        let taken = READ.with_borrow_mut(|buffer| {
+            let buffer = &mut buffer[SHIFT..][..BATCH.min(step as usize)];
+            match file.read_at(buffer, position)? {
+                0 => Err(io::ErrorKind::UnexpectedEof.into()),
+                read => encrypted.put(&[IoSlice::new(&buffer[..read])]),
+            }
+        })?;
         self.written += taken as u64;
         self.advance_file(taken as u64);
         Poll::Ready(Ok(()))
