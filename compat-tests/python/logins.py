@@ -142,7 +142,7 @@ def _kafka_python(login: Login, group: str, values: list[bytes]) -> Iterator[byt
 
     refusals, producer, thread = [], None, threading.get_ident()
     logging.getLogger("kafka").addHandler(Log(logging.WARNING))
-    for seconds in (1, 2, 4, 8, PATIENCE_SECONDS):
+    for seconds in (1, 2, 4, 8, 16, 32, 64, 128):
         with suppress(KafkaTimeoutError):
             producer = KafkaProducer(client_id=group, bootstrap_timeout_ms=1000 * seconds, **_pure(login, Tokens()))
             break

@@ -4,7 +4,7 @@
 
 use std::future::poll_fn;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::{BufMut, Bytes};
 use kafka_protocol::messages::ApiKey;
@@ -23,6 +23,8 @@ use crate::wire::{RequestHeader, Response, versions};
 const MOST_ASKED: usize = 4;
 /// A frame may have so many bytes without a wait for room.
 const SMALL: usize = 16 << 10;
+/// So long a client that is refused may stay, unless it sends more.
+const TO_READ_REFUSAL: Duration = Duration::from_millis(500);
 
 impl<S: Service> Connection<S> {
     /// Reads and answers until the client has logged in.
@@ -51,6 +53,8 @@ impl<S: Service> Connection<S> {
                 false => self.answer_stranger(session, frame, &mut asked).await?,
             }
             if session.has_failed() {
+                // kafka-python drops an answer that arrives together with the end, and would not say why it is refused.
+                _ = tokio::time::timeout(TO_READ_REFUSAL, self.read_some(None)).await;
                 return Err(Ended::NotLetIn);
             }
         }
