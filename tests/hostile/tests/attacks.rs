@@ -56,7 +56,8 @@ fn users_log_in_while_strangers_attack() {
         "security.protocol=SASL_SSL
          ssl.truststore.location={}
          sasl.mechanism=SCRAM-SHA-512
-         sasl.jaas.config=ScramLoginModule required username=\"admin\" password=\"right\";",
+         sasl.username=admin
+         sasl.password=right",
         file("trusted.pem", &made.cert.pem())
     );
     let (of_user, password) = (file("user.properties", &of_user), file("password", "right"));
