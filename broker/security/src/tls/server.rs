@@ -118,10 +118,15 @@ impl Server {
         Ok(())
     }
 
-    /// The same before anybody has relied on the old ones: these are judged as at a start.
+    /// The same before anybody has relied on the old ones: these are judged as at a start, but for a certificate outside its time,
+    /// which does not take the place of one within it.
     pub fn begin_anew(&self, properties: &Properties) -> Result<(), TlsError> {
         let mut seen = self.seen.lock();
         let new = Self::open(properties, self.dialling().is_some())?;
+        let in_time = |server: &Self| server.in_force.load().own.facts.check_own_time(UnixTime::now());
+        if in_time(self).is_ok() {
+            in_time(&new)?;
+        }
         *seen = new.seen.into_inner();
         self.in_force.store(new.in_force.into_inner());
         Ok(())

@@ -108,9 +108,10 @@ async fn a_node_makes_the_first_user_and_no_other() {
 }
 
 #[tokio::test]
-async fn the_last_credential_stays_while_a_start_would_make_the_first_user_again() {
+async fn the_last_user_stays_while_a_start_would_make_the_first_user_again() {
     let node = TestNode::start(&[("weir.admin.user", "admin")]);
     node.context.add_first_user("admin", "first").await.unwrap();
+    assert_eq!(alter(&node, &[("admin", 1)], &[]).await, [44]);
     assert_eq!(alter(&node, &[], &[set("other", 1, 4096)]).await, [0]);
     assert_eq!(alter(&node, &[("admin", 1)], &[]).await, [0]);
     assert_eq!(alter(&node, &[("admin", 2), ("other", 1)], &[]).await, [0, 44]);

@@ -23,7 +23,7 @@ use crate::config::users::UsersConfig;
 /// Of a user's name, and of a salt.
 const MAX_FIELD_BYTES: usize = 1024;
 
-/// Sets and deletes credentials. The last one stays where a start that finds none would make the first user again.
+/// Sets and deletes credentials. The last user keeps all where a start that finds none would make the first user again.
 pub fn alter_users(
     image: &Image,
     config: &UsersConfig,
@@ -46,7 +46,7 @@ pub fn alter_users(
         };
         wishes.entry(user).and_modify(twice).or_insert(wish);
     }
-    let (max_users, mut left) = (config.max_users, image.credentials().iter().count());
+    let (max_users, mut left) = (config.max_users, image.credentials().len());
     let mut room = max_users.saturating_sub(image.credentials().len());
     let (mut records, mut results) = (Vec::new(), Vec::new());
     for (user, wish) in wishes {
@@ -57,7 +57,7 @@ pub fn alter_users(
             }
             if matches!(record, Record::RemoveUserScramCredential(_)) {
                 if left == 1 && config.admin.is_some() {
-                    let message = "This is the last credential, and the next start would make the first user again, with its first \
+                    let message = "This is the last user, and the next start would make the first user again, with its first \
                                    password: take weir.admin.user out of the settings first.";
                     return Err(ApiError::new(ResponseError::PolicyViolation, message));
                 }

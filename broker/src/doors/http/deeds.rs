@@ -25,8 +25,14 @@ pub(super) struct Deeds {
 
 impl Drop for Deeds {
     fn drop(&mut self) {
-        for topic in self.missing.iter().filter(|topic| self.rights.exists(topic)) {
-            self.rights.note(&self.visitor, CREATE_TABLE, topic, None, Ending::Done);
+        let is_open = self.status.is_none_or(|status| status.is_server_error());
+        for topic in &self.missing {
+            let ending = match self.rights.exists(topic) {
+                true => Ending::Done,
+                false if is_open => Ending::Unknown,
+                false => continue,
+            };
+            self.rights.note(&self.visitor, CREATE_TABLE, topic, None, ending);
         }
         if let Some((topic, detail)) = &self.altered {
             let ending = match &self.status {

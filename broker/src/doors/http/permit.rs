@@ -39,10 +39,11 @@ impl Inner {
         for (topic, need) in &needs {
             self.rights.of_table(visitor, *need, topic, true).map_err(forbidden)?;
         }
+        let makes = self.creates && ![Method::DELETE, Method::PATCH].contains(&whole.head.method);
         let (mut missing, mut altered) = (Vec::new(), None);
         for (topic, need) in needs {
             match need {
-                Need::Create if self.creates && !self.rights.exists(&topic) => missing.push(topic),
+                Need::Create if makes && !self.rights.exists(&topic) => missing.push(topic),
                 Need::Configure => {
                     altered = Some((topic, parsed(whole.body.clone(), each::Asked::read).await?.changes()))
                 }

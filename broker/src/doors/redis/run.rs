@@ -495,15 +495,16 @@ impl Runner {
                 return Err(format!("ERR {TOO_MANY_MADE}"));
             }
         }
-        match in_time(topic.make()).await {
+        let (ending, made) = match in_time(topic.make()).await {
             // It is made, and on other nodes.
-            Ok(()) | Err(Error::Elsewhere(_)) => {}
+            Ok(()) | Err(Error::Elsewhere(_)) => (Ending::Done, Ok(())),
+            Err(error @ (Error::Timeout | Error::Unavailable(_))) => (Ending::Unknown, Err(told(&error))),
             Err(error) => return Err(told(&error)),
-        }
+        };
         if let Some(visitor) = maker {
-            rights.note(visitor, CREATE_TABLE, topic.name(), None, Ending::Done);
+            rights.note(visitor, CREATE_TABLE, topic.name(), None, ending);
         }
-        Ok(())
+        made
     }
 
     /// Waits until no answer rests on what can still be lost. If one may be wrong the session quits, and nothing is to be answered behind

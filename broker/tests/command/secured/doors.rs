@@ -265,6 +265,7 @@ fn quotas_hold_at_the_doors() {
 
     quota(&["set", "controller_mutation_rate=0.001"]);
     let put = |table| http(broker.plain("LOGIN"), "alice", &format!("PUT /kv/{table}/k"), "{}").0;
+    assert_ne!(http(broker.plain("LOGIN"), "alice", "DELETE /kv/missing/k", "").0, 429);
     assert!(put("first") < 300 && put("first") < 300);
     assert_eq!(put("second"), 429);
     assert_eq!(alice(&["SELECT 1", "SET k v"], 2)[2], "-ERR");

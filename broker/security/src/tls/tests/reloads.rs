@@ -89,6 +89,16 @@ fn nodes_change_their_issuer_by_way_of_trusting_both() {
 }
 
 #[test]
+fn a_new_beginning_takes_any_certificate_but_one_that_has_expired() {
+    let (root, other) = (Authority::new("root"), Authority::new("other"));
+    let server = Server::new(&root.end("b", &["localhost"])).unwrap();
+    let expired = root.end_in((2020, 2021), "b", &["localhost"]);
+    assert_says(server.begin_anew(&expired).unwrap_err(), "expired on 2021");
+    server.begin_anew(&other.end("c", &["c.example"])).unwrap();
+    assert!(meet_at(&server, &other.trusted(), "c.example").user.is_some());
+}
+
+#[test]
 fn a_refused_key_store_does_not_hold_back_the_trust_store() {
     let (old, new, dir) = (
         Authority::new("old"),
