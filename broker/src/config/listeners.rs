@@ -69,6 +69,7 @@ impl Listeners {
         };
         let clients: Vec<Listener> = clients.into_iter().zip(protocols).map(listener).collect();
         secured::check_principals(settings, &clients)?;
+        secured::check_secrets(settings, &clients)?;
         Ok(Listeners { clients, warnings })
     }
 

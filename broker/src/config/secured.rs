@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use node::config::hint;
 use security::{Properties, Protocol};
 
 use super::listeners::{Listener, conflict, protocol_map};
@@ -110,9 +111,26 @@ pub(super) fn of_admin(
     }
 }
 
+fn is_secret(name: &str) -> bool {
+    matches!(find_broker_name(name), Some(BrokerName::Property(it) | BrokerName::OfListener(it)) if it.is_sensitive())
+}
+
+/// Refuses a secret with a reference that was not resolved, unless nobody could log in by it.
+pub(super) fn check_secrets(settings: &Settings, listeners: &[Listener]) -> Result<(), ConfigError> {
+    if !listeners.iter().any(|listener| listener.protocol.has_sasl()) {
+        return Ok(());
+    }
+    for (name, value, _) in settings.set_at_start().filter(|(name, ..)| is_secret(name)) {
+        let hint = value.to_text().and_then(|text| hint::of_secret(&text));
+        if let Some(hint) = hint.filter(|_| unused(settings, name).is_none()) {
+            return conflict(settings, name, format!("{name}: {hint}"));
+        }
+    }
+    Ok(())
+}
+
 /// A sentence for each secret that stands among the arguments of the process.
 pub(super) fn warnings(settings: &Settings) -> Vec<String> {
-    let is_secret = |name| matches!(find_broker_name(name), Some(BrokerName::Property(it) | BrokerName::OfListener(it)) if it.is_sensitive());
     let shown = settings
         .set_at_start()
         .filter(|(name, _, origin)| **origin == Origin::Set && is_secret(name));

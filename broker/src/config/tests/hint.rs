@@ -68,7 +68,17 @@ fn a_reference_that_was_not_resolved_is_no_secret() {
             r#"PlainLoginModule required user_admin="${file:/none:admin}";"#,
         ),
     ] {
-        assert!(said(name, value).contains("config.providers"), "{name}");
+        let with = |protocol| {
+            let listener = [
+                ("listeners", "OUT://127.0.0.1:9092"),
+                ("listener.security.protocol.map", protocol),
+            ];
+            start(in_file(&[listener[0], listener[1], (name, value)]))
+        };
+        let said = with("OUT:SASL_PLAINTEXT").unwrap_err().to_string();
+        assert!(said.contains("config.providers") && !said.contains(value), "{said}");
+        // A Kafka's file may have such secrets for listeners that are not used here.
+        with("OUT:PLAINTEXT").unwrap();
     }
 }
 

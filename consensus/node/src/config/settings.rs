@@ -334,9 +334,7 @@ fn checked_with_hint(known: BrokerName, name: &str, text: &str, origin: &Origin)
         return checked(name, text, origin);
     };
     let hinted = |hint| InvalidValue::Hinted { hint };
-    let of_secret =
-        || hint::of_secret(text).filter(|_| property.is_sensitive() && matches!(property.class, Class::Served));
-    if let Some(hint) = hint::of_free_text(name, text, origin).or_else(of_secret) {
+    if let Some(hint) = hint::of_free_text(name, text, origin) {
         return Err(invalid(property, name, text, origin, hinted(hint)));
     }
     let listed: Vec<&str> = text.split(',').filter(|element| !element.trim().is_empty()).collect();
