@@ -1,0 +1,3 @@
+//! Folders and object stores, as users name them.
+
+#![forbid(unsafe_code)]

@@ -1,0 +1,3 @@
+//! Questions in SQL, over tables and topics.
+
+#![forbid(unsafe_code)]

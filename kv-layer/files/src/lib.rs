@@ -1,0 +1,3 @@
+//! Rows as files: JSON lines, CSV and Parquet.
+
+#![forbid(unsafe_code)]
