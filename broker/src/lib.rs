@@ -19,6 +19,7 @@ pub mod fetch_session;
 pub mod front_end;
 pub mod group;
 mod hang_up;
+pub mod inside;
 pub mod loggers;
 pub mod machine;
 pub mod metrics;

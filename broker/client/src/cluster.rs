@@ -4,7 +4,8 @@
 //! been done by the first time, or where doing it twice is doing it once ([`Effect`]).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::pin::pin;
+use std::io;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,10 +13,10 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{FindCoordinatorRequest, MetadataRequest, MetadataResponse};
 use kafka_protocol::protocol::StrBytes;
 use parking_lot::Mutex;
-use security::client::Settings;
+use security::client::{Settings, Stream};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::address::{Unreachable, dial};
+use super::address::{Unreachable, dial, in_words};
 use super::connection::Connection;
 use super::error::{ClientError, ErrorCode, check, lacks};
 use super::{text, topic_name};
@@ -99,10 +100,17 @@ pub struct Node {
     pub rack: Option<String>,
 }
 
+/// A way to brokers that needs neither their addresses nor a login, as a broker has it to itself and the others.
+pub trait Way: std::fmt::Debug + Send + Sync {
+    /// A connection to the broker with this id; without one, to any.
+    fn reach(&self, id: Option<i32>) -> Pin<Box<dyn Future<Output = io::Result<Stream>> + Send + '_>>;
+}
+
 /// A cluster.
 #[derive(Debug)]
 pub struct Cluster {
     options: Options,
+    way: Option<Arc<dyn Way>>,
     state: tokio::sync::Mutex<State>,
     /// The delay that was told last, and when.
     told: Mutex<Option<(String, Instant)>>,
@@ -126,8 +134,14 @@ struct State {
 impl Cluster {
     /// Connects to the first address that answers.
     pub async fn connect(options: Options) -> Result<Arc<Self>, ClientError> {
+        Self::connect_by(options, None).await
+    }
+
+    /// The same by another way than addresses, if there is one: then these only name brokers in messages.
+    pub async fn connect_by(options: Options, way: Option<Arc<dyn Way>>) -> Result<Arc<Self>, ClientError> {
         let cluster = Cluster {
             options,
+            way,
             state: tokio::sync::Mutex::default(),
             told: Mutex::default(),
         };
@@ -160,7 +174,7 @@ impl Cluster {
         let addresses: Vec<HostPort> = self.options.bootstrap.iter().chain(known).cloned().collect();
         let mut reasons = Vec::with_capacity(addresses.len());
         for address in &addresses {
-            match self.open(address, address.to_string()).await? {
+            match self.open(None, address, address.to_string()).await? {
                 Ok(connection) => {
                     let connection = Arc::new(connection);
                     state.bootstrap = Some(connection.clone());
@@ -201,7 +215,7 @@ impl Cluster {
             told_by: state.told_by.clone(),
             is_wrong: is_wrong && !self.options.bootstrap.contains(&node.address),
         };
-        let opening = self.open(&node.address, name.clone()).await?;
+        let opening = self.open(Some(id), &node.address, name.clone()).await?;
         let connection =
             opening.map_err(|found| unreachable(found.reason, state.is_wrong(&node, found.is_unknown_name)))?;
         if state.is_foreign(&connection).await? {
@@ -414,7 +428,12 @@ impl Cluster {
 
     /// A connection to an address, or why there is none; an error where the login fails, which it would at other addresses, too. What
     /// takes long is told.
-    async fn open(&self, address: &HostPort, name: String) -> Result<Result<Connection, Unreachable>, ClientError> {
+    async fn open(
+        &self,
+        id: Option<i32>,
+        address: &HostPort,
+        name: String,
+    ) -> Result<Result<Connection, Unreachable>, ClientError> {
         let Options {
             security,
             client_id,
@@ -423,11 +442,20 @@ impl Cluster {
         } = &self.options;
         let silent = |seconds| format!("it listens, and did not answer within {seconds} s");
         let mut opening = pin!(async {
-            let socket = match dial(address, CONNECT_TIMEOUT.min(*patience)).await {
-                Ok(socket) => socket,
-                Err(found) => return Ok(Err(found)),
+            let secured = match &self.way {
+                Some(way) => {
+                    let reached = timeout(CONNECT_TIMEOUT.min(*patience), way.reach(id)).await;
+                    reached.map(|stream| stream.map_err(|problem| in_words(&problem)))
+                }
+                None => match dial(address, CONNECT_TIMEOUT.min(*patience)).await {
+                    Ok(socket) => {
+                        let secured = timeout(*patience, security.secure(socket, &address.host)).await;
+                        secured.map(|stream| stream.map_err(|problem| problem.to_string()))
+                    }
+                    Err(found) => return Ok(Err(found)),
+                },
             };
-            let reason = match timeout(*patience, security.secure(socket, &address.host)).await {
+            let reason = match secured {
                 Ok(Ok(stream)) => {
                     let sasl = security.sasl().cloned();
                     match Connection::open(stream, sasl, name.clone(), client_id, *patience).await {
@@ -441,7 +469,7 @@ impl Cluster {
                         Err(other) => other.to_string(),
                     }
                 }
-                Ok(Err(problem)) => problem.to_string(),
+                Ok(Err(problem)) => problem,
                 Err(_) => silent(patience.as_secs()),
             };
             Ok(Err(Unreachable {

@@ -25,7 +25,7 @@ mod versions;
 mod tests;
 
 pub use address::in_words;
-pub use cluster::{Cluster, Delay, Effect, Options};
+pub use cluster::{Cluster, Delay, Effect, Options, Way};
 pub use connection::{Connection, MAX_ANSWER_BYTES};
 pub use error::{ClientError, ErrorCode};
 pub use reader::DecodeError;

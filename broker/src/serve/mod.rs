@@ -43,6 +43,7 @@ use crate::doors::redis::Redis;
 use crate::encryption::{self, KeyError};
 use crate::entrance::EntranceError;
 use crate::front_end::{Server, Workers};
+use crate::inside::Inside;
 use crate::loggers::Loggers;
 use crate::metrics::{Limit, Metrics};
 use crate::peers::{ByCluster, Cluster, ClusterError};
@@ -324,6 +325,8 @@ async fn serve(
     let recovering = tables.clone();
     let _ = tokio::task::spawn_blocking(move || tables::block_on(recovering.recover())).await;
     server.set_admin(admin.address);
+    let door = server.clone();
+    let _inside = Inside::new(config.node_id, cluster.clone(), move |stream| door.take(stream, None));
     if config.doors.http {
         let guard = listen::guard(&config, &listeners);
         let creates = config.topics.auto_create_topics_enable;

@@ -25,8 +25,10 @@ pub struct Broker {
 
 impl Broker {
     /// Its address on a listener.
+    /// A node comes by the listener without a name, and is told the first.
     pub fn endpoint(&self, listener: &str) -> Option<&BrokerEndpoint> {
-        self.endpoints.iter().find(|endpoint| endpoint.name == listener)
+        let mut endpoints = self.endpoints.iter();
+        endpoints.find(|endpoint| endpoint.name == listener || listener.is_empty())
     }
 
     /// Whether it has served clients before, though it may be away now: one that was only admitted gets no replicas yet.

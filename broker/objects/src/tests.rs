@@ -1,0 +1,27 @@
+use object_store::ObjectStoreExt;
+
+use super::*;
+
+fn named(name: &str, variables: &[(&str, &str)]) -> Result<Place, PlaceError> {
+    Place::named_with(name, variables.iter().map(|&(name, value)| (name.into(), value.into())))
+}
+
+#[tokio::test]
+async fn a_folder_is_made_under_the_name_that_it_was_given() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::create_dir(dir.path().join("beside")).unwrap();
+    let place = named(&format!("{}/beside/../Größe 100% #1", dir.path().display()), &[]).unwrap();
+    place.store.put(&place.below("a/b"), "text".into()).await.unwrap();
+    assert_eq!(std::fs::read(dir.path().join("Größe 100% #1/a/b")).unwrap(), b"text");
+}
+
+#[test]
+fn a_bucket_needs_keys() {
+    let endpoint = ("AWS_ENDPOINT_URL", "http://127.0.0.1:1");
+    assert!(matches!(named("s3://b/p", &[endpoint]), Err(PlaceError::NoKeys)));
+    let keys = [endpoint, ("AWS_ACCESS_KEY_ID", "a"), ("AWS_SECRET_ACCESS_KEY", "b")];
+    let place = named("s3://b/p/q/", &keys).unwrap();
+    assert_eq!((place.below("r").as_ref(), place.local), ("p/q/r", None));
+    assert!(matches!(named("s3:///p", &keys), Err(PlaceError::Unusable { .. })));
+    assert!(matches!(named("ftp://b/p", &keys), Err(PlaceError::Scheme(_))));
+}
