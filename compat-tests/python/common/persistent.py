@@ -6,7 +6,7 @@ from typing import Any, Callable
 from confluent_kafka import OFFSET_INVALID, Consumer, KafkaError, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient
 
-from .checks import PATIENCE_SECONDS, again
+from .checks import PATIENCE_SECONDS, WITH_KILLS, again
 
 # The broker is gone, or the lead is on its way to another.
 OF_KILLS = {KafkaError._TRANSPORT, KafkaError._ALL_BROKERS_DOWN, KafkaError._WAIT_COORD, KafkaError.LEADER_NOT_AVAILABLE,
@@ -69,6 +69,11 @@ class PersistentConsumer(Consumer):
     commit = _persistent(Consumer.commit)
     committed = _persistent(Consumer.committed)
     list_topics = _persistent(Consumer.list_topics)
+
+    def __init__(self, configs: dict):
+        # A commit that waits to be sent again fails when the coordinator is found, which is then looked for anew. This goes round
+        # for as long as the look waits behind a fetch for longer than the commit's pause (100 ms), up to the session's end.
+        super().__init__(({"fetch.wait.max.ms": 40} if WITH_KILLS else {}) | configs)
 
     def get_watermark_offsets(self, part: TopicPartition, **options) -> Any:
         return self._look_up(part, lambda: Consumer.get_watermark_offsets(self, part, **options))

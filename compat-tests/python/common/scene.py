@@ -5,7 +5,7 @@ from typing import Callable, Protocol
 
 from confluent_kafka import ConsumerGroupState
 
-from .checks import PATIENCE_SECONDS, equal, eventually, true
+from .checks import PATIENCE_SECONDS, awaited, equal, eventually, true
 from .cluster import Cluster, produce
 from .lines import Record, partition_of, place, same
 from .samples import now_ms
@@ -94,12 +94,13 @@ class Scene:
         expected = self._produce_round()
         found: dict[str, list[str]] = {name: [] for name in self.members}
 
-        def all_read() -> bool:
+        def read() -> dict[str, int]:
             for name, member in self.members.items():
+                true(member.failure() is None, f"member {name} failed: {member.failure()}")
                 found[name] += member.drain()
-            return sum(map(len, found.values())) >= len(expected)
+            return {name: len(lines) for name, lines in found.items()}
 
-        eventually(f"a round of {len(expected)} records in {self.group}", all_read)
+        awaited(f"a round of {len(expected)} records in {self.group}", read, lambda counts: sum(counts.values()) >= len(expected))
         for name, share in shares.items():
             same(sorted((text for text in expected if partition_of(text) in share), key=place),
                  sorted(found[name], key=partition_of))
