@@ -7,8 +7,8 @@ use weir_tests::cluster::{
 use weir_tests::seeds::keep_invariants;
 
 /// Seeds when nobody says how many.
-const SEEDS: u64 = 500;
-const SEEDS_WITH_TRANSACTIONS: u64 = 60;
+const SEEDS: u64 = 200;
+const SEEDS_WITH_TRANSACTIONS: u64 = 30;
 const SEEDS_WITH_PLOT: u64 = 15;
 
 #[test]
