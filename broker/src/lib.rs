@@ -26,6 +26,7 @@ pub mod metrics;
 mod pace;
 pub mod peers;
 pub mod quotas;
+pub mod registry;
 pub mod serve;
 pub mod settings;
 pub mod share;

@@ -41,6 +41,7 @@ mod tables;
 mod tests;
 mod topic;
 mod unique;
+mod value_check;
 mod walk;
 mod watch;
 mod window;
@@ -69,5 +70,6 @@ pub use topic::{
     GivenTo, LedNow, Moment, Rows, Settling, Stats, Topic, Turn, TurnMark, TurnPause, check_together, commit_all,
 };
 pub use unique::UniqueState;
+pub use value_check::ValueCheck;
 pub use walk::Walk;
 pub use watch::Watch;

@@ -9,8 +9,8 @@ mod produced;
 mod read;
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use consensus::BatchEnd;
@@ -37,6 +37,7 @@ use crate::own::Own;
 use crate::spread::Post;
 use crate::spread::planted::Mistake;
 use crate::unique::Uniques;
+use crate::value_check::ValueCheck;
 use crate::window::Window;
 
 /// Beyond so many bytes in the window writers wait, and producers are told to try again.
@@ -70,6 +71,8 @@ pub struct Setup {
     pub is_open: bool,
     /// Its indexes. Writes wait until the unique ones are in force.
     pub indexes: Vec<Index>,
+    /// Who knows schemas, once somebody does.
+    pub value_check: Arc<OnceLock<Arc<dyn ValueCheck>>>,
 }
 
 /// A table.
@@ -117,6 +120,7 @@ pub struct Table {
     pub(crate) catch_up: Arc<Errand>,
     pub(crate) max_decompressed: usize,
     pub(crate) layout: Layout,
+    pub(crate) value_check: Arc<OnceLock<Arc<dyn ValueCheck>>>,
     memory: Share,
     is_open: AtomicBool,
     /// It is not the partition's table any more.
@@ -174,6 +178,7 @@ impl Table {
             }),
             max_decompressed: setup.max_decompressed,
             layout: setup.layout,
+            value_check: setup.value_check,
             memory: Share::new(&setup.memory),
             is_open: AtomicBool::new(setup.is_open),
             is_retired: AtomicBool::new(false),

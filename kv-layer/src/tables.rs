@@ -28,7 +28,7 @@ use crate::index::Over;
 use crate::spread::{DECISIONS, Post, Spread, on_own_thread};
 use crate::unique::Shut;
 use crate::worker::Worker;
-use crate::{Layout, Memory, SECRET_LEN, Setup, Table, secret};
+use crate::{Layout, Memory, SECRET_LEN, Setup, Table, ValueCheck, secret};
 
 pub use controller::Controller;
 pub use served::ServedAt;
@@ -61,6 +61,7 @@ pub struct Tables {
     pub(crate) spread: OnceLock<Arc<Spread>>,
     /// Who changes the metadata where another node decides on it.
     controller: OnceLock<Arc<dyn Controller>>,
+    value_check: Arc<OnceLock<Arc<dyn ValueCheck>>>,
     /// Nobody knows yet what was decided before the start.
     is_unsure: AtomicBool,
     /// Partitions that take nothing because of that.
@@ -131,11 +132,17 @@ impl Tables {
             open_commits: Arc::default(),
             spread: OnceLock::new(),
             controller: OnceLock::new(),
+            value_check: Arc::default(),
             is_unsure: AtomicBool::new(is_unsure),
             kept: Mutex::default(),
             worker: Worker::default(),
             max_decompressed: config.log.max_decompressed_batch_bytes,
         }
+    }
+
+    /// From now on tables take values that have to fit a schema.
+    pub fn set_value_check(&self, check: Arc<dyn ValueCheck>) {
+        let _ = self.value_check.set(check);
     }
 
     /// The memory that they take.
@@ -362,6 +369,7 @@ impl Tables {
             },
             is_open: self.check_sure().is_ok() && !self.open_commits.lock().owes(partition.id),
             indexes: indexes_of(image, &partition.topic),
+            value_check: self.value_check.clone(),
         };
         let partition = partition.clone();
         let known = Opened {

@@ -76,13 +76,15 @@ struct Admin {
 }
 
 /// Serves the admin listener until the future is dropped; `secured`: with the TLS and login of this entrance, by these rules.
+/// `more`: the paths of others.
 pub async fn serve(
     listener: TcpListener,
     readiness: Arc<dyn Readiness>,
     metrics: Arc<Metrics>,
+    more: Router,
     secured: Option<(Arc<Entrance>, Arc<Rights>)>,
 ) -> io::Result<()> {
-    let router = router(readiness, metrics);
+    let router = router(readiness, metrics).merge(more);
     match secured {
         Some((entrance, rights)) => secured::serve(listener, router, entrance, rights).await,
         None => axum::serve(Looking::new(listener), router).await,

@@ -101,6 +101,7 @@ use crate::loggers::Loggers;
 use crate::metrics::LimitCounters;
 use crate::peers::Cluster;
 use crate::quotas::Quotas;
+use crate::registry::Registry;
 use crate::telemetry::ClientTelemetry;
 use crate::wire::versions::{APIS, KEY_SLOTS};
 use crate::wire::{ApiSpec, Response};
@@ -234,6 +235,8 @@ pub struct Context {
     pub cluster: Option<Arc<Cluster>>,
     /// The listeners' TLS and logins, once they are made.
     pub entrances: OnceLock<Arc<Entrances>>,
+    /// The schema registry, once it is made.
+    pub registry: OnceLock<Arc<Registry>>,
     /// Ends the waiting of fetches.
     patience: Patience,
     producer_ids: ProducerIds,
@@ -281,6 +284,7 @@ impl Context {
             loggers: Loggers::default(),
             cluster: None,
             entrances: OnceLock::new(),
+            registry: OnceLock::new(),
             patience: Patience::default(),
             producer_ids: ProducerIds::default(),
             heavy_batches: Arc::default(),

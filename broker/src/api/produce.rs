@@ -7,10 +7,12 @@
 //! the leader's write; acks=all once the high watermark has passed the batch, or with REQUEST_TIMED_OUT after the
 //! request's timeout. A repeat of an idempotent batch is answered as the original, once that is committed.
 
+mod at_end;
 mod heavy;
 mod refusal;
 mod rows;
 mod transactional;
+mod values;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -32,6 +34,7 @@ use super::{Context, leader_hints};
 use crate::connection::{ConnectionInfo, Outcome, Request};
 use crate::error_codes as errors;
 use crate::metrics::Limit;
+use crate::registry::AT_END;
 use crate::wire::produce::{self, ProducePartition, ProduceTopic};
 use crate::wire::{ApiSpec, RequestHeader, Response};
 use node::metadata::topic_name::is_internal_topic;
@@ -51,6 +54,9 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         Ok(body) => body,
         Err(error) => return error.into(),
     };
+    if body.acks == AT_END && request.connection.identity().is_node() {
+        return at_end::handle(context.clone(), request.header, body);
+    }
     let front = look_at_fronts(&body.topics);
     settle(&mut body.topics);
     let (connection, timeout_ms) = (request.connection.id, body.timeout_ms);
@@ -469,6 +475,9 @@ impl Work {
         rows::check(partition, &batch, now_ms, || {
             Layout::of(&node.image(), &partition.topic)
         })?;
+        if settings.checks_schemas {
+            values::check(&self.context, partition, &batch, now_ms, place)?;
+        }
         let append = || match self.acks {
             ALL => node.append_awaited(partition, &batch),
             _ => node.append(partition, &batch),

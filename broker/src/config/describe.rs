@@ -67,7 +67,7 @@ impl ConfigEntry {
 /// Whether Kafka does not have this property of topics. It is described as read-only, though it can be set: MirrorMaker
 /// copies all others, and a Kafka that is given a name it does not know refuses every property of that topic.
 fn is_own(property: &Property) -> bool {
-    property.name == "write.caching" || property.name.starts_with("kv.")
+    property.name == "write.caching" || property.name.starts_with("kv.") || property.name.starts_with("weir.schema.")
 }
 
 /// A topic's properties, ordered by name.

@@ -76,6 +76,14 @@ pub(super) fn guard(config: &BrokerConfig, listeners: &[Bound]) -> Guard {
     }
 }
 
+/// Whether who reaches the admin listener at this address also comes in at one of these, without a login.
+pub(super) fn are_as_open(listeners: &[Bound], admin: SocketAddr) -> bool {
+    let is_reached = |listener: &Bound| admin.ip().is_loopback() || !listener.address.ip().is_loopback();
+    listeners
+        .iter()
+        .any(|listener| listener.protocol == Protocol::Plaintext && is_reached(listener))
+}
+
 impl Bound {
     /// Accepts connections from now on.
     pub(super) fn serve(self, server: &Arc<Server<impl Service>>, entrances: &Entrances) {

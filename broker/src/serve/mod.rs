@@ -47,6 +47,7 @@ use crate::inside::Inside;
 use crate::loggers::Loggers;
 use crate::metrics::{Limit, Metrics};
 use crate::peers::{ByCluster, Cluster, ClusterError};
+use crate::registry::Registry;
 use crate::settings::{LiveConfig, Observers};
 use crate::traces::{TraceError, Traces};
 use crate::users;
@@ -326,7 +327,12 @@ async fn serve(
     let _ = tokio::task::spawn_blocking(move || tables::block_on(recovering.recover())).await;
     server.set_admin(admin.address);
     let door = server.clone();
-    let _inside = Inside::new(config.node_id, cluster.clone(), move |stream| door.take(stream, None));
+    let inside = Inside::new(config.node_id, cluster.clone(), move |stream| door.take(stream, None));
+    let registry = Registry::new(&context, inside.clone());
+    let _ = context.registry.set(registry.clone());
+    tables.set_value_check(registry.clone());
+    let is_open = !context.access.is_on() && listen::are_as_open(&listeners, admin.address);
+    let of_registry = crate::registry::router(registry, listen::guard(&config, &listeners), is_open);
     if config.doors.http {
         let guard = listen::guard(&config, &listeners);
         let creates = config.topics.auto_create_topics_enable;
@@ -363,6 +369,7 @@ async fn serve(
             socket,
             readiness.clone(),
             metrics.clone(),
+            of_registry.clone(),
             secured,
         ));
     }

@@ -159,6 +159,7 @@ fn settings(log: LogConfig) -> PartitionSettings {
         log: Arc::new(log),
         rules: ProduceRules::default(),
         row_check: crate::RowCheck::None,
+        checks_schemas: false,
         is_strict: false,
         durability: Durability::Synced,
         flush_ms: u64::MAX,

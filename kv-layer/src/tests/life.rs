@@ -151,6 +151,7 @@ impl Ground {
             memory: memory.clone(),
             is_open: true,
             indexes: indexes.to_vec(),
+            value_check: Arc::default(),
         };
         wait(node, Table::open(node, &partition, setup))
     }

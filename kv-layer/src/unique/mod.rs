@@ -277,10 +277,11 @@ impl Table {
     /// Waits until writes can be checked, and refuses rows that no rule can be asked about.
     pub(crate) async fn can_check(&self, writes: &[Write]) -> Result<()> {
         self.in_office().await?;
-        let rules = self.uniques.0.load_full();
         if writes.iter().all(|write| write.value.is_none()) {
             return Ok(());
         }
+        self.check_values(writes).await?;
+        let rules = self.uniques.0.load_full();
         for rule in rules.iter() {
             let mut told = rule.state.subscribe();
             let _ = told

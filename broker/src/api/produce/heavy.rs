@@ -98,6 +98,15 @@ pub(super) fn when_released(mut append: impl FnMut() -> Result<Append, AppendErr
     }
 }
 
+/// The same as [`weight`], of a batch that was checked.
+pub(super) fn weight_of(batch: &ProducedBatch, most: usize) -> usize {
+    weight(
+        batch.header.attributes.codec().unwrap_or(Codec::None),
+        batch.bytes.len(),
+        most,
+    )
+}
+
 /// Bytes that a batch of this size may take: its records, twice while their buffer grows or they are compressed anew.
 fn weight(codec: Codec, len: usize, most: usize) -> usize {
     // What each codec can at most make of a byte.

@@ -39,6 +39,8 @@ fn a_topic_has_the_names_that_kafka_reports_and_weirs_own() {
         "kv.key",
         "kv.partitioner",
         "kv.value",
+        "weir.schema.registry",
+        "weir.schema.validation",
         "write.caching",
     ];
     expected.extend(own);

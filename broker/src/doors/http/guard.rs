@@ -26,7 +26,7 @@ pub struct Guard {
 
 impl Guard {
     /// Looks at a request's headers. Answers the origin of the page that has sent it, if one has; or what is wrong.
-    pub(super) fn check(&self, headers: &HeaderMap) -> Result<Option<HeaderValue>, String> {
+    pub(crate) fn check(&self, headers: &HeaderMap) -> Result<Option<HeaderValue>, String> {
         if let Some(host) = headers.get(header::HOST) {
             let host = String::from_utf8_lossy(host.as_bytes());
             if !self.is_own(without_port(&host)) {
@@ -71,7 +71,7 @@ fn without_port(host: &str) -> &str {
 }
 
 /// Answers a browser that asks whether a page may send a request.
-pub(super) fn preflight(origin: Option<&HeaderValue>) -> Response {
+pub(crate) fn preflight(origin: Option<&HeaderValue>) -> Response {
     let mut response = Response::new(Body::empty());
     *response.status_mut() = StatusCode::NO_CONTENT;
     let headers = response.headers_mut();
@@ -93,7 +93,7 @@ pub(super) fn preflight(origin: Option<&HeaderValue>) -> Response {
 }
 
 /// Lets the page read the answer that has asked.
-pub(super) fn allow(response: &mut Response, origin: Option<HeaderValue>) {
+pub(crate) fn allow(response: &mut Response, origin: Option<HeaderValue>) {
     let Some(origin) = origin else { return };
     let headers = response.headers_mut();
     headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);

@@ -10,7 +10,7 @@ mod answer;
 mod cluster;
 mod deeds;
 mod each;
-mod guard;
+pub(crate) mod guard;
 mod login;
 mod memory;
 mod others;

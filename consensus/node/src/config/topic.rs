@@ -184,6 +184,8 @@ pub struct TopicConfig {
     pub segment_index_bytes: i32,
     pub segment_jitter_ms: i64,
     pub segment_ms: i64,
+    pub weir_schema_registry: bool,
+    pub weir_schema_validation: bool,
     pub write_caching: bool,
 }
 
@@ -255,6 +257,8 @@ impl TopicConfig {
             segment_index_bytes: values.int("segment.index.bytes"),
             segment_jitter_ms: values.long("segment.jitter.ms"),
             segment_ms: values.long("segment.ms"),
+            weir_schema_registry: values.value("weir.schema.registry") == Value::Bool(true),
+            weir_schema_validation: values.value("weir.schema.validation") == Value::Bool(true),
             write_caching: values.value("write.caching") == Value::Bool(true),
         }
     }
@@ -291,6 +295,16 @@ pub fn check_together(config: &TopicConfig, origin: &Origin) -> Result<(), Confi
     if config.kv_enable && (!config.cleanup_policy.compact || config.cleanup_policy.delete) {
         let problem =
             "a table (kv.enable=true) keeps the latest record of each key: set cleanup.policy=compact as well";
+        return Err(ConfigError::Conflict {
+            origin: origin.clone(),
+            problem: problem.to_owned(),
+        });
+    }
+    if config.weir_schema_registry
+        && (!config.cleanup_policy.compact || config.cleanup_policy.delete || config.kv_enable)
+    {
+        let problem =
+            "the schema registry's topic (weir.schema.registry=true) has cleanup.policy=compact, and is no table";
         return Err(ConfigError::Conflict {
             origin: origin.clone(),
             problem: problem.to_owned(),

@@ -61,6 +61,8 @@ pub struct PartitionSettings {
     pub rules: ProduceRules,
     /// What producers' records are checked for beyond that.
     pub row_check: RowCheck,
+    /// Whether values have to fit a registered schema (`weir.schema.validation`).
+    pub checks_schemas: bool,
     /// Whether a Kafka transaction holds the rows that it writes, until its end (`kv.isolation=strict`).
     pub is_strict: bool,
     /// Whether a batch counts once it is synced, or once it is written (`write.caching`).

@@ -1,0 +1,103 @@
+//! Avro: its schemas ([`parse`], [`form`]), its binary encoding ([`read`]), and its rules of resolution ([`compare`]).
+
+mod compare;
+mod form;
+mod parse;
+mod read;
+
+/// The place of a type among those of its schema.
+type Id = usize;
+
+/// A schema: types that name each other by their places.
+pub(crate) struct Avro {
+    types: Vec<Type>,
+    root: Id,
+}
+
+enum Type {
+    Null,
+    Boolean,
+    Int(Meaning),
+    Long(Meaning),
+    Float,
+    Double,
+    Bytes(Meaning),
+    String,
+    Array(Id),
+    Map(Id),
+    Union(Vec<Id>),
+    Record(Name, Vec<Field>),
+    Enum {
+        name: Name,
+        symbols: Vec<String>,
+        has_default: bool,
+    },
+    Fixed(Name, u64, Meaning),
+}
+
+/// The logical types that are shown otherwise than the type that carries them.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Meaning {
+    None,
+    Date,
+    /// With the nanoseconds of its unit.
+    Timestamp(i128),
+    /// With its scale.
+    Decimal(usize),
+}
+
+#[derive(Clone)]
+struct Name {
+    full: String,
+    aliases: Vec<String>,
+}
+
+struct Field {
+    name: String,
+    aliases: Vec<String>,
+    of: Id,
+    has_default: bool,
+}
+
+impl Type {
+    fn name(&self) -> Option<&Name> {
+        match self {
+            Type::Record(name, _) | Type::Enum { name, .. } | Type::Fixed(name, ..) => Some(name),
+            _ => None,
+        }
+    }
+
+    /// Its name or its kind: no union has two with the same.
+    fn word(&self) -> &str {
+        match self {
+            Type::Null => "null",
+            Type::Boolean => "boolean",
+            Type::Int(_) => "int",
+            Type::Long(_) => "long",
+            Type::Float => "float",
+            Type::Double => "double",
+            Type::Bytes(_) => "bytes",
+            Type::String => "string",
+            Type::Array(_) => "array",
+            Type::Map(_) => "map",
+            Type::Union(_) => "union",
+            Type::Record(name, _) | Type::Enum { name, .. } | Type::Fixed(name, ..) => &name.full,
+        }
+    }
+}
+
+/// A name's namespace, and the rest.
+fn split(full: &str) -> (&str, &str) {
+    full.rsplit_once('.').unwrap_or(("", full))
+}
+
+/// The full name of what is called so within a namespace.
+fn qualified(name: &str, namespace: &str) -> String {
+    match name.contains('.') || namespace.is_empty() {
+        true => name.trim_start_matches('.').to_owned(),
+        false => format!("{namespace}.{name}"),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,231 @@
+//! From the JSON of a schema to its types. It recurses as deep as the JSON is, which its parser bounds.
+
+use std::collections::{HashMap, HashSet};
+
+use serde_json::{Map, Value};
+
+use super::{Avro, Field, Id, Meaning, Name, Type, form, qualified, split};
+use crate::misfit::clipped;
+use crate::schema::Forms;
+use crate::{Invalid, Source};
+
+/// Bytes of a name or a namespace.
+const MAX_NAME_BYTES: usize = 512;
+/// Decimals with more digits behind the point are shown as their bytes.
+const MAX_SCALE: u64 = 38;
+
+type Object = Map<String, Value>;
+
+#[derive(Default)]
+struct Parser {
+    types: Vec<Type>,
+    named: HashMap<String, Id>,
+    /// The first type of the text that is being read. It may define anew what an earlier text has.
+    first: Id,
+}
+
+impl Avro {
+    pub(crate) fn parse(text: &str, sources: &[Source<'_>]) -> Result<(Self, Forms), Invalid> {
+        let mut parser = Parser::default();
+        for Source { name, text } in sources {
+            let read = parser.text(text);
+            read.map_err(|problem| Invalid(format!("the reference '{}': {problem}", clipped(name))))?;
+        }
+        let (root, json) = parser.text(text).map_err(Invalid)?;
+        let text = form::of(&json);
+        let forms = Forms {
+            plain: text.clone(),
+            normal: text.clone(),
+            text,
+        };
+        let types = parser.types;
+        Ok((Avro { types, root }, forms))
+    }
+}
+
+impl Parser {
+    fn text(&mut self, text: &str) -> Result<(Id, Value), String> {
+        let json = serde_json::from_str(text).map_err(|error| format!("it is no JSON: {error}"))?;
+        self.first = self.types.len();
+        Ok((self.of(&json, "")?, json))
+    }
+
+    fn of(&mut self, json: &Value, namespace: &str) -> Result<Id, String> {
+        match json {
+            Value::String(name) => self.called(name, namespace, Meaning::None),
+            Value::Array(branches) => self.union(branches, namespace),
+            Value::Object(object) => self.object(object, namespace),
+            _ => Err(format!("a type is a name, a list or an object, not {json}")),
+        }
+    }
+
+    fn called(&mut self, name: &str, namespace: &str, meaning: Meaning) -> Result<Id, String> {
+        Ok(self.add(match name {
+            "null" => Type::Null,
+            "boolean" => Type::Boolean,
+            "int" => Type::Int(meaning),
+            "long" => Type::Long(meaning),
+            "float" => Type::Float,
+            "double" => Type::Double,
+            "bytes" => Type::Bytes(meaning),
+            "string" => Type::String,
+            _ => {
+                let known = self.named.get(&qualified(name, namespace)).or(self.named.get(name));
+                let unknown = || format!("the type '{}' is not defined before, nor in a reference", clipped(name));
+                return known.copied().ok_or_else(unknown);
+            }
+        }))
+    }
+
+    fn union(&mut self, branches: &[Value], namespace: &str) -> Result<Id, String> {
+        let ids = branches.iter().map(|branch| self.of(branch, namespace));
+        let ids = ids.collect::<Result<Vec<_>, _>>()?;
+        if branches.iter().any(Value::is_array) {
+            return Err("a union has a union in it".to_owned());
+        }
+        once("a union has", ids.iter().map(|id| self.types[*id].word()))?;
+        Ok(self.add(Type::Union(ids)))
+    }
+
+    fn object(&mut self, object: &Object, namespace: &str) -> Result<Id, String> {
+        let made = match text(object, "type")? {
+            "array" => Type::Array(self.of(member(object, "items")?, namespace)?),
+            "map" => Type::Map(self.of(member(object, "values")?, namespace)?),
+            "record" | "error" => return self.record(object, name(object, namespace)?),
+            "enum" => enumeration(object, name(object, namespace)?)?,
+            "fixed" => {
+                let size = member(object, "size")?.as_u64().ok_or("'size' is no number of bytes")?;
+                Type::Fixed(name(object, namespace)?, size, meaning(object))
+            }
+            other => return self.called(other, namespace, meaning(object)),
+        };
+        self.define(made)
+    }
+
+    fn record(&mut self, object: &Object, name: Name) -> Result<Id, String> {
+        // Its fields may name it.
+        let id = self.define(Type::Record(name.clone(), Vec::new()))?;
+        let listed = member(object, "fields")?.as_array().ok_or("'fields' is no list")?;
+        let fields = listed.iter().map(|field| self.field(field, split(&name.full).0));
+        let fields = fields.collect::<Result<Vec<_>, _>>()?;
+        once("a record has the field", fields.iter().map(|field| &*field.name))?;
+        self.types[id] = Type::Record(name, fields);
+        Ok(id)
+    }
+
+    fn field(&mut self, json: &Value, namespace: &str) -> Result<Field, String> {
+        let object = json.as_object().ok_or("a field is no object")?;
+        let name = identifier(text(object, "name")?)?.to_owned();
+        let of = member(object, "type").and_then(|json| self.of(json, namespace));
+        let of = of.map_err(|problem| format!("field {name}: {problem}"))?;
+        Ok(Field {
+            name,
+            aliases: texts(object, "aliases")?,
+            of,
+            has_default: object.get("default").is_some_and(|value| self.is_default(of, value)),
+        })
+    }
+
+    /// Schemas in use have defaults of another type than their field's. They are taken, and such a default counts as none.
+    fn is_default(&self, of: Id, value: &Value) -> bool {
+        match &self.types[of] {
+            Type::Null => value.is_null(),
+            Type::Boolean => value.is_boolean(),
+            Type::Int(_) | Type::Long(_) => value.is_i64(),
+            Type::Float | Type::Double => value.is_number() || value.is_string(),
+            Type::Bytes(_) | Type::String | Type::Fixed(..) | Type::Enum { .. } => value.is_string(),
+            Type::Array(_) => value.is_array(),
+            Type::Map(_) | Type::Record(..) => value.is_object(),
+            Type::Union(branches) => branches.iter().any(|branch| self.is_default(*branch, value)),
+        }
+    }
+
+    fn define(&mut self, made: Type) -> Result<Id, String> {
+        if let Some(name) = made.name()
+            && let Some(before) = self.named.insert(name.full.clone(), self.types.len())
+            && before >= self.first
+        {
+            return Err(format!("the type '{}' is defined twice", name.full));
+        }
+        Ok(self.add(made))
+    }
+
+    fn add(&mut self, made: Type) -> Id {
+        self.types.push(made);
+        self.types.len() - 1
+    }
+}
+
+fn enumeration(object: &Object, name: Name) -> Result<Type, String> {
+    member(object, "symbols")?;
+    let symbols = texts(object, "symbols")?;
+    symbols.iter().try_for_each(|symbol| identifier(symbol).map(drop))?;
+    once("an enum has", symbols.iter().map(String::as_str))?;
+    let default = object.get("default").and_then(Value::as_str);
+    if default.is_some_and(|default| !symbols.iter().any(|symbol| symbol == default)) {
+        return Err(format!("the default of '{}' is none of its symbols", name.full));
+    }
+    Ok(Type::Enum {
+        name,
+        symbols,
+        has_default: default.is_some(),
+    })
+}
+
+fn name(object: &Object, around: &str) -> Result<Name, String> {
+    let namespace = object.get("namespace").and_then(Value::as_str).unwrap_or(around);
+    let full = qualified(text(object, "name")?, namespace);
+    if split(&full).0.len() > MAX_NAME_BYTES {
+        return Err(format!("a namespace has more than {MAX_NAME_BYTES} bytes"));
+    }
+    identifier(split(&full).1)?;
+    let aliases = texts(object, "aliases")?;
+    Ok(Name { full, aliases })
+}
+
+fn meaning(object: &Object) -> Meaning {
+    let scale = object.get("scale").and_then(Value::as_u64).unwrap_or(0);
+    match object.get("logicalType").and_then(Value::as_str) {
+        Some("date") => Meaning::Date,
+        Some("timestamp-millis") => Meaning::Timestamp(1_000_000),
+        Some("timestamp-micros") => Meaning::Timestamp(1_000),
+        Some("timestamp-nanos") => Meaning::Timestamp(1),
+        Some("decimal") if scale <= MAX_SCALE => Meaning::Decimal(scale as usize),
+        _ => Meaning::None,
+    }
+}
+
+fn identifier(name: &str) -> Result<&str, String> {
+    let begins_well = name.starts_with(|first: char| first.is_alphabetic() || first == '_');
+    match begins_well && name.len() <= MAX_NAME_BYTES && name.chars().all(|it| it.is_alphanumeric() || it == '_') {
+        true => Ok(name),
+        false => Err(format!(
+            "'{}' is no name: that has up to {MAX_NAME_BYTES} letters, digits and '_', and no digit first",
+            clipped(name)
+        )),
+    }
+}
+
+fn once<'n>(has: &str, mut names: impl Iterator<Item = &'n str>) -> Result<(), String> {
+    let mut seen = HashSet::new();
+    let twice = names.find(|name| !seen.insert(*name));
+    twice.map_or(Ok(()), |name| Err(format!("{has} '{name}' twice")))
+}
+
+fn member<'o>(object: &'o Object, name: &str) -> Result<&'o Value, String> {
+    object.get(name).ok_or_else(|| format!("'{name}' is missing"))
+}
+
+fn text<'o>(object: &'o Object, name: &str) -> Result<&'o str, String> {
+    let text = member(object, name)?.as_str();
+    text.ok_or_else(|| format!("'{name}' is no text"))
+}
+
+fn texts(object: &Object, name: &str) -> Result<Vec<String>, String> {
+    let Some(list) = object.get(name) else {
+        return Ok(Vec::new());
+    };
+    let each = |list: &Vec<Value>| list.iter().map(|it| it.as_str().map(str::to_owned)).collect();
+    let texts: Option<Vec<String>> = list.as_array().and_then(each);
+    texts.ok_or_else(|| format!("'{name}' is no list of texts"))
+}

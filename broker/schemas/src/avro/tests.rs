@@ -1,0 +1,184 @@
+use proptest::prelude::*;
+use serde_json::{Value, json};
+
+use crate::{Effort, Format, Misfit, Schema, Source};
+
+fn avro(json: Value) -> Schema {
+    Schema::parse(Format::Avro, &json.to_string(), &[]).unwrap()
+}
+
+fn record(fields: Value) -> Value {
+    json!({"type": "record", "name": "R", "fields": fields})
+}
+
+fn check(schema: &Schema, payload: &[u8]) -> Result<(), Misfit> {
+    schema.check(payload, &mut Effort::for_bytes(payload.len()))
+}
+
+#[test]
+fn what_a_reader_can_read() {
+    let of = |kind: &str| json!({"name": "a", "type": kind});
+    let symbols = |symbols: Value| json!({"type": "enum", "name": "E", "symbols": symbols});
+    let fixed = |name: &str, size: u8| json!({"type": "fixed", "name": name, "size": size});
+    let list = |kind: &str| record(json!([of(kind), {"name": "next", "type": ["null", "R"]}]));
+    for (reader, writer, why_not) in [
+        (json!("long"), json!("int"), ""),
+        (json!("double"), json!("float"), ""),
+        (json!("string"), json!("bytes"), ""),
+        (json!("int"), json!("long"), "TYPE_MISMATCH"),
+        (json!(["null", "long"]), json!("int"), ""),
+        (json!("int"), json!(["null", "int"]), "TYPE_MISMATCH"),
+        (json!(["null", "int"]), json!(["string", "int"]), "MISSING_UNION_BRANCH"),
+        (
+            json!({"type": "map", "values": "int"}),
+            json!({"type": "map", "values": "long"}),
+            "TYPE_MISMATCH",
+        ),
+        (
+            json!({"type": "array", "items": "int"}),
+            json!({"type": "map", "values": "int"}),
+            "TYPE_MISMATCH",
+        ),
+        (record(json!([])), record(json!([of("int")])), ""),
+        (
+            record(json!([of("int")])),
+            record(json!([])),
+            "READER_FIELD_MISSING_DEFAULT_VALUE at /a",
+        ),
+        (
+            record(json!([{"name": "a", "type": "int", "default": 1}])),
+            record(json!([])),
+            "",
+        ),
+        (
+            record(json!([{"name": "a", "type": "int", "default": null}])),
+            record(json!([])),
+            "READER_FIELD",
+        ),
+        (
+            record(json!([{"name": "b", "type": "int", "aliases": ["a"]}])),
+            record(json!([of("int")])),
+            "",
+        ),
+        (symbols(json!(["A", "B"])), symbols(json!(["A"])), ""),
+        (
+            symbols(json!(["A"])),
+            symbols(json!(["A", "B"])),
+            "MISSING_ENUM_SYMBOLS",
+        ),
+        (
+            json!({"type": "enum", "name": "E", "symbols": ["A"], "default": "A"}),
+            symbols(json!(["B"])),
+            "",
+        ),
+        (fixed("x.F", 2), fixed("y.F", 2), ""),
+        (fixed("F", 2), fixed("F", 3), "FIXED_SIZE_MISMATCH"),
+        (fixed("F", 2), fixed("G", 2), "NAME_MISMATCH"),
+        (list("long"), list("int"), ""),
+        (list("int"), list("long"), "TYPE_MISMATCH at /a"),
+    ] {
+        let reasons = avro(reader.clone()).cannot_read(&avro(writer.clone())).join("; ");
+        assert!(
+            reasons.starts_with(why_not) && reasons.is_empty() == why_not.is_empty(),
+            "{reader} {writer}: {reasons}"
+        );
+    }
+}
+
+#[test]
+fn what_is_no_schema_says_why() {
+    let twice = json!([{"name": "a", "type": "int"}, {"name": "a", "type": "int"}]);
+    for (json, why) in [
+        (json!("Other"), "not defined"),
+        (json!(["int", {"type": "int"}]), "'int' twice"),
+        (json!([["int"]]), "a union in it"),
+        (record(twice), "'a' twice"),
+        (
+            record(json!([{"name": "a", "type": record(json!([]))}])),
+            "defined twice",
+        ),
+        (record(json!([{"name": "a-b", "type": "int"}])), "no name"),
+        (json!({"type": "array"}), "'items' is missing"),
+    ] {
+        let told = Schema::parse(Format::Avro, &json.to_string(), &[])
+            .unwrap_err()
+            .to_string();
+        assert!(told.contains(why), "{json}: {told}");
+    }
+}
+
+#[test]
+fn spellings_come_to_one_text() {
+    let long = json!({"fields": [{"type": ["null", "x.R"], "name": "a"}, {"name": "b", "type": {"type": "int"}}], "name": "x.R", "type": "record"});
+    let text = r#"{"type":"record","name":"R","namespace":"x","fields":[{"name":"a","type":["null","R"]},{"name":"b","type":"int"}]}"#;
+    assert_eq!(avro(long).text(), text);
+    let outer = Schema::parse(Format::Avro, r#"["x.R"]"#, &[Source { name: "x.R", text }]).unwrap();
+    assert_eq!(check(&outer, &[0, 0, 2]), Ok(()));
+}
+
+#[test]
+fn values_are_shown_as_people_read_them() {
+    let meaning = |kind: &str, meaning: &str| json!({"type": kind, "logicalType": meaning, "precision": 4, "scale": 2});
+    for (json, payload, shown) in [
+        (json!(["null", "string"]), &[2, 2, b'"'][..], r#""\"""#),
+        (
+            json!({"type": "map", "values": "boolean"}),
+            &[1, 6, 2, b'k', 1, 0],
+            r#"{"k":true}"#,
+        ),
+        (json!({"type": "array", "items": "null"}), &[4, 0], "[null,null]"),
+        (meaning("int", "date"), &[2], r#""1970-01-02""#),
+        (
+            meaning("long", "timestamp-millis"),
+            &[1],
+            r#""1969-12-31T23:59:59.999Z""#,
+        ),
+        (meaning("bytes", "decimal"), &[2, 0xfb], "-0.05"),
+        (json!("float"), &f32::NAN.to_le_bytes(), r#""NaN""#),
+        (json!("bytes"), b"raw", r#""cmF3""#),
+    ] {
+        assert_eq!(
+            avro(json).to_json(payload, &mut Effort::little(1 << 20)).as_deref(),
+            Ok(shown)
+        );
+    }
+}
+
+#[test]
+fn hostile_values_end_soon() {
+    let huge = [0xfe, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f];
+    assert_eq!(
+        check(&avro(json!({"type": "array", "items": "null"})), &huge),
+        Err(Misfit::TooCostly)
+    );
+    assert!(matches!(
+        check(&avro(json!("string")), &huge),
+        Err(Misfit::Wrong { .. })
+    ));
+    let list = avro(record(json!([{"name": "next", "type": ["null", "R"]}])));
+    assert_eq!(check(&list, &[2; 100_000]), Err(Misfit::TooDeep));
+    assert_eq!(
+        check(&avro(record(json!([{"name": "again", "type": "R"}]))), &[]),
+        Err(Misfit::TooDeep)
+    );
+}
+
+proptest! {
+    /// What is taken here Apache's library reads to its last byte, and it is shown as JSON.
+    #[test]
+    fn what_is_taken_is_read_by_others(payload in prop::collection::vec(0..5u8, 3..8)) {
+        let json = record(json!([
+            {"name": "a", "type": ["null", "string", {"type": "enum", "name": "E", "symbols": ["A", "B"]}]},
+            {"name": "b", "type": {"type": "array", "items": "int"}},
+            {"name": "c", "type": "boolean"},
+        ]));
+        let (ours, theirs) = (avro(json.clone()), apache_avro::Schema::parse(json).unwrap());
+        let reader = apache_avro::reader::datum::GenericDatumReader::builder(&theirs).build().unwrap();
+        for payload in (0..=payload.len()).map(|len| &payload[..len]).filter(|it| check(&ours, it).is_ok()) {
+            let mut rest = payload;
+            prop_assert!(reader.read_value(&mut rest).is_ok() && rest.is_empty());
+            let shown = ours.to_json(payload, &mut Effort::little(1 << 20)).unwrap();
+            prop_assert!(serde_json::from_str::<Value>(&shown).is_ok());
+        }
+    }
+}

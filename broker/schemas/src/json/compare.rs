@@ -1,0 +1,220 @@
+//! Whether a reader's schema takes every value that a writer's does. What cannot be shown counts as no.
+//!
+//! Two things are taken on trust, as registries do: that the branches of a reader's `oneOf` exclude each other, and that a reader
+//! fills in a required property that has a default.
+
+mod own;
+
+use std::collections::HashSet;
+
+use super::check::Checker;
+use super::{Id, Json, Node, Types};
+use crate::misfit::{clipped, deeper};
+use crate::{Effort, Misfit};
+
+/// What a claim costs, which is remembered.
+const CLAIM_STEPS: u64 = 16;
+
+/// A node of one of the two schemas.
+#[derive(Clone, Copy)]
+struct At<'c> {
+    schema: &'c Json,
+    id: Id,
+}
+
+/// What of a reader's node is to take the writer's values.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Part {
+    /// Its own keywords.
+    Own,
+    AnyOf,
+    OneOf,
+}
+
+/// That a part of the reader's node takes the writer's values of some types.
+type Claim = (Part, *const Node, *const Node, Types);
+
+struct Comparison<'c> {
+    effort: &'c mut Effort,
+    /// What is shown, or is being shown: a schema that has itself in it rests on that. The list has their order.
+    held: HashSet<Claim>,
+    order: Vec<Claim>,
+    depth: usize,
+}
+
+impl Json {
+    pub(crate) fn cannot_read(&self, writer: &Json, effort: &mut Effort) -> Result<Vec<String>, Misfit> {
+        let mut comparison = Comparison {
+            effort,
+            held: HashSet::new(),
+            order: Vec::new(),
+            depth: 0,
+        };
+        let [reader, writer] = [self, writer].map(|schema| At {
+            schema,
+            id: schema.root,
+        });
+        match comparison.takes(reader, writer) {
+            Ok(()) => Ok(Vec::new()),
+            Err(Misfit::Wrong { mut path, reason }) => {
+                path.reverse();
+                let (kind, reason) = reason.split_once(": ").unwrap_or_default();
+                Ok(vec![format!("{kind} at /{}: {reason}", path.join("/"))])
+            }
+            Err(other) => Err(other),
+        }
+    }
+}
+
+impl<'c> At<'c> {
+    fn node(self) -> &'c Node {
+        &self.schema.nodes[self.id]
+    }
+
+    fn to(self, id: Id) -> Self {
+        At { id, ..self }
+    }
+
+    fn pattern(self, place: usize) -> &'c str {
+        &self.schema.patterns[place].text
+    }
+}
+
+impl Comparison<'_> {
+    fn takes(&mut self, reader: At<'_>, writer: At<'_>) -> Result<(), Misfit> {
+        self.takes_of(reader, writer, Types::default())
+    }
+
+    /// The same of the writer's values that have these types.
+    fn takes_of(&mut self, reader: At<'_>, writer: At<'_>, types: Types) -> Result<(), Misfit> {
+        self.effort.spend(CLAIM_STEPS)?;
+        let node = reader.node();
+        if *node == Node::default() {
+            return Ok(());
+        }
+        self.below(|this| {
+            this.claim(Part::Own, reader, writer, types)?;
+            for (part, branches) in [(Part::AnyOf, &node.any_of), (Part::OneOf, &node.one_of)] {
+                if !branches.is_empty() {
+                    this.claim(part, reader, writer, types)?;
+                }
+            }
+            node.all_of
+                .iter()
+                .try_for_each(|id| this.takes_of(reader.to(*id), writer, types))
+        })
+    }
+
+    fn claim(&mut self, part: Part, reader: At<'_>, writer: At<'_>, types: Types) -> Result<(), Misfit> {
+        self.effort.spend(CLAIM_STEPS)?;
+        let types = types.and(writer.node().types);
+        let claim = (
+            part,
+            std::ptr::from_ref(reader.node()),
+            std::ptr::from_ref(writer.node()),
+            types,
+        );
+        if types == Types::NONE || !self.held.insert(claim) {
+            return Ok(());
+        }
+        let before = self.order.len();
+        self.order.push(claim);
+        let shown = self.show(part, reader, writer, types);
+        if shown.is_err() {
+            // All that was shown since may rest on it.
+            self.order
+                .drain(before..)
+                .for_each(|claim| _ = self.held.remove(&claim));
+        }
+        shown
+    }
+
+    /// The writer's values are those of each of its parts: it is enough that those of one are taken.
+    fn show(&mut self, part: Part, reader: At<'_>, writer: At<'_>, types: Types) -> Result<(), Misfit> {
+        let node = writer.node();
+        let mut shown = match (part, &node.values) {
+            (_, Some(values)) => return self.takes_each(reader, writer, values.iter(), types),
+            (Part::Own, _) => self.own(reader, writer, types),
+            (Part::AnyOf, _) => self.branches(&reader.node().any_of, reader, writer, types),
+            (Part::OneOf, _) => self.branches(&reader.node().one_of, reader, writer, types),
+        };
+        let parts = node.all_of.chunks(1).chain([&*node.any_of, &*node.one_of]);
+        for branches in parts.filter(|branches| !branches.is_empty()) {
+            if is_so(&shown)? {
+                break;
+            }
+            let each = |this: &mut Self| {
+                branches
+                    .iter()
+                    .try_for_each(|id| this.claim(part, reader, writer.to(*id), types))
+            };
+            shown = self.below(each);
+        }
+        shown
+    }
+
+    fn branches(&mut self, branches: &[Id], reader: At<'_>, writer: At<'_>, types: Types) -> Result<(), Misfit> {
+        for one in types.each() {
+            let mut shown = Err(narrower(
+                "SUM_TYPE_NARROWED",
+                &format!("no branch of the reader takes {one}"),
+            ));
+            for branch in branches.iter().map(|id| reader.to(*id)) {
+                self.effort.spend(1)?;
+                if !is_so(&shown)? && branch.node().types.meets(one) {
+                    shown = self.takes_of(branch, writer, one);
+                }
+            }
+            shown?;
+        }
+        Ok(())
+    }
+
+    /// A writer that lists its values is asked no more than that.
+    fn takes_each<'v>(
+        &mut self,
+        reader: At<'_>,
+        writer: At<'_>,
+        values: impl Iterator<Item = &'v String>,
+        types: Types,
+    ) -> Result<(), Misfit> {
+        for text in values {
+            self.effort.spend(text.len() as u64)?;
+            let value = serde_json::from_str(text).map_err(|_| Misfit::TooDeep)?;
+            let depth = self.depth;
+            let mut fits = |at: At<'_>| self.checker(at).fits(at.id, &value, &mut [], depth);
+            if types.meets(Types::of(&value)) && fits(writer)? && !fits(reader)? {
+                let reason = format!("the reader does not take {}", clipped(text));
+                return Err(narrower("ENUM_ARRAY_NARROWED", &reason));
+            }
+        }
+        Ok(())
+    }
+
+    fn checker<'s>(&'s mut self, at: At<'s>) -> Checker<'s> {
+        Checker {
+            schema: at.schema,
+            effort: self.effort,
+        }
+    }
+
+    fn below(&mut self, show: impl FnOnce(&mut Self) -> Result<(), Misfit>) -> Result<(), Misfit> {
+        self.depth = deeper(self.depth)?;
+        let shown = show(self);
+        self.depth -= 1;
+        shown
+    }
+}
+
+/// Whether something was shown; an error where nothing more can be.
+fn is_so(shown: &Result<(), Misfit>) -> Result<bool, Misfit> {
+    match shown {
+        Ok(()) => Ok(true),
+        Err(Misfit::Wrong { .. }) => Ok(false),
+        Err(other) => Err(other.clone()),
+    }
+}
+
+fn narrower(kind: &str, reason: &str) -> Misfit {
+    Misfit::wrong(format!("{kind}: {reason}"))
+}

@@ -1,0 +1,106 @@
+//! Options and literals, as a `.proto` writes them.
+
+use prost_reflect::prost_types::FieldDescriptorProto;
+use prost_reflect::text_format::FormatOptions;
+use prost_reflect::{DynamicMessage, Kind, Value};
+
+/// Each as `name = value`.
+pub(super) fn each(options: &DynamicMessage) -> Vec<String> {
+    let own = options
+        .fields()
+        .map(|(field, value)| (field.name().to_owned(), field.kind(), value));
+    let extensions = options.extensions();
+    let extensions = extensions.map(|(field, value)| (format!("(.{})", field.full_name()), field.kind(), value));
+    let mut all = Vec::new();
+    for (name, kind, value) in own.chain(extensions) {
+        let values = value.as_list().unwrap_or(std::slice::from_ref(value));
+        all.extend(
+            values
+                .iter()
+                .filter_map(|value| Some(format!("{name} = {}", literal(value, &kind)?))),
+        );
+    }
+    all
+}
+
+/// Those of a field, with what is written like one.
+pub(super) fn of_field(field: &FieldDescriptorProto, kind: &Kind, options: &DynamicMessage) -> Vec<String> {
+    let default = field.default_value.as_ref().map(|value| match kind {
+        Kind::String => format!("default = {}", quoted(value.as_bytes())),
+        // A descriptor has these escaped already.
+        Kind::Bytes => format!("default = \"{value}\""),
+        _ => format!("default = {value}"),
+    });
+    let json_name = field
+        .json_name
+        .as_ref()
+        .filter(|name| **name != camel_case(field.name()));
+    let json_name = json_name.filter(|_| field.extendee.is_none());
+    let json_name = json_name.map(|name| format!("json_name = {}", quoted(name.as_bytes())));
+    default.into_iter().chain(json_name).chain(each(options)).collect()
+}
+
+/// What stands behind a field's number.
+pub(super) fn in_brackets(options: &[String]) -> String {
+    match options {
+        [] => String::new(),
+        _ => format!(" [{}]", options.join(", ")),
+    }
+}
+
+pub(super) fn quoted(bytes: &[u8]) -> String {
+    format!("\"{}\"", bytes.escape_ascii())
+}
+
+fn literal(value: &Value, kind: &Kind) -> Option<String> {
+    Some(match value {
+        Value::Bool(value) => value.to_string(),
+        Value::I32(value) => value.to_string(),
+        Value::I64(value) => value.to_string(),
+        Value::U32(value) => value.to_string(),
+        Value::U64(value) => value.to_string(),
+        Value::F32(value) => format!("{value:?}").to_lowercase(),
+        Value::F64(value) => format!("{value:?}").to_lowercase(),
+        Value::String(text) => quoted(text.as_bytes()),
+        Value::Bytes(bytes) => quoted(bytes),
+        Value::EnumNumber(number) => kind.as_enum()?.get_value(*number)?.name().to_owned(),
+        Value::Message(message) => aggregate(message),
+        Value::List(_) | Value::Map(_) => return None,
+    })
+}
+
+/// As the library would write it, but for maps, whose order it leaves to chance.
+fn aggregate(message: &DynamicMessage) -> String {
+    let (mut rest, mut parts) = (message.clone(), Vec::new());
+    for (field, value) in message.fields() {
+        let Some(map) = value.as_map() else { continue };
+        let mut entries: Vec<_> = map.iter().collect();
+        entries.sort_by_key(|(key, _)| *key);
+        let of_values = field
+            .kind()
+            .as_message()
+            .map(|entry| entry.map_entry_value_field().kind());
+        parts.extend(entries.into_iter().filter_map(|(key, value)| {
+            let (key, value) = (
+                literal(&key.clone().into(), &Kind::String)?,
+                literal(value, of_values.as_ref()?)?,
+            );
+            Some(format!("{}: {{ key: {key}, value: {value} }}", field.name()))
+        }));
+        rest.clear_field(&field);
+    }
+    parts.push(rest.to_text_format_with_options(&FormatOptions::new().expand_any(false)));
+    parts.retain(|part| !part.is_empty());
+    format!("{{ {} }}", parts.join(", "))
+}
+
+/// The name that a field has in JSON unless it says another.
+fn camel_case(name: &str) -> String {
+    let mut words = name.split('_');
+    let mut whole = words.next().unwrap_or_default().to_owned();
+    for mut letters in words.map(str::chars) {
+        whole.extend(letters.next().map(|first| first.to_ascii_uppercase()));
+        whole.extend(letters);
+    }
+    whole
+}

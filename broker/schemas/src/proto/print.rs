@@ -1,0 +1,260 @@
+//! A descriptor as a `.proto`, without comments. Messages keep their places, also among the entries of maps: payloads name them so.
+
+use std::collections::{HashSet, VecDeque};
+
+use prost_reflect::prost_types::FieldDescriptorProto;
+use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
+use prost_reflect::{
+    DynamicMessage, EnumDescriptor, ExtensionDescriptor, FieldDescriptor, FileDescriptor, Kind, MessageDescriptor,
+    ServiceDescriptor, Syntax,
+};
+
+use super::compile::MAX_NESTING;
+use super::options::{self, in_brackets, quoted};
+
+struct Printer {
+    text: String,
+    level: usize,
+    syntax: Syntax,
+    /// Imports, fields and the values of enums are sorted.
+    sorts: bool,
+    groups: HashSet<String>,
+}
+
+/// The messages of a scope that are not printed yet.
+struct Waiting {
+    all: VecDeque<MessageDescriptor>,
+    /// Those that a field declares: groups, and the entries of maps.
+    of_fields: HashSet<String>,
+}
+
+pub(super) fn file(file: &FileDescriptor, sorts: bool) -> String {
+    let (syntax, proto) = (file.syntax(), file.file_descriptor_proto());
+    let mut printer = Printer {
+        text: String::new(),
+        level: 0,
+        syntax,
+        sorts,
+        groups: HashSet::new(),
+    };
+    printer.line(&format!(
+        "syntax = \"proto{}\";",
+        if syntax == Syntax::Proto3 { 3 } else { 2 }
+    ));
+    if !file.package_name().is_empty() {
+        printer.line(&format!("package {};", file.package_name()));
+    }
+    let mut imports: Vec<_> = proto.dependency.iter().zip(0..).collect();
+    if sorts {
+        imports.sort();
+    }
+    for (import, place) in imports {
+        let public = if proto.public_dependency.contains(&place) {
+            "public "
+        } else {
+            ""
+        };
+        printer.line(&format!("import {public}{};", quoted(import.as_bytes())));
+    }
+    printer.options(&file.options());
+    printer.scope(file.messages().collect(), Vec::new(), file.extensions().collect());
+    file.enums().for_each(|it| printer.enumeration(&it));
+    file.services().for_each(|it| printer.service(&it));
+    printer.text
+}
+
+impl Printer {
+    fn scope(
+        &mut self,
+        all: VecDeque<MessageDescriptor>,
+        mut fields: Vec<FieldDescriptor>,
+        extensions: Vec<ExtensionDescriptor>,
+    ) {
+        let declared = fields
+            .iter()
+            .filter(|it| it.is_map() || it.is_group())
+            .map(FieldDescriptor::kind);
+        let declared = declared.chain(
+            extensions
+                .iter()
+                .filter(|it| it.is_group())
+                .map(ExtensionDescriptor::kind),
+        );
+        let of_fields = declared.map(|kind| name_of(&kind)).collect();
+        let mut waiting = Waiting { all, of_fields };
+        // The library has them by their numbers.
+        if !self.sorts {
+            fields.sort_by_key(|field| field.path().last().copied());
+        }
+        let mut oneofs = HashSet::new();
+        for field in &fields {
+            let Some(oneof) = field.containing_oneof().filter(|oneof| !oneof.is_synthetic()) else {
+                self.messages_before(
+                    Some(&field.kind()).filter(|_| field.is_map() || field.is_group()),
+                    &mut waiting,
+                );
+                self.field(field.field_descriptor_proto(), &field.kind(), &field.options(), false);
+                continue;
+            };
+            if oneofs.insert(oneof.name().to_owned()) {
+                let mut members: Vec<_> = oneof.fields().collect();
+                if self.sorts {
+                    members.sort_by_key(FieldDescriptor::number);
+                }
+                for group in members.iter().filter(|member| member.is_group()) {
+                    self.messages_before(Some(&group.kind()), &mut waiting);
+                }
+                self.block(&format!("oneof {}", oneof.name()), |this| {
+                    this.options(&oneof.options());
+                    for member in members {
+                        this.field(member.field_descriptor_proto(), &member.kind(), &member.options(), true);
+                    }
+                });
+            }
+        }
+        for extension in extensions {
+            self.messages_before(Some(&extension.kind()).filter(|_| extension.is_group()), &mut waiting);
+            self.block(
+                &format!("extend .{}", extension.containing_message().full_name()),
+                |this| {
+                    this.field(
+                        extension.field_descriptor_proto(),
+                        &extension.kind(),
+                        &extension.options(),
+                        false,
+                    );
+                },
+            );
+        }
+        while let Some(message) = waiting.all.pop_front() {
+            self.message(&message, &waiting);
+        }
+    }
+
+    /// Those that stand before the one that a field is about to declare.
+    fn messages_before(&mut self, declared: Option<&Kind>, waiting: &mut Waiting) {
+        let Some(declared) = declared.and_then(Kind::as_message) else {
+            return;
+        };
+        while let Some(message) = waiting.all.pop_front_if(|message| message.path() < declared.path()) {
+            self.message(&message, waiting);
+        }
+    }
+
+    fn message(&mut self, message: &MessageDescriptor, waiting: &Waiting) {
+        if !waiting.of_fields.contains(&format!(".{}", message.full_name())) {
+            self.block(&format!("message {}", message.name()), |this| this.body(message));
+        }
+    }
+
+    fn body(&mut self, message: &MessageDescriptor) {
+        self.options(&message.options());
+        let (messages, extensions) = (message.child_messages().collect(), message.child_extensions().collect());
+        self.scope(messages, message.fields().collect(), extensions);
+        message.child_enums().for_each(|it| self.enumeration(&it));
+        let reserved = message.reserved_ranges().map(|range| ("reserved", range));
+        for (word, range) in reserved.chain(message.extension_ranges().map(|range| ("extensions", range))) {
+            self.line(&format!("{word} {} to {};", range.start, range.end.saturating_sub(1)));
+        }
+        message.reserved_names().for_each(|name| self.reserve(name));
+    }
+
+    fn field(&mut self, field: &FieldDescriptorProto, kind: &Kind, options: &DynamicMessage, is_in_oneof: bool) {
+        let behind = format!(
+            "= {}{}",
+            field.number(),
+            in_brackets(&options::of_field(field, kind, options))
+        );
+        let label = match field.label() {
+            Label::Repeated => "repeated ",
+            Label::Required => "required ",
+            Label::Optional if field.proto3_optional() || self.syntax == Syntax::Proto2 && !is_in_oneof => "optional ",
+            Label::Optional => "",
+        };
+        match kind.as_message() {
+            Some(entry) if entry.is_map_entry() => {
+                let [key, value] =
+                    [entry.map_entry_key_field(), entry.map_entry_value_field()].map(|it| name_of(&it.kind()));
+                self.line(&format!("map<{key}, {value}> {} {behind};", field.name()));
+            }
+            // Each is printed once: a descriptor may say that a group has itself in it.
+            Some(group) if field.r#type() == Type::Group && self.is_new_group(group) => {
+                self.block(&format!("{label}group {} {behind}", group.name()), |this| {
+                    this.body(group)
+                });
+            }
+            _ => self.line(&format!("{label}{} {} {behind};", name_of(kind), field.name())),
+        }
+    }
+
+    fn is_new_group(&mut self, group: &MessageDescriptor) -> bool {
+        self.level < MAX_NESTING && self.groups.insert(group.full_name().to_owned())
+    }
+
+    fn enumeration(&mut self, enumeration: &EnumDescriptor) {
+        let mut values: Vec<_> = enumeration.values().collect();
+        if !self.sorts {
+            values.sort_by_key(|value| value.path().last().copied());
+        }
+        self.block(&format!("enum {}", enumeration.name()), |this| {
+            this.options(&enumeration.options());
+            for value in values {
+                let options = in_brackets(&options::each(&value.options()));
+                this.line(&format!("{} = {}{options};", value.name(), value.number()));
+            }
+            for range in enumeration.reserved_ranges() {
+                this.line(&format!("reserved {} to {};", range.start(), range.end()));
+            }
+            enumeration.reserved_names().for_each(|name| this.reserve(name));
+        });
+    }
+
+    fn service(&mut self, service: &ServiceDescriptor) {
+        let side = |message: MessageDescriptor, streams| {
+            format!("({}.{})", if streams { "stream " } else { "" }, message.full_name())
+        };
+        self.block(&format!("service {}", service.name()), |this| {
+            this.options(&service.options());
+            for method in service.methods() {
+                let input = side(method.input(), method.is_client_streaming());
+                let output = side(method.output(), method.is_server_streaming());
+                let head = format!("rpc {}{input} returns {output}", method.name());
+                this.block(&head, |this| this.options(&method.options()));
+            }
+        });
+    }
+
+    fn reserve(&mut self, name: &str) {
+        self.line(&format!("reserved {};", quoted(name.as_bytes())));
+    }
+
+    fn options(&mut self, options: &DynamicMessage) {
+        for option in options::each(options) {
+            self.line(&format!("option {option};"));
+        }
+    }
+
+    fn block(&mut self, head: &str, inner: impl FnOnce(&mut Self)) {
+        if self.level == 0 {
+            self.text.push('\n');
+        }
+        self.line(&format!("{head} {{"));
+        self.level += 1;
+        inner(self);
+        self.level -= 1;
+        self.line("}");
+    }
+
+    fn line(&mut self, line: &str) {
+        self.text.extend([&"  ".repeat(self.level), line, "\n"]);
+    }
+}
+
+/// A type as a field names it.
+pub(super) fn name_of(kind: &Kind) -> String {
+    match kind {
+        Kind::Message(message) => format!(".{}", message.full_name()),
+        Kind::Enum(enumeration) => format!(".{}", enumeration.full_name()),
+        scalar => format!("{scalar:?}").to_lowercase(),
+    }
+}

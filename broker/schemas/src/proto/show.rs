@@ -1,0 +1,176 @@
+//! A message as JSON, for people and for searches: fields have the names of the `.proto`, numbers of 64 bits are numbers, and a
+//! field that cannot be missing has its zero. Timestamps are text; wrappers, `Struct` and its kin are what they wrap.
+
+use std::collections::BTreeMap;
+
+use prost_reflect::prost::encoding::WireType;
+use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
+
+use super::Proto;
+use super::check::is_packed;
+use super::item::{self, Item};
+use crate::misfit::deeper;
+use crate::shown::{Shown, moment};
+use crate::wire::unzigzag;
+use crate::{Effort, Misfit};
+
+/// What it costs to keep an item until its field is written.
+const ITEM_STEPS: u64 = 16;
+/// What a field has that is not written.
+const ZERO: Item<'static> = Item {
+    wire: WireType::Varint,
+    bits: 0,
+    bytes: &[],
+};
+
+/// The items of a message, by their fields' numbers.
+type Items<'b> = BTreeMap<u32, Vec<Item<'b>>>;
+
+struct Writer<'w> {
+    effort: &'w mut Effort,
+    shown: &'w mut Shown,
+}
+
+impl Proto {
+    pub(crate) fn show(&self, payload: &[u8], effort: &mut Effort, shown: &mut Shown) -> Result<(), Misfit> {
+        let (message, bytes) = self.checked(payload, effort)?;
+        Writer { effort, shown }.message(&message, &[Item { bytes, ..ZERO }], 0)
+    }
+}
+
+impl Writer<'_> {
+    /// A message that comes in several parts is all of them.
+    fn message(&mut self, of: &MessageDescriptor, parts: &[Item<'_>], depth: usize) -> Result<(), Misfit> {
+        let (items, depth) = (self.items(of, parts)?, deeper(depth)?);
+        let of_field = |number: u32| items.get(&number).map_or(&[][..], Vec::as_slice);
+        let bits = |number| of_field(number).last().map_or(0, |item| item.bits);
+        let known = of.full_name().strip_prefix("google.protobuf.").unwrap_or_default();
+        if known == "Timestamp"
+            && let Some(at) = moment(i128::from(bits(1) as i64) * 1_000_000_000 + i128::from(bits(2) as i32))
+        {
+            self.shown.string(&at.to_string());
+            return Ok(());
+        }
+        let wrapped = match known {
+            "Value" => items.keys().next().copied().or(Some(1)),
+            "EnumValue" => None,
+            _ => (known == "Struct" || known.ends_with("Value")).then_some(1),
+        };
+        if let Some(field) = wrapped.and_then(|number| of.get_field(number)) {
+            return self.field(&field, of_field(field.number()), depth);
+        }
+        self.shown.raw('{');
+        for field in of.fields() {
+            self.effort.spend(1)?;
+            if items.contains_key(&field.number()) || !field.supports_presence() {
+                self.shown.member(field.name());
+                self.field(&field, of_field(field.number()), depth)?;
+            }
+        }
+        self.shown.raw('}');
+        Ok(())
+    }
+
+    fn items<'b>(&mut self, of: &MessageDescriptor, parts: &[Item<'b>]) -> Result<Items<'b>, Misfit> {
+        let (mut items, mut chosen) = (Items::new(), BTreeMap::new());
+        for mut rest in parts.iter().map(|part| part.bytes) {
+            while !rest.is_empty() {
+                self.effort.spend(ITEM_STEPS)?;
+                let (number, item) = item::next(&mut rest, 0)?;
+                let Some(field) = of.get_field(number) else { continue };
+                // Of a oneof the last one counts.
+                let before = field
+                    .field_descriptor_proto()
+                    .oneof_index
+                    .and_then(|oneof| chosen.insert(oneof, number));
+                if let Some(before) = before.filter(|before| *before != number) {
+                    items.remove(&before);
+                }
+                items.entry(number).or_default().push(item);
+            }
+        }
+        Ok(items)
+    }
+
+    fn field(&mut self, field: &FieldDescriptor, items: &[Item<'_>], depth: usize) -> Result<(), Misfit> {
+        let kind = field.kind();
+        if let Some(entry) = kind.as_message().filter(|_| field.is_map()) {
+            return self.map(entry, items, depth);
+        }
+        if !field.is_list() {
+            return self.value(&kind, items, depth);
+        }
+        self.shown.raw('[');
+        for item in items {
+            let mut packed = item.bytes;
+            if !is_packed(field, *item) {
+                self.shown.element();
+                self.value(&kind, &[*item], depth)?;
+                continue;
+            }
+            while !packed.is_empty() {
+                self.shown.element();
+                self.value(&kind, &[item::untagged(&mut packed, kind.wire_type())?], depth)?;
+            }
+        }
+        self.shown.raw(']');
+        Ok(())
+    }
+
+    fn map(&mut self, entry: &MessageDescriptor, items: &[Item<'_>], depth: usize) -> Result<(), Misfit> {
+        let (of_keys, of_values) = (entry.map_entry_key_field().kind(), entry.map_entry_value_field().kind());
+        let mut entries = BTreeMap::new();
+        for item in items {
+            let mut both = self.items(entry, &[*item])?;
+            let key = both.get(&1).and_then(|keys| keys.last().copied()).unwrap_or(ZERO);
+            let name = match of_keys {
+                Kind::String => String::from_utf8_lossy(key.bytes).into_owned(),
+                _ => {
+                    let mut name = Shown::text();
+                    scalar(&of_keys, key, &mut name);
+                    name.finish()
+                }
+            };
+            entries.insert(name, both.remove(&2).unwrap_or_default());
+        }
+        self.shown.raw('{');
+        for (name, value) in entries {
+            self.shown.member(&name);
+            self.value(&of_values, &value, depth)?;
+        }
+        self.shown.raw('}');
+        Ok(())
+    }
+
+    fn value(&mut self, kind: &Kind, items: &[Item<'_>], depth: usize) -> Result<(), Misfit> {
+        self.shown.check_size()?;
+        if let Kind::Message(of) = kind {
+            return self.message(of, items, depth);
+        }
+        let item = items.last().copied().unwrap_or(ZERO);
+        self.effort.spend_on(item.bytes.len())?;
+        scalar(kind, item, self.shown);
+        Ok(())
+    }
+}
+
+fn scalar(kind: &Kind, Item { bits, bytes, .. }: Item<'_>, shown: &mut Shown) {
+    match kind {
+        Kind::Double => shown.float(f64::from_bits(bits)),
+        Kind::Float => shown.float(f32::from_bits(bits as u32)),
+        Kind::Int32 | Kind::Sfixed32 => shown.raw(bits as i32),
+        Kind::Int64 | Kind::Sfixed64 => shown.raw(bits as i64),
+        Kind::Uint32 | Kind::Fixed32 => shown.raw(bits as u32),
+        Kind::Uint64 | Kind::Fixed64 => shown.raw(bits),
+        Kind::Sint32 => shown.raw(unzigzag((bits as u32).into())),
+        Kind::Sint64 => shown.raw(unzigzag(bits)),
+        Kind::Bool => shown.raw(bits != 0),
+        Kind::String => shown.string(&String::from_utf8_lossy(bytes)),
+        Kind::Bytes | Kind::Message(_) => shown.bytes(bytes),
+        Kind::Enum(of) if of.full_name() == "google.protobuf.NullValue" => shown.raw("null"),
+        Kind::Enum(of) => match of.get_value(bits as i32) {
+            Some(value) => shown.string(value.name()),
+            None => shown.raw(bits as i32),
+        },
+    }
+}

@@ -1,0 +1,228 @@
+use proptest::prelude::*;
+use prost_reflect::DynamicMessage;
+
+use super::Proto;
+use crate::{Effort, Format, Misfit, Schema, Source};
+
+const WIDE: &str = r#"
+    syntax = "proto3";
+    package shop;
+    import "google/protobuf/timestamp.proto";
+    import "google/protobuf/wrappers.proto";
+    import "confluent/meta.proto";
+    option java_package = "org.shop";
+    // A comment, with a {.
+    message Order {
+      message Line { sint32 count = 1; }
+      map<int32, Line> lines = 2;
+      message Note { string text = 1 [(confluent.field_meta) = { tags: ["PII"], params: [{key: "a", value: "é"}, {key: "b", value: "2"}] }]; }
+      int64 id = 1 [json_name = "ID", deprecated = true];
+      repeated uint32 marks = 3;
+      oneof paid { string card = 4; State state = 5; }
+      optional bool is_gift = 6;
+      google.protobuf.Timestamp at = 7;
+      google.protobuf.StringValue name = 8;
+      Order next = 9;
+      reserved 20 to max;
+      reserved "old";
+    }
+    enum State { option allow_alias = true; NEW = 0; DONE = 2; OVER = 2; LOST = -1; }
+    service Shop { rpc Buy(stream Order) returns (Order); }"#;
+
+const OLD: &str = r#"
+    message Old {
+      required string name = 1 [default = "a\"\n"];
+      optional bytes raw = 2 [default = "\000\377"];
+      repeated group Part = 3 { optional double size = 1 [default = -inf]; }
+      extensions 100 to 199;
+    }
+    extend Old { optional int32 more = 100; }"#;
+
+fn proto(text: &str) -> Schema {
+    Schema::parse(Format::Protobuf, text, &[]).unwrap()
+}
+
+fn shown(schema: &Schema, payload: &[u8]) -> Result<String, Misfit> {
+    schema.to_json(payload, &mut Effort::for_bytes(payload.len()))
+}
+
+#[test]
+fn a_descriptor_comes_back_as_the_same_file() {
+    for text in [WIDE, OLD] {
+        let schema = proto(text);
+        let again = proto(&schema.serialized().unwrap());
+        assert!(schema.prints().are_same(&again.prints(), false), "{again:?}");
+        let [one, other] = [text, again.text()].map(|text| {
+            let mut file = Proto::parse(text, &[]).unwrap().0.0.file_descriptor_proto().clone();
+            file.source_code_info = None;
+            file.service
+                .iter_mut()
+                .flat_map(|it| &mut it.method)
+                .for_each(|method| method.options = None);
+            file
+        });
+        assert_eq!(one, other, "{again:?}");
+    }
+    let [one, other] =
+        ["int32 a = 1; int32 b = 2;", "int32 b = 2; int32 a = 1;"].map(|fields| message(fields).prints());
+    assert!(one.are_same(&other, true) && !one.are_same(&other, false));
+}
+
+fn message(fields: &str) -> Schema {
+    let syntax = if fields.contains("required") || fields.contains("optional") {
+        2
+    } else {
+        3
+    };
+    proto(&format!(
+        "syntax = \"proto{syntax}\"; message M {{ {fields} }} message N {{}} enum E {{ Z = 0; }}"
+    ))
+}
+
+#[test]
+fn what_a_reader_can_read() {
+    for (reader, writer, why_not) in [
+        ("int32 a = 1; string b = 2;", "int32 a = 1;", ""),
+        ("", "int32 a = 1;", ""),
+        ("int64 renamed = 1;", "E a = 1;", ""),
+        ("bytes a = 1;", "repeated string a = 1;", ""),
+        ("sint32 a = 1;", "int32 a = 1;", "FIELD_SCALAR_KIND_CHANGED at M.a"),
+        ("int32 a = 1;", "repeated int32 a = 1;", "FIELD_NUMERIC_LABEL_CHANGED"),
+        ("N a = 1;", "int32 a = 1;", "FIELD_KIND_CHANGED"),
+        ("N a = 1;", "M a = 1;", "FIELD_NAMED_TYPE_CHANGED"),
+        ("map<string, int64> b = 1;", "map<string, int32> a = 1;", ""),
+        (
+            "map<string, float> a = 1;",
+            "map<string, int32> a = 1;",
+            "FIELD_SCALAR_KIND_CHANGED",
+        ),
+        ("", "message Inner {}", "MESSAGE_REMOVED at M.Inner"),
+        ("required int32 a = 1;", "optional int32 a = 1;", "REQUIRED_FIELD_ADDED"),
+        ("", "required int32 a = 1;", "REQUIRED_FIELD_REMOVED"),
+        ("oneof o { int32 a = 1; int32 b = 2; }", "int32 a = 1;", ""),
+        (
+            "oneof o { int32 a = 1; int32 b = 2; }",
+            "int32 a = 1; int32 b = 2;",
+            "MULTIPLE_FIELDS_MOVED_TO_ONEOF",
+        ),
+        (
+            "oneof o { int32 a = 1; }",
+            "oneof o { int32 a = 1; int32 b = 2; }",
+            "ONEOF_FIELD_REMOVED",
+        ),
+    ] {
+        let reasons = message(reader).cannot_read(&message(writer)).join("; ");
+        assert!(
+            reasons.starts_with(why_not) && reasons.is_empty() == why_not.is_empty(),
+            "{reader} | {writer}: {reasons}"
+        );
+    }
+}
+
+#[test]
+fn imports_are_references_and_are_compared_too() {
+    let text = "import \"a/inner.proto\"; message M { optional Inner inner = 1; }";
+    let with = |inner| {
+        Schema::parse(
+            Format::Protobuf,
+            text,
+            &[Source {
+                name: "a/inner.proto",
+                text: inner,
+            }],
+        )
+        .unwrap()
+    };
+    let (one, other) = (
+        with("message Inner { optional int32 a = 1; }"),
+        with("message Inner { optional float a = 1; }"),
+    );
+    assert!(one.cannot_read(&other)[0].starts_with("FIELD_SCALAR_KIND_CHANGED at Inner.a"));
+    let told = Schema::parse(Format::Protobuf, text, &[]).unwrap_err().to_string();
+    assert!(told.contains("a/inner.proto") && told.contains("references"), "{told}");
+}
+
+#[test]
+fn messages_are_shown_and_what_is_none_says_where() {
+    let (wide, old) = (proto(WIDE), proto(OLD));
+    let order =
+        b"\0\x08\x07\x12\x06\x08\x01\x12\x02\x08\x03\x1a\x02\x01\x02\x18\x03\x22\x01c\x28\x02\x3a\x02\x08\x3c\x42\x00";
+    let json =
+        r#"{"id":7,"lines":{"1":{"count":-2}},"marks":[1,2,3],"state":"DONE","at":"1970-01-01T00:01:00Z","name":""}"#;
+    assert_eq!(shown(&wide, order).unwrap().replace("OVER", "DONE"), json);
+    // Note is the third with the map's entry, and the second without.
+    for places in [b"\x04\x00\x04", b"\x04\x00\x02"] {
+        assert_eq!(
+            shown(&wide, &[&places[..], b"\x0a\x01x"].concat()).as_deref(),
+            Ok(r#"{"text":"x"}"#)
+        );
+    }
+    assert_eq!(
+        shown(&old, b"\0\x0a\0\x1b\x1c").as_deref(),
+        Ok(r#"{"name":"","part":[{}]}"#)
+    );
+    for (schema, payload, why) in [
+        (
+            &wide,
+            &b"\0\x4a\x02\x20\x01"[..],
+            "at next.card: it is not written as a string",
+        ),
+        (&wide, b"\0\x22\x01\xff", "at card: the text is no UTF-8"),
+        (&wide, b"\0\x22\x05", "the bytes end too early"),
+        (&wide, b"\x02\x02", "the schema has no message at the places [1]"),
+        (&old, b"\0", "at name: it is required, and missing"),
+    ] {
+        assert_eq!(shown(schema, payload).unwrap_err().to_string(), why);
+    }
+}
+
+#[test]
+fn hostile_schemas_and_values_end_soon() {
+    let wide = proto(WIDE);
+    assert_eq!(
+        shown(&wide, &[&[0][..], &[0x7b; 100_000]].concat()),
+        Err(Misfit::TooDeep)
+    );
+    let mut nested = Vec::new();
+    for _ in 0..300 {
+        let mut outer = vec![0x4a];
+        prost_reflect::prost::encoding::encode_varint(nested.len() as u64, &mut outer);
+        nested = [outer, nested].concat();
+    }
+    assert_eq!(shown(&wide, &[vec![0], nested].concat()), Err(Misfit::TooDeep));
+    for text in [
+        format!("option (a) = {};", "{a:".repeat(100_000)),
+        format!("option (a){} = 1;", ".a".repeat(100_000)),
+    ] {
+        assert!(
+            Schema::parse(Format::Protobuf, &text, &[])
+                .unwrap_err()
+                .to_string()
+                .contains("levels")
+        );
+    }
+    let deepest = format!("{}{}", "message M {".repeat(30), "}".repeat(30));
+    assert!(
+        proto(&proto(&deepest).serialized().unwrap())
+            .text()
+            .contains("message M")
+    );
+}
+
+#[test]
+fn bytes_are_judged_as_by_another_library() {
+    let (ours, theirs) = (
+        proto(WIDE),
+        Proto::parse(WIDE, &[]).unwrap().0.0.messages().next().unwrap(),
+    );
+    let bytes = prop::sample::select(vec![
+        0, 1, 2, 0x08, 0x12, 0x18, 0x1a, 0x22, 0x28, 0x3a, 0x4a, 0x50, 0x53, 0x54, 0xff,
+    ]);
+    proptest!(|(payload in prop::collection::vec(bytes, 0..8))| {
+        for payload in (0..=payload.len()).map(|len| &payload[..len]) {
+            let json = shown(&ours, &[&[0], payload].concat());
+            prop_assert_eq!(json.is_ok(), DynamicMessage::decode(theirs.clone(), payload).is_ok(), "{:?}", payload);
+            prop_assert!(json.iter().all(|json| serde_json::from_str::<serde_json::Value>(json).is_ok()));
+        }
+    });
+}

@@ -1,0 +1,89 @@
+//! Deleting: softly, after which a schema is still read by its id, and then permanently.
+
+use serde_json::json;
+
+use super::record::{Key, Kind, LAST_ID, Record};
+use super::state::Version;
+use super::{Case, Code, Outcome, Refusal, changed};
+
+impl Case<'_> {
+    pub(super) fn delete_subject(&self, subject: &str) -> Outcome {
+        let (last, _) = self.find(subject, None, true)?;
+        self.writable(Some(subject))?;
+        let is_permanent = self.request.says("permanent");
+        let numbers: Vec<_> = self
+            .state
+            .versions(subject, is_permanent)
+            .map(|(number, _)| number)
+            .collect();
+        let key = Key::new(Kind::DeleteSubject, Some(subject), None);
+        let mut records = match (is_permanent, self.state.versions(subject, false).next().is_some()) {
+            (false, true) => vec![key.with(json!({"subject": subject, "version": last}))],
+            (true, false) => [self.removals(subject, &numbers), self.state.removal(&key)].concat(),
+            (false, false) => {
+                let reason = format!("Subject '{subject}' is deleted softly already: permanent=true removes it");
+                return Err(Code::SubjectIsDeleted.because(reason));
+            }
+            (true, true) => {
+                let reason = format!("Subject '{subject}' has to be deleted without permanent=true first");
+                return Err(Code::SubjectIsNotDeleted.because(reason));
+            }
+        };
+        self.check_unreferenced(subject, None, is_permanent)?;
+        for kind in [Kind::Config, Kind::Mode] {
+            if self.state.settings(kind, Some(subject)).is_some() {
+                records.extend(self.state.removal(&Key::new(kind, Some(subject), None)));
+            }
+        }
+        changed("DeleteSubject", Some(subject), records, numbers)
+    }
+
+    pub(super) fn delete_version(&self, subject: &str, number: Option<i32>) -> Outcome {
+        let is_permanent = self.request.says("permanent");
+        let (number, version) = self.find(subject, number, is_permanent || number.is_some())?;
+        self.writable(Some(subject))?;
+        let records = match (is_permanent, version.is_deleted) {
+            (false, false) => vec![version.told(subject, number).record(true)],
+            (true, true) => self.removals(subject, &[number]),
+            (false, true) => {
+                let reason =
+                    format!("Version {number} of '{subject}' is deleted softly already: permanent=true removes it");
+                return Err(Code::VersionIsDeleted.because(reason));
+            }
+            (true, false) => {
+                let reason = format!("Version {number} of '{subject}' has to be deleted without permanent=true first");
+                return Err(Code::VersionIsNotDeleted.because(reason));
+            }
+        };
+        self.check_unreferenced(subject, Some(number), is_permanent)?;
+        changed("DeleteSchemaVersion", Some(subject), records, number)
+    }
+
+    /// The highest id is written down first: the records that are removed may be the last that have it.
+    fn removals(&self, subject: &str, numbers: &[i32]) -> Vec<Record> {
+        let last_id = Key::new(Kind::Noop, Some(LAST_ID), None).with(json!({"id": self.state.last_id}));
+        let keys = numbers
+            .iter()
+            .map(|number| Key::new(Kind::Schema, Some(subject), Some(*number)));
+        std::iter::once(last_id)
+            .chain(keys.flat_map(|key| self.state.removal(&key)))
+            .collect()
+    }
+
+    /// What is deleted softly is still read by its id, and needs what it refers to. No number: all versions go.
+    fn check_unreferenced(&self, subject: &str, number: Option<i32>, is_permanent: bool) -> Result<(), Refusal> {
+        let referring = self
+            .state
+            .referring(subject, |to| number.is_none_or(|number| number == to));
+        let stays = |(of, _, it): &(&str, i32, &Version)| {
+            (number.is_some() || *of != subject) && (is_permanent || !it.is_deleted)
+        };
+        match referring.into_iter().find(stays) {
+            Some((.., Version { id, .. })) => Err(Code::IsReferenced.because(format!(
+                "The schema with the id {id} refers to it: delete that first{}",
+                if is_permanent { ", permanently" } else { "" }
+            ))),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,173 @@
+//! Requests that change nothing.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+use serde_json::json;
+
+use super::record::{Definition, Registered};
+use super::register::Offer;
+use super::route::no_such_path;
+use super::state::Version;
+use super::{Case, Code, Decision, Need, Outcome, Refusal, told};
+use crate::Format;
+
+impl<'c> Case<'c> {
+    pub(super) fn subjects(&self) -> Outcome {
+        let has = |subject: &str, deleted| self.state.versions(subject, deleted).next().is_some();
+        let is_listed = |subject: &&str| match self.request.says("deletedOnly") {
+            true => !has(subject, false),
+            false => has(subject, self.with_deleted()),
+        };
+        told(self.request.page(self.visible().filter(is_listed)))
+    }
+
+    pub(super) fn schemas(&self) -> Outcome {
+        let most = if self.request.says("latestOnly") { 1 } else { usize::MAX };
+        let of = |subject: &'c str| {
+            let last: Vec<_> = self
+                .state
+                .versions(subject, self.with_deleted())
+                .rev()
+                .take(most)
+                .collect();
+            last.into_iter().rev().map(move |(number, it)| it.told(subject, number))
+        };
+        told(self.request.page(self.visible().flat_map(of)))
+    }
+
+    pub(super) fn versions(&self, subject: &str) -> Outcome {
+        let only_deleted = self.request.says("deletedOnly");
+        let versions = self.state.versions(subject, only_deleted || self.with_deleted());
+        let numbers: Vec<_> = versions
+            .filter(|(_, it)| it.is_deleted || !only_deleted)
+            .map(|it| it.0)
+            .collect();
+        match numbers.is_empty() {
+            true => Err(Refusal::no_subject(subject)),
+            false => told(self.request.page(numbers)),
+        }
+    }
+
+    /// An id is known also while all of its versions are deleted softly: records have it.
+    pub(super) fn by_id(&self, id: &str, rest: &[&str]) -> Outcome {
+        let unknown = || Code::NoSchema.because(format!("Schema {} not found", crate::misfit::clipped(id)));
+        let mut uses: Vec<_> = self.state.uses(id.parse().map_err(|_| unknown())?).collect();
+        let (subject, _, version) = *uses.first().ok_or_else(unknown)?;
+        uses.retain(|(subject, ..)| self.rights.sees(subject));
+        let version = match uses.first() {
+            Some((.., seen)) => seen,
+            // He is not told which subject that is.
+            None => self
+                .rights
+                .demand(Need::Read, Some(subject))
+                .map(|()| version)
+                .map_err(|_| {
+                    Code::Denied.because(format!("Schema {id} is of no subject whose topic you may describe"))
+                })?,
+        };
+        let listed = uses.iter().filter(|(.., it)| self.with_deleted() || !it.is_deleted);
+        match rest {
+            [] => told(self.formatted(version)?),
+            ["schema"] => self.text(version),
+            ["subjects"] => told(self.request.page(listed.map(|it| it.0).collect::<BTreeSet<_>>())),
+            ["versions"] => told(
+                self.request
+                    .page(listed.map(|it| json!({"subject": it.0, "version": it.1}))),
+            ),
+            _ => Err(no_such_path()),
+        }
+    }
+
+    pub(super) fn by_version(&self, subject: &str, number: Option<i32>, rest: &[&str]) -> Outcome {
+        let (number, version) = self.find(subject, number, self.with_deleted())?;
+        match rest {
+            [] => self.registered(subject, number, version),
+            ["schema"] => self.text(version),
+            ["referencedby"] => {
+                let referring = self.state.referring(subject, |to| to == number).into_iter();
+                let ids = referring.filter(|(.., it)| !it.is_deleted).map(|(.., it)| it.id);
+                told(self.request.page(ids.collect::<BTreeSet<_>>()))
+            }
+            _ => Err(no_such_path()),
+        }
+    }
+
+    /// The latest version whose metadata has these properties.
+    pub(super) fn by_metadata(&self, subject: &str) -> Outcome {
+        self.find(subject, None, self.with_deleted())?;
+        let has_all = |version: &Version| {
+            let mut asked = self.request.values("key").zip(self.request.values("value"));
+            let metadata = version.kept.definition.metadata.as_ref();
+            metadata.is_some_and(|metadata| asked.all(|(key, value)| metadata["properties"][key] == value))
+        };
+        let found = self
+            .state
+            .versions(subject, self.with_deleted())
+            .rfind(|(_, it)| has_all(it));
+        let (number, version) = found.ok_or_else(|| Code::NoSchema.because("Schema not found"))?;
+        self.registered(subject, number, version)
+    }
+
+    pub(super) fn look_up(&self, subject: &str) -> Outcome {
+        self.find(subject, None, self.with_deleted())?;
+        let offer = Offer::of(self, subject)?;
+        let found = self
+            .state
+            .versions(subject, self.with_deleted())
+            .rfind(|(_, it)| offer.is(self, it));
+        let (number, version) = found.ok_or_else(|| Code::NoSchema.because("Schema not found"))?;
+        self.registered(subject, number, version)
+    }
+
+    /// A version by its number, or the latest.
+    pub(super) fn find(
+        &self,
+        subject: &str,
+        number: Option<i32>,
+        deleted: bool,
+    ) -> Result<(i32, &'c Version), Refusal> {
+        let latest = self.state.versions(subject, deleted).next_back();
+        let latest = latest.ok_or_else(|| Refusal::no_subject(subject))?;
+        let Some(number) = number else { return Ok(latest) };
+        let found = self
+            .state
+            .version(subject, number)
+            .filter(|it| deleted || !it.is_deleted);
+        found
+            .map(|it| (number, it))
+            .ok_or_else(|| Code::NoVersion.because(format!("Version {number} not found.")))
+    }
+
+    fn registered(&self, subject: &str, number: i32, version: &Version) -> Outcome {
+        let definition = &*self.formatted(version)?;
+        told(Registered {
+            definition,
+            ..version.told(subject, number)
+        })
+    }
+
+    fn text(&self, version: &Version) -> Outcome {
+        let answer = self.formatted(version)?.schema.clone();
+        Ok(Decision { answer, change: None })
+    }
+
+    fn formatted<'v>(&self, version: &'v Version) -> Result<Cow<'v, Definition>, Refusal> {
+        let mut definition = Cow::Borrowed(&version.kept.definition);
+        if definition.schema_type == Format::Protobuf && self.request.values("format").any(|it| it == "serialized") {
+            let schema = self.parsed.of(self.state, version).map_err(Refusal::invalid)?;
+            definition.to_mut().schema = schema.serialized().unwrap_or_default();
+        }
+        Ok(definition)
+    }
+
+    fn visible(&self) -> impl Iterator<Item = &'c str> + use<'c> {
+        let (prefix, rights) = (self.request.prefix(), self.rights);
+        let subjects = self.state.subjects.keys().map(|subject| &**subject);
+        subjects.filter(move |subject| subject.starts_with(prefix) && rights.sees(subject))
+    }
+
+    fn with_deleted(&self) -> bool {
+        self.request.says("deleted")
+    }
+}

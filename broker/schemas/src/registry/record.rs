@@ -1,0 +1,136 @@
+//! The records of the topic. Keys and values are JSON, as Confluent's registry has them:
+//!
+//! | key | value |
+//! |---|---|
+//! | `{"keytype":"SCHEMA","subject":"s","version":1,"magic":1}` | `{"subject":"s","version":1,"id":7,"schema":"…","deleted":false}` |
+//! | `{"keytype":"DELETE_SUBJECT","subject":"s","magic":0}` | `{"subject":"s","version":3}`: those up to there are deleted softly |
+//! | `{"keytype":"CONFIG","subject":"s","magic":0}` | `{"compatibilityLevel":"FULL"}`; the subject `null` is the registry |
+//! | `{"keytype":"MODE","subject":"s","magic":0}` | `{"mode":"IMPORT"}` |
+//! | `{"keytype":"NOOP","subject":"weir.last.id","magic":0}` | `{"id":7}`: Weir's own, so that an id outlives its last version |
+
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::Value;
+
+use crate::Format;
+
+/// The subject in the key of the highest id.
+pub(super) const LAST_ID: &str = "weir.last.id";
+
+/// A record of the topic.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Record {
+    /// Its key.
+    pub key: String,
+    /// Its value; none removes what the key names.
+    pub value: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub(super) enum Kind {
+    Schema,
+    DeleteSubject,
+    ClearSubject,
+    Config,
+    Mode,
+    Noop,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Key {
+    pub(super) keytype: Kind,
+    pub(super) subject: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) version: Option<i32>,
+    #[serde(skip_deserializing)]
+    magic: u8,
+}
+
+impl Key {
+    pub(super) fn new(keytype: Kind, subject: Option<&str>, version: Option<i32>) -> Self {
+        Key {
+            keytype,
+            subject: subject.map(str::to_owned),
+            version,
+            magic: u8::from(keytype == Kind::Schema),
+        }
+    }
+
+    pub(super) fn text(&self) -> String {
+        serde_json::to_string(self).expect("a key is JSON")
+    }
+
+    pub(super) fn with(&self, value: impl Serialize) -> Record {
+        Record {
+            key: self.text(),
+            value: Some(serde_json::to_string(&value).expect("a value is JSON")),
+        }
+    }
+}
+
+/// A schema as it is sent, kept and told.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Definition {
+    #[serde(default, deserialize_with = "format", skip_serializing_if = "is_avro")]
+    pub(super) schema_type: Format,
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")]
+    pub(super) references: Vec<Reference>,
+    /// What clients go by. The registry only keeps these two.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) metadata: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) rule_set: Option<Value>,
+    #[serde(default, deserialize_with = "or_default")]
+    pub(super) schema: String,
+}
+
+impl Definition {
+    /// Bytes of all but the schema itself.
+    pub(super) fn bytes_beside(&self) -> usize {
+        serde_json::to_vec(&(&self.references, &self.metadata, &self.rule_set)).map_or(0, |text| text.len())
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Reference {
+    pub(super) name: String,
+    pub(super) subject: String,
+    pub(super) version: i32,
+}
+
+/// A version of a subject: the value of its record, and without `deleted` what clients are told of it.
+#[derive(Debug, Serialize)]
+pub(super) struct Registered<'r> {
+    pub(super) subject: &'r str,
+    pub(super) version: i32,
+    pub(super) id: i32,
+    #[serde(flatten)]
+    pub(super) definition: &'r Definition,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) deleted: Option<bool>,
+}
+
+impl Registered<'_> {
+    pub(super) fn record(self, deleted: bool) -> Record {
+        let deleted = Some(deleted);
+        Key::new(Kind::Schema, Some(self.subject), Some(self.version)).with(Registered { deleted, ..self })
+    }
+}
+
+fn is_avro(format: &Format) -> bool {
+    *format == Format::Avro
+}
+
+fn format<'de, D: Deserializer<'de>>(from: D) -> Result<Format, D::Error> {
+    match or_default::<D, String>(from)?.as_str() {
+        "" | "AVRO" => Ok(Format::Avro),
+        "JSON" => Ok(Format::Json),
+        "PROTOBUF" => Ok(Format::Protobuf),
+        _ => Err(serde::de::Error::custom("schemaType is AVRO, JSON or PROTOBUF")),
+    }
+}
+
+fn or_default<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(from: D) -> Result<T, D::Error> {
+    Option::deserialize(from).map(Option::unwrap_or_default)
+}

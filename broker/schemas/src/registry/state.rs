@@ -1,0 +1,248 @@
+//! What the records of the topic come to. A copy shares all texts with its original.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock};
+
+use serde::Deserialize;
+use serde_json::{Map, Value};
+
+use super::record::{Definition, Key, Kind, LAST_ID, Record, Registered};
+use crate::schema::Prints;
+
+/// So the names of subjects begin that lie in a context, where ids are counted apart. They are not served.
+pub(super) const IN_CONTEXT: &str = ":.";
+
+/// A subject's versions by their numbers.
+pub(super) type Versions = BTreeMap<i32, Version>;
+/// A subject's settings, or the registry's, as their record has them.
+pub(super) type Settings = Map<String, Value>;
+
+/// Subjects, ids and settings.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct State {
+    pub(super) subjects: BTreeMap<Arc<str>, Arc<Versions>>,
+    /// Each version by its id, with its subject and number.
+    uses: BTreeSet<(i32, Arc<str>, i32)>,
+    /// By their records' keys.
+    settings: BTreeMap<Arc<str>, Arc<Settings>>,
+    /// The highest id that was ever given.
+    pub(super) last_id: i32,
+    /// Keys that another registry has spelled otherwise, behind our spelling: compaction takes them for other keys.
+    spellings: BTreeSet<(Arc<str>, Arc<str>)>,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Version {
+    pub(super) id: i32,
+    pub(super) kept: Arc<Kept>,
+    pub(super) is_deleted: bool,
+}
+
+/// A schema, which versions with the same id share.
+#[derive(Debug)]
+pub(super) struct Kept {
+    pub(super) definition: Definition,
+    pub(super) bytes: usize,
+    /// Known once it was parsed.
+    pub(super) prints: OnceLock<Prints>,
+}
+
+impl PartialEq for Kept {
+    fn eq(&self, other: &Self) -> bool {
+        self.definition == other.definition
+    }
+}
+
+impl Version {
+    pub(super) fn told<'v>(&'v self, subject: &'v str, version: i32) -> Registered<'v> {
+        Registered {
+            subject,
+            version,
+            id: self.id,
+            definition: &self.kept.definition,
+            deleted: self.is_deleted.then_some(true),
+        }
+    }
+}
+
+impl State {
+    /// Takes the topic's next record. One that is none of a registry says nothing.
+    pub fn apply(&mut self, key: &[u8], value: Option<&[u8]>) {
+        let Ok(Key {
+            keytype,
+            subject,
+            version,
+            ..
+        }) = serde_json::from_slice(key)
+        else {
+            return;
+        };
+        let Ok(value) = value.map(serde_json::from_slice::<Value>).transpose() else {
+            return;
+        };
+        if subject.as_ref().is_some_and(|subject| subject.starts_with(IN_CONTEXT)) {
+            return;
+        }
+        let ours = Key::new(keytype, subject.as_deref(), version).text();
+        if ours.as_bytes() != key && keytype != Kind::Noop {
+            let spelling = (ours.as_str().into(), String::from_utf8_lossy(key).into());
+            match value {
+                Some(_) => self.spellings.insert(spelling),
+                None => self.spellings.remove(&spelling),
+            };
+        }
+        let number = |name| i32::try_from(value.as_ref()?.get(name)?.as_i64()?).ok();
+        match (keytype, subject.as_deref(), version) {
+            (Kind::Schema, Some(subject), Some(version)) => {
+                self.last_id = self.last_id.max(number("id").unwrap_or(0));
+                self.remove(subject, version);
+                if let Some((id, value)) = number("id").zip(value.as_ref()) {
+                    self.put(subject, version, id, value);
+                }
+            }
+            (Kind::DeleteSubject, Some(subject), _) => {
+                if let Some((versions, last)) = self.subjects.get_mut(subject).zip(number("version")) {
+                    Arc::make_mut(versions)
+                        .range_mut(..=last)
+                        .for_each(|(_, it)| it.is_deleted = true);
+                }
+            }
+            (Kind::ClearSubject, only, _) if value.is_some() => self.clear(only),
+            (Kind::Config | Kind::Mode, ..) => match value {
+                Some(Value::Object(settings)) => _ = self.settings.insert(ours.into(), Arc::new(settings)),
+                _ => _ = self.settings.remove(ours.as_str()),
+            },
+            (Kind::Noop, Some(LAST_ID), _) => self.last_id = self.last_id.max(number("id").unwrap_or(0)),
+            _ => {}
+        }
+    }
+
+    /// Whether these records would change nothing: they were appended, or the like of them.
+    pub fn has(&self, records: &[Record]) -> bool {
+        let mut after = self.clone();
+        for Record { key, value } in records {
+            after.apply(key.as_bytes(), value.as_deref().map(str::as_bytes));
+        }
+        after == *self
+    }
+
+    fn put(&mut self, subject: &str, version: i32, id: i32, value: &Value) {
+        let Ok(definition) = Definition::deserialize(value) else {
+            return;
+        };
+        let shared = self
+            .uses(id)
+            .next()
+            .map(|(.., it)| &it.kept)
+            .filter(|kept| kept.definition == definition);
+        let (bytes, prints) = (definition.schema.len() + definition.bytes_beside(), OnceLock::new());
+        let kept = shared.cloned().unwrap_or_else(|| {
+            Arc::new(Kept {
+                definition,
+                bytes,
+                prints,
+            })
+        });
+        let is_deleted = value["deleted"] == true;
+        let name: Arc<str> = subject.into();
+        self.uses.insert((id, name.clone(), version));
+        Arc::make_mut(self.subjects.entry(name).or_default()).insert(version, Version { id, kept, is_deleted });
+    }
+
+    fn remove(&mut self, subject: &str, version: i32) {
+        let Some(versions) = self.subjects.get_mut(subject) else {
+            return;
+        };
+        if let Some(gone) = Arc::make_mut(versions).remove(&version) {
+            self.uses.remove(&(gone.id, subject.into(), version));
+        }
+        if versions.is_empty() {
+            self.subjects.remove(subject);
+        }
+    }
+
+    /// Forgets what is deleted softly.
+    fn clear(&mut self, only: Option<&str>) {
+        let deleted = self
+            .all()
+            .filter(|(subject, _, it)| it.is_deleted && only.is_none_or(|only| only == *subject));
+        let deleted: Vec<_> = deleted
+            .map(|(subject, version, _)| (subject.to_owned(), version))
+            .collect();
+        deleted
+            .iter()
+            .for_each(|(subject, version)| self.remove(subject, *version));
+    }
+
+    /// Each version with its subject and number.
+    pub(super) fn all(&self) -> impl Iterator<Item = (&str, i32, &Version)> {
+        let subjects = self.subjects.iter();
+        subjects.flat_map(|(subject, versions)| versions.iter().map(move |(number, it)| (&**subject, *number, it)))
+    }
+
+    /// Those of one subject, with or without the deleted ones.
+    pub(super) fn versions(
+        &self,
+        subject: &str,
+        deleted: bool,
+    ) -> impl DoubleEndedIterator<Item = (i32, &Version)> + use<'_> {
+        let all = self
+            .subjects
+            .get(subject)
+            .into_iter()
+            .flat_map(|versions| versions.iter());
+        all.filter(move |(_, it)| deleted || !it.is_deleted)
+            .map(|(number, it)| (*number, it))
+    }
+
+    pub(super) fn version(&self, subject: &str, number: i32) -> Option<&Version> {
+        self.subjects.get(subject)?.get(&number)
+    }
+
+    /// Those that have an id.
+    pub(super) fn uses(&self, id: i32) -> impl Iterator<Item = (&str, i32, &Version)> {
+        let uses = self
+            .uses
+            .range((id, Arc::<str>::default(), i32::MIN)..)
+            .take_while(move |it| it.0 == id);
+        uses.filter_map(|(_, subject, number)| Some((&**subject, *number, self.version(subject, *number)?)))
+    }
+
+    /// Those that refer to a version of a subject that is meant.
+    pub(super) fn referring(&self, subject: &str, is_meant: impl Fn(i32) -> bool) -> Vec<(&str, i32, &Version)> {
+        let refers = |it: &Version| {
+            it.kept
+                .definition
+                .references
+                .iter()
+                .any(|to| to.subject == subject && is_meant(to.version))
+        };
+        self.all().filter(|(.., it)| refers(it)).collect()
+    }
+
+    /// `kind`: config or mode.
+    pub(super) fn settings(&self, kind: Kind, subject: Option<&str>) -> Option<&Settings> {
+        self.settings
+            .get(Key::new(kind, subject, None).text().as_str())
+            .map(Arc::as_ref)
+    }
+
+    pub(super) fn settings_count(&self) -> usize {
+        self.settings.len()
+    }
+
+    /// The records that remove what a key names, for good.
+    pub(super) fn removal(&self, key: &Key) -> Vec<Record> {
+        let ours: Arc<str> = key.text().into();
+        let others = self
+            .spellings
+            .range((ours.clone(), Arc::default())..)
+            .take_while(|it| it.0 == ours);
+        let keys = others.map(|it| &it.1).chain([&ours]);
+        keys.map(|key| Record {
+            key: key.to_string(),
+            value: None,
+        })
+        .collect()
+    }
+}

@@ -1,0 +1,232 @@
+use serde_json::{Value, json};
+
+use super::{Registry, record};
+use crate::Misfit;
+use crate::registry::{Record, Unfit, Values};
+
+fn with(mut body: Value, more: Value) -> Value {
+    body.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    body
+}
+
+#[test]
+fn a_schema_has_one_id_under_all_subjects_however_it_is_spelled() {
+    let mut registry = Registry::default();
+    assert_eq!(
+        registry.register("a", json!({"schema": r#"{"type": "string"}"#})),
+        Ok(1)
+    );
+    assert_eq!(
+        registry.register("a", json!({"schema": "\"string\"", "references": null})),
+        Ok(1)
+    );
+    assert_eq!(registry.register("b%2Fc", json!({"schema": " \"string\" "})), Ok(1));
+    assert_eq!(registry.log.len(), 2);
+    assert_eq!(registry.bare("GET /subjects"), Ok(json!(["a", "b/c"])));
+    assert_eq!(registry.bare("GET /subjects?offset=1&limit=-1"), Ok(json!(["b/c"])));
+    assert_eq!(registry.bare("GET /schemas/ids/1"), Ok(json!({"schema": "\"string\""})));
+    assert_eq!(registry.bare("GET /schemas/ids/1/subjects"), Ok(json!(["a", "b/c"])));
+    let first = json!({"subject": "a", "version": 1, "id": 1, "schema": "\"string\""});
+    assert_eq!(registry.bare("GET /subjects/a/versions/latest"), Ok(first.clone()));
+    assert_eq!(
+        registry.ask("POST /subjects/a", json!({"schema": "\"string\""})),
+        Ok(first)
+    );
+    for (line, code) in [
+        ("GET /subjects/x/versions", 40401),
+        ("GET /subjects/a/versions/2", 40402),
+        ("GET /schemas/ids/2", 40403),
+        ("GET /subjects/a/versions/0", 42202),
+        ("GET /subjects/:.other:a/versions", 42208),
+        ("GET /config/a", 40408),
+        ("GET /mode/a", 40409),
+        ("PATCH /subjects/a", 405),
+        ("GET /associations/resources/-/a", 404),
+    ] {
+        assert_eq!(registry.bare(line), Err(code), "{line}");
+    }
+    assert_eq!(registry.ask("POST /subjects/a", record(&[])), Err(40403));
+    assert_eq!(registry.register("a", json!({"schema": "{"})), Err(42201));
+    assert_eq!(
+        registry.register("a", json!({"schema": "{}", "schemaType": "XML"})),
+        Err(42201)
+    );
+}
+
+#[test]
+fn normalizing_makes_order_mean_nothing() {
+    let mut registry = Registry::default();
+    let json = |text: &str| json!({"schemaType": "JSON", "schema": text});
+    let (one, other) = (
+        json(r#"{"type":"string","title":"t"}"#),
+        json(r#"{"title":"t","type":"string"}"#),
+    );
+    assert_eq!(registry.register("a", one), Ok(1));
+    assert_eq!(registry.ask("POST /subjects/a", other.clone()), Err(40403));
+    assert!(registry.ask("POST /subjects/a?normalize=True", other.clone()).is_ok());
+    registry.ask("PUT /config", json!({"normalize": true})).unwrap();
+    assert_eq!(registry.register("a", other), Ok(1));
+}
+
+#[test]
+fn each_level_asks_its_own() {
+    // Behind the versions [a], [a?]: what each would be beside the second, and beside both.
+    for (level, taken) in [
+        ("NONE", [true, true, true]),
+        ("BACKWARD", [true, false, true]),
+        ("BACKWARD_TRANSITIVE", [true, false, true]),
+        ("FORWARD", [true, true, true]),
+        ("FORWARD_TRANSITIVE", [false, true, true]),
+        ("FULL", [true, false, true]),
+        ("FULL_TRANSITIVE", [false, false, true]),
+    ] {
+        let mut registry = Registry::default();
+        registry.register("s", record(&["a"])).unwrap();
+        registry.register("s", record(&["a?"])).unwrap();
+        registry
+            .ask("PUT /config/s", json!({"compatibility": level.to_lowercase()}))
+            .unwrap();
+        for (fields, is_taken) in [&[][..], &["a", "b"], &["a", "b?"]].into_iter().zip(taken) {
+            let verdict = registry
+                .ask("POST /compatibility/subjects/s/versions?verbose=true", record(fields))
+                .unwrap();
+            assert_eq!(verdict["is_compatible"], is_taken, "{level} {fields:?}");
+            assert_eq!(verdict["messages"] == json!([]), is_taken);
+            let registered = Registry::of(registry.log.clone()).register("s", record(fields));
+            assert_eq!(
+                registered,
+                if is_taken { Ok(3) } else { Err(409) },
+                "{level} {fields:?}"
+            );
+        }
+    }
+    let mut registry = Registry::default();
+    registry.register("s", record(&[])).unwrap();
+    registry.register("s", record(&["a?"])).unwrap();
+    registry
+        .ask("PUT /config", json!({"compatibility": "BACKWARD_TRANSITIVE"}))
+        .unwrap();
+    assert_eq!(registry.register("s", record(&["a"])), Err(409));
+    let against_latest = registry.ask("POST /compatibility/subjects/s/versions/latest", record(&["a"]));
+    assert_eq!(against_latest, Ok(json!({"is_compatible": true})));
+    assert_eq!(registry.ask("PUT /config", json!({"compatibility": "UP"})), Err(42203));
+    assert_eq!(registry.ask("PUT /config", json!({"alias": "t"})), Err(42205));
+}
+
+#[test]
+fn deleting_has_two_steps_and_leaves_what_is_referred_to() {
+    let mut registry = Registry::default();
+    registry.register("inner", record(&["a"])).unwrap();
+    let references = json!([{"name": "R", "subject": "inner", "version": -1}]);
+    let outer = json!({"schema": r#"["null","R"]"#, "references": references});
+    assert_eq!(registry.register("outer", outer.clone()), Ok(2));
+    for (line, answer) in [
+        ("GET /subjects/inner/versions/1/referencedby", Ok(json!([2]))),
+        ("DELETE /subjects/inner", Err(42206)),
+        ("DELETE /subjects/outer?permanent=true", Err(40405)),
+        ("DELETE /subjects/outer/versions/1?permanent=true", Err(40407)),
+        ("DELETE /subjects/outer/versions/latest", Ok(json!(1))),
+        ("DELETE /subjects/outer/versions/1", Err(40406)),
+        ("DELETE /subjects/inner", Ok(json!([1]))),
+        ("DELETE /subjects/inner", Err(40404)),
+        ("GET /subjects", Ok(json!([]))),
+        ("GET /subjects?deleted=true", Ok(json!(["inner", "outer"]))),
+        ("GET /schemas/ids/2/schema", Ok(json!(["null", "R"]))),
+        ("DELETE /subjects/inner?permanent=true", Err(42206)),
+        ("DELETE /subjects/outer?permanent=true", Ok(json!([1]))),
+        ("GET /schemas/ids/2", Err(40403)),
+    ] {
+        assert_eq!(registry.bare(line), answer, "{line}");
+    }
+    assert_eq!(registry.register("outer", outer), Err(42201));
+    assert_eq!(registry.register("inner", record(&["a"])), Ok(1));
+    assert_eq!(registry.bare("GET /subjects/inner/versions"), Ok(json!([2])));
+}
+
+#[test]
+fn modes_say_who_gives_ids_and_whether_anybody_does() {
+    let mut registry = Registry::default();
+    let at = |fields, id, version| with(record(fields), json!({"id": id, "version": version}));
+    assert_eq!(registry.register("s", at(&["a"], 70, 5)), Err(42205));
+    registry.register("old", record(&[])).unwrap();
+    assert_eq!(registry.ask("PUT /mode", json!({"mode": "IMPORT"})), Err(42205));
+    registry.ask("PUT /mode/s", json!({"mode": "IMPORT"})).unwrap();
+    assert_eq!(registry.register("s", at(&["a"], 70, 5)), Ok(70));
+    assert_eq!(registry.register("s", at(&["b"], 60, 4)), Ok(60));
+    for refused in [at(&["c"], 70, 6), at(&["c"], 71, 5), record(&["c"])] {
+        assert_eq!(registry.register("s", refused), Err(42205));
+    }
+    assert_eq!(registry.bare("DELETE /mode/s"), Ok(json!({"mode": "IMPORT"})));
+    assert_eq!(registry.register("s", record(&["a", "c?"])), Ok(71));
+    registry.ask("PUT /mode", json!({"mode": "READONLY"})).unwrap();
+    assert_eq!(registry.register("s", record(&["a"])), Ok(70));
+    assert_eq!(registry.register("t", record(&["a"])), Err(42205));
+    assert_eq!(registry.bare("DELETE /subjects/s"), Err(42205));
+    registry.ask("PUT /mode/t", json!({"mode": "READWRITE"})).unwrap();
+    assert_eq!(registry.register("t", record(&["a"])), Ok(70));
+    registry.ask("PUT /mode", json!({"mode": "READONLY_OVERRIDE"})).unwrap();
+    assert_eq!(registry.register("t", record(&[])), Err(42205));
+    assert_eq!(registry.ask("PUT /mode", json!({"mode": "ANY"})), Err(42204));
+}
+
+#[test]
+fn rules_are_kept_and_go_on_to_the_next_version() {
+    let mut registry = Registry::default();
+    let beside = json!({"metadata": {"properties": {"major": "2"}}, "ruleSet": {"domainRules": [{"name": "encrypt"}]}});
+    registry.register("s", with(record(&[]), beside.clone())).unwrap();
+    assert_eq!(registry.register("s", record(&[])), Ok(1));
+    assert_eq!(registry.register("s", record(&["a?"])), Ok(2));
+    let found = registry.bare("GET /subjects/s/metadata?key=major&value=2").unwrap();
+    assert_eq!((&found["id"], &found["ruleSet"]), (&json!(2), &beside["ruleSet"]));
+}
+
+#[test]
+fn nothing_is_told_of_a_subject_that_is_not_his() {
+    let mut registry = Registry::of([Record {
+        key: r#"{"keytype":"SCHEMA","subject":"secret","version":1,"magic":1}"#.to_owned(),
+        value: Some(with(record(&[]), json!({"id": 1})).to_string()),
+    }]);
+    assert_eq!(registry.bare("GET /subjects"), Ok(json!([])));
+    assert_eq!(registry.bare("GET /schemas"), Ok(json!([])));
+    assert_eq!(registry.bare("GET /schemas/ids/1"), Err(40301));
+    let referring = json!({"schema": "\"R\"", "references": [{"name": "R", "subject": "secret", "version": 1}]});
+    assert_eq!(registry.register("mine", referring), Err(40301));
+    assert_eq!(registry.register("mine", record(&[])), Ok(1));
+    assert_eq!(registry.bare("GET /schemas/ids/1/subjects"), Ok(json!(["mine"])));
+}
+
+#[test]
+fn values_need_a_version_of_their_subject() {
+    let mut registry = Registry::default();
+    registry.register("t-value", record(&["a"])).unwrap();
+    registry.register("other", record(&["b"])).unwrap();
+    let check = |registry: &Registry, in_passing: bool, value: &[u8]| {
+        let values = match in_passing {
+            true => Values::in_passing(&registry.state, &registry.parsed, value.len()),
+            false => Values::new(&registry.state, &registry.parsed, value.len()),
+        };
+        values.check_all("t-value", [None, Some(value)].into_iter())
+    };
+    let good = [0, 0, 0, 0, 1, 2];
+    assert_eq!(check(&registry, true, &good), Err((1, Unfit::TakesLonger)));
+    assert_eq!(
+        (check(&registry, false, &good), check(&registry, true, &good)),
+        (Ok(()), Ok(()))
+    );
+    assert_eq!(check(&registry, true, b"{}"), Err((1, Unfit::NotFramed)));
+    assert!(matches!(
+        check(&registry, true, &[0, 0, 0, 0, 2, 2]),
+        Err((1, Unfit::Unknown { id: 2, .. }))
+    ));
+    assert!(matches!(
+        check(&registry, true, &good[..5]),
+        Err((1, Unfit::Misfit(1, Misfit::Wrong { .. })))
+    ));
+    registry.bare("DELETE /subjects/t-value").unwrap();
+    assert!(matches!(
+        check(&registry, true, &good),
+        Err((1, Unfit::Unknown { id: 1, .. }))
+    ));
+    let shown = Values::new(&registry.state, &registry.parsed, 0).json_of(&good);
+    assert_eq!(shown.as_deref(), Ok(r#"{"a":1}"#));
+}

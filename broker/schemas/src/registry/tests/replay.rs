@@ -1,0 +1,106 @@
+use std::collections::HashMap;
+
+use proptest::prelude::*;
+use serde_json::json;
+
+use super::{Registry, record};
+use crate::registry::Record;
+
+/// The log with its first so many records cleaned: of each key the last one stays, unless that removes it.
+fn compacted(log: &[Record], cleaned: usize, keeps_removals: bool) -> Vec<Record> {
+    let (old, new) = log.split_at(cleaned.min(log.len()));
+    let last: HashMap<_, _> = old
+        .iter()
+        .enumerate()
+        .map(|(place, record)| (&record.key, place))
+        .collect();
+    let stays =
+        |(place, record): &(usize, &Record)| last[&record.key] == *place && (keeps_removals || record.value.is_some());
+    old.iter()
+        .enumerate()
+        .filter(stays)
+        .map(|(_, record)| record)
+        .chain(new)
+        .cloned()
+        .collect()
+}
+
+proptest! {
+    /// After each step the registry starts anew from a log that is cleaned somehow.
+    #[test]
+    fn compaction_changes_nothing_and_no_id_is_given_twice(
+        steps in prop::collection::vec((0..10u8, 0..2u8, 1..5usize, 0..40usize, any::<bool>()), 1..60),
+    ) {
+        let (mut registry, mut given) = (Registry::default(), HashMap::new());
+        for (kind, subject, number, cleaned, keeps_removals) in steps {
+            let path = format!("/subjects/s{subject}");
+            let outcome = match kind {
+                0..4 => {
+                    let schema = record(&[&format!("f{number}?")]);
+                    let id = registry.register(&format!("s{subject}"), schema.clone()).unwrap();
+                    prop_assert_eq!(given.entry(id).or_insert(schema.clone()).clone(), schema, "the id {}", id);
+                    Ok(json!(id))
+                }
+                4 => registry.bare(&format!("DELETE {path}")),
+                5 => registry.bare(&format!("DELETE {path}?permanent=true")),
+                6 => registry.bare(&format!("DELETE {path}/versions/{number}")),
+                7 => registry.bare(&format!("DELETE {path}/versions/{number}?permanent=true")),
+                8 => registry.ask(&format!("PUT /config/s{subject}"), json!({"compatibility": "FULL"})),
+                _ => registry.bare(&format!("DELETE /config/s{subject}")),
+            };
+            prop_assert!(outcome.err().is_none_or(|code| code / 100 == 404));
+            let anew = Registry::of(compacted(&registry.log, cleaned, keeps_removals));
+            prop_assert_eq!(&anew.state, &registry.state);
+            registry = anew;
+        }
+    }
+}
+
+#[test]
+fn the_topic_of_another_registry_is_read_and_gone_on_with() {
+    let log = [
+        (r#"{"keytype":"NOOP","magic":0}"#, None),
+        ("no JSON", Some("at all")),
+        (
+            r#"{"keytype":"CONFIG","subject":null,"magic":0}"#,
+            Some(r#"{"compatibilityLevel":"NONE"}"#),
+        ),
+        (
+            r#"{"keytype":"SCHEMA","subject":"a","version":1,"magic":0}"#,
+            Some(r#"{"subject":"a","version":1,"id":21,"schema":"{\"type\": \"long\"}"}"#),
+        ),
+        (
+            r#"{"keytype":"SCHEMA","subject":"b","version":1,"magic":1}"#,
+            Some(
+                r#"{"subject":"b","version":1,"id":22,"md5":"00","schemaType":"XML","schema":"<a/>","deleted":false}"#,
+            ),
+        ),
+        (
+            r#"{"keytype":"SCHEMA","subject":":.c:a","version":1,"magic":1}"#,
+            Some(r#"{"subject":":.c:a","version":1,"id":21,"schema":"\"int\"","deleted":false}"#),
+        ),
+    ];
+    let log = log.map(|(key, value)| Record {
+        key: key.to_owned(),
+        value: value.map(str::to_owned),
+    });
+    let mut registry = Registry::of(log);
+    assert_eq!(registry.bare("GET /subjects"), Ok(json!(["a"])));
+    assert_eq!(registry.bare("GET /config"), Ok(json!({"compatibilityLevel": "NONE"})));
+    assert_eq!(registry.register("a", json!({"schema": "\"long\""})), Ok(21));
+    assert_eq!(registry.register("a", json!({"schema": "\"null\""})), Ok(23));
+    let written = registry.log.last().unwrap();
+    assert_eq!(
+        written.key,
+        r#"{"keytype":"SCHEMA","subject":"a","version":2,"magic":1}"#
+    );
+    let value = r#"{"subject":"a","version":2,"id":23,"schema":"\"null\"","deleted":false}"#;
+    assert_eq!(written.value.as_deref(), Some(value));
+
+    // The first version's key is spelled otherwise than ours, and must not come back.
+    registry.bare("DELETE /subjects/a").unwrap();
+    registry.bare("DELETE /subjects/a?permanent=true").unwrap();
+    let mut anew = Registry::of(compacted(&registry.log, usize::MAX, false));
+    assert_eq!(anew.bare("GET /subjects?deleted=true"), Ok(json!([])));
+    assert_eq!(anew.register("a", json!({"schema": "\"int\""})), Ok(24));
+}

@@ -1,0 +1,138 @@
+//! Values in the wire format, by the schemas of a state.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use super::state::Version;
+use super::{Parsed, State};
+use crate::{Effort, Invalid, Misfit, Schema, framed};
+
+/// What it costs to have another schema than the value before, and to parse one again that had to make room for others.
+const CHANGE_STEPS: u64 = 16;
+const REPARSE_STEPS: u64 = 1 << 20;
+
+/// Why a value is not taken, or not shown.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Unfit {
+    /// It is not in the wire format.
+    #[error("its value does not begin with a zero and the four bytes of a schema's id")]
+    NotFramed,
+    /// This state has no such schema. A later one may.
+    #[error("its schema {id} is {}", .subject.as_ref().map_or("not registered".to_owned(), |it| format!("no version of the subject {it}")))]
+    Unknown {
+        /// The id that it names.
+        id: i32,
+        /// Where that was looked for.
+        subject: Option<String>,
+    },
+    /// Another registry has taken a schema that does not parse here.
+    #[error("its schema {0} cannot be parsed: {1}")]
+    Unparsed(i32, Invalid),
+    /// It is no value of its schema.
+    #[error("its value does not fit the schema {0}: {1}")]
+    Misfit(i32, Misfit),
+    /// It takes more than can be done in passing.
+    #[error("it takes longer")]
+    TakesLonger,
+}
+
+/// Looks at values that share an effort.
+#[derive(Debug)]
+pub struct Values<'v> {
+    state: &'v State,
+    parsed: &'v Parsed,
+    effort: Effort,
+    is_in_passing: bool,
+    last: Option<(i32, Arc<Schema>)>,
+    met: HashSet<i32>,
+}
+
+impl<'v> Values<'v> {
+    /// For values of so many bytes together, on a thread that nobody waits for.
+    pub fn new(state: &'v State, parsed: &'v Parsed, bytes: usize) -> Self {
+        Values {
+            state,
+            parsed,
+            effort: Effort::for_bytes(bytes),
+            is_in_passing: false,
+            last: None,
+            met: HashSet::new(),
+        }
+    }
+
+    /// On any thread: what takes more than a moment ends with [`Unfit::TakesLonger`].
+    pub fn in_passing(state: &'v State, parsed: &'v Parsed, bytes: usize) -> Self {
+        Values {
+            effort: Effort::little(bytes),
+            is_in_passing: true,
+            ..Values::new(state, parsed, 0)
+        }
+    }
+
+    /// Whether each is a value of a version of this subject that is not deleted. An error has the place of the first that is none.
+    pub fn check_all<B: AsRef<[u8]>>(
+        mut self,
+        subject: &str,
+        values: impl Iterator<Item = Option<B>>,
+    ) -> Result<(), (usize, Unfit)> {
+        for (place, value) in values.enumerate() {
+            let Some(value) = value else { continue };
+            self.with(value.as_ref(), Some(subject), Schema::check)
+                .map_err(|unfit| (place, unfit))?;
+        }
+        Ok(())
+    }
+
+    /// A value as JSON, whichever subject has its schema.
+    pub fn json_of(mut self, value: &[u8]) -> Result<String, Unfit> {
+        self.with(value, None, Schema::to_json)
+    }
+
+    fn with<T>(
+        &mut self,
+        value: &[u8],
+        subject: Option<&str>,
+        read: impl FnOnce(&Schema, &[u8], &mut Effort) -> Result<T, Misfit>,
+    ) -> Result<T, Unfit> {
+        let (id, payload) = framed(value).ok_or(Unfit::NotFramed)?;
+        let schema = match self.last.take() {
+            Some((last, schema)) if last == id => schema,
+            _ => self.schema(id, subject)?,
+        };
+        let outcome = read(&schema, payload, &mut self.effort).map_err(|misfit| self.told(id, misfit));
+        self.last = Some((id, schema));
+        outcome
+    }
+
+    fn schema(&mut self, id: i32, subject: Option<&str>) -> Result<Arc<Schema>, Unfit> {
+        let (state, mut steps) = (self.state, CHANGE_STEPS);
+        let found: Option<&Version> = match subject {
+            Some(subject) => state
+                .versions(subject, false)
+                .map(|(_, it)| it)
+                .inspect(|_| steps += 1)
+                .rfind(|it| it.id == id),
+            None => state.uses(id).next().map(|(.., it)| it),
+        };
+        let subject = || subject.map(str::to_owned);
+        let version = found.ok_or_else(|| Unfit::Unknown { id, subject: subject() })?;
+        let at_hand = self.parsed.at_hand(version);
+        if at_hand.is_none() && (self.is_in_passing || !self.met.insert(id)) {
+            steps += REPARSE_STEPS;
+        }
+        self.effort.spend(steps).map_err(|misfit| self.told(id, misfit))?;
+        let parse = || {
+            self.parsed
+                .of(state, version)
+                .map_err(|invalid| Unfit::Unparsed(id, invalid))
+        };
+        at_hand.map_or_else(parse, Ok)
+    }
+
+    fn told(&self, id: i32, misfit: Misfit) -> Unfit {
+        match misfit {
+            Misfit::TooCostly if self.is_in_passing => Unfit::TakesLonger,
+            misfit => Unfit::Misfit(id, misfit),
+        }
+    }
+}

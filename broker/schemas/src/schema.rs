@@ -1,0 +1,187 @@
+//! A schema of any format, ready for use.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use crate::avro::Avro;
+use crate::json::Json;
+use crate::proto::Proto;
+use crate::shown::Shown;
+use crate::{Effort, Misfit};
+
+/// Bytes of the text of one schema.
+pub const MAX_SCHEMA_BYTES: usize = 2 << 20;
+/// So many reasons are given why one schema cannot read another's values.
+pub(crate) const MAX_REASONS: usize = 20;
+/// Two schemas are compared with the effort for so many bytes.
+const COMPARED_AS_BYTES: usize = 64 << 10;
+
+/// The language of a schema.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+pub enum Format {
+    /// Apache Avro.
+    #[default]
+    Avro,
+    /// JSON Schema.
+    Json,
+    /// Protocol Buffers.
+    Protobuf,
+}
+
+impl fmt::Display for Format {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Format::Avro => "AVRO",
+            Format::Json => "JSON",
+            Format::Protobuf => "PROTOBUF",
+        })
+    }
+}
+
+/// A schema that another refers to.
+#[derive(Debug, Clone, Copy)]
+pub struct Source<'s> {
+    /// What the other calls it: a type's name, an address, the path of an import.
+    pub name: &'s str,
+    /// The schema.
+    pub text: &'s str,
+}
+
+/// A text is no schema, and why.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Invalid(pub(crate) String);
+
+/// The ways to write one schema.
+pub(crate) struct Forms {
+    /// As it is kept.
+    pub(crate) text: String,
+    /// Without what only a parser sees, such as blanks.
+    pub(crate) plain: String,
+    /// The same in an order of its own, where order means nothing.
+    pub(crate) normal: String,
+}
+
+/// What schemas share that are the same: as they are written, and when they are normalized.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Prints([[u8; 32]; 2]);
+
+impl Prints {
+    pub(crate) fn are_same(&self, other: &Prints, normalized: bool) -> bool {
+        self.0[usize::from(normalized)] == other.0[usize::from(normalized)]
+    }
+}
+
+/// A schema with all that it refers to.
+pub struct Schema {
+    inner: Inner,
+    text: String,
+    prints: Prints,
+}
+
+enum Inner {
+    Avro(Avro),
+    Json(Json),
+    Protobuf(Proto),
+}
+
+impl Schema {
+    /// Reads a schema. `sources`: all that it refers to, each behind those that it refers to itself.
+    pub fn parse(format: Format, text: &str, sources: &[Source<'_>]) -> Result<Self, Invalid> {
+        if text.trim().is_empty() {
+            return Err(Invalid("it is empty".to_owned()));
+        }
+        let (inner, forms) = match format {
+            Format::Avro => Avro::parse(text, sources).map(|(avro, forms)| (Inner::Avro(avro), forms)),
+            Format::Json => Json::parse(text, sources).map(|(json, forms)| (Inner::Json(json), forms)),
+            Format::Protobuf => Proto::parse(text, sources).map(|(proto, forms)| (Inner::Protobuf(proto), forms)),
+        }?;
+        Ok(Schema {
+            inner,
+            prints: Prints([&forms.plain, &forms.normal].map(|form| Sha256::digest(form.as_bytes()).into())),
+            text: forms.text,
+        })
+    }
+
+    /// Its language.
+    pub fn format(&self) -> Format {
+        match self.inner {
+            Inner::Avro(_) => Format::Avro,
+            Inner::Json(_) => Format::Json,
+            Inner::Protobuf(_) => Format::Protobuf,
+        }
+    }
+
+    /// Its text as it is kept: JSON without blanks, a `.proto` also where it has come as a descriptor.
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+
+    /// Whether a payload is a value of it.
+    pub fn check(&self, payload: &[u8], effort: &mut Effort) -> Result<(), Misfit> {
+        match &self.inner {
+            Inner::Avro(avro) => avro.read(payload, effort, &mut Shown::nothing()),
+            Inner::Json(json) => json.check(payload, effort),
+            Inner::Protobuf(proto) => proto.check(payload, effort),
+        }
+    }
+
+    /// A payload as JSON on one line. One that is JSON already is not checked beyond that.
+    pub fn to_json(&self, payload: &[u8], effort: &mut Effort) -> Result<String, Misfit> {
+        let mut shown = Shown::text();
+        match &self.inner {
+            Inner::Avro(avro) => avro.read(payload, effort, &mut shown)?,
+            Inner::Json(_) => return Json::show(payload, effort),
+            Inner::Protobuf(proto) => proto.show(payload, effort, &mut shown)?,
+        }
+        Ok(shown.finish())
+    }
+
+    /// Why a reader with this schema cannot read all that is written with another; nothing if he can.
+    pub fn cannot_read(&self, writer: &Schema) -> Vec<String> {
+        let effort = &mut Effort::for_bytes(COMPARED_AS_BYTES);
+        let reasons = match (&self.inner, &writer.inner) {
+            (Inner::Avro(reader), Inner::Avro(writer)) => reader.cannot_read(writer, effort),
+            (Inner::Json(reader), Inner::Json(writer)) => reader.cannot_read(writer, effort),
+            (Inner::Protobuf(reader), Inner::Protobuf(writer)) => reader.cannot_read(writer, effort),
+            _ => Ok(vec![format!(
+                "SCHEMA_TYPE_CHANGED: the reader is {}, the writer {}",
+                self.format(),
+                writer.format()
+            )]),
+        };
+        reasons.unwrap_or_else(|misfit| vec![format!("TOO_COMPLEX: the two cannot be compared: {misfit}")])
+    }
+
+    pub(crate) fn prints(&self) -> Prints {
+        self.prints
+    }
+
+    /// Of Protobuf: its descriptor in base64.
+    pub(crate) fn serialized(&self) -> Option<String> {
+        match &self.inner {
+            Inner::Protobuf(proto) => Some(proto.serialized()),
+            Inner::Avro(_) | Inner::Json(_) => None,
+        }
+    }
+
+    /// Bytes that it takes in memory, about. `sources`: those of its texts.
+    pub(crate) fn weight(&self, sources: usize) -> usize {
+        const PER_BYTE: usize = 32;
+        let beside = match &self.inner {
+            Inner::Avro(_) => 0,
+            Inner::Json(json) => json.weight(),
+            Inner::Protobuf(proto) => proto.weight(),
+        };
+        sources * PER_BYTE + beside
+    }
+}
+
+impl fmt::Debug for Schema {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.format(), self.text)
+    }
+}

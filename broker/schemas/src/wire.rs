@@ -1,0 +1,45 @@
+//! The wire format of a value: a zero, the id of its schema in four bytes, the most significant first, and the payload.
+
+use crate::Misfit;
+
+/// The id and the payload of a value; `None` where it is not in the wire format.
+pub fn framed(value: &[u8]) -> Option<(i32, &[u8])> {
+    let ([0, id @ ..], payload) = value.split_first_chunk::<5>()? else {
+        return None;
+    };
+    Some((i32::from_be_bytes(*id), payload))
+}
+
+/// Takes so many bytes.
+pub(crate) fn take<'b>(bytes: &mut &'b [u8], len: u64) -> Result<&'b [u8], Misfit> {
+    let taken = usize::try_from(len).ok().and_then(|len| bytes.split_off(..len));
+    taken.ok_or_else(|| Misfit::wrong("the bytes end too early"))
+}
+
+/// Takes the bytes of a number.
+pub(crate) fn fixed<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], Misfit> {
+    Ok(take(bytes, N as u64)?.try_into().expect("as many as were asked for"))
+}
+
+/// Takes a number of seven bits a byte, as Avro and Protobuf write them.
+pub(crate) fn varint(bytes: &mut &[u8]) -> Result<u64, Misfit> {
+    let mut number = 0;
+    for shift in (0..64).step_by(7) {
+        let [byte] = fixed(bytes)?;
+        number |= u64::from(byte & 0x7f) << shift;
+        if byte < 0x80 && (shift < 63 || byte < 2) {
+            return Ok(number);
+        }
+    }
+    Err(Misfit::wrong("a number has more than 64 bits"))
+}
+
+/// The number whose sign stands in the lowest bit.
+pub(crate) fn unzigzag(number: u64) -> i64 {
+    (number >> 1) as i64 ^ -((number & 1) as i64)
+}
+
+/// These bytes as text.
+pub(crate) fn utf8(bytes: &[u8]) -> Result<&str, Misfit> {
+    str::from_utf8(bytes).map_err(|_| Misfit::wrong("the text is no UTF-8"))
+}
