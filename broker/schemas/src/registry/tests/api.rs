@@ -184,7 +184,7 @@ fn rules_are_kept_and_go_on_to_the_next_version() {
 fn nothing_is_told_of_a_subject_that_is_not_his() {
     let mut registry = Registry::of([Record {
         key: r#"{"keytype":"SCHEMA","subject":"secret","version":1,"magic":1}"#.to_owned(),
-        value: Some(with(record(&[]), json!({"id": 1})).to_string()),
+        value: Some(json!({"id": 1, "schema": r#"{"type":"record","name":"R","fields":[]}"#}).to_string()),
     }]);
     assert_eq!(registry.bare("GET /subjects"), Ok(json!([])));
     assert_eq!(registry.bare("GET /schemas"), Ok(json!([])));
