@@ -10,8 +10,8 @@ from confluent_kafka.schema_registry.error import SchemaRegistryError
 from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSerializer
 from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
-from google.protobuf import descriptor_pb2, descriptor_pool, message_factory, text_format, timestamp_pb2
-from google.type import money_pb2
+from google.protobuf import descriptor_pb2, descriptor_pool, message_factory, text_format, timestamp_pb2  # type: ignore[import-untyped]
+from google.type import money_pb2  # type: ignore[import-untyped]
 
 from harness.brokers import Broker
 from harness.schemas import GO, JAVA

@@ -164,14 +164,13 @@ impl Topic {
         let leader = client.leaders(&[TOPIC]).await?.remove(&(TOPIC.to_owned(), 0));
         let leader = leader.ok_or_else(|| Trouble::Passing(format!("{TOPIC} has no leader")))?;
         let connection = client.broker(leader).await?;
-        let (offset, batch) = batch.unzip();
+        let (offset, batch) = batch.map_or((-1, None), |(offset, batch)| (offset, Some(batch)));
         let data = TopicProduceData::default()
             .with_name(name())
-            .with_topic_id(topic)
             .with_partition_data(vec![PartitionProduceData::default().with_records(batch)]);
         let request = ProduceRequest::default()
             .with_acks(AT_END)
-            .with_transactional_id(offset.map(|offset| StrBytes::from_string(offset.to_string()).into()))
+            .with_transactional_id(Some(StrBytes::from_string(format!("{topic}@{offset}")).into()))
             .with_timeout_ms(ANSWERED_WITHIN.as_millis() as i32)
             .with_topic_data(vec![data]);
         let answer = connection.call(&request).await;

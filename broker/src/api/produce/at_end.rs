@@ -1,7 +1,7 @@
 //! A node's Produce with acks=-2, by which the schema registry reads and changes its topic without a leader of its own.
 //!
-//! Without a batch it is answered where the log begins, and its end with all that anybody was told of. With one, the request's
-//! transactional id is an offset: the batch is appended only if the log ends there, and answered when it is committed.
+//! Its transactional id is `TOPIC-ID@OFFSET`. Without a batch it is answered where the log begins, and its end with all that anybody was
+//! told of. A batch is appended only if the log ends at that offset, and answered when it is committed.
 //! OFFSET_OUT_OF_RANGE says that it ends elsewhere; only after REQUEST_TIMED_OUT is it unknown whether the batch is in the log.
 
 use std::sync::Arc;
@@ -9,12 +9,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
-use kafka_protocol::messages::ProduceResponse;
 use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
+use kafka_protocol::messages::{ProduceResponse, TopicName};
 use node::{Commit, Committed, Partition, TopicKey};
 use parking_lot::Mutex;
 use storage::record_batch::validate_produced;
 use tokio::time::timeout;
+use uuid::Uuid;
 
 use super::refusal::{Refusal, refused};
 use super::{Context, errors, here};
@@ -27,20 +28,22 @@ use crate::wire::{RequestHeader, Response};
 static APPENDING: Mutex<()> = Mutex::new(());
 
 pub(super) fn handle(context: Arc<Context>, header: RequestHeader, mut request: ProduceRequest) -> Outcome {
-    let Some(mut topic) = request.topics.pop() else {
-        return Outcome::Close("a produce at the end names no topic".into());
+    let (Some(mut topic), Some((id, expected))) = (
+        request.topics.pop(),
+        request.transactional_id.as_deref().and_then(place),
+    ) else {
+        return Outcome::Close("a produce at the end names no topic or no place".into());
     };
     let batch = topic.partitions.pop().and_then(|partition| partition.records);
-    let expected = request.transactional_id.and_then(|offset| offset.parse().ok());
     let patience = Duration::from_millis(request.timeout_ms.max(0) as u64);
-    let key = TopicKey::Id(topic.id);
+    let key = TopicKey::Id(id);
     let partition = here(context.node.locator().find(key, 0), key).cloned();
     Outcome::later(async move {
         let told = async {
             let partition = partition?;
-            match expected.zip(batch) {
+            match batch {
                 _ if &*partition.topic != TOPIC => return Err(ResponseError::InvalidTopicException.into()),
-                Some((expected, batch)) => committed(append(&context, &partition, expected, &batch)?).await?,
+                Some(batch) => committed(append(&context, &partition, expected, &batch)?).await?,
                 None => readable(&partition).await?,
             }
             Ok::<_, Refusal>(
@@ -54,10 +57,16 @@ pub(super) fn handle(context: Arc<Context>, header: RequestHeader, mut request: 
             .unwrap_or(Err(ResponseError::RequestTimedOut.into()));
         let told = told.unwrap_or_else(|refusal| refused(0, refusal.error, refusal.message));
         let of_topic = TopicProduceResponse::default()
+            .with_name(TopicName(topic.name))
             .with_topic_id(topic.id)
             .with_partition_responses(vec![told]);
         Response::encode(&header, &ProduceResponse::default().with_responses(vec![of_topic])).into()
     })
+}
+
+fn place(text: &str) -> Option<(Uuid, i64)> {
+    let (id, offset) = text.split_once('@')?;
+    id.parse().ok().zip(offset.parse().ok())
 }
 
 fn append(context: &Context, partition: &Arc<Partition>, expected: i64, records: &Bytes) -> Result<Commit, Refusal> {

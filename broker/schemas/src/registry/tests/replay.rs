@@ -104,3 +104,15 @@ fn the_topic_of_another_registry_is_read_and_gone_on_with() {
     assert_eq!(anew.bare("GET /subjects?deleted=true"), Ok(json!([])));
     assert_eq!(anew.register("a", json!({"schema": "\"int\""})), Ok(24));
 }
+
+#[test]
+fn nothing_but_its_own_record_keeps_the_highest_id() {
+    let mut registry = Registry::default();
+    registry.register("s", record(&[])).unwrap();
+    registry.bare("DELETE /subjects/s").unwrap();
+    registry.bare("DELETE /subjects/s?permanent=true").unwrap();
+    let left = compacted(&registry.log, usize::MAX, false);
+    let key = r#"{"keytype":"NOOP","subject":"weir.last.id","magic":0}"#;
+    assert_eq!(Vec::from_iter(left.iter().map(|record| &record.key)), [key]);
+    assert_eq!(Registry::of(left).register("s", record(&["a"])), Ok(2));
+}
