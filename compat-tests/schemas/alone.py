@@ -44,8 +44,9 @@ def doors(broker: Broker) -> str:
     status, told = site.ask("PUT", "/kv/rows/ana", good + b"\2")
     assert status == 400 and "the row 'ana' does not" in told["message"], told
     for path, writes in [("/kv/rows", [{"key": "bo", "bytes": "AQ=="}]),
-                         ("/kv", [{"topic": "rows", "key": "bo", "bytes": "AQ=="}, {"topic": "others", "key": "bo", "put": {}}])]:
-        assert "weir.schema.validation" in str(site.ask("POST", path, {"writes": writes})), path
+                         ("/kv", [{"topic": "rows", "key": "bo", "put": "AQ=="}, {"topic": "others", "key": "bo", "put": {}}])]:
+        status, told = site.ask("POST", path, {"writes": writes})
+        assert "weir.schema.validation" in str(told), (path, status, told)
     host, port = broker.bootstrap.rsplit(":", 1)
     with socket.create_connection((host, int(port)), SECONDS) as redis, redis.makefile("rb") as lines:
         for command, answer in [((b"SELECT", b"rows"), b"+OK"), ((b"SET", b"cy", good), b"+OK"), ((b"SET", b"bo", b"1"), b"-")]:

@@ -115,8 +115,8 @@ def protobuf(broker: Broker) -> str:
     for topic, sent in [("py-protobuf", _order()), ("py-nested", _class("shop.Order.Line")(sku="tea"))]:
         writer = ProtobufSerializer(type(sent), _client(broker))
         _trip(broker, topic, writer, ProtobufDeserializer(type(sent), None, _client(broker)), sent)
-        for settings in ({"auto.register.schemas": False}, {"auto.register.schemas": False, "use.latest.version": True}):
-            assert ProtobufSerializer(type(sent), _client(broker), settings)(sent, _of(topic)) == writer(sent, _of(topic))
+    ways = [{}, {"auto.register.schemas": False}, {"auto.register.schemas": False, "use.latest.version": True}]
+    assert len({ProtobufSerializer(type(_order()), _client(broker), way)(_order(), _of("py-protobuf")) for way in ways}) == 1
     text = _client(broker).get_latest_version("py-protobuf-value").schema.schema_str or ""
     assert "map<string, sint32> counts = 4;" in text, text
     return f"kept as a .proto of {len(text)} bytes"

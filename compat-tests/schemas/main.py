@@ -32,7 +32,7 @@ def main() -> None:
             try:
                 outcome, detail = "ok", check()
             except Exception:
-                outcome, detail = "fail", " ".join(traceback.format_exc(limit=-3).split())
+                outcome, detail = "fail", " ".join(traceback.format_exc(limit=3).split())
             print("CHECK", name, outcome, int((time.monotonic() - begun) * 1000), detail, sep="\t", flush=True)
 
 
