@@ -5,13 +5,17 @@ use syn::ext::IdentExt;
 use syn::parse::{Parse, ParseStream};
 use syn::punctuated::Punctuated;
 use syn::spanned::Spanned;
-use syn::{Attribute, Error, Ident, LitStr, Meta, Result, Token, parenthesized};
+use syn::{Attribute, Error, ExprPath, Ident, LitInt, LitStr, Meta, Result, Token, Type, parenthesized};
 
 /// What stands in `#[collection("users", index(city, age), unique(tenant, address.zip))]`.
 #[derive(Default)]
 pub(crate) struct Settings {
     pub(crate) topic: Option<LitStr>,
     pub(crate) indexes: Vec<Index>,
+    pub(crate) version: Option<LitInt>,
+    /// The type of the version before.
+    pub(crate) from: Option<Type>,
+    pub(crate) before_write: Option<ExprPath>,
 }
 
 /// An index that was asked for.
@@ -26,6 +30,9 @@ pub(crate) struct Index {
 enum Setting {
     Topic(LitStr),
     Index(Index),
+    Version(LitInt),
+    From(Box<Type>),
+    BeforeWrite(ExprPath),
 }
 
 impl Settings {
@@ -39,6 +46,9 @@ impl Settings {
             for setting in attribute.parse_args_with(Punctuated::<Setting, Token![,]>::parse_terminated)? {
                 match setting {
                     Setting::Index(index) => settings.indexes.push(index),
+                    Setting::Version(version) => once(&mut settings.version, version)?,
+                    Setting::From(older) => once(&mut settings.from, *older)?,
+                    Setting::BeforeWrite(function) => once(&mut settings.before_write, function)?,
                     Setting::Topic(name) if settings.topic.is_some() => {
                         return Err(Error::new(name.span(), "the rows lie in one topic: name it once"));
                     }
@@ -49,7 +59,25 @@ impl Settings {
                 }
             }
         }
-        Ok(settings)
+        match (&settings.version, &settings.from) {
+            (Some(version), _) if version.base10_parse::<u32>()? == 0 => {
+                Err(Error::new(version.span(), "the first version is 1"))
+            }
+            (Some(version), None) if version.base10_digits() != "1" => Err(Error::new(
+                version.span(),
+                "name the type that older rows are read as: `from = UserV1`",
+            )),
+            (None, Some(older)) => Err(Error::new(older.span(), "say which version this one is: `version = 2`")),
+            _ => Ok(settings),
+        }
+    }
+}
+
+fn once<V: Spanned>(setting: &mut Option<V>, value: V) -> Result<()> {
+    let span = value.span();
+    match setting.replace(value) {
+        Some(_) => Err(Error::new(span, "this is said already: say it once")),
+        None => Ok(()),
     }
 }
 
@@ -58,10 +86,19 @@ impl Parse for Setting {
         if input.peek(LitStr) {
             return Ok(Self::Topic(input.parse()?));
         }
-        let expected = "expected the topic's name in quotes, `index(…)` or `unique(…)`";
+        let expected =
+            "expected the topic's name in quotes, `index(…)`, `unique(…)`, `version`, `from` or `before_write`";
         let word: Ident = input
             .call(Ident::parse_any)
             .map_err(|error| Error::new(error.span(), expected))?;
+        if word == "version" || word == "from" || word == "before_write" {
+            input.parse::<Token![=]>()?;
+            return Ok(match word.to_string().as_str() {
+                "version" => Self::Version(input.parse()?),
+                "from" => Self::From(input.parse()?),
+                _ => Self::BeforeWrite(input.parse()?),
+            });
+        }
         if word != "index" && word != "unique" {
             return Err(Error::new(word.span(), expected));
         }

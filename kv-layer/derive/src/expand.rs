@@ -35,6 +35,10 @@ pub(crate) fn expand(input: &DeriveInput) -> Result<TokenStream> {
         .collect();
     let row = match (keys.is_empty(), &settings.topic) {
         (false, _) => row(&input.ident, &keys, &settings, &indexes)?,
+        (true, None) if settings.version.is_some() || settings.before_write.is_some() => {
+            let reason = "`version`, `from` and `before_write` belong to the type with the `#[key]`";
+            return Err(Error::new(input.ident.span(), reason));
+        }
         (true, None) => match indexes.first() {
             Some(index) => {
                 let reason =
@@ -193,11 +197,22 @@ fn row(name: &Ident, keys: &[&Field], settings: &Settings, indexes: &[&Index]) -
         quote!(::weir::__derive::KeyField::new::<#whole>(&[#(#stored),*]))
     });
     let indexes = indexes_of_row(indexes);
+    let (versions, check) = versions(settings).unzip();
+    let before_write = settings.before_write.as_ref().map(|function| {
+        quote! {
+            const BEFORE_WRITE: ::std::option::Option<::weir::__derive::Tidy<Self>> = ::std::option::Option::Some(|__row| {
+                #function(__row).map_err(|reason| ::weir::__derive::Error::invalid(::std::string::ToString::to_string(&reason)))
+            });
+        }
+    });
     Ok(quote! {
+        #check
         impl ::weir::__derive::Row for #name {
             type Key<'a> = #argument;
             const TOPIC: &'static str = #topic;
             const KEY: &'static [::weir::__derive::KeyField] = &[#(#key_fields),*];
+            #versions
+            #before_write
             #indexes
             fn key(&self) -> ::weir::__derive::KeyText {
                 ::weir::__derive::KeyText::default()#(.and(&self.#names))*
@@ -207,6 +222,23 @@ fn row(name: &Ident, keys: &[&Field], settings: &Settings, indexes: &[&Index]) -
             }
         }
     })
+}
+
+/// What a type that follows an older one has more, and the check that the other one is older.
+fn versions(settings: &Settings) -> Option<(TokenStream, TokenStream)> {
+    let (version, older) = (settings.version.as_ref()?, settings.from.as_ref()?);
+    let items = quote! {
+        const STORED_VERSION: u32 = #version;
+        const FROM_OLDER: ::std::option::Option<::weir::__derive::Convert<Self>> =
+            ::std::option::Option::Some(::weir::__derive::convert::<#older, Self>);
+    };
+    let check = quote! {
+        const _: () = ::std::assert!(
+            <#older as ::weir::__derive::Row>::STORED_VERSION + 1 == #version,
+            "`from` names the type of the version before this one"
+        );
+    };
+    Some((items, check))
 }
 
 /// The indexes that rows are looked up by. Their fields are named through the handles, so that a wrong name does not compile.

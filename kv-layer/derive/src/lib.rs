@@ -35,6 +35,8 @@ use proc_macro::TokenStream;
 /// |---|---|
 /// | `#[collection("users")]` | the topic that holds the rows; without it the type's name in snake case |
 /// | `#[key]` | on one field, or on several: then the key is a tuple of them, in their order |
+/// | `#[collection(before_write = User::check)]` | a `fn(&mut User) -> Result<(), E>` that tidies each row that is written, or refuses it |
+/// | `#[collection(version = 2, from = UserV1)]` | rows of the version before are read as that type, and converted by `From` or `TryFrom` |
 ///
 /// A struct without a `#[key]` is a part of others: once `Address` derives `Collection`, conditions can say
 /// `u.address.city`.

@@ -37,12 +37,27 @@ fn a_wrong_shape_is_refused_with_the_right_one() {
 
 #[test]
 fn a_wrong_word_is_refused_with_the_right_ones() {
-    let words = "expected the topic's name in quotes, `index(…)` or `unique(…)`";
+    let words = "expected the topic's name in quotes, `index(…)`, `unique(…)`, `version`, `from` or `before_write`";
     refuses("#[collection(users)] struct User { #[key] id: String }", "users", words);
     refuses(
-        r#"#[collection("users", version = 2)] struct User { #[key] id: String }"#,
-        "version",
+        r#"#[collection("users", edition = 2)] struct User { #[key] id: String }"#,
+        "edition",
         words,
+    );
+    refuses(
+        "#[collection(version = 2)] struct User { #[key] id: String }",
+        "2",
+        "name the type that older rows are read as: `from = UserV1`",
+    );
+    refuses(
+        "#[collection(from = Old)] struct User { #[key] id: String }",
+        "Old",
+        "say which version this one is: `version = 2`",
+    );
+    refuses(
+        "#[collection(before_write = tidy)] struct Address { zip: String }",
+        "Address",
+        "`version`, `from` and `before_write` belong to the type with the `#[key]`",
     );
     refuses("#[collection(2)] struct User { #[key] id: String }", "2", words);
     refuses(

@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+mod column;
 mod condition;
 mod cursor;
 pub mod encode;
@@ -18,8 +19,11 @@ mod rank;
 mod revision;
 mod row;
 mod search;
+mod sieve;
+mod summary;
 mod watch;
 
+pub use column::{Column, RawFields};
 pub use condition::{Condition, FieldPath, Filter, Found, Number, Picker, Test, Value};
 pub use cursor::Cursor;
 pub use error::{Error, Result};
@@ -33,4 +37,6 @@ pub use rank::{Rank, Ranking};
 pub use revision::{NotARevision, Revision};
 pub use row::{Commit, End, Entry, KvRow, Precondition, RowWrite, Values, sum, time};
 pub use search::{Find, Matcher, Page, Searched, Seen, Shape};
+pub use sieve::Sieve;
+pub use summary::{Groups, Measure, Sample, Summary};
 pub use watch::{Change, From, WatchPlace};

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::{Condition, Cursor, Error, Filter, KeyFields, KeyFormat, KvRow, Order, Result, Revision};
+use crate::{Condition, Cursor, Error, FieldPath, Filter, KeyFields, KeyFormat, KvRow, Order, Result, Revision};
 
 /// What a search is for.
 #[derive(Debug, Clone)]
@@ -27,6 +27,8 @@ pub struct Find {
     pub scan: bool,
     /// Rows that do not have their shape are left out instead of reported.
     pub skip_invalid: bool,
+    /// If there are any, only these fields are read: a broker need not send the others.
+    pub select: Vec<FieldPath>,
 }
 
 impl Find {
@@ -43,6 +45,7 @@ impl Find {
             after: None,
             scan: false,
             skip_invalid: false,
+            select: Vec::new(),
         }
     }
 
@@ -60,6 +63,29 @@ impl Find {
     pub fn has_order(&self) -> bool {
         let is_all = self.condition == Condition::All && self.key.is_none();
         !self.order.is_empty() || self.after.is_some() || is_all
+    }
+
+    /// The same for who does not care in which order the rows come: an order stays where it says which rows are meant.
+    pub fn as_set(&self) -> Self {
+        let mut find = self.clone();
+        if find.limit.is_none() && find.after.is_none() {
+            find.order.clear();
+        }
+        find
+    }
+
+    /// A row that was found, with the fields that are wanted of it.
+    pub fn selected(&self, mut row: KvRow) -> Result<KvRow> {
+        if !self.select.is_empty() {
+            row.value = crate::RawFields::of(&row.value)?.only(&self.select).into();
+        }
+        Ok(row)
+    }
+
+    /// The fields that are wanted, as a list in a text.
+    pub fn select_text(&self) -> String {
+        let fields: Vec<_> = self.select.iter().map(FieldPath::to_string).collect();
+        fields.join(", ")
     }
 
     /// Reads a row that was found; nothing if it does not have its shape, and such rows are left out.

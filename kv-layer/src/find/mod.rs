@@ -2,11 +2,13 @@
 //!
 //! [`Find`] says what is wanted. [`plan`] chooses how it is done: by an index, by the order of keys, or by reading all rows.
 //! [`matching`] looks at the rows one after the other, [`sorted`] keeps the first ones of an order, and [`ordered`] reads only these.
+//! [`summed`] makes a few numbers of them, or a sample.
 
 mod matching;
 mod ordered;
 mod plan;
 mod sorted;
+mod summed;
 
 use std::ops::Deref;
 

@@ -3,7 +3,7 @@
 use std::str::FromStr;
 
 use bytes::Bytes;
-use model::{Change as KvChange, Error, From, Result, Revision, WatchPlace};
+use model::{Change as KvChange, Error, Find, From, Result, Revision, WatchPlace};
 
 use crate::side::{Table, Watch};
 
@@ -46,7 +46,9 @@ impl Resume for Revision {
 /// The changes of a table as bytes, in the order of its log.
 pub struct KvChanges {
     table: Table,
-    from: From,
+    pub(crate) from: From,
+    /// Other rows than it finds need not be told as they are.
+    pub(crate) only: Option<Find>,
     prefix: Bytes,
     key: Option<Bytes>,
     watch: Option<Watch>,
@@ -58,6 +60,7 @@ impl KvChanges {
         KvChanges {
             table: table.clone(),
             from: From::Now,
+            only: None,
             prefix: Bytes::new(),
             key: None,
             watch: None,
@@ -120,7 +123,7 @@ impl KvChanges {
     /// Begins to watch: what is written from now on will be told. Without it the first [`next`](Self::next) does.
     pub async fn begin(&mut self) -> Result<()> {
         if self.watch.is_none() {
-            self.watch = Some(self.table.watch(&self.from, &self.prefix).await?);
+            self.watch = Some(self.table.watch(&self.from, &self.prefix, self.only.as_ref()).await?);
         }
         Ok(())
     }

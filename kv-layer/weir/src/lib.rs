@@ -19,6 +19,15 @@
 #[doc = include_str!("../../../docs/tables.md")]
 struct Manual;
 
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/queries.md")]
+struct Queries;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/types.md")]
+struct Types;
+
+mod background;
 mod changes;
 mod collection;
 mod db;
@@ -36,4 +45,4 @@ pub use collection::*;
 pub use db::Weir;
 pub use kv::{Kv, Scan};
 pub use model::{Change as KvChange, Cursor, Entry, Error, KvRow, Page, Result, Revision};
-pub use transaction::{CollectionIn, KvIn, Transaction};
+pub use transaction::{CollectionIn, KvIn, Savepoint, Transaction};

@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 use model::{
-    Change, Commit, End, Entry, Find, From, Index, KvRow, Matcher, Page, Precondition, Result, Revision, Seen, Shape,
-    WatchPlace,
+    AsStored, Change, Commit, End, Entry, Find, From, Index, KvRow, Matcher, Page, Precondition, Result, Revision,
+    Seen, Shape, Summary, WatchPlace,
 };
 
 #[cfg(feature = "embedded")]
@@ -164,6 +164,16 @@ impl Table {
         side!(Table, self, table => table.count(find, shape).await)
     }
 
+    /// The groups of the rows that a search finds, as JSON.
+    pub(crate) async fn summary(&self, find: &Find, shape: AsStored, summary: &Summary) -> Result<String> {
+        side!(Table, self, table => table.summary(find, shape, summary).await)
+    }
+
+    /// So many of the rows that a search finds, by chance.
+    pub(crate) async fn sample(&self, find: &Find, shape: AsStored, wanted: usize) -> Result<Vec<KvRow>> {
+        side!(Table, self, table => table.sample(find, shape, wanted).await)
+    }
+
     /// How a search runs.
     pub(crate) async fn explain(&self, find: &Find) -> Result<String> {
         side!(Table, self, table => table.explain(find, find.has_order()).await)
@@ -189,9 +199,9 @@ impl Table {
         side!(Table, self, table => table.drop_index(index).await)
     }
 
-    /// Watches the rows whose keys begin with `prefix`.
-    pub(crate) async fn watch(&self, from: &From, prefix: &[u8]) -> Result<Watch> {
-        Ok(side!(self, table => in Watch table.watch(from, prefix).await?))
+    /// Watches the rows whose keys begin with `prefix`. Those that `only` does not find may be told as deleted, or not at all.
+    pub(crate) async fn watch(&self, from: &From, prefix: &[u8], only: Option<&Find>) -> Result<Watch> {
+        Ok(side!(self, table => in Watch table.watch(from, prefix, only).await?))
     }
 }
 

@@ -35,6 +35,8 @@ struct Rows {
     matches: Matches<Arc<Matcher<AsStored>>>,
     values: Values,
     left: usize,
+    /// It says which fields are wanted.
+    find: Find,
 }
 
 pub(super) async fn run(
@@ -49,6 +51,7 @@ pub(super) async fn run(
         matches: topic.matches(find, matcher).await?,
         values: topic.values(),
         left: find.limit.unwrap_or(usize::MAX),
+        find: find.clone(),
     };
     let (send, pieces) = mpsc::channel(1);
     tokio::spawn(tell(rows, client, places, send));
@@ -113,7 +116,7 @@ impl Rows {
                     row
                 }
             };
-            match row {
+            match row.and_then(|row| row.map(|row| self.find.selected(row)).transpose()) {
                 Ok(Some(row)) => {
                     self.left -= 1;
                     let begin = text.len();

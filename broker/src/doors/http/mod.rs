@@ -1,7 +1,7 @@
 //! Tables over HTTP: rows at `/kv/TOPIC/KEY`, searches at `/kv/TOPIC`; and how the [`cluster`] stands.
 //!
 //! [`guard`] keeps web pages out that nobody has let in, [`login`] finds out who asks and [`permit`] whether they may,
-//! [`request`] reads what is asked, [`row`], [`each`], [`search`], [`all`],
+//! [`request`] reads what is asked, [`row`], [`each`], [`search`], [`all`], [`summary`],
 //! [`transaction`] and [`watch`] do it, and [`answer`] says how it went. In a cluster [`route`] finds the node that has to, and [`others`]
 //! passes it on.
 
@@ -20,6 +20,7 @@ mod route;
 mod row;
 mod search;
 mod searched;
+mod summary;
 mod transaction;
 mod watch;
 mod write;

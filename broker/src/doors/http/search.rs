@@ -9,7 +9,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use model::{AsStored, Condition, Error, Find, KvRow, Order, Result, Values};
+use model::{AsStored, Condition, Error, Find, KvRow, Order, Page, Result, Sample, Summary, Values};
 use serde_json::{Map, Value, json};
 use tables::Topic;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -18,6 +18,7 @@ use super::all;
 use super::answer::{self, Refusal};
 use super::memory::{Client, Room};
 use super::request::{query, text};
+use super::summary;
 use super::write::Key;
 
 /// Rows of a page where nothing is said.
@@ -34,6 +35,8 @@ const PAGE_BYTES: usize = 4 << 20;
 pub(super) struct Asked {
     find: Find,
     what: What,
+    /// What is computed, if that is what is wanted.
+    summary: Summary,
     /// Only how it would be done.
     explain: bool,
     /// The page says what the search has surely seen.
@@ -49,6 +52,10 @@ enum What {
     All,
     /// Their number.
     Count,
+    /// Their groups, with sums and the like.
+    Summary,
+    /// So many of them, by chance.
+    Sample(usize),
     /// What is known of the whole table.
     Stats,
 }
@@ -93,6 +100,7 @@ impl Asked {
         let (mut find, mut what, mut limit) = (Find::all(Condition::All), What::Page, None);
         find.prefix = prefix.unwrap_or_default();
         let (mut explain, mut seen) = (false, false);
+        let (mut summary, mut sample) = (Summary::default(), None);
         for (name, value) in words {
             let is_set = || match value.as_str() {
                 "" | "true" | "1" => Ok(true),
@@ -123,10 +131,17 @@ impl Asked {
                 "seen" => seen = is_set()?,
                 "stats" if is_set()? => what = What::Stats,
                 "all" | "count" | "stats" => {}
+                "select" => find.select = summary::selected(&value)?,
+                "sample" => {
+                    let wrong = |_| Error::invalid(format!("'sample' is a number of rows, not '{value}'"));
+                    sample = Some(value.parse().map_err(wrong)?);
+                }
+                "skip_invalid" => summary.skip_invalid = is_set()?,
+                _ if summary::read(&mut summary, &name, &value)? => {}
                 _ => {
                     return Err(Error::invalid(format!(
                         "'{name}' means nothing in a search: there are where, arg, order, prefix, key, limit, after, scan, all, count, \
-                         explain, seen and stats"
+                         select, group, distinct, sum, avg, min, max, skip_invalid, sample, explain, seen and stats"
                     )));
                 }
             }
@@ -136,6 +151,21 @@ impl Asked {
         if is_whole && !explain && (!find.order.is_empty() || find.after.is_some()) {
             return Err(Error::invalid("'all' and 'count' go without order and after"));
         }
+        let what = match (what, summary::is_asked(&summary), sample) {
+            (what, false, None) => what,
+            (What::Page, false, Some(rows)) if !seen => What::Sample(rows),
+            (What::Page | What::Count, true, None) if !seen && find.select.is_empty() => What::Summary,
+            _ => {
+                return Err(Error::invalid(
+                    "a search ends in one way: in rows, in a sample of them, or in groups and sums; the last two go without all, \
+                     stats and seen, and sums without select",
+                ));
+            }
+        };
+        let is_computed = matches!(what, What::Summary | What::Sample(_));
+        // Of all rows of a table that takes as long as any search without an index.
+        find.scan |= is_computed && keyed.condition == Condition::All && find.order.is_empty();
+        let is_whole = is_whole || is_computed;
         if !is_whole && limit.is_some_and(|limit| limit > MOST_ROWS) {
             return Err(Error::invalid(format!("'limit' is a number from 1 to {MOST_ROWS}")));
         }
@@ -148,6 +178,7 @@ impl Asked {
             order: find.order,
             after: find.after,
             scan: find.scan,
+            select: find.select,
             limit: if is_whole { limit } else { limit.or(Some(ROWS)) },
             most_bytes: PAGE_BYTES,
             skip_invalid: true,
@@ -156,6 +187,7 @@ impl Asked {
         Ok(Asked {
             find,
             what,
+            summary,
             explain,
             seen,
         })
@@ -166,14 +198,14 @@ impl Asked {
         match self.what == What::Page && !self.explain {
             true => Ok(self.find),
             false => Err(Error::invalid(
-                "a transaction rests on searches for rows: leave out all, count, explain and stats",
+                "a transaction rests on searches for rows: leave out all, count, explain, stats, sample, groups and sums",
             )),
         }
     }
 }
 
 /// A value for `$1` and the like: JSON.
-fn argument(text: &str) -> Result<Value> {
+pub(super) fn argument(text: &str) -> Result<Value> {
     serde_json::from_str(text).map_err(|_| Error::invalid(format!("'arg' is JSON, such as \"Oslo\" or 18, not {text}")))
 }
 
@@ -236,8 +268,19 @@ pub(super) async fn run(
     let topic = topic.as_of_now().await?;
     let (find, values) = (asked.find, topic.values());
     let shape = AsStored::new(values, find.in_key.clone());
+    if asked.what == What::Summary || !find.select.is_empty() {
+        summary::check_fields(values)?;
+    }
     if asked.explain {
-        let said = topic.explain(&find, asked.what == What::Page).await?;
+        let said = match asked.what {
+            What::Summary => format!("{}\n{}", topic.explain(&find.as_set(), false).await?, asked.summary),
+            What::Sample(rows) => format!(
+                "{}\n{}",
+                topic.explain(&find.as_set(), false).await?,
+                Sample::explain(rows)
+            ),
+            what => topic.explain(&find, what == What::Page).await?,
+        };
         return Ok(answer::json(StatusCode::OK, &json!({ "explain": said })));
     }
     let (page, seen) = match asked.what {
@@ -247,6 +290,11 @@ pub(super) async fn run(
         }
         What::Page => (topic.page(&find, shape).await?, None),
         What::All => return all::run(&topic, &find, shape, client, places).await,
+        What::Sample(rows) => (Page::new(topic.sample(&find, shape, rows).await?, None), None),
+        What::Summary => {
+            let text = summary::run(&topic, &find, shape, &asked.summary).await?;
+            return Ok(answer::json_text(room.body(text)));
+        }
         What::Count => {
             let count = topic.count(&find, shape).await?;
             return Ok(answer::json(StatusCode::OK, &json!({ "count": count })));
@@ -276,7 +324,7 @@ pub(super) async fn run(
         if place > 0 {
             text.push(b',');
         }
-        write(&mut text, &row, None, values);
+        write(&mut text, &find.selected(row)?, None, values);
     }
     text.extend_from_slice(b"],\"next\":");
     let next = page.next.map(|next| next.to_string());

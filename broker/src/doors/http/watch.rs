@@ -13,7 +13,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use hyper::body::{Body as HttpBody, Frame};
-use model::{Change, Error, From, Result, Revision, Values};
+use model::{AsStored, Change, Condition, Error, From, KeyFields, Result, Revision, Sieve, Values};
 use serde_json::json;
 use tables::{Topic, Watch};
 use tokio::sync::mpsc;
@@ -21,7 +21,8 @@ use tokio::sync::mpsc;
 use super::answer::Refusal;
 use super::memory::{Client, Room};
 use super::request::{query, text};
-use super::search::{Places, write};
+use super::search::{Places, argument, write};
+use super::summary::check_fields;
 
 /// So often something is sent where nothing happens, that proxies keep the connection, and the place stays young.
 const HEARTBEAT: Duration = Duration::from_secs(15);
@@ -31,6 +32,9 @@ const HEARTBEAT: Duration = Duration::from_secs(15);
 pub(super) struct Asked {
     from: From,
     prefix: Vec<u8>,
+    /// Rows that do not meet it are told as deleted.
+    condition: Condition,
+    in_key: KeyFields,
 }
 
 impl Asked {
@@ -43,20 +47,27 @@ impl Asked {
         let mut watched = Asked {
             from: From::Now,
             prefix: Vec::new(),
+            condition: Condition::All,
+            in_key: KeyFields::default(),
         };
+        let (mut condition, mut arguments) = (String::new(), Vec::new());
         for (name, value) in words {
             match name.as_str() {
                 "watch" => {}
                 "prefix" => watched.prefix = value,
                 "current" => watched.from = From::Current,
                 "from" => watched.from = place(&text(value)?)?,
+                "where" => condition = text(value)?,
+                "arg" => arguments.push(argument(&text(value)?)?),
+                "key" => watched.in_key = text(value)?.parse()?,
                 _ => {
                     return Err(Error::invalid(format!(
-                        "'{name}' means nothing beside watch: there are prefix, current and from"
+                        "'{name}' means nothing beside watch: there are where, arg, key, prefix, current and from"
                     )));
                 }
             }
         }
+        watched.condition = Condition::parse(&condition, &arguments)?;
         // A browser sends it when it reconnects.
         if let Some(last) = headers.get("last-event-id") {
             watched.from = place(&String::from_utf8_lossy(last.as_bytes()))?;
@@ -77,9 +88,18 @@ pub(super) async fn run(topic: Topic, asked: Asked, client: Client, places: Arc<
     if !topic.exists().await? {
         return Err(Refusal::no_topic(topic.name()));
     }
+    let (values, mut sieve) = (topic.values(), None);
+    if asked.condition != Condition::All {
+        check_fields(values)?;
+        sieve = Some(Sieve::new(
+            &asked.condition,
+            AsStored::new(values, asked.in_key),
+            &asked.from,
+        ));
+    }
     let watch = topic.watch(&asked.from, &asked.prefix).await?;
     let (send, events) = mpsc::channel(1);
-    tokio::spawn(tell(watch, topic.values(), client, places, send));
+    tokio::spawn(tell(Watcher { watch, values, sieve }, client, places, send));
     let mut response = Response::new(Body::new(Events(events)));
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
@@ -89,34 +109,35 @@ pub(super) async fn run(topic: Topic, asked: Asked, client: Client, places: Arc<
     Ok(response)
 }
 
+/// Where changes come from, and how they are told.
+struct Watcher {
+    watch: Watch,
+    values: Values,
+    sieve: Option<Sieve<AsStored>>,
+}
+
 /// Some events, and the room that they take.
 type Told = (Bytes, Room);
 
 /// Sends changes until nobody listens, the server stops, or the table is gone.
-async fn tell(watch: Watch, values: Values, client: Client, places: Arc<Places>, send: mpsc::Sender<Told>) {
+async fn tell(watcher: Watcher, client: Client, places: Arc<Places>, send: mpsc::Sender<Told>) {
     let mut ending = client.ending();
     let gone = send.clone();
     tokio::select! {
-        _ = go_on(watch, values, client, places, send) => {}
+        _ = go_on(watcher, client, places, send) => {}
         () = gone.closed() => {}
         _ = ending.wait_for(|ending| *ending) => {}
     }
 }
 
 /// `None` once there is nothing more to tell.
-async fn go_on(
-    mut watch: Watch,
-    values: Values,
-    client: Client,
-    places: Arc<Places>,
-    send: mpsc::Sender<Told>,
-) -> Option<()> {
+async fn go_on(mut watcher: Watcher, client: Client, places: Arc<Places>, send: mpsc::Sender<Told>) -> Option<()> {
     // The head goes out at once.
-    let (mut text, mut sent) = (heartbeat(&watch), Instant::now());
+    let (mut text, mut sent) = (heartbeat(&watcher.watch), Instant::now());
     let mut looked = sent;
     loop {
         if looked.elapsed() >= HEARTBEAT {
-            watch.look_around().await;
+            watcher.watch.look_around().await;
             looked = Instant::now();
         }
         if !text.is_empty() {
@@ -128,21 +149,24 @@ async fn go_on(
             sent = Instant::now();
         }
         let quiet = HEARTBEAT.saturating_sub(sent.elapsed());
-        match tokio::time::timeout(quiet, watch.wait()).await {
-            Err(_) => text = heartbeat(&watch),
+        match tokio::time::timeout(quiet, watcher.watch.wait()).await {
+            Err(_) => text = heartbeat(&watcher.watch),
             Ok(waited) => {
                 waited.ok()?;
                 // Those who catch up have their turns among searches.
                 let place = places.catch_up().await?;
                 let read = tokio::task::spawn_blocking(move || {
-                    let read = watch.read();
-                    (watch, read)
+                    let read = watcher.watch.read().map(|()| events(&mut watcher));
+                    (watcher, read)
                 });
                 let (back, read) = read.await.ok()?;
                 drop(place);
-                watch = back;
-                read.ok()?;
-                text = events(&mut watch, values);
+                watcher = back;
+                text = read.ok()?;
+                // Where much is written and nothing is told, the wait above never ends by its time.
+                if text.is_empty() && sent.elapsed() >= HEARTBEAT {
+                    text = heartbeat(&watcher.watch);
+                }
             }
         }
     }
@@ -153,13 +177,18 @@ fn heartbeat(watch: &Watch) -> String {
     format!("event: place\nid: {}\ndata:{{}}\n\n", watch.place())
 }
 
-fn events(watch: &mut Watch, values: Values) -> String {
+fn events(Watcher { watch, values, sieve }: &mut Watcher) -> String {
     let mut text = String::new();
     while let Some(change) = watch.take() {
+        let change = match sieve {
+            Some(sieve) => sieve.pass_stored(change),
+            None => Some(change),
+        };
+        let Some(change) = change else { continue };
         let (event, data) = match change {
             Change::Put(row) => {
                 let mut data = Vec::new();
-                write(&mut data, &row, None, values);
+                write(&mut data, &row, None, *values);
                 // Ends of lines stand between the parts of JSON alone, never in a text.
                 ("put", String::from_utf8_lossy(&data).replace(['\n', '\r'], " "))
             }

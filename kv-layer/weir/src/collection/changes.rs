@@ -1,10 +1,9 @@
 //! What becomes of the rows of a collection.
 
-use std::marker::PhantomData;
+use model::{Change as KvChange, Condition, Find, Result, Revision, Sieve};
 
-use model::{Change as KvChange, Result, Revision};
-
-use super::{Collection, Row, stored};
+use super::shape::Typed;
+use super::{Collection, Row, Where, key_fields, stored, version};
 use crate::changes::{KvChanges, Resume, WatchCursor};
 
 /// What has become of a row.
@@ -33,7 +32,11 @@ pub enum Change<T> {
 /// The changes of a collection, in the order of its log: `users.watch().with_current()`.
 pub struct Changes<T> {
     changes: KvChanges,
-    rows: PhantomData<fn() -> T>,
+    /// Which rows are meant, or why a value in it cannot be compared with.
+    condition: Result<Condition>,
+    /// It is there from the beginning on, if not all rows are meant.
+    sieve: Option<Sieve<Typed<T>>>,
+    has_failed: bool,
 }
 
 impl<T: Row> Collection<T> {
@@ -41,7 +44,9 @@ impl<T: Row> Collection<T> {
     pub fn watch(&self) -> Changes<T> {
         Changes {
             changes: self.kv.watch(),
-            rows: PhantomData,
+            condition: Ok(Condition::All),
+            sieve: None,
+            has_failed: false,
         }
     }
 }
@@ -50,7 +55,8 @@ impl<T: Row> Changes<T> {
     fn with(self, change: impl FnOnce(KvChanges) -> KvChanges) -> Self {
         Changes {
             changes: change(self.changes),
-            rows: PhantomData,
+            sieve: None,
+            ..self
         }
     }
 
@@ -76,12 +82,35 @@ impl<T: Row> Changes<T> {
         self.with(|changes| changes.prefix(prefix))
     }
 
+    /// Only rows that meet a condition. One that is written and does not meet it comes as [`Change::Delete`], so who applies all
+    /// changes has what a search would find. A deletion can come for a row that was never told.
+    pub fn find<W: Into<Where<T>>>(mut self, condition: impl FnOnce(&T::Handles<T>) -> W) -> Self {
+        let more = condition(&T::handles(&[])).into().into_condition();
+        self.condition = self.condition.and_then(|condition| Ok(condition & more?));
+        self.sieve = None;
+        self
+    }
+
     /// Waits for the next change. A row that does not fit the type is [`Error::Decode`](crate::Error::Decode), and the next one
     /// follows; nothing comes behind another error.
     pub async fn next(&mut self) -> Option<Result<Change<T>>> {
-        let change = match self.changes.next().await? {
-            Ok(change) => change,
-            Err(error) => return Some(Err(error)),
+        if self.has_failed {
+            return None;
+        }
+        if let Err(error) = self.prepare() {
+            self.has_failed = true;
+            return Some(Err(error));
+        }
+        let change = loop {
+            let passed = match (self.changes.next().await?, &mut self.sieve) {
+                (Ok(change), Some(sieve)) => sieve.pass(change),
+                (change, _) => change.map(Some),
+            };
+            match passed {
+                Ok(Some(change)) => break change,
+                Ok(None) => {}
+                Err(error) => return Some(Err(error)),
+            }
         };
         Some(match change {
             KvChange::Put(row) => stored::read(&row.key, &row.value).map(|read| Change::Put {
@@ -99,7 +128,22 @@ impl<T: Row> Changes<T> {
 
     /// Begins to watch: what is written from now on will be told. Without it the first [`next`](Self::next) does.
     pub async fn begin(&mut self) -> Result<()> {
+        self.prepare()?;
         self.changes.begin().await
+    }
+
+    fn prepare(&mut self) -> Result<()> {
+        let condition = self.condition.as_ref().map_err(Clone::clone)?;
+        if self.sieve.is_none() && *condition != Condition::All {
+            // Who has begun already may have rows, wherever that was.
+            let from = match self.changes.cursor() {
+                Some(_) => &model::From::Now,
+                None => &self.changes.from,
+            };
+            self.sieve = Some(Sieve::new(condition, Typed::converted(condition), from));
+            self.changes.only = Some(Find::keyed(version::or_older::<T>(condition), key_fields::<T>()));
+        }
+        Ok(())
     }
 
     /// The place behind the last change, to go on from later; nothing before the beginning.

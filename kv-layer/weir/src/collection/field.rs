@@ -6,7 +6,7 @@ use std::marker::PhantomData;
 use std::ops::Deref;
 use std::sync::{LazyLock, Mutex, PoisonError};
 
-use model::{Condition, Error, FieldPath, Result, Test, Value};
+use model::{Column, Condition, Error, FieldPath, Result, Test, Value};
 use serde::Serialize;
 
 use super::Where;
@@ -142,6 +142,14 @@ impl<R, V: ?Sized> Field<R, V> {
         self.place.path()
     }
 
+    /// Where it lies, with its default if that is a single value.
+    pub(super) fn column(self) -> Column {
+        Column {
+            field: self.path(),
+            missing: self.missing.and_then(|missing| missing().ok()).unwrap_or(Value::Null),
+        }
+    }
+
     /// It is missing or `null`.
     pub fn is_none(self) -> Where<R> {
         self.place.test(Ok(Test::IsNull))
@@ -266,6 +274,10 @@ impl<R, V: ?Sized> List<R, V> {
             place: Place { within, name },
             types: PhantomData,
         }
+    }
+
+    pub(super) fn column(self) -> Column {
+        Field::<R, V>::new(self.place.within, self.place.name).column()
     }
 
     /// It is missing or `null`. An empty list is neither.

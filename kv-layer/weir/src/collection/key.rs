@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::Fields;
 use super::key_type::part;
+use super::version::Converted;
 
 /// The type of a collection's rows. `#[derive(Collection)]` implements it for a struct with a `#[key]`.
 #[diagnostic::on_unimplemented(
@@ -23,6 +24,18 @@ pub trait Row: Fields + Serialize + DeserializeOwned + Send + Sync {
     #[doc(hidden)]
     const KEY: &'static [KeyField];
 
+    /// What `version = 2` says.
+    #[doc(hidden)]
+    const STORED_VERSION: u32 = 1;
+
+    /// What `from = UserV1` gives.
+    #[doc(hidden)]
+    const FROM_OLDER: Option<Convert<Self>> = None;
+
+    /// What `before_write` names.
+    #[doc(hidden)]
+    const BEFORE_WRITE: Option<Tidy<Self>> = None;
+
     /// What rows are looked up by.
     #[doc(hidden)]
     fn indexes() -> Vec<Index> {
@@ -35,6 +48,12 @@ pub trait Row: Fields + Serialize + DeserializeOwned + Send + Sync {
     #[doc(hidden)]
     fn key_of(key: Self::Key<'_>) -> KeyText;
 }
+
+/// Makes a row of the key and the value of an older one.
+pub type Convert<T> = fn(&[u8], &[u8]) -> Result<Converted<T>>;
+
+/// Tidies a row that is about to be written, or refuses it.
+pub type Tidy<T> = fn(&mut T) -> Result<()>;
 
 /// A field of the key, in stored rows.
 #[derive(Debug, Clone, Copy)]
@@ -67,6 +86,11 @@ impl KeyField {
 
     pub(super) fn name(&self) -> &'static str {
         self.names[0]
+    }
+
+    /// What a row has there, where this is its text in a key.
+    pub(super) fn value_of(&self, text: String) -> Value {
+        (self.value)(text)
     }
 
     /// Gives a stored row the field, under the name that is written, from the text that it has in the record's key.

@@ -7,10 +7,12 @@ use model::{Condition, Error, Find, Matcher, Result};
 
 use super::shape::Typed;
 use super::together::together;
-use super::{Collection, Row, Where, key_fields, stored};
+use super::{Collection, Row, Where, key_fields, stored, version};
 
 /// So many rows are written at the same time, and share their wait for the disk.
 const WRITTEN_TOGETHER: usize = 256;
+/// So many of an upgrade are, which is to leave room for others.
+const UPGRADED_TOGETHER: usize = 64;
 
 impl<T: Row> Collection<T> {
     /// Changes all rows that meet the condition, one by one, and says how many. Each is looked at again when its turn
@@ -35,8 +37,8 @@ impl<T: Row> Collection<T> {
     /// any size.
     pub async fn delete_where<W: Into<Where<T>>>(&self, condition: impl FnOnce(&T::Handles<T>) -> W) -> Result<u64> {
         let condition = condition(&T::handles(&[])).into().into_condition()?;
-        let matcher = &Matcher::new(&condition, Typed::<T>::new(&condition, &[]));
-        self.each_match(&condition, matcher, |key| async move {
+        let matcher = &Matcher::new(&condition, Typed::<T>::converted(&condition));
+        self.each_match(&condition, matcher, WRITTEN_TOGETHER, |key| async move {
             while let Some(row) = self.kv.row(&key).await? {
                 if matcher.look(&key, &row.value)?.is_none() {
                     break;
@@ -52,25 +54,56 @@ impl<T: Row> Collection<T> {
 
     /// Writes all rows again, as the type writes them today, and says how many. So searches find old rows by fields
     /// that are new or have other names now. After an error some may have been written; after [`Error::Decode`] all have been
-    /// that fit the type.
+    /// that fit the type, and that its `before_write` takes.
     pub async fn rewrite(&self) -> Result<u64> {
-        self.change_all(&Condition::All, |_| ()).await
+        self.rewrite_where(&Condition::All, WRITTEN_TOGETHER).await
+    }
+
+    /// The same of the rows of older versions.
+    pub(super) async fn rewrite_older(&self) -> Result<u64> {
+        match version::older::<T>() {
+            Some(older) => self.rewrite_where(&older, UPGRADED_TOGETHER).await,
+            None => Ok(0),
+        }
+    }
+
+    async fn rewrite_where(&self, condition: &Condition, at_once: usize) -> Result<u64> {
+        let matcher = &Matcher::new(condition, Typed::<T>::new(condition, &[]));
+        let change = |key: &[u8], value: &[u8]| match stored::changed::<T>(key, value, |_| Ok(())) {
+            // Nothing was changed, so it is the stored row that is refused.
+            Err(Error::Invalid { reason, .. }) => Err(stored::unfit(key, reason)),
+            changed => changed,
+        };
+        self.write_all(condition, matcher, at_once, &change).await
     }
 
     async fn change_all(&self, condition: &Condition, change: impl FnMut(&mut T) + Send) -> Result<u64> {
-        let matcher = &Matcher::new(condition, Typed::<T>::new(condition, &[]));
-        let change = &Mutex::new(change);
-        self.each_match(condition, matcher, |key| async move {
+        let matcher = &Matcher::new(condition, Typed::<T>::converted(condition));
+        let change = Mutex::new(change);
+        let change = |key: &[u8], value: &[u8]| {
+            let mut change = change.lock().unwrap_or_else(PoisonError::into_inner);
+            stored::changed(key, value, |row: &mut T| {
+                change(row);
+                Ok(())
+            })
+        };
+        self.write_all(condition, matcher, WRITTEN_TOGETHER, &change).await
+    }
+
+    /// Gives each row that meets the condition the value that `change` makes of its key and value.
+    async fn write_all(
+        &self,
+        condition: &Condition,
+        matcher: &Matcher<Typed<T>>,
+        at_once: usize,
+        change: &(impl Fn(&[u8], &[u8]) -> Result<Vec<u8>> + Sync),
+    ) -> Result<u64> {
+        self.each_match(condition, matcher, at_once, |key| async move {
             let changed = self.kv.update(&key, |value| {
                 if matcher.look(&key, value)?.is_none() {
                     return Err(Error::NotFound { key: String::new() });
                 }
-                let mut change = change.lock().unwrap_or_else(PoisonError::into_inner);
-                let change = |row: &mut T| {
-                    change(row);
-                    Ok(())
-                };
-                stored::changed(&key, value, change)
+                change(&key, value)
             });
             match changed.await {
                 Ok(_) => Ok(true),
@@ -87,22 +120,23 @@ impl<T: Row> Collection<T> {
         &self,
         condition: &Condition,
         matcher: &Matcher<Typed<T>>,
+        at_once: usize,
         write: impl Fn(Bytes) -> F,
     ) -> Result<u64> {
         let find = Find {
             scan: true,
             skip_invalid: true,
             in_key: key_fields::<T>(),
-            ..Find::all(condition.clone())
+            ..Find::all(version::or_older::<T>(condition))
         };
         let mut matches = self.kv.table().matches(&find, matcher).await?;
-        let (mut count, mut keys) = (0, Vec::with_capacity(WRITTEN_TOGETHER));
+        let (mut count, mut keys) = (0, Vec::with_capacity(at_once));
         let mut unfit = None;
         loop {
             let next = matches.next().await?;
             let is_last = next.is_none();
             keys.extend(next.map(|row| row.key));
-            if is_last || keys.len() == WRITTEN_TOGETHER {
+            if is_last || keys.len() == at_once {
                 for written in together(keys.drain(..).map(&write)).await {
                     match written {
                         // It must not keep the others from their turn.

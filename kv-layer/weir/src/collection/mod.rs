@@ -2,8 +2,11 @@
 //!
 //! [`field`], [`condition`] and [`order`] are what closures in queries get and give; [`key`] and [`stored`] turn rows
 //! into records and back; [`table`], [`many`] and [`query`] are the methods; [`stream`] gives rows one by one;
-//! [`shape`] is how rows are searched.
+//! [`shape`] is how rows are searched. [`select`], [`summary`] and [`related`] end queries in an [`answer`]; [`version`] reads rows of older
+//! types and [`upgrade`] writes them anew; [`cached`] keeps rows in memory.
 
+mod answer;
+mod cached;
 mod changes;
 mod condition;
 mod field;
@@ -12,12 +15,20 @@ mod key_type;
 mod many;
 mod order;
 mod query;
+mod related;
+mod select;
+mod selection;
 mod shape;
 pub(crate) mod stored;
 mod stream;
+mod summary;
 mod table;
 mod together;
+mod upgrade;
+pub(crate) mod version;
 
+pub use answer::{Answer, Answers};
+pub use cached::Cached;
 pub use changes::{Change, Changes};
 pub use condition::Where;
 pub use field::{Field, Fields, List, Operand};
@@ -26,8 +37,11 @@ use key::{KeyField, key_fields};
 pub(crate) use key_type::key_format;
 pub use order::OrderBy;
 pub use query::Query;
+pub use selection::{Plain, Selection};
 pub use stream::Stream;
+pub use summary::Grouped;
 pub use table::{Collection, Stored};
+pub use upgrade::Upgrade;
 
 /// The key of a row as text.
 pub(crate) fn key_text<T: Row>(key: T::Key<'_>) -> model::Result<Vec<u8>> {
@@ -77,10 +91,11 @@ pub use weir_derive::Collection;
 /// What the code of `#[derive(Collection)]` names.
 #[doc(hidden)]
 pub mod __derive {
-    pub use model::{Index, Result, Value};
+    pub use model::{Error, Index, Result, Value};
     pub use serde;
 
     pub use super::field::Indexed;
-    pub use super::key::{KeyField, KeyText};
+    pub use super::key::{Convert, KeyField, KeyText, Tidy};
+    pub use super::version::convert;
     pub use super::{Field, Fields, List, Operand, Row};
 }

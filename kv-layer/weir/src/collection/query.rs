@@ -3,8 +3,9 @@
 use std::marker::PhantomData;
 use std::pin::Pin;
 
-use model::{Condition, Cursor, Find, Page, Result};
+use model::{Condition, Cursor, Find, Page, Result, Shape};
 
+use super::answer::Work;
 use super::shape::Typed;
 use super::stream::Stream;
 use super::{OrderBy, Row, key_fields};
@@ -12,14 +13,15 @@ use crate::KvIn;
 use crate::side::Table;
 
 /// A search that runs when it is awaited: it gives a `Vec` of rows. [`first`](Self::first), [`page`](Self::page),
-/// [`count`](Self::count) and [`explain`](Self::explain) end it in other ways.
+/// [`count`](Self::count) and [`explain`](Self::explain) end it in other ways, and so do [`select`](Self::select), [`sum`](Self::sum),
+/// [`group_by`](Self::group_by), [`with_many`](Self::with_many) and their kin.
 ///
 /// It reads the rows that an index names, or all, one after the other while others write: so they are not all of one moment.
 /// They come in no particular order unless [`order_by`](Self::order_by) gives one; all rows come by their keys.
 #[must_use = "a query runs when it is awaited"]
 #[derive(Debug)]
 pub struct Query<T> {
-    of: Source,
+    pub(super) of: Source,
     /// What to search for, or why a value in its condition cannot be compared with.
     pub(super) find: Result<Find>,
     rows: PhantomData<fn() -> T>,
@@ -64,7 +66,7 @@ impl<T: Row> Query<T> {
         }
     }
 
-    fn with(mut self, change: impl FnOnce(&mut Find)) -> Self {
+    pub(super) fn with(mut self, change: impl FnOnce(&mut Find)) -> Self {
         let _ = self.find.as_mut().map(change);
         self
     }
@@ -118,12 +120,36 @@ impl<T: Row> Query<T> {
 
     /// The rows, with the place to go on from. Without an order they are sorted by their keys.
     pub async fn page(self) -> Result<Page<T>> {
+        self.rows(true).await
+    }
+
+    /// The rows; where it `is_page`, in an order and with the place to go on from.
+    pub(super) fn rows(self, is_page: bool) -> Work<Page<T>> {
+        Box::pin(async move {
+            let find = self.find.as_ref().map_err(Clone::clone)?;
+            let shape = Typed::<T>::new(&find.condition, &find.order);
+            self.fetch(shape, is_page).await
+        })
+    }
+
+    /// The same in any shape.
+    pub(super) async fn fetch<S: Shape>(self, shape: S, is_page: bool) -> Result<Page<S::Row>> {
         let find = self.find?;
-        let shape = Typed::<T>::new(&find.condition, &find.order);
         match &self.of {
-            Source::Table(table) => table.page(&find, shape).await,
+            Source::Table(table) if is_page => table.page(&find, shape).await,
+            Source::Table(table) => Ok(Page::new(table.find(&find, shape).await?, None)),
             Source::In(rows) => rows.page(&find, shape).await,
         }
+    }
+
+    /// Explains a search whose rows may come in any order, with a line that says what becomes of them.
+    pub(super) fn explain_set(&self, then: String) -> Work<String> {
+        let query = self.clone().with(|find| *find = find.as_set());
+        let then = match self.of {
+            Source::Table(_) => then,
+            Source::In(_) => then.replace("where the rows are", "in the transaction, which reads the rows"),
+        };
+        Box::pin(async move { Ok(format!("{}\n{then}", query.explain().await?)) })
     }
 
     /// How many rows there are. They are counted as they are stored, whether they fit the type or not.
@@ -159,13 +185,6 @@ impl<T: Row> IntoFuture for Query<T> {
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(async move {
-            let find = self.find?;
-            let shape = Typed::<T>::new(&find.condition, &find.order);
-            match &self.of {
-                Source::Table(table) => table.find(&find, shape).await,
-                Source::In(rows) => Ok(rows.page(&find, shape).await?.rows),
-            }
-        })
+        Box::pin(async move { Ok(self.rows(false).await?.rows) })
     }
 }

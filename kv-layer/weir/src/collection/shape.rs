@@ -3,14 +3,21 @@
 use std::borrow::Cow;
 use std::marker::PhantomData;
 
-use model::{Condition, KeyFields, KvRow, Order, Picker, Result, Shape};
+use model::{AsStored, Condition, KeyFields, KvRow, Order, Picker, Result, Shape, Values};
 
-use super::{Row, key_fields, stored};
+use super::{Row, key_fields, stored, version};
+
+/// Rows of the type `T` as a broker sees them, which does not know it.
+pub(super) fn as_stored<T: Row>() -> AsStored {
+    AsStored::new(Values::Json, key_fields::<T>())
+}
 
 /// Rows of the type `T`.
 pub(super) struct Typed<T> {
     /// The key's fields, and how they are found in a row, where condition or order name one: the value may lack them, or have others.
     key: Option<(KeyFields, Picker)>,
+    /// Rows of older versions are looked at as what they become.
+    converts: bool,
     rows: PhantomData<fn(&T)>,
 }
 
@@ -23,7 +30,16 @@ impl<T: Row> Typed<T> {
                 let picker = Picker::new(key.paths());
                 (key, picker)
             }),
+            converts: false,
             rows: PhantomData,
+        }
+    }
+
+    /// For who gets rows of older versions whatever they have, and so can ask the condition of what they become.
+    pub(super) fn converted(condition: &Condition) -> Self {
+        Typed {
+            converts: T::FROM_OLDER.is_some(),
+            ..Self::new(condition, &[])
         }
     }
 }
@@ -32,6 +48,10 @@ impl<T: Row> Shape for Typed<T> {
     type Row = T;
 
     fn json<'v>(&self, key: &[u8], value: &'v [u8]) -> Result<Option<Cow<'v, [u8]>>> {
+        if self.converts {
+            let row: T = stored::read(key, value)?;
+            return Ok(Some(version::marked::<T>(stored::json(&row)?).into()));
+        }
         let has_key = match &self.key {
             Some((fields, picker)) => {
                 let found = picker.pick(value).map_err(|error| stored::unfit(key, error))?;

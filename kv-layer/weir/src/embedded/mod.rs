@@ -8,7 +8,7 @@ mod watch;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use model::{From, Index, KeyFormat, Result, Values};
+use model::{Find, From, Index, KeyFormat, Result, Values};
 use tables::Topic;
 
 pub(crate) use database::Database;
@@ -57,7 +57,8 @@ impl Table {
         Ok(self.topic.indexes())
     }
 
-    pub(crate) async fn watch(&self, from: &From, prefix: &[u8]) -> Result<Watch> {
+    /// All changes are told: there is no way that they could be spared.
+    pub(crate) async fn watch(&self, from: &From, prefix: &[u8], _only: Option<&Find>) -> Result<Watch> {
         Ok(Watch {
             watch: self.topic.watch(from, prefix).await?,
             _db: self.db.clone(),

@@ -8,6 +8,7 @@ mod form;
 mod pool;
 mod rows;
 mod search;
+mod summary;
 mod watch;
 
 use std::sync::Arc;

@@ -7,6 +7,7 @@ use serde_json::{Map, Value, json};
 
 use super::form::{self, Asked, read, unreadable};
 use super::rows::{self, Rows};
+use super::summary::too_old;
 use super::{Table, form::Key};
 
 /// The most rows of a page.
@@ -28,7 +29,7 @@ struct Stats {
 }
 
 /// The words of a search, and some more.
-fn words(find: &Find, more: &[(&str, Value)]) -> Result<Map<String, Value>> {
+pub(super) fn words(find: &Find, more: &[(&str, Value)]) -> Result<Map<String, Value>> {
     let (condition, arguments) = find.condition.with_arguments();
     let prefix = serde_json::to_value(Key::from(&find.prefix[..])).map_err(unreadable)?;
     let given = [
@@ -37,6 +38,7 @@ fn words(find: &Find, more: &[(&str, Value)]) -> Result<Map<String, Value>> {
         ("order", json!(Order::text(&find.order)), !find.order.is_empty()),
         ("prefix", prefix, !find.prefix.is_empty()),
         ("key", json!(find.in_key.to_string()), !find.in_key.paths().is_empty()),
+        ("select", json!(find.select_text()), !find.select.is_empty()),
         ("scan", json!(true), find.scan),
     ];
     let given = given.into_iter().filter(|(.., is_given)| *is_given);
@@ -58,18 +60,19 @@ pub(super) fn rested_on(topic: &str, searched: &Searched) -> Result<Map<String, 
     words(&searched.find, &more)
 }
 
-fn limited(find: &Find) -> Option<(&'static str, Value)> {
+pub(super) fn limited(find: &Find) -> Option<(&'static str, Value)> {
     find.limit.map(|limit| ("limit", json!(limit)))
 }
 
 impl Table {
-    async fn search(&self, words: Map<String, Value>) -> Result<Option<Bytes>> {
+    pub(super) async fn search(&self, words: Map<String, Value>) -> Result<Option<Bytes>> {
         let find = Some(words);
         self.ask(Asked {
             find,
             ..Asked::default()
         })
         .await
+        .map_err(too_old)
     }
 
     /// All that is found, as it comes.
@@ -83,6 +86,7 @@ impl Table {
         Rows::of(&self.client, |pool, reader| rows::lines(pool, question, reader))
             .begin()
             .await
+            .map_err(too_old)
     }
 
     pub(crate) async fn rows<S: Shape>(&self, find: &Find, shape: S) -> Result<Vec<S::Row>> {

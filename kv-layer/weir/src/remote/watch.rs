@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::Method;
-use model::{Change, Error, From, Result, WatchPlace};
+use model::{Change, Error, Find, From, Result, WatchPlace};
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
@@ -15,6 +15,7 @@ use super::Table;
 use super::client::{Client, accepted};
 use super::form::{self, Asked};
 use super::pool::{Pool, Question};
+use super::summary::too_old;
 
 /// A server that says nothing for so long is gone: it would tell that it is there.
 const SILENCE: Duration = Duration::from_secs(45);
@@ -23,6 +24,8 @@ const TRIED_FOR: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(100);
 /// Changes that wait to be taken.
 const WAITING: usize = 256;
+/// A longer condition does not go into an address: then all changes come, and are looked at here.
+const CONDITION_BYTES: usize = 4 << 10;
 
 /// What becomes of the rows of a self.
 pub(crate) struct Watch {
@@ -39,14 +42,18 @@ struct Told {
 }
 
 impl Table {
-    pub(crate) async fn watch(&self, from: &From, prefix: &[u8]) -> Result<Watch> {
+    pub(crate) async fn watch(&self, from: &From, prefix: &[u8], only: Option<&Find>) -> Result<Watch> {
         // It is made if it does not exist.
         self.ask(Asked::default()).await?;
         let (tell, told) = mpsc::channel(WAITING);
         let prefix = percent_encode(prefix, NON_ALPHANUMERIC);
         let listener = Listener {
             pool: self.client.pool().clone(),
-            path: format!("{}?watch&prefix={prefix}", self.path()),
+            path: format!(
+                "{}?watch&prefix={prefix}{}",
+                self.path(),
+                only.and_then(words).unwrap_or_default()
+            ),
             from: from.clone(),
             tell,
         };
@@ -61,9 +68,18 @@ impl Table {
             _client: self.client.clone(),
         };
         // The first thing that is told is where it begins.
-        watch.told().await?;
+        watch.told().await.map_err(too_old)?;
         Ok(watch)
     }
+}
+
+/// A condition as a part of an address.
+fn words(find: &Find) -> Option<String> {
+    let (condition, arguments) = find.condition.with_arguments();
+    let words = [("where", condition), ("key", find.in_key.to_string())].into_iter();
+    let words = words.chain(arguments.iter().map(|argument| ("arg", argument.to_string())));
+    let words = words.map(|(name, value)| format!("&{name}={}", percent_encode(value.as_bytes(), NON_ALPHANUMERIC)));
+    Some(words.collect::<String>()).filter(|words| words.len() <= CONDITION_BYTES)
 }
 
 impl Watch {

@@ -4,10 +4,10 @@ use std::marker::PhantomData;
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::{Condition, Result, Revision};
+use model::{Condition, Filter, Result, Revision};
 
 use super::KvIn;
-use crate::collection::{Query, Row, Stored, Where, key_text, stored};
+use crate::collection::{Query, Row, Stored, Where, key_text, stored, version};
 
 /// A collection inside a transaction.
 pub struct CollectionIn<T> {
@@ -43,7 +43,8 @@ impl<T: Row> CollectionIn<T> {
         condition: impl FnOnce(&T::Handles<T>) -> W,
         mut change: impl FnMut(&mut T),
     ) -> Result<u64> {
-        let rows = self.find(condition).await?;
+        let condition = condition(&T::handles(&[])).into().into_condition()?;
+        let rows = self.meeting(condition).await?;
         for row in &rows {
             self.change(&row.key().text()?, &mut change).await?;
         }
@@ -52,11 +53,27 @@ impl<T: Row> CollectionIn<T> {
 
     /// Deletes all rows that meet the condition, at most 10,000, and says how many.
     pub async fn delete_where<W: Into<Where<T>>>(&self, condition: impl FnOnce(&T::Handles<T>) -> W) -> Result<u64> {
-        let rows = self.find(condition).await?;
+        let condition = condition(&T::handles(&[])).into().into_condition()?;
+        let rows = self.meeting(condition).await?;
         for row in &rows {
             self.rows.delete(row.key().text()?).await?;
         }
         Ok(rows.len() as u64)
+    }
+
+    /// The rows that meet a condition; of older versions those that do once they are converted.
+    async fn meeting(&self, condition: Condition) -> Result<Vec<T>> {
+        let rows = Query::<T>::new(self.rows.clone().into(), Ok(version::or_older::<T>(&condition))).await?;
+        if T::FROM_OLDER.is_none() {
+            return Ok(rows);
+        }
+        let (filter, mut met) = (Filter::new(&condition), Vec::new());
+        for row in rows {
+            if filter.holds(&stored::json(&row)?)? {
+                met.push(row);
+            }
+        }
+        Ok(met)
     }
 
     /// Lets a row end after this time; whether there is one.

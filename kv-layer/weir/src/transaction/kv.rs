@@ -1,6 +1,7 @@
 //! A table of bytes inside a transaction.
 
 use std::collections::BTreeMap;
+use std::sync::PoisonError;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -57,7 +58,12 @@ impl KvIn {
     }
 
     fn plan(&self, key: &[u8], planned: Option<Planned>) {
-        self.with(|part| part.writes.insert(Bytes::copy_from_slice(key), planned));
+        let key = Bytes::copy_from_slice(key);
+        self.with(|part| {
+            let before = part.writes.insert(key.clone(), planned);
+            let mut undo = self.transaction.undo.lock().unwrap_or_else(PoisonError::into_inner);
+            undo.note(self.kv.topic(), key, before);
+        });
     }
 
     /// The value of a key.

@@ -2,6 +2,7 @@
 
 mod collection;
 mod kv;
+mod savepoint;
 mod search;
 
 use std::collections::BTreeMap;
@@ -16,6 +17,8 @@ use crate::collection::Row;
 use crate::side::Table;
 pub use collection::CollectionIn;
 pub use kv::KvIn;
+pub use savepoint::Savepoint;
+use savepoint::Undo;
 
 /// So long a transaction is tried again while others write what it has read.
 const TIME_ALLOWED: Duration = Duration::from_secs(10);
@@ -26,6 +29,8 @@ pub struct Transaction {
     db: Weir,
     /// What it has read and written of each table, by the topics' names.
     state: Arc<Mutex<BTreeMap<String, Part>>>,
+    /// It is locked after `state`.
+    undo: Arc<Mutex<Undo>>,
 }
 
 /// What a transaction has read and written of one table.
@@ -84,6 +89,7 @@ impl Weir {
         Transaction {
             db: self.clone(),
             state: Arc::default(),
+            undo: Arc::default(),
         }
     }
 }

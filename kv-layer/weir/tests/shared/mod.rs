@@ -9,12 +9,16 @@ use serde::{Deserialize, Serialize};
 use weir::Collection;
 
 pub(crate) mod bytes;
+pub(crate) mod cached;
+pub(crate) mod endings;
 pub(crate) mod indexes;
 pub(crate) mod keys;
 pub(crate) mod many;
 pub(crate) mod queries;
 pub(crate) mod rows;
+pub(crate) mod savepoints;
 pub(crate) mod transactions;
+pub(crate) mod types;
 pub(crate) mod watch;
 
 /// Runs each test on a database that `$open` gives, with what has to stay as long.
@@ -29,6 +33,14 @@ macro_rules! run_all {
                 rows_with_a_prefix_come_in_the_order_of_their_keys,
                 rows_end_when_they_are_to,
                 who_asks_all_the_time_lets_others_have_their_turn,
+            }
+            cached {
+                a_cache_follows_its_table,
+            }
+            endings {
+                rows_are_summed_up_whole_and_in_groups,
+                some_fields_are_read_or_some_rows,
+                rows_come_with_those_that_belong_to_them,
             }
             indexes {
                 indexes_and_settings_belong_to_the_topic,
@@ -64,6 +76,9 @@ macro_rules! run_all {
                 no_runtime_is_needed,
                 each_future_can_go_to_another_thread,
             }
+            savepoints {
+                a_transaction_goes_back_to_a_savepoint,
+            }
             transactions {
                 a_transaction_happens_at_once_or_not_at_all,
                 what_a_search_has_found_holds_when_it_is_written,
@@ -72,7 +87,12 @@ macro_rules! run_all {
                 a_transaction_can_be_ended_by_hand,
                 a_transaction_knows_revisions_from_before,
             }
+            types {
+                rows_are_tidied_or_refused_however_they_are_written,
+                older_rows_are_converted_when_read_and_upgraded_once,
+            }
             watch {
+                a_row_that_leaves_a_query_is_told_as_deleted,
                 a_watcher_is_told_of_every_change_and_goes_on_where_it_was,
             }
         }

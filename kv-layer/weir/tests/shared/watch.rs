@@ -60,3 +60,29 @@ pub(crate) async fn a_watcher_is_told_of_every_change_and_goes_on_where_it_was(d
     users.delete("fay").await.unwrap();
     assert_eq!(told(&mut new, 2).await, ["fay 1", "fay gone"]);
 }
+
+pub(crate) async fn a_row_that_leaves_a_query_is_told_as_deleted(db: Weir) {
+    let users = db.collection::<User>();
+    users.put_many([&user("ana", 31), &user("bo", 2)]).await.unwrap();
+    let adults = || users.watch().find(|u| u.age.gte(18)).find(|u| u.id.ne("a&b"));
+    let mut watch = adults().with_current();
+    assert_eq!(told(&mut watch, 1).await, ["ana 31"]);
+    let cursor = watch.cursor().unwrap();
+    for (id, age) in [("cy", 3), ("a&b", 50), ("bo", 18), ("ana", 4)] {
+        users.put(&user(id, age)).await.unwrap();
+    }
+    users.delete("cy").await.unwrap();
+    users.delete("bo").await.unwrap();
+    assert_eq!(told(&mut watch, 3).await, ["bo 18", "ana gone", "bo gone"]);
+    // Of who goes on it is not known what he has.
+    let later = told(&mut adults().from(cursor), 7).await;
+    let expected = [
+        "bo gone", "cy gone", "a&b gone", "bo 18", "ana gone", "cy gone", "bo gone",
+    ];
+    assert_eq!(later, expected);
+    // A condition that no address holds.
+    let many = users.watch().find(|u| u.age.one_of(4..20_000));
+    assert_eq!(told(&mut many.with_current().key("ana").unwrap(), 1).await, ["ana 4"]);
+    let mut wrong = users.watch().find(|u| u.address.country.eq(super::Country::default()));
+    assert!(wrong.next().await.unwrap().is_err() && wrong.next().await.is_none());
+}

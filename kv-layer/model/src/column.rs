@@ -1,0 +1,120 @@
+//! Fields that are asked for by name, and what rows have there.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde_json::value::RawValue;
+
+use crate::condition::Scanner;
+use crate::{Error, FieldPath, Result, Value};
+
+/// The most fields of one list.
+const MOST_COLUMNS: usize = 64;
+
+/// A field, and what counts where a row lacks it or has `null` there. As text `age`, or `role or 'guest'`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Column {
+    /// The field.
+    pub field: FieldPath,
+    /// What stands for nothing.
+    pub missing: Value,
+}
+
+impl Column {
+    /// Reads a list such as `city, age or 0`.
+    pub fn parse(text: &str) -> Result<Vec<Self>> {
+        let mut scanner = Scanner::new(text, "list of fields")?;
+        let mut columns = Vec::new();
+        loop {
+            let field = scanner.field()?;
+            let missing = match scanner.keyword("or") {
+                true => value(&mut scanner)?,
+                false => Value::Null,
+            };
+            if columns.len() == MOST_COLUMNS {
+                return Err(Error::invalid(format!("a list has {MOST_COLUMNS} fields at most")));
+            }
+            columns.push(Column { field, missing });
+            if !scanner.symbol(",") {
+                scanner.end("'or', ',' or the end")?;
+                return Ok(columns);
+            }
+        }
+    }
+
+    /// Writes a list as [`Column::parse`] reads it.
+    pub fn text(columns: &[Self]) -> String {
+        let columns: Vec<_> = columns.iter().map(Self::to_string).collect();
+        columns.join(", ")
+    }
+}
+
+fn value(scanner: &mut Scanner<'_>) -> Result<Value> {
+    if let Some(text) = scanner.quoted('\'')? {
+        return Ok(Value::Text(text));
+    }
+    if let Some(number) = scanner.number()? {
+        return Ok(Value::Number(number));
+    }
+    match [("true", true), ("false", false)]
+        .into_iter()
+        .find(|(word, _)| scanner.keyword(word))
+    {
+        Some((_, bool)) => Ok(Value::Bool(bool)),
+        None => Err(scanner.expected("a text in single quotes, a number, true or false")),
+    }
+}
+
+impl fmt::Display for Column {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.missing {
+            Value::Null => write!(f, "{}", self.field),
+            Value::Bool(bool) => write!(f, "{} or {bool}", self.field),
+            Value::Number(number) => write!(f, "{} or {number}", self.field),
+            Value::Text(text) => write!(f, "{} or '{}'", self.field, text.replace('\'', "''")),
+        }
+    }
+}
+
+/// The fields of a JSON object, each as it is written.
+pub struct RawFields<'r>(BTreeMap<String, &'r RawValue>);
+
+impl<'r> RawFields<'r> {
+    /// Those of a row's text.
+    pub fn of(row: &'r [u8]) -> Result<Self> {
+        let fields = serde_json::from_slice(row);
+        let fields = fields.map_err(|error| Error::invalid(format!("the value is no JSON object: {error}")))?;
+        Ok(RawFields(fields))
+    }
+
+    /// What stands at a field, unless that is nothing.
+    pub fn at(&self, field: &FieldPath) -> Option<&'r RawValue> {
+        let (outermost, inner) = field.names().split_first()?;
+        let inside = |value: &'r RawValue, name| Self::of(value.get().as_bytes()).ok()?.0.remove(name);
+        let value = inner.iter().try_fold(*self.0.get(outermost)?, inside)?;
+        (value.get() != "null").then_some(value)
+    }
+
+    /// The row with these fields alone, each where it was. Those that it lacks are left out.
+    pub fn only(&self, fields: &[FieldPath]) -> String {
+        let paths: Vec<_> = fields.iter().map(FieldPath::names).collect();
+        self.cut(&paths)
+    }
+
+    /// The paths bound how deep this goes.
+    fn cut(&self, paths: &[&[String]]) -> String {
+        let kept = self.0.iter().filter_map(|(name, value)| {
+            let inner = paths
+                .iter()
+                .filter_map(|path| path.strip_prefix(std::slice::from_ref(name)));
+            let inner: Vec<_> = inner.collect();
+            let value = match inner.iter().any(|path| path.is_empty()) {
+                true => value.get().to_owned(),
+                false if inner.is_empty() => return None,
+                false => RawFields::of(value.get().as_bytes()).ok()?.cut(&inner),
+            };
+            Some(format!("{}:{value}", serde_json::Value::from(name.as_str())))
+        });
+        format!("{{{}}}", kept.collect::<Vec<_>>().join(","))
+    }
+}

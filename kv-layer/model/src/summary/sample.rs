@@ -1,0 +1,72 @@
+//! Some of many rows, by chance: each key draws a lot, and the least lots win.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use twox_hash::XxHash64;
+
+use super::MOST_BYTES;
+use crate::{Error, KvRow, Result};
+
+/// The most rows of a sample.
+const MOST_ROWS: usize = 10_000;
+
+/// A sample in the making. Each row is as likely to be in it as any other.
+#[derive(Debug)]
+pub struct Sample {
+    wanted: usize,
+    seed: u64,
+    rows: BTreeMap<(u64, Bytes), KvRow>,
+    bytes: usize,
+}
+
+impl Sample {
+    /// One of so many rows. Another seed gives other ones.
+    pub fn new(wanted: usize, seed: u64) -> Result<Self> {
+        if wanted > MOST_ROWS {
+            return Err(Error::invalid(format!("a sample has {MOST_ROWS} rows at most")));
+        }
+        Ok(Sample {
+            wanted,
+            seed,
+            rows: BTreeMap::new(),
+            bytes: 0,
+        })
+    }
+
+    /// The line that explains one of so many rows.
+    pub fn explain(wanted: usize) -> String {
+        format!("keeps {wanted} of them by chance where the rows are")
+    }
+
+    /// Lets a row draw.
+    pub fn add(&mut self, row: &KvRow) -> Result<()> {
+        let size = |row: &KvRow| row.key.len() + row.value.len();
+        let lot = XxHash64::oneshot(self.seed, &row.key);
+        if self.rows.len() == self.wanted && self.rows.last_key_value().is_none_or(|((last, _), _)| lot > *last) {
+            return Ok(());
+        }
+        // A copy, which keeps nothing else in memory that was read with it.
+        let row = KvRow {
+            key: Bytes::copy_from_slice(&row.key),
+            value: Bytes::copy_from_slice(&row.value),
+            ..row.clone()
+        };
+        self.bytes += size(&row);
+        let replaced = self.rows.insert((lot, row.key.clone()), row);
+        let beaten = (self.rows.len() > self.wanted).then(|| self.rows.pop_last()).flatten();
+        self.bytes -= replaced.or(beaten.map(|(_, row)| row)).as_ref().map_or(0, size);
+        match self.bytes > MOST_BYTES {
+            true => Err(Error::invalid(format!(
+                "the sample takes more than {} MiB: ask for fewer rows",
+                MOST_BYTES >> 20
+            ))),
+            false => Ok(()),
+        }
+    }
+
+    /// The rows, in an order of chance.
+    pub fn into_rows(self) -> Vec<KvRow> {
+        self.rows.into_values().collect()
+    }
+}

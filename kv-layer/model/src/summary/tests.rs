@@ -1,0 +1,112 @@
+use proptest::prelude::*;
+
+use super::*;
+use crate::{RawFields, Revision};
+
+fn row(key: usize, value: impl Into<String>) -> KvRow {
+    KvRow {
+        key: key.to_string().into(),
+        value: value.into().into(),
+        revision: Revision {
+            partition: 0,
+            offset: 0,
+        },
+        expires: None,
+    }
+}
+
+/// All measures of `n`.
+fn summed_up(group: &str, rows: impl IntoIterator<Item = impl Into<String>>) -> Result<String> {
+    let mut summary = Summary::default();
+    if !group.is_empty() {
+        summary.group = Column::parse(group)?;
+    }
+    for measure in Measure::ALL {
+        *summary.measured_mut(measure) = Column::parse("n")?;
+    }
+    let mut groups = Groups::new(&summary);
+    for (key, value) in rows.into_iter().enumerate() {
+        groups.add(&row(key, value))?;
+    }
+    groups.into_json()
+}
+
+#[test]
+fn what_is_missing_is_a_group_and_no_number() {
+    let rows = [
+        r#"{"g":"b","n":1}"#,
+        r#"{"g":"b","n":2.5}"#,
+        r#"{"g":"b"}"#,
+        r#"{"n":null}"#,
+    ];
+    let expected = r#"[[null,1,0,null,null,null],["b",3,3.5,1.75,1,2.5]]"#;
+    assert_eq!(summed_up("g", rows).unwrap(), expected);
+    assert!(summed_up("g or 'b'", rows).unwrap().starts_with(r#"[["b",4,"#));
+    assert_eq!(summed_up("", [""; 0]).unwrap(), "[[0,0,null,null,null]]");
+    assert_eq!(summed_up("g", [""; 0]).unwrap(), "[]");
+}
+
+#[test]
+fn small_numbers_are_not_lost_beside_large_ones() {
+    let rows = [r#"{"n":1e100}"#, r#"{"n":0.5}"#, r#"{"n":-1e100}"#];
+    assert!(summed_up("", rows).unwrap().starts_with("[[3,0.5,"));
+}
+
+#[test]
+fn what_has_no_answer_is_refused() {
+    let refused = |group, rows: Vec<String>| summed_up(group, rows).unwrap_err().to_string();
+    assert!(refused("", vec![r#"{"n":"7"}"#.into()]).starts_with("row '0' has no number at n"));
+    assert!(refused("g", vec![r#"{"g":[1]}"#.into()]).starts_with("row '0' has no single value at g"));
+    assert!(refused("", vec![r#"{"n":1e308}"#.into(); 2]).contains("beyond"));
+    let numbered = |count, width| {
+        (0..count)
+            .map(|g| format!(r#"{{"g":"{g:width$}"}}"#))
+            .collect::<Vec<_>>()
+    };
+    assert!(refused("g", numbered(MOST_GROUPS + 1, 1)).contains("100000 groups"));
+    assert!(refused("g", numbered(MOST_BYTES / 60_000 + 1, 60_000)).contains("32 MiB"));
+}
+
+#[test]
+fn each_row_is_as_likely_in_a_sample() {
+    let mut drawn = [0; 10];
+    for seed in 0..2_000 {
+        let mut sample = Sample::new(3, seed).unwrap();
+        (0..10).for_each(|key| sample.add(&row(key, "{}")).unwrap());
+        for row in sample.into_rows() {
+            drawn[usize::from(row.key[0] - b'0')] += 1;
+        }
+    }
+    assert_eq!(drawn.iter().sum::<u32>(), 6_000);
+    assert!(drawn.iter().all(|times| (500..700).contains(times)), "{drawn:?}");
+}
+
+#[test]
+fn a_row_is_cut_down_to_fields() {
+    let row = br#"{"a":{"b":1,"c":[2]},"d":123456789012345678901234567890,"e":3,"f":4}"#;
+    let fields = ["a.c", "d", "e.x", "nope"].map(|field| field.parse().unwrap());
+    let cut = RawFields::of(row).unwrap().only(&fields);
+    assert_eq!(cut, r#"{"a":{"c":[2]},"d":123456789012345678901234567890}"#);
+}
+
+proptest! {
+    #[test]
+    fn sums_of_whole_numbers_are_exact(signed: Vec<i64>, unsigned: Vec<u64>) {
+        let numbers = signed.into_iter().map(i128::from).chain(unsigned.into_iter().map(i128::from));
+        let numbers: Vec<_> = numbers.collect();
+        let answer = summed_up("", numbers.iter().map(|n| format!(r#"{{"n":{n}}}"#))).unwrap();
+        let [(count, sum, _, min, max)]: [(usize, i128, Option<f64>, Option<i128>, Option<i128>); 1] =
+            serde_json::from_str(&answer).unwrap();
+        prop_assert_eq!((count, sum), (numbers.len(), numbers.iter().sum()));
+        prop_assert_eq!((min.as_ref(), max.as_ref()), (numbers.iter().min(), numbers.iter().max()));
+    }
+
+    #[test]
+    fn columns_are_read_as_they_are_written(name: String, text: String, number: f64, bool: bool) {
+        let columns = [Value::Null, text.into(), number.into(), bool.into()].map(|missing| Column {
+            field: crate::FieldPath::named(name.clone()),
+            missing,
+        });
+        prop_assert_eq!(Column::parse(&Column::text(&columns)), Ok(columns.to_vec()));
+    }
+}

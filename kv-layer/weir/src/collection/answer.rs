@@ -1,0 +1,74 @@
+//! Queries that have been told how to end: they run when they are awaited, and can say how.
+
+use std::fmt;
+use std::pin::Pin;
+
+use model::{Page, Result};
+
+/// Work in a box: its type does not lie within the futures of programs, whose compiler would give up for their depth.
+pub(super) type Work<O> = Pin<Box<dyn Future<Output = Result<O>> + Send>>;
+
+/// What a query comes to, such as a sum. It runs when it is awaited.
+#[must_use = "a query runs when it is awaited"]
+pub struct Answer<O> {
+    pub(super) run: Work<O>,
+    pub(super) explain: Work<String>,
+}
+
+impl<O> Answer<O> {
+    /// Says what the search is, how it runs and what is computed where, without running it.
+    pub async fn explain(self) -> Result<String> {
+        self.explain.await
+    }
+}
+
+impl<O> IntoFuture for Answer<O> {
+    type Output = Result<O>;
+    type IntoFuture = Pin<Box<dyn Future<Output = Result<O>> + Send>>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        self.run
+    }
+}
+
+impl<O> fmt::Debug for Answer<O> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Answer")
+    }
+}
+
+/// Something for each row that a query finds. Awaited it gives a `Vec`.
+#[must_use = "a query runs when it is awaited"]
+pub struct Answers<O> {
+    /// It is told whether a page is wanted.
+    pub(super) run: Box<dyn FnOnce(bool) -> Work<Page<O>> + Send>,
+    pub(super) explain: Work<String>,
+}
+
+impl<O> Answers<O> {
+    /// The same with the place to go on from, as [`Query::page`](super::Query::page).
+    pub async fn page(self) -> Result<Page<O>> {
+        (self.run)(true).await
+    }
+
+    /// Says what the search is and how it runs, without running it.
+    pub async fn explain(self) -> Result<String> {
+        self.explain.await
+    }
+}
+
+impl<O: 'static> IntoFuture for Answers<O> {
+    type Output = Result<Vec<O>>;
+    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        let page = (self.run)(false);
+        Box::pin(async move { Ok(page.await?.rows) })
+    }
+}
+
+impl<O> fmt::Debug for Answers<O> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Answers")
+    }
+}

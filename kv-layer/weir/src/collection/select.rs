@@ -1,0 +1,95 @@
+//! Queries that give some fields of each row, or some rows by chance.
+
+use std::borrow::Cow;
+use std::hash::{BuildHasher, RandomState};
+use std::marker::PhantomData;
+
+use model::{AsStored, KvRow, Order, RawFields, Result, Sample, Shape};
+use serde::de::DeserializeOwned;
+
+use super::query::Source;
+use super::selection::{Chosen, Selection};
+use super::shape::as_stored;
+use super::{Answer, Answers, Query, Row, stored, version};
+
+impl<T: Row> Query<T> {
+    /// Only these fields of each row, which is all that a broker sends: `select(|u| (u.id, u.age))`. They are read as the type that
+    /// is asked for, such as `Vec<(String, u32)>`; one that can be missing as an `Option`.
+    pub fn select<O, S>(self, fields: impl FnOnce(&T::Handles<T>) -> S) -> Answers<O>
+    where
+        O: DeserializeOwned + Send + 'static,
+        S: Selection<T>,
+    {
+        let chosen = fields(&T::handles(&[])).chosen();
+        // A transaction rests on whole rows.
+        let wanted = chosen.columns.iter().map(|column| column.field.clone());
+        let wanted = wanted.chain(version::column::<T>().map(|column| column.field));
+        let wanted = wanted.filter(|_| matches!(self.of, Source::Table(_))).collect();
+        let query = self.with(|find| find.select = wanted);
+        let shape = Selected::<T, O> {
+            stored: as_stored::<T>(),
+            chosen,
+            types: PhantomData,
+        };
+        Answers {
+            explain: Box::pin(query.clone().explain()),
+            run: Box::new(move |is_page| Box::pin(query.fetch(shape, is_page))),
+        }
+    }
+
+    /// So many of the rows by chance, each as likely as any other, 10,000 at most; all where there are no more.
+    pub fn sample(self, rows: usize) -> Answer<Vec<T>> {
+        Answer {
+            explain: self.explain_set(Sample::explain(rows)),
+            run: Box::pin(async move {
+                let find = self.find?;
+                let mut sample = Sample::new(rows, RandomState::new().hash_one(()))?;
+                let drawn = match &self.of {
+                    Source::Table(table) => table.sample(&find, as_stored::<T>(), rows).await?,
+                    Source::In(within) => {
+                        let found = within.page(&find, as_stored::<T>()).await?.rows;
+                        found.iter().try_for_each(|row| sample.add(row))?;
+                        sample.into_rows()
+                    }
+                };
+                stored::read_found(&find, drawn)
+            }),
+        }
+    }
+}
+
+/// Some fields of rows `T`, as an `O`.
+struct Selected<T, O> {
+    stored: AsStored,
+    chosen: Chosen,
+    types: PhantomData<fn(&T) -> O>,
+}
+
+impl<T: Row, O: DeserializeOwned> Shape for Selected<T, O> {
+    type Row = O;
+
+    fn json<'v>(&self, key: &[u8], value: &'v [u8]) -> Result<Option<Cow<'v, [u8]>>> {
+        self.stored.json(key, value)
+    }
+
+    fn read(&self, row: KvRow) -> Result<O> {
+        let fields = RawFields::of(&row.value).map_err(|error| stored::unfit(&row.key, error))?;
+        version::check_current::<T>(&row.key, &fields)?;
+        let read = |missing_list: &'static str| {
+            let columns = self.chosen.columns.iter().zip(&self.chosen.are_lists);
+            let values = columns.map(|(column, is_list)| match fields.at(&column.field) {
+                Some(value) => Cow::Borrowed(value.get()),
+                None if *is_list => Cow::Borrowed(missing_list),
+                None => Cow::Owned(serde_json::Value::from(&column.missing).to_string()),
+            });
+            self.chosen.read(&values.collect::<Vec<_>>())
+        };
+        // A list that a row lacks is empty, unless it is read as an `Option`.
+        let read = read("null").or_else(|_| read("[]"));
+        read.map_err(|reason| stored::unfit(&row.key, reason))
+    }
+
+    fn whole_order(&self, order: &[Order]) -> Vec<Order> {
+        self.stored.whole_order(order)
+    }
+}

@@ -1,0 +1,100 @@
+//! One field or several, as `select`, `distinct` and `group_by` take them: `u.city`, `(u.city, u.age)`.
+
+use model::Column;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::{Field, List};
+
+/// A field's type that is read from a stored row as it was written. That of a field with `#[serde(with = …)]` is not.
+#[diagnostic::on_unimplemented(
+    message = "this field cannot be read without its row",
+    note = "serde writes it by a function of its own: read whole rows"
+)]
+pub trait Plain: 'static {
+    /// What it is read as: a `String` for text.
+    type Owned: DeserializeOwned + Send + 'static;
+}
+
+impl Plain for str {
+    type Owned = String;
+}
+
+impl<V: Serialize + DeserializeOwned + Send + 'static> Plain for V {
+    type Owned = V;
+}
+
+/// A field of the rows `R`, or a tuple of up to twelve.
+pub trait Selection<R> {
+    #[doc(hidden)]
+    fn chosen(self) -> Chosen;
+}
+
+/// The fields of a [`Selection`].
+#[derive(Debug, Clone)]
+pub struct Chosen {
+    pub(super) columns: Vec<Column>,
+    /// Which of them are lists.
+    pub(super) are_lists: Vec<bool>,
+    is_tuple: bool,
+}
+
+impl Chosen {
+    fn one(column: Column, is_list: bool) -> Self {
+        Chosen {
+            columns: vec![column],
+            are_lists: vec![is_list],
+            is_tuple: false,
+        }
+    }
+
+    /// Reads what stands at the fields, each as JSON.
+    pub(super) fn read<O: DeserializeOwned>(&self, values: &[impl AsRef<str>]) -> Result<O, String> {
+        let values: Vec<_> = values.iter().map(AsRef::as_ref).collect();
+        let read = match self.is_tuple {
+            true => serde_json::from_str(&format!("[{}]", values.join(","))),
+            false => serde_json::from_str(&values.concat()),
+        };
+        read.map_err(|error| {
+            let advice = match values.contains(&"null") {
+                true => " (what can be missing is an `Option`)",
+                false => "",
+            };
+            let (fields, wanted) = (Column::text(&self.columns), std::any::type_name::<O>());
+            format!("{fields} cannot be read as {wanted}{advice}: {error}")
+        })
+    }
+}
+
+impl<R, V: Plain + ?Sized> Selection<R> for Field<R, V> {
+    fn chosen(self) -> Chosen {
+        Chosen::one(self.column(), false)
+    }
+}
+
+impl<R, V: Plain + ?Sized> Selection<R> for List<R, V> {
+    fn chosen(self) -> Chosen {
+        Chosen::one(self.column(), true)
+    }
+}
+
+/// Makes tuples selections: the one of all these types, and each shorter one.
+macro_rules! tuples {
+    () => {};
+    ($first:ident $($rest:ident)*) => {
+        impl<R, $first: Selection<R>, $($rest: Selection<R>),*> Selection<R> for ($first, $($rest,)*) {
+            #[allow(non_snake_case)]
+            fn chosen(self) -> Chosen {
+                let ($first, $($rest,)*) = self;
+                let parts = [$first.chosen(), $($rest.chosen()),*];
+                Chosen {
+                    columns: parts.iter().flat_map(|part| part.columns.clone()).collect(),
+                    are_lists: parts.iter().flat_map(|part| part.are_lists.clone()).collect(),
+                    is_tuple: true,
+                }
+            }
+        }
+        tuples!($($rest)*);
+    };
+}
+tuples!(A B C D E F G H I J K L);

@@ -1,0 +1,207 @@
+//! Queries that end in a few numbers: of all rows that they find, or of each group of them.
+
+use model::{Column, Error, Groups, Measure, Result, Summary};
+use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
+
+use super::query::Source;
+use super::selection::{Chosen, Plain, Selection};
+use super::shape::as_stored;
+use super::{Answer, Field, Query, Row, version};
+
+/// The rows of a query in groups, of each of which something is to be computed. Groups come in their order, each with what its
+/// rows are equal in, as the type `K` that is asked for. There are 100,000 at most.
+#[must_use = "say what is wanted of each group, such as `count()`"]
+#[derive(Debug)]
+pub struct Grouped<T> {
+    query: Query<T>,
+    by: Chosen,
+}
+
+impl<T: Row> Query<T> {
+    /// The sum of a field, as the type of number that is asked for: an error if that cannot hold it. Whole numbers are added exactly.
+    pub fn sum<N, V>(self, field: impl FnOnce(&T::Handles<T>) -> Field<T, V>) -> Answer<N>
+    where
+        N: DeserializeOwned + Send + 'static,
+        V: Plain,
+    {
+        self.of_all(Measure::Sum, column(field))
+    }
+
+    /// The mean of a field, over the rows that have it; nothing where none does.
+    pub fn avg<V: Plain>(self, field: impl FnOnce(&T::Handles<T>) -> Field<T, V>) -> Answer<Option<f64>> {
+        self.of_all(Measure::Avg, column(field))
+    }
+
+    /// The least value of a field; nothing where no row has one.
+    pub fn min<V: Plain + ?Sized>(self, field: impl FnOnce(&T::Handles<T>) -> Field<T, V>) -> Answer<Option<V::Owned>> {
+        self.of_all(Measure::Min, column(field))
+    }
+
+    /// The greatest value of a field; nothing where no row has one.
+    pub fn max<V: Plain + ?Sized>(self, field: impl FnOnce(&T::Handles<T>) -> Field<T, V>) -> Answer<Option<V::Owned>> {
+        self.of_all(Measure::Max, column(field))
+    }
+
+    /// The values that a field has, or a tuple of fields, each once and in their order, as the type that is asked for. There are
+    /// 100,000 at most.
+    pub fn distinct<K, S>(self, fields: impl FnOnce(&T::Handles<T>) -> S) -> Answer<Vec<K>>
+    where
+        K: DeserializeOwned + Send + 'static,
+        S: Selection<T>,
+    {
+        let Answer { run, explain } = self.group_by(fields).count::<K>();
+        Answer {
+            run: Box::pin(async move { Ok(run.await?.into_iter().map(|(value, _)| value).collect()) }),
+            explain,
+        }
+    }
+
+    /// Puts rows together that are equal in a field, or in a tuple of fields: `group_by(|u| u.city).sum(|u| u.age)`.
+    pub fn group_by<S: Selection<T>>(self, fields: impl FnOnce(&T::Handles<T>) -> S) -> Grouped<T> {
+        Grouped {
+            query: self,
+            by: fields(&T::handles(&[])).chosen(),
+        }
+    }
+
+    fn of_all<N: DeserializeOwned + Send + 'static>(self, measure: Measure, column: Column) -> Answer<N> {
+        let (summary, name) = wanted(Vec::new(), Some((measure, column)));
+        self.summed_up(summary, move |groups| {
+            let last = groups.first().and_then(|group| group.last());
+            number(&name, last.copied())
+        })
+    }
+
+    /// `read` gets the groups, each with the JSON of what [`Summary::columns`] names.
+    fn summed_up<O: 'static>(
+        self,
+        mut summary: Summary,
+        read: impl FnOnce(Vec<Vec<&str>>) -> Result<O> + Send + 'static,
+    ) -> Answer<O> {
+        let explain = self.explain_set(summary.to_string());
+        let run = async move {
+            let find = self.find?;
+            summary.skip_invalid = find.skip_invalid;
+            let versions = version::ask::<T>(&mut summary);
+            let text = match &self.of {
+                Source::Table(table) => table.summary(&find, as_stored::<T>(), &summary).await?,
+                Source::In(within) => {
+                    let found = within.page(&find, as_stored::<T>()).await?.rows;
+                    let mut groups = Groups::new(&summary);
+                    found.iter().try_for_each(|row| groups.add(row))?;
+                    groups.into_json()?
+                }
+            };
+            let groups: Vec<Vec<&RawValue>> = serde_json::from_str(&text).map_err(|_| unreadable())?;
+            let (width, mut texts) = (summary.columns().len(), Vec::with_capacity(groups.len()));
+            for group in groups {
+                let mut group: Vec<_> = group.into_iter().map(RawValue::get).collect();
+                if group.len() != width {
+                    return Err(unreadable());
+                }
+                for place in &versions {
+                    version::check_summed::<T>(group.remove(*place))?;
+                }
+                texts.push(group);
+            }
+            read(texts)
+        };
+        Answer {
+            run: Box::pin(run),
+            explain,
+        }
+    }
+}
+
+impl<T: Row> Grouped<T> {
+    /// How many rows each group has.
+    pub fn count<K: DeserializeOwned + Send + 'static>(self) -> Answer<Vec<(K, u64)>> {
+        self.of_each(None)
+    }
+
+    /// As [`Query::sum`], of each group.
+    pub fn sum<K, N, V>(self, field: impl FnOnce(&T::Handles<T>) -> Field<T, V>) -> Answer<Vec<(K, N)>>
+    where
+        K: DeserializeOwned + Send + 'static,
+        N: DeserializeOwned + Send + 'static,
+        V: Plain,
+    {
+        self.of_each(Some((Measure::Sum, column(field))))
+    }
+
+    /// As [`Query::avg`], of each group.
+    pub fn avg<K, V>(self, field: impl FnOnce(&T::Handles<T>) -> Field<T, V>) -> Answer<Vec<(K, Option<f64>)>>
+    where
+        K: DeserializeOwned + Send + 'static,
+        V: Plain,
+    {
+        self.of_each(Some((Measure::Avg, column(field))))
+    }
+
+    /// As [`Query::min`], of each group.
+    pub fn min<K, V>(self, field: impl FnOnce(&T::Handles<T>) -> Field<T, V>) -> Answer<Extremes<K, V>>
+    where
+        K: DeserializeOwned + Send + 'static,
+        V: Plain + ?Sized,
+    {
+        self.of_each(Some((Measure::Min, column(field))))
+    }
+
+    /// As [`Query::max`], of each group.
+    pub fn max<K, V>(self, field: impl FnOnce(&T::Handles<T>) -> Field<T, V>) -> Answer<Extremes<K, V>>
+    where
+        K: DeserializeOwned + Send + 'static,
+        V: Plain + ?Sized,
+    {
+        self.of_each(Some((Measure::Max, column(field))))
+    }
+
+    fn of_each<K, N>(self, measure: Option<(Measure, Column)>) -> Answer<Vec<(K, N)>>
+    where
+        K: DeserializeOwned + Send + 'static,
+        N: DeserializeOwned + Send + 'static,
+    {
+        let Grouped { query, by } = self;
+        let (summary, name) = wanted(by.columns.clone(), measure);
+        query.summed_up(summary, move |groups| {
+            let mut read = Vec::with_capacity(groups.len());
+            for group in groups {
+                let key = by.read(&group[..by.columns.len()]).map_err(Error::invalid)?;
+                read.push((key, number(&name, group.last().copied())?));
+            }
+            Ok(read)
+        })
+    }
+}
+
+/// Each group with its least or its greatest value.
+type Extremes<K, V> = Vec<(K, Option<<V as Plain>::Owned>)>;
+
+fn column<T: Row, V: ?Sized>(field: impl FnOnce(&T::Handles<T>) -> Field<T, V>) -> Column {
+    field(&T::handles(&[])).column()
+}
+
+/// A summary with one measure at most, and the name of its last column, which is the one that is wanted.
+fn wanted(group: Vec<Column>, measure: Option<(Measure, Column)>) -> (Summary, String) {
+    let mut summary = Summary::default();
+    summary.group = group;
+    if let Some((measure, column)) = measure {
+        summary.measured_mut(measure).push(column);
+    }
+    let name = summary.columns().pop().unwrap_or_default();
+    (summary, name)
+}
+
+fn number<N: DeserializeOwned>(name: &str, json: Option<&str>) -> Result<N> {
+    serde_json::from_str(json.ok_or_else(unreadable)?).map_err(|error| {
+        let wanted = std::any::type_name::<N>();
+        Error::invalid(format!(
+            "{name} cannot be read as {wanted}: {error}: ask for a type that holds it"
+        ))
+    })
+}
+
+fn unreadable() -> Error {
+    Error::Unavailable("the broker has answered with other groups than were asked for".to_owned())
+}

@@ -1,0 +1,89 @@
+//! Rows of older versions are written anew while the program goes on.
+
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Waker};
+
+use model::{Error, Result};
+
+use super::{Collection, Row};
+use crate::background::Background;
+
+/// Rows that are being upgraded. Awaited it says how many there were; dropped it stops, and a later one does the rest.
+#[must_use = "it stops when it is dropped: keep it, or await it"]
+#[derive(Debug)]
+pub struct Upgrade {
+    outcome: Arc<Mutex<Outcome>>,
+    _work: Option<Background>,
+}
+
+#[derive(Debug, Default)]
+struct Outcome {
+    result: Option<Result<u64>>,
+    waits: Option<Waker>,
+}
+
+/// Tells how the work has ended when it is dropped: so also if a conversion panics.
+struct Teller {
+    outcome: Arc<Mutex<Outcome>>,
+    result: Option<Result<u64>>,
+}
+
+impl<T: Row> Collection<T> {
+    /// Begins at once to write the rows of older versions anew, a few at a time on a thread of its own, while others read and write.
+    /// Rows of this version are left alone. Call it when no program runs any more that knows only an older one.
+    ///
+    /// After [`Error::Decode`] all have been written that can be converted.
+    pub fn upgrade(&self) -> Upgrade {
+        let (rows, outcome) = (self.clone(), Arc::<Mutex<Outcome>>::default());
+        let teller = Teller {
+            outcome: outcome.clone(),
+            result: None,
+        };
+        let work = Background::start("weir-upgrade", async move { teller.tell(rows.rewrite_older().await) });
+        if let Err(error) = &work {
+            lock(&outcome).result = Some(Err(error.clone()));
+        }
+        Upgrade {
+            outcome,
+            _work: work.ok(),
+        }
+    }
+}
+
+impl Future for Upgrade {
+    type Output = Result<u64>;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<u64>> {
+        let mut outcome = lock(&self.outcome);
+        outcome.waits = Some(context.waker().clone());
+        outcome.result.clone().map_or(Poll::Pending, Poll::Ready)
+    }
+}
+
+impl Teller {
+    fn tell(mut self, result: Result<u64>) {
+        self.result = Some(result);
+    }
+}
+
+impl Drop for Teller {
+    fn drop(&mut self) {
+        let panicked = || {
+            Err(Error::invalid(
+                "the conversion of a row, or its before_write, has panicked",
+            ))
+        };
+        let mut outcome = lock(&self.outcome);
+        outcome.result = Some(self.result.take().unwrap_or_else(panicked));
+        let waits = outcome.waits.take();
+        drop(outcome);
+        if let Some(waits) = waits {
+            waits.wake();
+        }
+    }
+}
+
+fn lock(outcome: &Mutex<Outcome>) -> MutexGuard<'_, Outcome> {
+    outcome.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,91 @@
+//! Savepoints: a transaction takes back what it has written since one, and goes on.
+
+use std::sync::{Arc, PoisonError};
+
+use bytes::Bytes;
+use model::{Error, Result};
+
+use super::{Planned, Transaction};
+
+/// A moment of a transaction that it can go back to.
+#[derive(Debug, Clone)]
+pub struct Savepoint {
+    of: Arc<()>,
+    /// So many steps were done, of which this was the last.
+    steps: usize,
+    last: Option<u64>,
+}
+
+/// How to take back each write since the first savepoint. Without one nothing is kept.
+#[derive(Default)]
+pub(super) struct Undo {
+    /// Each savepoint holds it, too.
+    token: Arc<()>,
+    steps: Vec<Step>,
+    /// So many there have ever been.
+    counted: u64,
+}
+
+struct Step {
+    number: u64,
+    topic: String,
+    key: Bytes,
+    /// What the transaction had written of the row before, if anything.
+    before: Option<Option<Planned>>,
+}
+
+impl Undo {
+    pub(super) fn note(&mut self, topic: &str, key: Bytes, before: Option<Option<Planned>>) {
+        if Arc::strong_count(&self.token) == 1 {
+            self.steps.clear();
+            return;
+        }
+        self.counted += 1;
+        self.steps.push(Step {
+            number: self.counted,
+            topic: topic.to_owned(),
+            key,
+            before,
+        });
+    }
+}
+
+impl Transaction {
+    /// Marks this moment, for [`rollback_to`](Self::rollback_to).
+    pub fn savepoint(&self) -> Savepoint {
+        let undo = self.undo.lock().unwrap_or_else(PoisonError::into_inner);
+        Savepoint {
+            of: undo.token.clone(),
+            steps: undo.steps.len(),
+            last: undo.steps.last().map(|step| step.number),
+        }
+    }
+
+    /// Takes back all that was written since a savepoint, which can be used again; those behind writes that are taken back cannot.
+    /// What was read since still has to hold at the end, for it may be why the transaction went back.
+    pub fn rollback_to(&self, savepoint: &Savepoint) -> Result<()> {
+        let mut parts = self.state();
+        let mut undo = self.undo.lock().unwrap_or_else(PoisonError::into_inner);
+        if !Arc::ptr_eq(&undo.token, &savepoint.of) {
+            return Err(Error::invalid(
+                "the savepoint is of another transaction, or of an earlier run of this one: make it inside the closure",
+            ));
+        }
+        let kept = undo.steps.get(..savepoint.steps);
+        if kept.is_none_or(|kept| kept.last().map(|step| step.number) != savepoint.last) {
+            return Err(Error::invalid(
+                "the transaction has gone back to before this savepoint: make a new one",
+            ));
+        }
+        for step in undo.steps.drain(savepoint.steps..).rev() {
+            let Some(part) = parts.get_mut(&step.topic) else {
+                continue;
+            };
+            match step.before {
+                Some(before) => part.writes.insert(step.key, before),
+                None => part.writes.remove(&step.key),
+            };
+        }
+        Ok(())
+    }
+}
