@@ -15,6 +15,7 @@ mod hints;
 mod metrics;
 mod no_rows;
 mod nodes;
+mod queries;
 mod records;
 mod redis;
 mod released;

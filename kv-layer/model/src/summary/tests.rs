@@ -95,8 +95,8 @@ proptest! {
         let numbers = signed.into_iter().map(i128::from).chain(unsigned.into_iter().map(i128::from));
         let numbers: Vec<_> = numbers.collect();
         let answer = summed_up("", numbers.iter().map(|n| format!(r#"{{"n":{n}}}"#))).unwrap();
-        let [(count, sum, _, min, max)]: [(usize, i128, Option<f64>, Option<i128>, Option<i128>); 1] =
-            serde_json::from_str(&answer).unwrap();
+        type Group = (usize, i128, Option<f64>, Option<i128>, Option<i128>);
+        let [(count, sum, _, min, max)]: [Group; 1] = serde_json::from_str(&answer).unwrap();
         prop_assert_eq!((count, sum), (numbers.len(), numbers.iter().sum()));
         prop_assert_eq!((min.as_ref(), max.as_ref()), (numbers.iter().min(), numbers.iter().max()));
     }

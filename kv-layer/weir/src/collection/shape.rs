@@ -48,7 +48,7 @@ impl<T: Row> Shape for Typed<T> {
     type Row = T;
 
     fn json<'v>(&self, key: &[u8], value: &'v [u8]) -> Result<Option<Cow<'v, [u8]>>> {
-        if self.converts {
+        if self.converts && !version::is_current::<T>(value) {
             let row: T = stored::read(key, value)?;
             return Ok(Some(version::marked::<T>(stored::json(&row)?).into()));
         }

@@ -178,7 +178,7 @@ impl<T: Row> Grouped<T> {
 /// Each group with its least or its greatest value.
 type Extremes<K, V> = Vec<(K, Option<<V as Plain>::Owned>)>;
 
-fn column<T: Row, V: ?Sized>(field: impl FnOnce(&T::Handles<T>) -> Field<T, V>) -> Column {
+fn column<T: Row, V: ?Sized + 'static>(field: impl FnOnce(&T::Handles<T>) -> Field<T, V>) -> Column {
     field(&T::handles(&[])).column()
 }
 

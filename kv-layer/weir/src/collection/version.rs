@@ -98,6 +98,11 @@ pub(crate) fn or_older<T: Row>(condition: &Condition) -> Condition {
     }
 }
 
+/// Whether a stored row is of just this version.
+pub(super) fn is_current<T: Row>(value: &[u8]) -> bool {
+    RawFields::of(value).is_ok_and(|fields| check_current::<T>(b"", &fields).is_ok())
+}
+
 /// Refuses to read single fields of a row of another version: they may mean something else there.
 pub(super) fn check_current<T: Row>(key: &[u8], fields: &RawFields<'_>) -> Result<()> {
     let Some(column) = column::<T>() else { return Ok(()) };

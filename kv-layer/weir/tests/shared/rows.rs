@@ -278,6 +278,20 @@ pub(crate) async fn each_future_can_go_to_another_thread(db: Weir) {
         users.update(&id, |u| u.age += age).await?;
         users.update_where(|u| u.id.eq(&id), |u| u.age += age).await?;
         users.rewrite().await?;
+        users.upgrade().await?;
+        users.all().select::<String, _>(|u| u.id).page().await?;
+        users.all().group_by(|u| u.id).sum::<String, u64, _>(|u| u.age).await?;
+        users.all().with_many(&users, |u| u.id).await?;
+        users.all().with_one(&users, |u| u.id).explain().await?;
+        users.watch().find(|u| u.age.gt(age)).with_current().next().await;
+        let cached = users.cached(1);
+        cached.get(&id).await?;
+        cached.get_many([id.as_str()]).await?;
+        cached.update(&id, |u| u.active = true).await?;
+        let tx = db.begin();
+        tx.collection::<User>()
+            .update_where(|u| u.id.eq(&id), |u| u.age += age)
+            .await?;
         let found = users.find(|u| u.age.gt(age)).order_by(|u| u.age).first().await?;
         users.delete_where(|u| u.id.eq(&id)).await?;
         db.collection::<OrderLine>().delete((&id, 1, Part(1))).await?;

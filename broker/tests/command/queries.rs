@@ -1,0 +1,91 @@
+//! Searches over HTTP that end in some fields, sums or a sample, and searches that are watched.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::starter::Weir;
+use crate::tables::{ask, start};
+
+/// A broker whose users lie in three partitions.
+fn with_users() -> Weir {
+    let weir = start(&["--set", "num.partitions=3"]);
+    let users = [
+        ("ana", r#"{"city":"Oslo","age":31,"home":{"zip":"0150","floor":2}}"#),
+        ("bo", r#"{"city":"Oslo","age":44}"#),
+        ("cy", r#"{"age":5}"#),
+    ];
+    for (key, value) in users {
+        assert_eq!(ask(&weir, &format!("PUT /kv/users/{key}"), &[], value).status, 200);
+    }
+    weir
+}
+
+#[test]
+fn endings_are_asked_for_by_words() {
+    let weir = with_users();
+    let get = |words: &str| ask(&weir, &format!("GET /kv/users?{words}"), &[], "");
+    let expected = json!({
+        "columns": ["city", "count", "sum(age)", "max(age)", "max(home.zip)"],
+        "groups": [[null, 1, 5, 5, null], ["Oslo", 2, 75, 44, "0150"]],
+    });
+    assert_eq!(get("max=age,home.zip&group=city&sum=age&count").json(), expected);
+    assert_eq!(get("distinct=city+or+'Oslo'").json()["groups"], json!([["Oslo", 3]]));
+    assert_eq!(get("avg=age&order=age&limit=2").json()["groups"], json!([[2, 18.0]]));
+    let explained = get("sum=age&order=city&explain").json();
+    let expected = "users\nno index: reads all 3 rows\ncomputes count, sum(age) where the rows are";
+    assert_eq!(explained["explain"], expected);
+    let ana = json!({"id": "ana", "home": {"zip": "0150"}});
+    for words in ["limit=1", "sample=2&where=age=31"] {
+        let page = get(&format!("select=id,home.zip&key=id&{words}")).json();
+        assert_eq!(page["rows"][0]["value"], ana);
+    }
+    let all = get("select=age&all").body;
+    assert!(all.contains(r#""value":{"age":44}"#) && !all.contains("Oslo"), "{all}");
+
+    let bytes = ["Content-Type: application/octet-stream"];
+    assert_eq!(ask(&weir, "PUT /kv/blobs/a", &bytes, r#"{"n":1}"#).status, 200);
+    for (words, reason) in [
+        ("users?sum=city", "has no number at city"),
+        ("users?group=home", "has no single value at home"),
+        ("users?sum=", "expected a field"),
+        ("users?sum=age&sum=home", "say 'sum' once"),
+        ("users?sum=age&all", "ends in one way"),
+        ("users?sum=age&sample=1", "ends in one way"),
+        ("users?sample=few", "is a number of rows"),
+        ("users?sample=10001", "10000 rows at most"),
+        ("users?select=age+or+1", "leave out 'or'"),
+        ("users?watch&where=age", "expected"),
+        ("blobs?sum=n", "are bytes"),
+        ("blobs?select=n", "are bytes"),
+        ("blobs?watch&where=n=1", "are bytes"),
+    ] {
+        let refused = ask(&weir, &format!("GET /kv/{words}"), &[], "");
+        assert!(
+            refused.status == 400 && refused.body.contains(reason),
+            "{words}: {}",
+            refused.body
+        );
+    }
+}
+
+#[test]
+fn a_watcher_gets_only_the_rows_of_his_query() {
+    let weir = with_users();
+    let mut stream = TcpStream::connect(&weir.kafka).unwrap();
+    stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    // Without chunks.
+    let request = "GET /kv/users?watch&current&where=age%3E$1&arg=40 HTTP/1.0\r\nHost: localhost\r\n\r\n";
+    stream.write_all(request.as_bytes()).unwrap();
+    let rows = BufReader::new(stream).lines().map(Result::unwrap);
+    let mut rows = rows.filter_map(|line| serde_json::from_str::<Value>(line.strip_prefix("data: ")?).ok());
+    let mut told = || rows.next().map(|row| (row["key"].clone(), row["value"]["age"].clone()));
+    assert_eq!(told(), Some((json!("bo"), json!(44))));
+    ask(&weir, "PATCH /kv/users/cy", &[], r#"{"age":6}"#);
+    ask(&weir, "PATCH /kv/users/bo", &[], r#"{"age":7}"#);
+    assert_eq!(told(), Some((json!("bo"), Value::Null)));
+    ask(&weir, "PATCH /kv/users/cy", &[], r#"{"age":60}"#);
+    assert_eq!(told(), Some((json!("cy"), json!(60))));
+}
