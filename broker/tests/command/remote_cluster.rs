@@ -120,6 +120,14 @@ run_all! { crate::remote_cluster::served();
         a_counter_that_many_threads_count_loses_nothing,
         rows_end_when_they_are_to,
     }
+    cached {
+        a_cache_follows_its_table,
+    }
+    endings {
+        rows_are_summed_up_whole_and_in_groups,
+        rows_come_with_those_that_belong_to_them,
+        some_fields_are_read_or_some_rows,
+    }
     indexes {
         indexes_and_settings_belong_to_the_topic,
         an_index_finds_what_a_search_of_all_rows_finds,
@@ -134,7 +142,11 @@ run_all! { crate::remote_cluster::served();
         a_transaction_happens_at_once_or_not_at_all,
         what_a_search_has_found_holds_when_it_is_written,
     }
+    types {
+        older_rows_are_converted_when_read_and_upgraded_once,
+    }
     watch {
+        a_row_that_leaves_a_query_is_told_as_deleted,
         a_watcher_is_told_of_every_change_and_goes_on_where_it_was,
     }
 }
