@@ -4,7 +4,7 @@ import shutil
 import sys
 
 from . import install, java, paths
-from .brokers import Broker
+from .brokers import Broker, Weir
 from .process import Failure, run
 from .suite import Run, Suite
 
@@ -20,13 +20,16 @@ COMMANDS = {
     "jedis": ["java", *java.SHORT_LIVED, "-cp", f"{TARGET / 'jars'}/*:{TARGET / 'classes'}", "Program", "{host}", "{port}"],
     "redis_rs": [str(TARGET / "rust" / "debug" / "weir-compat-redis"), "{host}", "{port}"],
     "redis_cli": ["sh", str(CLIENTS / "program.sh"), "{host}", "{port}"],
+    "celery": [str(PYTHON), "-B", str(CLIENTS / "celery_program.py"), "{host}", "{port}"],
+    "sidekiq": ["ruby", str(CLIENTS / "sidekiq_program.rb"), "{host}", "{port}"],
+    "bullmq": ["node", str(TARGET / "js" / "bullmq_program.js"), "{host}", "{port}"],
 }
 
 
 def _prepare() -> None:
-    for command in ("redis-server", "redis-cli", "redis-benchmark", "node", "npm"):
+    for command in ("redis-server", "redis-cli", "redis-benchmark", "sidekiq", "node", "npm"):
         if not shutil.which(command):
-            raise Failure(f"{command} is not installed: Redis' tools are in Debian's packages redis-server and redis-tools")
+            raise Failure(f"{command} is not installed: see Debian's packages redis-server, redis-tools and ruby-sidekiq")
     TARGET.mkdir(parents=True, exist_ok=True)
     requirements, pom = CLIENTS / "requirements.txt", CLIENTS / "java" / "pom.xml"
     program, rust = CLIENTS / "java" / "Program.java", CLIENTS / "rust"
@@ -59,7 +62,7 @@ def _rust(folder) -> None:
 def _run(pass_: Run, broker: Broker) -> None:
     """It compares with Redis, so there is nothing to ask of Apache Kafka."""
     if pass_.kind == "weir":
-        pass_.program("redis", [sys.executable, "-B", str(SOURCES / "main.py"), broker.bootstrap])
+        pass_.program("redis", ["env", f"WEIR_BINARY={Weir.binary}", sys.executable, "-B", str(SOURCES / "main.py"), broker.bootstrap])
 
 
 SUITES = [

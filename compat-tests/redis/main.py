@@ -1,4 +1,4 @@
-"""The same commands and programs on Redis 7 and on Weir: `main.py WEIR [TEXT]…`, with Weir's address. See README.md."""
+"""The same commands and programs on Redis 7 and on Weir: `main.py WEIR [TEXT]…`, with Weir's address, and its binary in WEIR_BINARY. See README.md."""
 
 import os
 import subprocess
@@ -9,8 +9,10 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 sys.path[:0] = [str(HERE.parent), str(HERE.parent / "python")]
 
+import kills  # noqa: E402
 import randoms  # noqa: E402
 import scripts  # noqa: E402
+import waits  # noqa: E402
 from common.checks import Checks, equal, true  # noqa: E402
 from harness import process, redis_clients  # noqa: E402
 
@@ -45,6 +47,11 @@ def _checks(redis: str, weir: str) -> Checks:
     for name, command in redis_clients.COMMANDS.items():
         checks.add(f"redis.{name}", lambda command=command: _program(command, redis, weir))
     checks.add("redis.benchmark", lambda: _benchmark(weir))
+    checks.add("redis.typed", lambda: waits.typed(weir))
+    checks.add("redis.waiting", lambda: waits.elements([weir] * 3))
+    checks.add("redis.channels", lambda: waits.channels([weir] * 3))
+    checks.add("redis.killed", lambda: kills.alone(redis, SEEDS))
+    checks.add("redis.cluster", lambda: kills.in_cluster(redis))
     return checks
 
 
@@ -80,12 +87,12 @@ def _program(command: list[str], redis: str, weir: str) -> str:
 def _benchmark(weir: str) -> str:
     """Redis' own load generator comes to its end."""
     host, port = weir.rsplit(":", 1)
-    ended = subprocess.run(["redis-benchmark", "-h", host, "-p", port, "-t", "set,get,incr,mset", "-n", "2000", "-c", "10", "-P", "8", "--csv"],
+    ended = subprocess.run(["redis-benchmark", "-h", host, "-p", port, "-n", "400", "-c", "10", "-P", "8", "--csv"],
                            capture_output=True, text=True, timeout=SECONDS, preexec_fn=process.die_with_parent)
     true(ended.returncode == 0 and "error" not in ended.stderr.lower(), f"it ended with {ended.returncode}: {ended.stderr}")
     lines = ended.stdout.splitlines()
-    equal(5, len(lines), f"lines of {lines}")
-    return "set, get, incr, mset"
+    equal(21, len(lines), f"lines of {lines}")
+    return "all its tests"
 
 
 if __name__ == "__main__":

@@ -103,7 +103,7 @@ class Differences:
             return False
         if line.about and isinstance(expected, int) and isinstance(found, int):
             return abs(expected - found) < NEAR
-        if line.words and line.words[0].upper() in (b"KEYS", b"SCAN") and isinstance(expected, list):
+        if line.words and line.words[0].upper() in (b"KEYS", b"SCAN", b"SMEMBERS", b"SUNION", b"SINTER", b"SDIFF") and isinstance(expected, list):
             return _sorted(expected) == _sorted(found)
         return expected == found
 

@@ -30,8 +30,12 @@ class Connection:
 
     def ask_all(self, commands: list[list[bytes]]) -> list:
         """Sends commands at once and waits for all answers."""
-        self._socket.sendall(b"".join(map(encode, commands)))
+        self.send(b"".join(map(encode, commands)))
         return [self.answer() for _ in commands]
+
+    def send(self, sent: bytes) -> None:
+        """Sends bytes as they are."""
+        self._socket.sendall(sent)
 
     def answer(self):
         """The next answer, with its type."""
@@ -50,11 +54,13 @@ class Connection:
                 return None if rest == b"-1" else self._input.read(int(rest) + 2)[:-2]
             case b"_":
                 return None
-            case b"*" | b"~":
+            case b",":
+                return float(rest)
+            case b"*" | b"~" | b">":
                 if rest == b"-1":
                     return []
                 answers = [self.answer() for _ in range(int(rest))]
-                return answers if kind == b"*" else sorted(answers)
+                return sorted(answers) if kind == b"~" else answers
             case b"%":
                 return {repr(self.answer()): self.answer() for _ in range(int(rest))}
             case _:
@@ -62,6 +68,7 @@ class Connection:
 
     def close(self) -> None:
         """Ends it."""
+        self._input.close()
         self._socket.close()
 
     def __enter__(self) -> "Connection":

@@ -343,6 +343,7 @@ async fn serve(
     if config.doors.redis {
         let creates = config.topics.auto_create_topics_enable;
         server.open_redis(Arc::new(Redis::new(
+            node.clone(),
             tables.clone(),
             rights.clone(),
             creates,

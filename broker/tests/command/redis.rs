@@ -251,14 +251,10 @@ fn what_cannot_be_done_is_told_and_harms_nobody() {
     client
         .stream
         .get_mut()
-        .write_all(b"*1\r\n$4\r\nPING\r\nPING\r\n")
+        .write_all(b"*1\r\n$4\r\nPING\r\nPOST / HTTP/1.1\r\n")
         .unwrap();
     assert_eq!(client.answer(), "+PONG");
-    assert!(
-        client
-            .answer()
-            .starts_with("-ERR Protocol error: expected '*', got 'P'")
-    );
+    assert!(client.answer().starts_with("-ERR Protocol error: this is HTTP"));
     assert_eq!(client.stream.read(&mut [0]).unwrap(), 0);
 
     // Who does not read his answers gets no more, and others go on.

@@ -305,6 +305,15 @@ impl Turn {
         self.json.is_none()
     }
 
+    /// Whether rows of any keys lie together: there is one partition at most, and it takes any bytes for a key.
+    pub fn is_in_one_piece(&self) -> bool {
+        match self.tables.as_deref() {
+            None => true,
+            Some([table]) => table.layout.keys.is_plain(),
+            Some(_) => false,
+        }
+    }
+
     /// Bytes that it writes, about.
     pub fn bytes(&self) -> usize {
         self.bytes

@@ -44,9 +44,13 @@ impl Runner {
                 false => Moment::default(),
             };
             let mut turn = in_time(topic.turn_apart(moment)).await?;
-            match self.fill(&mut turn, asked, 1, out).1 {
+            let (_, pause, effects) = self.fill(&mut turn, asked, 1, out);
+            match pause {
                 None => match in_time(turn.decide()).await {
-                    Ok(Some(_)) => return Ok(None),
+                    Ok(Some(_)) => {
+                        self.announce(effects, begin);
+                        return Ok(None);
+                    }
                     // Somebody has written a row meanwhile.
                     Ok(None) => {}
                     Err(Error::Timeout) => return Ok(Some(in_doubt(&Error::Timeout))),

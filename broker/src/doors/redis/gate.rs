@@ -49,6 +49,12 @@ impl Gate {
         self.visitor.as_ref()
     }
 
+    /// Whether the messages of a table's channels may still be sent.
+    pub(super) fn lets_hear(&self, table: &str) -> bool {
+        let visitor = self.visitor.as_ref().filter(|visitor| visitor.holds());
+        visitor.is_some_and(|visitor| self.rights.of_table(visitor, Need::Read, table, true).is_ok())
+    }
+
     /// Whether somebody is let in.
     pub(super) fn is_open(&self) -> bool {
         self.visitor.is_some()
@@ -170,6 +176,10 @@ fn needs(command: &Command, words: &[Bytes]) -> &'static [Need] {
     match (command.does, command.name) {
         (Does::Rows(_), "set") if !words[3..].iter().any(asks) => TO_PUT,
         (Does::Rows(_), "setex" | "psetex" | "mset" | "del" | "unlink") => TO_PUT,
+        (_, "publish") => &[Need::Write],
+        // All tables share the scripts that are known.
+        (_, "script") if words[1].eq_ignore_ascii_case(b"flush") => &[Need::Read, Need::Write],
+        (_, "script") | (Does::Flow(Flow::Subscribe(_)), _) => &[Need::Read],
         (Does::Rows(_), _) if !command.flags.contains(&"readonly") => TO_CHANGE,
         (Does::Rows(_) | Does::Whole(_) | Does::Flow(Flow::Watch), _) => &[Need::Read],
         (Does::Talk(_) | Does::Flow(_), _) => &[],

@@ -1,28 +1,23 @@
-//! Tables over Redis' protocol: strings by their keys, in the database that a client has selected.
+//! Tables over Redis' protocol: strings and collections by their keys, in the database that a client has selected.
 //!
 //! [`parse`] cuts what arrives into commands, [`gate`] lets those pass that are allowed, [`run`] has them done in turns, and [`serve`] reads and writes. What a command does
-//! stands in [`strings`], [`keys`], [`whole`] and [`talk`], as a decision on the [`rows`] that it sees. In a cluster [`route`] finds the node
-//! that has to do it, and [`others`] passes it on.
+//! stands in the crate [`redis_commands`], as a decision on the rows that it sees. In a cluster [`route`] finds the node
+//! that has to do it, and [`others`] passes it on. [`sweep`] deletes what collections have left behind.
 
 mod apart;
-mod commands;
-mod expiry;
+mod channels;
+mod flow;
 mod gate;
-mod glob;
-mod keys;
-mod number;
 mod others;
 pub mod parse;
-mod reply;
 mod route;
-mod rows;
 mod run;
 mod serve;
 mod session;
-mod strings;
-mod talk;
-#[cfg(test)]
-mod tests;
+mod sweep;
+mod turn;
+mod typed;
+mod waiting;
 mod whole;
 
 use std::pin::Pin;
@@ -30,6 +25,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Instant;
 
+use node::Node;
+use redis_commands::hub::Hub;
+use redis_commands::lua::Scripts;
+use redis_commands::{commands, number, reply, rows, talk};
 use tables::{Tables, Topic, Values};
 
 use crate::connection::Control;
@@ -53,6 +52,10 @@ struct Inner {
     creates: bool,
     /// The other nodes, if there are any.
     cluster: Option<Arc<Cluster>>,
+    node: Arc<Node>,
+    hub: Arc<Hub>,
+    scripts: Scripts,
+    sweeper: sweep::Sweeper,
     began: Instant,
     connections: AtomicUsize,
     next_id: AtomicU64,
@@ -60,12 +63,22 @@ struct Inner {
 
 impl Redis {
     /// Serves these tables. `creates`: a write makes a topic that does not exist. `cluster`: the nodes that write what this one does not.
-    pub fn new(tables: Arc<Tables>, rights: Arc<Rights>, creates: bool, cluster: Option<Arc<Cluster>>) -> Self {
+    pub fn new(
+        node: Arc<Node>,
+        tables: Arc<Tables>,
+        rights: Arc<Rights>,
+        creates: bool,
+        cluster: Option<Arc<Cluster>>,
+    ) -> Self {
         let inner = Inner {
             tables,
             rights,
             creates,
             cluster,
+            node,
+            hub: Arc::default(),
+            scripts: Scripts::default(),
+            sweeper: sweep::Sweeper::default(),
             began: Instant::now(),
             connections: AtomicUsize::new(0),
             next_id: AtomicU64::new(1),
@@ -105,10 +118,11 @@ impl Inner {
         Topic::new(self.tables.clone(), &name, Values::Bytes, Vec::new())
     }
 
-    fn talker<'s>(&self, client: &'s mut Client) -> Talker<'s> {
+    fn talker<'s>(&'s self, client: &'s mut Client) -> Talker<'s> {
         Talker {
             client,
             connections: self.connections.load(Relaxed),
+            scripts: &self.scripts,
             runs_for: self.began.elapsed(),
         }
     }

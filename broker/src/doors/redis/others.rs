@@ -1,6 +1,7 @@
 //! The other nodes of the cluster, asked in Redis' own protocol for what they have.
 //!
-//! Three commands are for nodes alone: `WEIR.FOR` says whose commands follow, in which database and version of the protocol, `WEIR.OFFSET`
+//! Four commands are for nodes alone: `WEIR.PUBLISH` brings a message,
+//! `WEIR.FOR` says whose commands follow, in which database and version of the protocol, `WEIR.OFFSET`
 //! asks which state a key has that a client is about to watch, and `WEIR.AT` says which one was watched. A node that is not the right one
 //! for a command answers it with [`ELSEWHERE`], does nothing, and ends the connection: so nothing that came behind it is done either.
 
@@ -23,6 +24,8 @@ pub(super) const FOR: &[u8] = b"WEIR.FOR";
 pub(super) const OFFSET: &[u8] = b"WEIR.OFFSET";
 /// Says which state of a key was watched.
 pub(super) const AT: &[u8] = b"WEIR.AT";
+/// Has a message sent to those that listen on that node.
+pub(super) const PUBLISH: &[u8] = b"WEIR.PUBLISH";
 /// Begins the answer of a node that another one is to be asked in place of.
 pub(super) const ELSEWHERE: &str = "ELSEWHERE";
 /// Room for one read.

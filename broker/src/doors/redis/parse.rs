@@ -1,4 +1,4 @@
-//! Cuts what arrives into commands: arrays of bulk strings, as every client sends them.
+//! Cuts what arrives into commands: arrays of bulk strings, as every client sends them, and lines that somebody has [typed](super::typed).
 //!
 //! ```text
 //! *2␍␊ $3␍␊ GET␍␊ $1␍␊ k␍␊
@@ -14,15 +14,20 @@ use bytes::{Bytes, BytesMut};
 pub const MOST_BYTES: usize = 24 << 20;
 /// The most words of one command.
 pub const MOST_WORDS: usize = 1 << 20;
+/// Bytes of a line that is typed.
+const LONGEST_LINE: usize = 64 << 10;
 /// Digits of a length, with its sign and its end.
 const MOST_DIGITS: usize = 20;
 
 /// What is no command. The connection ends, for nobody knows where the next one begins.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
-    /// It begins otherwise.
-    #[error("Protocol error: expected '*', got '{}': commands come as arrays of bulk strings, typed ones are not read", shown(*.0))]
-    NoArray(u8),
+    /// A line is too long, or its quotes do not end.
+    #[error("Protocol error: a typed command has 64 KiB at most, and quotes that end before a blank")]
+    Line,
+    /// It is a request that a browser may have been made to send.
+    #[error("Protocol error: this is HTTP")]
+    Http,
     /// A word begins otherwise.
     #[error("Protocol error: expected '$', got '{}'", shown(*.0))]
     NoBulk(u8),
@@ -64,6 +69,10 @@ pub struct Parser {
     ends: Vec<usize>,
     /// Bytes of the whole commands.
     whole: usize,
+    /// So many bytes of a typed line have arrived without its end.
+    of_line: usize,
+    /// Words that were typed, and stand otherwise in the buffer, each with its place among all.
+    typed: Vec<(usize, Bytes)>,
 }
 
 /// Commands that have arrived.
@@ -76,6 +85,15 @@ pub struct Commands {
 }
 
 impl Commands {
+    /// One alone.
+    pub(super) fn one(words: Vec<Bytes>) -> Self {
+        Commands {
+            ends: vec![words.len()],
+            words,
+            shown: None,
+        }
+    }
+
     /// How many there are.
     pub fn len(&self) -> usize {
         self.shown.unwrap_or(self.ends.len())
@@ -103,16 +121,13 @@ impl Parser {
     pub fn look(&mut self, buffer: &[u8]) -> Result<(), Malformed> {
         loop {
             if self.missing == 0 {
-                // `redis-cli --pipe` ends what it was given with an empty line.
-                if buffer[self.at..].starts_with(b"\r\n") {
-                    self.at += 2;
-                    self.whole = self.at;
-                    continue;
+                if buffer.get(self.at).is_some_and(|first| *first != b'*') {
+                    match self.look_at_line(buffer)? {
+                        true => continue,
+                        false => return Ok(()),
+                    }
                 }
-                if buffer[self.at..] == *b"\r" {
-                    return Ok(());
-                }
-                let Some((count, at)) = length(buffer, self.at, b'*', Malformed::NoArray, Malformed::Words)? else {
+                let Some((count, at)) = length(buffer, self.at, b'*', Malformed::Words)? else {
                     return Ok(());
                 };
                 self.at = at;
@@ -127,7 +142,7 @@ impl Parser {
             let word = match self.word.take() {
                 Some(word) => word,
                 None => {
-                    let Some((len, at)) = length(buffer, self.at, b'$', Malformed::NoBulk, Malformed::Length)? else {
+                    let Some((len, at)) = length(buffer, self.at, b'$', Malformed::Length)? else {
                         return Ok(());
                     };
                     let len = usize::try_from(len).map_err(|_| Malformed::Length)?;
@@ -156,6 +171,32 @@ impl Parser {
         }
     }
 
+    /// Takes a line that was typed, if it is whole.
+    fn look_at_line(&mut self, buffer: &[u8]) -> Result<bool, Malformed> {
+        let line = &buffer[self.at..buffer.len().min(self.at + LONGEST_LINE)];
+        let Some(end) = line[self.of_line..].iter().position(|byte| *byte == b'\n') else {
+            self.of_line = line.len();
+            return if line.len() < LONGEST_LINE {
+                Ok(false)
+            } else {
+                Err(Malformed::Line)
+            };
+        };
+        let end = std::mem::take(&mut self.of_line) + end;
+        let words = super::typed::words(&line[..end])?;
+        // An empty one asks nothing: `redis-cli --pipe` ends with it.
+        if !words.is_empty() {
+            self.ends.push(self.words.len() + words.len());
+        }
+        for word in words {
+            self.typed.push((self.words.len(), word));
+            self.words.push(0..0);
+        }
+        self.at += end + 1;
+        self.whole = self.at;
+        Ok(true)
+    }
+
     /// So many bytes the buffer has at least once the command that is arriving is whole, as far as that is known.
     pub fn expected(&self) -> usize {
         // Each word that has not begun has six bytes at least.
@@ -181,27 +222,25 @@ impl Parser {
         for word in self.words.iter_mut().chain(&mut self.word) {
             *word = word.start - before..word.end - before;
         }
+        let mut words: Vec<_> = whole.into_iter().map(|word| bytes.slice(word)).collect();
+        for (place, word) in std::mem::take(&mut self.typed) {
+            words[place] = word;
+        }
         Commands {
             shown: None,
-            words: whole.into_iter().map(|word| bytes.slice(word)).collect(),
+            words,
             ends: std::mem::take(&mut self.ends),
         }
     }
 }
 
 /// The number behind `sign` at a place, and where its line ends; `None` where that has not arrived.
-fn length(
-    buffer: &[u8],
-    at: usize,
-    sign: u8,
-    other: fn(u8) -> Malformed,
-    wrong: Malformed,
-) -> Result<Option<(i64, usize)>, Malformed> {
+fn length(buffer: &[u8], at: usize, sign: u8, wrong: Malformed) -> Result<Option<(i64, usize)>, Malformed> {
     let Some((first, rest)) = buffer[at..].split_first() else {
         return Ok(None);
     };
     if *first != sign {
-        return Err(other(*first));
+        return Err(Malformed::NoBulk(*first));
     }
     let rest = &rest[..rest.len().min(MOST_DIGITS + 2)];
     let Some(end) = rest.iter().position(|byte| *byte == b'\r') else {
@@ -245,7 +284,9 @@ mod tests {
 
     #[test]
     fn what_is_no_command_is_refused() {
-        assert_eq!(fails(b"PING\r\n"), Malformed::NoArray(b'P'));
+        assert_eq!(fails(b"PING / HTTP/1.1\r\n"), Malformed::Http);
+        assert_eq!(fails(b"ECHO 'a\r\n"), Malformed::Line);
+        assert_eq!(fails(&[b'a'; LONGEST_LINE]), Malformed::Line);
         assert_eq!(fails(b"*1\r\n+PING\r\n"), Malformed::NoBulk(b'+'));
         for words in [
             "*x\r\n",

@@ -1,11 +1,13 @@
 //! Which node of a cluster does a command: the one that leads the partition of its keys. Others pass it on, and wait while a leader is
 //! elected. What has keys in several partitions is done by any node that has the table ([`apart`](super::apart)).
 
+use std::borrow::Cow;
 use std::slice;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use model::{Error, Values};
+use redis_commands::layout::stored;
 use tables::ServedAt;
 
 use super::commands::{Command, Does};
@@ -13,7 +15,7 @@ use super::number;
 use super::others::{AT, Answered, ELSEWHERE, OFFSET, elements};
 use super::parse::Commands;
 use super::reply::{MOST_BYTES, Replies};
-use super::rows::{Halt, stored, told};
+use super::rows::{Halt, told};
 use super::run::{Asked, Runner, TIME_ALLOWED};
 use super::session::{Queue, Watched};
 
@@ -261,7 +263,7 @@ impl Runner {
         for place in first..commands.len().min(first + AT_ONCE) {
             let words = commands.get(place);
             let Ok(command) = Command::of(words) else { break };
-            if !command.is_on_rows() {
+            if !command.is_on_rows() || run.count > 0 && command.blocks() {
                 break;
             }
             match self.served(command, words) {
@@ -278,6 +280,10 @@ impl Runner {
 
     /// The keys of a command, as the table has them.
     fn keys(&self, command: &Command, words: &[Bytes]) -> Vec<Bytes> {
+        if command.is_script() && command.keys(words).next().is_none() {
+            // It may use keys that it does not name: some leader has to run it.
+            return vec![Bytes::from_static(b"script")];
+        }
         // The table may not have been looked at here.
         let has_zero = command.keys(words).any(|key| key.contains(&0));
         let escapes = has_zero && self.session.topic.clone().apart().values() == Values::Bytes;
@@ -341,11 +347,29 @@ impl Runner {
             return Answered::default();
         }
         let within = TIME_ALLOWED.saturating_sub(begun.elapsed());
+        let spelt: Vec<_> = commands.iter().map(|words| self.spelt_out(words)).collect();
+        let commands: &[&[Bytes]] = &spelt.iter().map(|words| &**words).collect::<Vec<_>>();
         let whose = (&*self.session.client.database, out.is_3);
         match &mut self.others {
             Some(others) => others.ask(node, whose, commands, within).await,
             None => Answered::default(),
         }
+    }
+
+    /// A command as another node is asked it, which may not know a script by its digest.
+    fn spelt_out<'w>(&self, words: &'w [Bytes]) -> Cow<'w, [Bytes]> {
+        let (name, source) = match Command::of(words).map(|command| command.name) {
+            Ok("evalsha") => ("eval", self.inner.scripts.get(&words[1])),
+            Ok("evalsha_ro") => ("eval_ro", self.inner.scripts.get(&words[1])),
+            Ok("eval" | "eval_ro") => {
+                self.inner.scripts.keep(&words[1]);
+                return words.into();
+            }
+            _ => return words.into(),
+        };
+        source.map_or(words.into(), |source| {
+            [&[name.into(), source], &words[2..]].concat().into()
+        })
     }
 
     /// Tells the node that has passed a command on that it is for another one, and does nothing that comes behind it.

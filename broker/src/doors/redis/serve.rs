@@ -48,6 +48,8 @@ enum Ended {
     Stopped,
     #[error("a command did not arrive in time, or none did")]
     Idle,
+    #[error("it has not taken its messages in time, or may not have them any more")]
+    Deaf,
     #[error("{0}")]
     Malformed(#[from] Malformed),
     #[error("{0}")]
@@ -115,6 +117,8 @@ impl Connection {
 
     /// Answers what has arrived; else waits for more.
     async fn turn(&mut self, control: &Control) -> Result<(), Ended> {
+        self.pass_messages_on().await?;
+        let mut has_waited = false;
         let looked = self.parser.look(&self.buffer);
         let mut commands = self.parser.take(&mut self.buffer);
         if !commands.is_empty() {
@@ -130,6 +134,10 @@ impl Connection {
                     None => self.runner.run(&commands, next, &mut self.out).await,
                 };
                 self.send().await?;
+                if self.runner.waiting.is_some() {
+                    self.wait(control).await?;
+                    has_waited = true;
+                }
             }
             if self.runner.session.quits {
                 let _ = self.stream.shutdown().await;
@@ -153,7 +161,59 @@ impl Connection {
             }
         }
         looked?;
-        self.read(control).await
+        match has_waited {
+            // More may have arrived meanwhile.
+            true => Ok(()),
+            false => self.read(control).await,
+        }
+    }
+
+    /// Sends what has come by its channels.
+    async fn pass_messages_on(&mut self) -> Result<(), Ended> {
+        let Some(listener) = &self.runner.session.listener else {
+            return Ok(());
+        };
+        if !listener.tell(&mut self.out) {
+            return Err(Ended::Deaf);
+        }
+        match &self.gate {
+            _ if self.out.is_empty() => Ok(()),
+            Some(gate) if !gate.lets_hear(listener.table()) => Err(Ended::Deaf),
+            _ => self.send().await,
+        }
+    }
+
+    /// Waits until the command that is next is to be tried again. A client that has gone takes no element with it.
+    async fn wait(&mut self, control: &Control) -> Result<(), Ended> {
+        self.pass_messages_on().await?;
+        let Connection {
+            stream,
+            buffer,
+            runner,
+            held,
+            active_at,
+            ..
+        } = self;
+        if held.is_some() && active_at.elapsed() > stream.limits.frame_timeout {
+            return Err(Ended::Idle);
+        }
+        let Some(waiting) = &runner.waiting else { return Ok(()) };
+        let mut over = pin!(waiting.next_try());
+        poll_fn(|cx| {
+            while buffer.len() < FREE_BYTES {
+                match pin!(stream.read_buf(buffer)).poll(cx) {
+                    Poll::Ready(Ok(0)) => return Poll::Ready(Err(Ended::ByClient)),
+                    Poll::Ready(Ok(_)) => {}
+                    Poll::Ready(Err(error)) => return Poll::Ready(Err(error.into())),
+                    Poll::Pending => break,
+                }
+            }
+            match control.order(cx) {
+                Order::GoOn => over.as_mut().poll(cx).map(Ok),
+                _ => Poll::Ready(Err(Ended::Stopped)),
+            }
+        })
+        .await
     }
 
     /// Waits while the client is above a quota.
@@ -193,8 +253,11 @@ impl Connection {
             active_at,
             command_since,
             held,
+            runner,
             ..
         } = self;
+        let listener = runner.session.listener.as_ref();
+        let mut rung = pin!(listener.map(|listener| listener.rung()));
         let limits = stream.limits.clone();
         let end = match command_since {
             // What has arrived has had a second for so many bytes.
@@ -204,6 +267,7 @@ impl Connection {
             }
             // Who keeps memory from others has no time to think.
             None if held.is_some() => Some(*active_at + limits.frame_timeout),
+            None if listener.is_some() => None,
             None => limits.idle_timeout.map(|timeout| *active_at + timeout),
         };
         if let Some(end) = end.filter(|end| timer.deadline() > *end) {
@@ -211,10 +275,13 @@ impl Connection {
         }
         let read = poll_fn(|cx| {
             if let Poll::Ready(read) = pin!(stream.read_buf(buffer)).poll(cx) {
-                return Poll::Ready(read.map_err(Ended::from));
+                return Poll::Ready(read.map(Some).map_err(Ended::from));
             }
             if control.order(cx) != Order::GoOn {
                 return Poll::Ready(Err(Ended::Stopped));
+            }
+            if rung.as_mut().as_pin_mut().is_some_and(|rung| rung.poll(cx).is_ready()) {
+                return Poll::Ready(Ok(None));
             }
             let Some(end) = end else { return Poll::Pending };
             // It is set anew only when it has rung, and not for each command.
@@ -227,7 +294,7 @@ impl Connection {
             Poll::Pending
         });
         match read.await? {
-            0 => Err(Ended::ByClient),
+            Some(0) => Err(Ended::ByClient),
             _ => Ok(()),
         }
     }

@@ -1,6 +1,7 @@
 //! What a connection remembers between its commands.
 
 use bytes::Bytes;
+use redis_commands::hub::Listener;
 use tables::Topic;
 
 use super::commands::Command;
@@ -21,6 +22,8 @@ pub(super) struct Session {
     /// Commands since `MULTI`.
     pub(super) queue: Option<Queue>,
     pub(super) watched: Watched,
+    /// Its channels, while it has any.
+    pub(super) listener: Option<Listener>,
     /// Another node asks for its clients. What is not to be done here is not passed on again.
     pub(super) is_passed_on: bool,
     /// It ends once this is answered.

@@ -2,21 +2,18 @@
 
 use bytes::Bytes;
 use model::{Error, Result};
+use redis_commands::collection::type_name;
+use redis_commands::glob::matches;
+use redis_commands::layout::{MARK, is_head, shown};
+use redis_commands::scan::{LARGEST_PAGE, Scan};
 use tables::{Keys, Topic, Values};
 
 use super::commands::Whole;
-use super::expiry::NO_NUMBER;
-use super::glob::matches;
-use super::number::whole;
 use super::reply::{MOST_BYTES, Replies};
-use super::rows::{Halt, shown, told};
-use super::strings::SYNTAX;
+use super::rows::{Halt, told};
 
 /// The largest table whose keys `KEYS` gives.
 const MOST_KEYS: u64 = 100_000;
-/// Keys of a page, if nothing is said, and at most.
-const PAGE: usize = 10;
-const LARGEST_PAGE: usize = 1_000;
 
 pub(super) async fn run(what: Whole, words: &[Bytes], topic: &Topic, out: &mut Replies) -> Result<(), Halt> {
     let topic = topic.clone().as_of_now().await;
@@ -24,7 +21,7 @@ pub(super) async fn run(what: Whole, words: &[Bytes], topic: &Topic, out: &mut R
     match what {
         Whole::Size => {
             let topic = topic.clone();
-            let size = off_thread(async move { topic.len().await }).await?;
+            let size = off_thread(async move { size(&topic).await }).await?;
             out.number(size as i64);
         }
         Whole::Keys => {
@@ -34,7 +31,7 @@ pub(super) async fn run(what: Whole, words: &[Bytes], topic: &Topic, out: &mut R
             keys.iter().for_each(|key| out.bulk(key));
         }
         Whole::Scan => {
-            let asked = Asked::read(words)?;
+            let asked = Scan::read(&words[1..])?;
             let topic = topic.clone();
             let page = off_thread(async move { scan(&topic, asked).await }).await?;
             out.array(2);
@@ -46,68 +43,61 @@ pub(super) async fn run(what: Whole, words: &[Bytes], topic: &Topic, out: &mut R
     Ok(())
 }
 
-/// What `SCAN` is asked.
-#[derive(Debug, PartialEq)]
-struct Asked {
-    cursor: u64,
-    count: usize,
-    pattern: Option<Bytes>,
-    /// Only strings are kept here: there is nothing of another type.
-    only_others: bool,
+/// Whether a table may have records that are no keys.
+pub(super) async fn has_collections(topic: &Topic) -> Result<bool> {
+    let is_plain = topic.exists().await? && topic.key_format().await?.is_plain();
+    Ok(is_plain && topic.values() == Values::Bytes && topic.has(&MARK).await?)
 }
 
-impl Asked {
-    fn read(words: &[Bytes]) -> Result<Self, Halt> {
-        let cursor = str::from_utf8(&words[1]).ok().and_then(|text| text.parse().ok());
-        let mut asked = Asked {
-            cursor: cursor.ok_or("ERR invalid cursor")?,
-            count: PAGE,
-            pattern: None,
-            only_others: false,
-        };
-        for option in words[2..].chunks(2) {
-            let [name, value] = option else {
-                return Err(SYNTAX.into());
-            };
-            match name.to_ascii_uppercase().as_slice() {
-                b"MATCH" => asked.pattern = Some(value.clone()),
-                b"COUNT" => {
-                    let count = whole(value).ok_or(NO_NUMBER)?;
-                    let count = usize::try_from(count).ok().filter(|count| *count > 0);
-                    asked.count = count.ok_or(SYNTAX)?.min(LARGEST_PAGE);
-                }
-                b"TYPE" => asked.only_others = !value.eq_ignore_ascii_case(b"string"),
-                _ => return Err(SYNTAX.into()),
-            }
+async fn size(topic: &Topic) -> Result<u64> {
+    if !has_collections(topic).await? {
+        return topic.len().await;
+    }
+    let (mut size, mut cursor) = (0, 0);
+    loop {
+        let page = topic.keys(cursor, LARGEST_PAGE).await?;
+        size += page.keys.into_iter().filter_map(|key| shown(key, true)).count() as u64;
+        if page.next == 0 {
+            return Ok(size);
         }
-        Ok(asked)
+        cursor = page.next;
     }
 }
 
-async fn scan(topic: &Topic, asked: Asked) -> Result<Keys> {
+async fn scan(topic: &Topic, asked: Scan) -> Result<Keys> {
     let mut page = topic.keys(asked.cursor, asked.count).await?;
     let escapes = topic.values() == Values::Bytes;
-    let keys = page.keys.into_iter().filter_map(|key| shown(key, escapes));
-    let is_asked = |key: &Bytes| {
-        let pattern = asked.pattern.as_ref();
-        !asked.only_others && pattern.is_none_or(|pattern| matches(pattern, key))
-    };
-    page.keys = keys.filter(is_asked).collect();
+    for stored in std::mem::take(&mut page.keys) {
+        let fits = |key: &Bytes| asked.pattern.as_ref().is_none_or(|pattern| matches(pattern, key));
+        let Some(key) = shown(stored.clone(), escapes).filter(fits) else {
+            continue;
+        };
+        if let Some(wanted) = &asked.kind {
+            let kind = match escapes && is_head(&stored) {
+                true => topic.get(&stored).await?.map(|head| type_name(&head.value)),
+                false => Some("string"),
+            };
+            if !kind.is_some_and(|kind| wanted.eq_ignore_ascii_case(kind.as_bytes())) {
+                continue;
+            }
+        }
+        page.keys.push(key);
+    }
     Ok(page)
 }
 
 async fn all(topic: &Topic, pattern: &Bytes) -> Result<Vec<Bytes>> {
     let too_many = |what: &str| Err(Error::invalid(format!("{what}: go through them with SCAN")));
-    if topic.len().await? > MOST_KEYS {
+    if topic.len().await? > MOST_KEYS && size(topic).await? > MOST_KEYS {
         return too_many("KEYS is for tables of up to 100000 keys, and there are more");
     }
     let (mut found, mut bytes, mut cursor) = (Vec::new(), 0, 0);
     loop {
-        let asked = Asked {
+        let asked = Scan {
             cursor,
             count: LARGEST_PAGE,
             pattern: Some(pattern.clone()),
-            only_others: false,
+            kind: None,
         };
         let page = scan(topic, asked).await?;
         bytes += page.keys.iter().map(|key| key.len() + 16).sum::<usize>();
@@ -122,7 +112,9 @@ async fn all(topic: &Topic, pattern: &Bytes) -> Result<Vec<Bytes>> {
     }
 }
 
-async fn off_thread<T: Send + 'static>(work: impl Future<Output = Result<T>> + Send + 'static) -> Result<T, Halt> {
+pub(super) async fn off_thread<T: Send + 'static>(
+    work: impl Future<Output = Result<T>> + Send + 'static,
+) -> Result<T, Halt> {
     let done = tokio::task::spawn_blocking(move || tables::block_on(work)).await;
     let failed = || Error::Unavailable("the command could not be done: see the log".to_owned());
     done.unwrap_or_else(|_| Err(failed()))

@@ -179,6 +179,10 @@ fn every_command_of_redis_needs_its_rules() {
         "+PONG +OK +OK -NOPERM",
     );
     says(
+        &["LPUSH l a", "BLPOP l 0", "EVAL return 0", "SUBSCRIBE c", "PUBLISH c m"],
+        "-NOPERM -NOPERM -NOPERM -NOPERM :0",
+    );
+    says(
         &["SET k x GET", "GETDEL k", "INCR n", "KEYS *", "WATCH k"],
         "-NOPERM -NOPERM -NOPERM -NOPERM -NOPERM",
     );

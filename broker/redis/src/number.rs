@@ -1,7 +1,7 @@
 //! Numbers as Redis reads and writes them.
 
 /// A whole number of 64 bits in its only form: no sign but `-`, no zeroes before it, nothing around it.
-pub(super) fn whole(text: &[u8]) -> Option<i64> {
+pub fn whole(text: &[u8]) -> Option<i64> {
     let (is_negative, digits) = match text {
         [b'-', digits @ ..] => (true, digits),
         digits => (false, digits),
@@ -32,7 +32,7 @@ const EXACT: usize = 20;
 
 /// What `INCRBYFLOAT` makes of two numbers.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Sum {
+pub enum Sum {
     /// Their sum, as text.
     Is(String),
     /// It would be infinite, or no number.
@@ -40,7 +40,7 @@ pub(super) enum Sum {
 }
 
 /// The sum of two decimal numbers; `None` where one of them is none. It is exact up to 10²⁰: 0.1 and 0.2 are 0.3.
-pub(super) fn sum(one: &[u8], other: &[u8]) -> Option<Sum> {
+pub fn sum(one: &[u8], other: &[u8]) -> Option<Sum> {
     let (one, other) = (Decimal::read(one)?, Decimal::read(other)?);
     if let (Some(one), Some(other)) = (one.exact, other.exact) {
         return Some(Sum::Is(write(one + other)));

@@ -5,12 +5,10 @@ use bytes::{Bytes, BytesMut};
 use super::expiry::{NO_NUMBER, Unit};
 use super::number::{Sum, sum, whole};
 use super::reply::{MOST_BYTES, Replies};
-use super::rows::{Halt, Rows};
+use super::rows::{Done, Found, Halt, Read, Rows};
 
 pub(super) const SYNTAX: &str = "ERR syntax error";
 const TOO_LONG: &str = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
-
-type Done = Result<(), Halt>;
 
 pub(super) fn get(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
     let row = rows.get(&words[1])?;
@@ -22,8 +20,10 @@ pub(super) fn mget(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> D
     let begin = out.len();
     out.array(words.len() - 1);
     for key in &words[1..] {
-        let row = rows.get(key)?;
-        out.bulk_or_null(row.as_ref().map(|row| &*row.value));
+        match rows.find(key, Read::Told)? {
+            Some(Found::String(row)) => out.bulk(&row.value),
+            _ => out.null(),
+        }
         if out.len() - begin > MOST_BYTES {
             // Who runs it says so.
             break;
@@ -100,9 +100,9 @@ pub(super) fn set(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Do
         .map(|(unit, number)| unit.end_of_new(number, rows.now_ms(), "set"));
     let mut end = end.transpose()?;
     if options.only_new || options.only_old || options.gets || options.keeps_end {
-        let before = rows.get_to_write(key)?;
+        let before = rows.find(key, Read::Rests)?;
         if options.gets {
-            out.bulk_or_null(before.as_ref().map(|row| &*row.value));
+            out.bulk_or_null(rows.get_to_write(key)?.as_ref().map(|row| &*row.value));
         }
         if options.only_new && before.is_some() || options.only_old && before.is_none() {
             if !options.gets {
@@ -111,7 +111,7 @@ pub(super) fn set(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Do
             return Ok(());
         }
         if options.keeps_end {
-            end = before.and_then(|row| row.ends_ms);
+            end = before.and_then(|found| found.ends_ms());
         }
     }
     write_until(rows, key, value.clone(), end)?;
@@ -125,7 +125,7 @@ pub(super) fn set(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Do
 fn write_until(rows: &mut dyn Rows, key: &Bytes, value: Bytes, end: Option<i64>) -> Done {
     match end.is_some_and(|end| end <= rows.now_ms()) {
         false => rows.write(key, Some(value), end),
-        true => match rows.get_to_write(key)? {
+        true => match rows.find(key, Read::Rests)? {
             Some(_) => rows.write(key, None, None),
             None => Ok(()),
         },
@@ -133,7 +133,7 @@ fn write_until(rows: &mut dyn Rows, key: &Bytes, value: Bytes, end: Option<i64>)
 }
 
 pub(super) fn setnx(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let is_new = rows.get_to_write(&words[1])?.is_none();
+    let is_new = rows.find(&words[1], Read::Rests)?.is_none();
     if is_new {
         rows.write(&words[1], Some(words[2].clone()), None)?;
     }
@@ -207,7 +207,7 @@ pub(super) fn mset(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> D
 
 pub(super) fn msetnx(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
     for pair in pairs(words, "msetnx")? {
-        if rows.get_to_write(&pair[0])?.is_some() {
+        if rows.find(&pair[0], Read::Rests)?.is_some() {
             out.number(0);
             return Ok(());
         }

@@ -8,9 +8,10 @@ use bytes::Bytes;
 
 use super::commands::{COMMANDS, Command, Does, wrong_number};
 use super::glob::matches;
+use super::lua::Scripts;
 use super::number::whole;
 use super::reply::Replies;
-use super::rows::Halt;
+use super::rows::{Done, Halt};
 use super::strings::SYNTAX;
 
 /// The release of Redis whose commands are served: clients choose by it what they send.
@@ -20,15 +21,19 @@ const MOST_OF_NAME: usize = 256;
 
 /// What a client says of itself, and what is known of it.
 #[derive(Debug, Clone)]
-pub(super) struct Client {
-    pub(super) id: u64,
-    pub(super) address: IpAddr,
-    pub(super) database: String,
+pub struct Client {
+    /// The number of its connection.
+    pub id: u64,
+    /// Where it comes from.
+    pub address: IpAddr,
+    /// What it has selected.
+    pub database: String,
     name: String,
 }
 
 impl Client {
-    pub(super) fn new(id: u64, address: IpAddr, database: String) -> Self {
+    /// One without a name.
+    pub fn new(id: u64, address: IpAddr, database: String) -> Self {
         Client {
             id,
             address,
@@ -61,13 +66,16 @@ impl Client {
 }
 
 /// Who is answered.
-pub(super) struct Talker<'s> {
-    pub(super) client: &'s mut Client,
-    pub(super) connections: usize,
-    pub(super) runs_for: Duration,
+pub struct Talker<'s> {
+    /// The client.
+    pub client: &'s mut Client,
+    /// How many the server has.
+    pub connections: usize,
+    /// Since the server has started.
+    pub runs_for: Duration,
+    /// Those that it knows.
+    pub scripts: &'s Scripts,
 }
-
-type Done = Result<(), Halt>;
 
 pub(super) fn ping(_: &mut Talker<'_>, words: &[Bytes], out: &mut Replies) -> Done {
     match words {
@@ -84,11 +92,15 @@ pub(super) fn echo(_: &mut Talker<'_>, words: &[Bytes], out: &mut Replies) -> Do
 }
 
 pub(super) fn time(_: &mut Talker<'_>, _: &[Bytes], out: &mut Replies) -> Done {
+    tell_time(out);
+    Ok(())
+}
+
+pub(super) fn tell_time(out: &mut Replies) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     out.array(2);
     out.bulk(now.as_secs().to_string().as_bytes());
     out.bulk(now.subsec_micros().to_string().as_bytes());
-    Ok(())
 }
 
 /// Where the listener asks nobody for a password. Else the gate has answered.
@@ -116,7 +128,7 @@ fn check_user(user: &[u8]) -> Done {
 }
 
 /// `HELLO`: the version of the protocol, and who they both are.
-pub(super) fn hello(talker: &mut Talker<'_>, words: &[Bytes], out: &mut Replies) -> Done {
+pub fn hello(talker: &mut Talker<'_>, words: &[Bytes], out: &mut Replies) -> Done {
     let mut is_3 = out.is_3;
     if let Some(version) = words.get(1) {
         let version = whole(version).ok_or("ERR Protocol version is not an integer or out of range")?;
@@ -175,7 +187,7 @@ fn sub(command: &str, words: &[Bytes], count: usize) -> Done {
     }
 }
 
-fn unknown_sub(command: &str, words: &[Bytes]) -> Halt {
+pub(super) fn unknown_sub(command: &str, words: &[Bytes]) -> Halt {
     let name = String::from_utf8_lossy(&words[1][..words[1].len().min(128)]);
     Halt::Error(format!("ERR unknown subcommand '{name}'. Try {command} HELP.").into())
 }
@@ -257,6 +269,7 @@ pub(super) fn info(talker: &mut Talker<'_>, words: &[Bytes], out: &mut Replies) 
             ),
         ),
         ("Clients", format!("connected_clients:{}\r\n", talker.connections)),
+        ("Memory", "maxmemory:0\r\nmaxmemory_policy:noeviction\r\n".to_owned()),
         ("Persistence", "loading:0\r\naof_enabled:1\r\n".to_owned()),
         ("Replication", "role:master\r\nconnected_slaves:0\r\n".to_owned()),
         ("Cluster", "cluster_enabled:0\r\n".to_owned()),
@@ -279,10 +292,7 @@ pub(super) fn info(talker: &mut Talker<'_>, words: &[Bytes], out: &mut Replies) 
 }
 
 pub(super) fn command(_: &mut Talker<'_>, words: &[Bytes], out: &mut Replies) -> Done {
-    let named = |name: &Bytes| {
-        let mut known = COMMANDS.iter();
-        known.find(|command| command.name.as_bytes().eq_ignore_ascii_case(name))
-    };
+    let named = |name: &Bytes| Command::named(name);
     let Some(what) = words.get(1) else {
         out.array(COMMANDS.len());
         COMMANDS.iter().for_each(|command| describe(command, out));
@@ -322,8 +332,7 @@ pub(super) fn command(_: &mut Talker<'_>, words: &[Bytes], out: &mut Replies) ->
                 out.map(1);
                 out.bulk(b"group");
                 let group = match command.does {
-                    Does::Rows(_) => "string",
-                    Does::Whole(_) => "generic",
+                    Does::Rows(_) | Does::Whole(_) => "generic",
                     Does::Talk(_) | Does::Flow(_) => "connection",
                 };
                 out.bulk(group.as_bytes());

@@ -2,35 +2,51 @@
 
 use std::borrow::Cow;
 
+use crate::rows::Done;
+use crate::score;
+
 /// The most bytes of the answer to one command.
-pub(super) const MOST_BYTES: usize = 32 << 20;
+pub const MOST_BYTES: usize = 32 << 20;
 
 /// Answers that are to be sent.
 #[derive(Debug, Default)]
-pub(super) struct Replies {
+pub struct Replies {
     bytes: Vec<u8>,
     /// Version 3, which has maps, nulls and numbers with a point.
-    pub(super) is_3: bool,
+    pub is_3: bool,
 }
 
 impl Replies {
     /// What there is to send.
-    pub(super) fn bytes(&self) -> &[u8] {
+    pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 
     /// How many bytes there are.
-    pub(super) fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         self.bytes.len()
     }
 
+    /// Whether there are none.
+    pub fn is_empty(&self) -> bool {
+        self.bytes.is_empty()
+    }
+
+    /// Refuses an answer, from `begin` on, that is too long.
+    pub fn check_length(&self, begin: usize) -> Done {
+        match self.len() - begin <= MOST_BYTES {
+            true => Ok(()),
+            false => Err("ERR the answer would have more than 32 MiB: ask for less at once".into()),
+        }
+    }
+
     /// Forgets all behind a place.
-    pub(super) fn truncate(&mut self, len: usize) {
+    pub fn truncate(&mut self, len: usize) {
         self.bytes.truncate(len);
     }
 
     /// Has been sent. A buffer that was large is given back.
-    pub(super) fn clear(&mut self) {
+    pub fn clear(&mut self) {
         const KEPT: usize = 64 << 10;
         match self.bytes.capacity() > KEPT {
             true => self.bytes = Vec::new(),
@@ -39,27 +55,27 @@ impl Replies {
     }
 
     /// Puts others in the place of some: `with` is in the form of answers.
-    pub(super) fn replace(&mut self, place: std::ops::Range<usize>, with: &[u8]) {
+    pub fn replace(&mut self, place: std::ops::Range<usize>, with: &[u8]) {
         self.bytes.splice(place, with.iter().copied());
     }
 
     /// Puts an answer behind the others that has its form.
-    pub(super) fn append(&mut self, answer: &[u8]) {
+    pub fn append(&mut self, answer: &[u8]) {
         self.bytes.extend_from_slice(answer);
     }
 
     /// `+OK`.
-    pub(super) fn ok(&mut self) {
+    pub fn ok(&mut self) {
         self.bytes.extend_from_slice(b"+OK\r\n");
     }
 
     /// A word of the protocol.
-    pub(super) fn simple(&mut self, text: &str) {
+    pub fn simple(&mut self, text: &str) {
         self.line(b'+', text.as_bytes());
     }
 
     /// An error: its first word is for programs, the rest for people.
-    pub(super) fn error(&mut self, text: &str) {
+    pub fn error(&mut self, text: &str) {
         let text: Cow<'_, str> = match text.contains(['\r', '\n']) {
             true => text.replace(['\r', '\n'], " ").into(),
             false => text.into(),
@@ -68,19 +84,19 @@ impl Replies {
     }
 
     /// A whole number.
-    pub(super) fn number(&mut self, number: i64) {
+    pub fn number(&mut self, number: i64) {
         self.head(b':', number);
     }
 
     /// Bytes.
-    pub(super) fn bulk(&mut self, bytes: &[u8]) {
+    pub fn bulk(&mut self, bytes: &[u8]) {
         self.head(b'$', bytes.len() as i64);
         self.bytes.extend_from_slice(bytes);
         self.bytes.extend_from_slice(b"\r\n");
     }
 
     /// Text that a client may show as it is.
-    pub(super) fn verbatim(&mut self, text: &str) {
+    pub fn verbatim(&mut self, text: &str) {
         if !self.is_3 {
             return self.bulk(text.as_bytes());
         }
@@ -91,19 +107,19 @@ impl Replies {
     }
 
     /// Nothing.
-    pub(super) fn null(&mut self) {
+    pub fn null(&mut self) {
         self.bytes
             .extend_from_slice(if self.is_3 { b"_\r\n" } else { b"$-1\r\n" });
     }
 
     /// Nothing, where else there is an array.
-    pub(super) fn null_array(&mut self) {
+    pub fn null_array(&mut self) {
         self.bytes
             .extend_from_slice(if self.is_3 { b"_\r\n" } else { b"*-1\r\n" });
     }
 
     /// Bytes, or nothing.
-    pub(super) fn bulk_or_null(&mut self, bytes: Option<&[u8]>) {
+    pub fn bulk_or_null(&mut self, bytes: Option<&[u8]>) {
         match bytes {
             Some(bytes) => self.bulk(bytes),
             None => self.null(),
@@ -111,20 +127,44 @@ impl Replies {
     }
 
     /// So many answers follow that belong together.
-    pub(super) fn array(&mut self, len: usize) {
+    pub fn array(&mut self, len: usize) {
         self.head(b'*', len as i64);
     }
 
     /// So many follow, in no order.
-    pub(super) fn set(&mut self, len: usize) {
+    pub fn set(&mut self, len: usize) {
         self.head(if self.is_3 { b'~' } else { b'*' }, len as i64);
     }
 
     /// So many names follow, each with its value.
-    pub(super) fn map(&mut self, len: usize) {
+    pub fn map(&mut self, len: usize) {
         match self.is_3 {
             true => self.head(b'%', len as i64),
             false => self.head(b'*', 2 * len as i64),
+        }
+    }
+
+    /// So many follow of what nobody has asked for.
+    pub fn push(&mut self, len: usize) {
+        self.head(if self.is_3 { b'>' } else { b'*' }, len as i64);
+    }
+
+    /// So many names follow, each behind [`Replies::pair`], and with a value if they `are_pairs`.
+    pub(crate) fn pairs(&mut self, len: usize, are_pairs: bool) {
+        self.array(if are_pairs && !self.is_3 { 2 * len } else { len });
+    }
+
+    pub(crate) fn pair(&mut self, is_pair: bool) {
+        if is_pair && self.is_3 {
+            self.array(2);
+        }
+    }
+
+    /// A number with a point.
+    pub(crate) fn score(&mut self, score: f64) {
+        match self.is_3 {
+            true => self.line(b',', score::text(score).as_bytes()),
+            false => self.bulk(score::text(score).as_bytes()),
         }
     }
 

@@ -2,16 +2,15 @@
 
 use bytes::Bytes;
 
+use super::collection::{Collection, type_name};
 use super::expiry::{OnlyIf, Unit};
 use super::reply::Replies;
-use super::rows::{Halt, Rows};
-
-type Done = Result<(), Halt>;
+use super::rows::{Done, Found, Read, Rows};
 
 pub(super) fn del(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
     let mut deleted = 0;
     for key in &words[1..] {
-        if rows.get_to_write(key)?.is_some() {
+        if rows.find(key, Read::Rests)?.is_some() {
             rows.write(key, None, None)?;
             deleted += 1;
         }
@@ -23,16 +22,59 @@ pub(super) fn del(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Do
 pub(super) fn exists(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
     let mut found = 0;
     for key in &words[1..] {
-        found += i64::from(rows.get(key)?.is_some());
+        found += i64::from(rows.find(key, Read::Told)?.is_some());
     }
     out.number(found);
     Ok(())
 }
 
 pub(super) fn kind(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let is_there = rows.get(&words[1])?.is_some();
-    out.simple(if is_there { "string" } else { "none" });
+    out.simple(match rows.find(&words[1], Read::Told)? {
+        Some(Found::String(_)) => "string",
+        Some(Found::Head(head)) => type_name(&head.value),
+        None => "none",
+    });
     Ok(())
+}
+
+/// `RENAME`, and `RENAMENX`, which replaces nothing.
+pub(super) fn rename<const REPLACES: bool>(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
+    let (from, to) = (&words[1], &words[2]);
+    let found = rows.find(from, Read::Rests)?.ok_or("ERR no such key")?;
+    let is_taken = rows.find(to, Read::Rests)?.is_some();
+    match REPLACES {
+        true => out.ok(),
+        false => out.number(i64::from(!is_taken)),
+    }
+    if from == to || is_taken && !REPLACES {
+        return Ok(());
+    }
+    match found {
+        Found::String(row) => {
+            rows.write(from, None, None)?;
+            rows.write(to, Some(row.value), row.ends_ms)
+        }
+        Found::Head(head) => {
+            if is_taken {
+                rows.write(to, None, None)?;
+            }
+            Collection::rename(rows, head, to)
+        }
+    }
+}
+
+/// `PUBLISH`: its channel is no key, but it is done with the writes around it.
+pub(super) fn publish(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
+    rows.publish(&words[1], &words[2])
+        .map(|listeners| out.number(listeners as i64))
+}
+
+/// Gives what a key has another end, or none.
+fn write_end(rows: &mut dyn Rows, key: &Bytes, found: Found, ends_ms: Option<i64>) -> Done {
+    match found {
+        Found::String(row) => rows.write(key, Some(row.value), ends_ms),
+        Found::Head(head) => rows.put(&head.key, Some(head.value), ends_ms),
+    }
 }
 
 pub(super) fn expire(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
@@ -95,11 +137,13 @@ fn set_end(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies, unit: Unit, 
     let key = &words[1];
     let only_if = OnlyIf::read(&words[3..])?;
     let end = unit.end(&words[2], rows.now_ms(), command)?;
-    let row = rows.get_to_write(key)?.filter(|row| only_if.allows(row.ends_ms, end));
+    let row = rows
+        .find(key, Read::Rests)?
+        .filter(|row| only_if.allows(row.ends_ms(), end));
     let is_set = row.is_some();
     if let Some(row) = row {
         match end > rows.now_ms() {
-            true => rows.write(key, Some(row.value), Some(end))?,
+            true => write_end(rows, key, row, Some(end))?,
             false => rows.write(key, None, None)?,
         }
     }
@@ -108,10 +152,10 @@ fn set_end(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies, unit: Unit, 
 }
 
 pub(super) fn persist(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let row = rows.get_to_write(&words[1])?.filter(|row| row.ends_ms.is_some());
+    let row = rows.find(&words[1], Read::Rests)?.filter(|row| row.ends_ms().is_some());
     out.number(i64::from(row.is_some()));
     match row {
-        Some(row) => rows.write(&words[1], Some(row.value), None),
+        Some(row) => write_end(rows, &words[1], row, None),
         None => Ok(()),
     }
 }
@@ -139,10 +183,10 @@ fn in_seconds(ms: i64) -> i64 {
 }
 
 fn tell_end(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies, tell: impl Fn(i64) -> i64) -> Done {
-    let row = rows.get(&words[1])?;
+    let row = rows.find(&words[1], Read::Told)?;
     out.number(match row {
         None => -2,
-        Some(row) => row.ends_ms.map_or(-1, |end| tell(end).max(0)),
+        Some(row) => row.ends_ms().map_or(-1, |end| tell(end).max(0)),
     });
     Ok(())
 }

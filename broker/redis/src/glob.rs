@@ -1,7 +1,7 @@
 //! Patterns of keys: `*`, `?`, `[a-c]`, `[^x]`, and `\` before a byte that is meant as it is.
 
 /// Whether a text is of a pattern. It takes as many steps as both are long, multiplied, at most.
-pub(super) fn matches(pattern: &[u8], text: &[u8]) -> bool {
+pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     let (mut pattern, mut text) = (pattern, text);
     // Where to go on if the last `*` has to stand for one byte more.
     let mut again: Option<(&[u8], &[u8])> = None;

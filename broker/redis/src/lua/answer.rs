@@ -1,0 +1,65 @@
+//! Answers as Lua's values, and back.
+
+use mlua::{Lua, Value};
+
+use super::{DEEPEST, refusal};
+use crate::number::whole;
+use crate::reply::{MOST_BYTES, Replies};
+
+/// Takes the first answer off some that a command has written in version 2 of the protocol.
+pub(super) fn read(lua: &Lua, bytes: &mut &[u8]) -> mlua::Result<Value> {
+    let all = *bytes;
+    let Some(end @ 1..) = all.iter().position(|byte| *byte == b'\r') else {
+        return refusal("a command has no answer");
+    };
+    let (line, rest) = (&all[1..end], &all[end + 2..]);
+    let number = whole(line).unwrap_or_default();
+    *bytes = rest;
+    Ok(match (all[0], usize::try_from(number)) {
+        (b':', _) => Value::Number(number as f64),
+        (b'+', _) => Value::Table(lua.create_table_from([("ok", lua.create_string(line)?)])?),
+        (b'-', _) => Value::Table(lua.create_table_from([("err", lua.create_string(line)?)])?),
+        (_, Err(_)) => Value::Boolean(false),
+        (b'$', Ok(len)) => {
+            *bytes = &rest[len + 2..];
+            Value::String(lua.create_string(&rest[..len])?)
+        }
+        (_, Ok(len)) => {
+            let table = lua.create_table()?;
+            for place in 1..=len {
+                table.raw_set(place, read(lua, bytes)?)?;
+            }
+            Value::Table(table)
+        }
+    })
+}
+
+/// Writes what a script has returned.
+pub(super) fn write(value: &Value, out: &mut Replies) -> mlua::Result<()> {
+    write_within(value, out, out.len() + MOST_BYTES, DEEPEST)
+}
+
+fn write_within(value: &Value, out: &mut Replies, end: usize, depth: usize) -> mlua::Result<()> {
+    if depth == 0 || out.len() > end {
+        return refusal("a script answers 32 MiB at most, in tables that are 64 deep at most");
+    }
+    match value {
+        Value::Boolean(true) => out.number(1),
+        Value::Integer(number) => out.number(*number),
+        Value::Number(number) => out.number(*number as i64),
+        Value::String(text) => out.bulk(&text.as_bytes()),
+        Value::Table(table) => match (table.raw_get("err")?, table.raw_get("ok")?) {
+            (Value::String(error), _) => out.error(&error.to_string_lossy()),
+            (_, Value::String(word)) => out.simple(&word.to_string_lossy().replace(['\r', '\n'], " ")),
+            _ => {
+                let len = table.sequence_values::<Value>().count();
+                out.array(len);
+                for place in 1..=len {
+                    write_within(&table.raw_get(place)?, out, end, depth - 1)?;
+                }
+            }
+        },
+        _ => out.null(),
+    }
+    Ok(())
+}

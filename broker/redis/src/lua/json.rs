@@ -1,0 +1,123 @@
+//! `cjson`: Lua's values as JSON, and back.
+
+use mlua::{Lua, LuaString, Table, Value};
+use serde_json::Value as Json;
+
+use super::{DEEPEST, refusal};
+use crate::score::with_exponent;
+
+/// Bytes of a text that is read or written.
+pub(super) const LONGEST: usize = 8 << 20;
+/// A table with gaps is an array up to this length, and beyond it while half of it is there.
+const SHORT: usize = 10;
+
+pub(super) fn decode(lua: &Lua, text: LuaString) -> mlua::Result<Value> {
+    let text = text.as_bytes();
+    if text.len() > LONGEST {
+        return refusal("JSON has 8 MiB at most");
+    }
+    match serde_json::from_slice(&text) {
+        Ok(json) => value(lua, json),
+        Err(error) => refusal(&format!("this is no JSON: {error}")),
+    }
+}
+
+fn value(lua: &Lua, json: Json) -> mlua::Result<Value> {
+    Ok(match json {
+        Json::Null => Value::NULL,
+        Json::Bool(is) => Value::Boolean(is),
+        Json::Number(number) => Value::Number(number.as_f64().unwrap_or(f64::NAN)),
+        Json::String(text) => Value::String(lua.create_string(text)?),
+        Json::Array(values) => {
+            let table = lua.create_table()?;
+            values
+                .into_iter()
+                .try_for_each(|json| table.raw_push(value(lua, json)?))?;
+            Value::Table(table)
+        }
+        Json::Object(fields) => {
+            let table = lua.create_table()?;
+            fields
+                .into_iter()
+                .try_for_each(|(name, json)| table.raw_set(name, value(lua, json)?))?;
+            Value::Table(table)
+        }
+    })
+}
+
+pub(super) fn encode(lua: &Lua, value: Value) -> mlua::Result<LuaString> {
+    let mut out = Vec::new();
+    write(&value, &mut out, DEEPEST)?;
+    lua.create_string(out)
+}
+
+/// How many keys a table has, and the highest of them if all count from 1.
+pub(super) fn shape(table: &Table) -> mlua::Result<(usize, Option<usize>)> {
+    let (mut count, mut highest) = (0, Some(0));
+    table.for_each(|key: Value, _: Value| {
+        let place = key
+            .as_integer()
+            .and_then(|key| usize::try_from(key).ok())
+            .filter(|key| *key > 0);
+        (count, highest) = (count + 1, highest.zip(place).map(|(highest, place)| place.max(highest)));
+        Ok(())
+    })?;
+    Ok((count, highest))
+}
+
+fn write(value: &Value, out: &mut Vec<u8>, depth: usize) -> mlua::Result<()> {
+    if depth == 0 || out.len() > LONGEST {
+        return refusal("JSON has 8 MiB at most, and is 64 deep at most");
+    }
+    match value {
+        Value::Nil | Value::LightUserData(_) => out.extend(b"null"),
+        Value::Boolean(is) => out.extend(is.to_string().bytes()),
+        Value::Integer(it) => out.extend(number(*it as f64).bytes()),
+        Value::Number(it) if it.is_finite() => out.extend(number(*it).bytes()),
+        Value::String(text) if text.as_bytes().len() <= LONGEST => string(&text.as_bytes(), out),
+        Value::Table(table) => match shape(table)? {
+            (count, Some(len @ 1..)) if len <= SHORT.max(2 * count) => {
+                for place in 1..=len {
+                    out.push(if place == 1 { b'[' } else { b',' });
+                    write(&table.raw_get(place)?, out, depth - 1)?;
+                }
+                out.push(b']');
+            }
+            _ => {
+                out.push(b'{');
+                let begin = out.len();
+                table.for_each(|name: LuaString, value: Value| {
+                    out.extend((out.len() > begin).then_some(b','));
+                    write(&Value::String(name), out, depth)?;
+                    out.push(b':');
+                    write(&value, out, depth - 1)
+                })?;
+                out.push(b'}');
+            }
+        },
+        other => return refusal(&format!("Cannot serialise this {}", other.type_name())),
+    }
+    Ok(())
+}
+
+/// With 14 digits, as Lua writes numbers.
+fn number(number: f64) -> String {
+    let rounded: f64 = format!("{number:.13e}").parse().unwrap_or(number);
+    match rounded == 0.0 || (1e-4..1e14).contains(&rounded.abs()) {
+        true => rounded.to_string(),
+        false => with_exponent(&format!("{rounded:e}")),
+    }
+}
+
+fn string(text: &[u8], out: &mut Vec<u8>) {
+    out.push(b'"');
+    for &byte in text {
+        match byte {
+            b'"' | b'\\' | b'/' => out.extend([b'\\', byte]),
+            8..=10 | 12 | 13 => out.extend([b'\\', b"btn_fr"[usize::from(byte) - 8]]),
+            ..b' ' | 0x7F => out.extend(format!("\\u{byte:04x}").bytes()),
+            _ => out.push(byte),
+        }
+    }
+    out.push(b'"');
+}

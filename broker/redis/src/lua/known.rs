@@ -1,0 +1,85 @@
+//! The scripts that a node knows by their digests. It forgets them when it stops, and the oldest when there are too many: clients then
+//! send them again.
+
+use std::collections::{HashMap, VecDeque};
+
+use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+use bytes::Bytes;
+use parking_lot::RwLock;
+
+use crate::commands::wrong_number;
+use crate::reply::Replies;
+use crate::rows::Done;
+use crate::talk::{Talker, unknown_sub};
+
+/// Bytes of one script, of all, and what each takes beside its own.
+pub(super) const LONGEST: usize = 1 << 20;
+const MOST_BYTES: usize = 32 << 20;
+const FRAME: usize = 256;
+
+/// Scripts by their digests.
+#[derive(Default)]
+pub struct Scripts(RwLock<Known>);
+
+#[derive(Default)]
+struct Known {
+    sources: HashMap<String, Bytes>,
+    by_age: VecDeque<String>,
+    bytes: usize,
+}
+
+/// The digest that clients know a script by.
+pub(super) fn name(source: &[u8]) -> String {
+    let digest = digest(&SHA1_FOR_LEGACY_USE_ONLY, source);
+    digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+impl Scripts {
+    /// The one with this digest.
+    pub fn get(&self, name: &[u8]) -> Option<Bytes> {
+        let name = str::from_utf8(name).ok()?.to_ascii_lowercase();
+        self.0.read().sources.get(&name).cloned()
+    }
+
+    /// Keeps one in mind, and tells its digest.
+    pub fn keep(&self, source: &[u8]) -> String {
+        let name = name(source);
+        let known = &mut *self.0.write();
+        if source.len() <= LONGEST && !known.sources.contains_key(&name) {
+            known.sources.insert(name.clone(), Bytes::copy_from_slice(source));
+            known.by_age.push_back(name.clone());
+            known.bytes += source.len() + FRAME;
+        }
+        while known.bytes > MOST_BYTES
+            && let Some(oldest) = known.by_age.pop_front()
+        {
+            known.bytes -= known.sources.remove(&oldest).map_or(0, |source| source.len() + FRAME);
+        }
+        name
+    }
+}
+
+/// `SCRIPT`.
+pub(crate) fn script(talker: &mut Talker<'_>, words: &[Bytes], out: &mut Replies) -> Done {
+    let scripts = talker.scripts;
+    match (words[1].to_ascii_uppercase().as_slice(), &words[2..]) {
+        (b"LOAD", [source]) => {
+            super::compile(source)?;
+            out.bulk(scripts.keep(source).as_bytes());
+        }
+        (b"EXISTS", names @ [_, ..]) => {
+            out.array(names.len());
+            names
+                .iter()
+                .for_each(|name| out.number(i64::from(scripts.get(name).is_some())));
+        }
+        (b"FLUSH", [] | [_]) => {
+            *scripts.0.write() = Known::default();
+            out.ok();
+        }
+        (b"LOAD", _) => return Err(wrong_number("script|load")),
+        (b"EXISTS", _) => return Err(wrong_number("script|exists")),
+        _ => return Err(unknown_sub("SCRIPT", words)),
+    }
+    Ok(())
+}

@@ -1,0 +1,224 @@
+//! Scripts in Lua 5.1. Each runs in a state of its own, within one turn: all that it writes is written, or nothing.
+//!
+//! A script is run again if rows that it has read have changed meanwhile, so it has no effects but through its [`Rows`].
+
+mod answer;
+mod json;
+mod known;
+mod msgpack;
+mod pattern;
+
+use std::cell::RefCell;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use mlua::chunk::ChunkMode;
+use mlua::{Function, HookTriggers, Lua, LuaOptions, LuaString, StdLib, Table, Value, VmState};
+use tables::TurnPause;
+
+use crate::commands::{Command, Does};
+use crate::elements::{integer, is};
+use crate::reply::Replies;
+use crate::rows::{Done, Halt, Rows};
+use crate::{score, talk};
+pub use known::Scripts;
+pub(crate) use known::script;
+
+/// So long the scripts of one turn may take. Their thread serves nobody else meanwhile.
+const TIME_ALLOWED: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 5 });
+const TOO_SLOW: &str = "ERR the script has run for 5 seconds, and nothing of it was done";
+/// The clock is looked at after so many instructions.
+const STEPS: u32 = 200;
+/// Bytes that a script has.
+const MOST_MEMORY: usize = 64 << 20;
+/// Tables lie in each other so deep at most, where they are turned into something else.
+const DEEPEST: usize = 64;
+
+const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
+const UNDECLARED: &str = "ERR in a table of several partitions a script can only use the keys that it is given as KEYS";
+
+/// `EVAL`, `EVALSHA`, and the same with `_RO`.
+pub(crate) fn eval<const BY_DIGEST: bool, const WRITES: bool>(
+    rows: &mut dyn Rows,
+    words: &[Bytes],
+    out: &mut Replies,
+) -> Done {
+    let count = usize::try_from(integer(&words[2])?).map_err(|_| "ERR Number of keys can't be negative")?;
+    let split = words[3..].split_at_checked(count);
+    let (keys, arguments) = split.ok_or("ERR Number of keys can't be greater than number of args")?;
+    let source = match BY_DIGEST {
+        true => rows.scripts().get(&words[1]).ok_or(NO_SCRIPT)?,
+        false => words[1].clone(),
+    };
+    let (lua, function) = compile(&source)?;
+    if !BY_DIGEST {
+        rows.scripts().keep(&source);
+    }
+    let (end, held_still) = (rows.began() + TIME_ALLOWED, rows.hold_still(true));
+    let host = Host {
+        rows: RefCell::new(rows),
+        keys,
+        may_write: WRITES,
+        end,
+        pause: RefCell::new(None),
+    };
+    let ran = host.run(&lua, function, arguments, out);
+    host.rows.into_inner().hold_still(held_still);
+    match (host.pause.into_inner(), ran) {
+        (Some(pause), _) => Err(Halt::Pause(pause)),
+        (_, Ok(Ok(()))) => Ok(()),
+        _ if Instant::now() > end => Err(TOO_SLOW.into()),
+        (_, Ok(Err(halt))) => Err(halt),
+        (_, Err(error)) => Err(failed(&error)),
+    }
+}
+
+fn compile(source: &[u8]) -> Result<(Lua, Function), Halt> {
+    if source.len() > known::LONGEST {
+        return Err("ERR a script has 1 MiB at most".into());
+    }
+    // Lua takes what begins so for bytecode, which it does not check.
+    if source.starts_with(b"\x1b") {
+        return Err("ERR Error compiling script (new function): only text is taken".into());
+    }
+    let compiled = || {
+        let lua = Lua::new_with(StdLib::TABLE | StdLib::STRING | StdLib::MATH, LuaOptions::default())?;
+        lua.set_memory_limit(MOST_MEMORY)?;
+        // Lua 5.1 may else free the name of what it is reading.
+        lua.gc_stop();
+        let function = lua.load(source).set_name("@user_script").set_mode(ChunkMode::Text);
+        let function = function.into_function()?;
+        Ok((lua, function))
+    };
+    compiled().map_err(|error| match error {
+        mlua::Error::SyntaxError { message, .. } => {
+            Halt::Error(format!("ERR Error compiling script (new function): {message}").into())
+        }
+        error => failed(&error),
+    })
+}
+
+fn failed(error: &mlua::Error) -> Halt {
+    match error {
+        mlua::Error::CallbackError { cause, .. } => failed(cause),
+        mlua::Error::MemoryError(_) => "ERR the script needs more than 64 MiB".into(),
+        mlua::Error::RuntimeError(text) => Halt::Error(format!("ERR {text}").into()),
+        error => Halt::Error(format!("ERR {error}").into()),
+    }
+}
+
+fn refusal<T>(text: &str) -> mlua::Result<T> {
+    Err(mlua::Error::RuntimeError(text.to_owned()))
+}
+
+/// What a script can reach.
+struct Host<'h> {
+    rows: RefCell<&'h mut dyn Rows>,
+    keys: &'h [Bytes],
+    may_write: bool,
+    end: Instant,
+    /// Why it is to be run again.
+    pause: RefCell<Option<TurnPause>>,
+}
+
+impl Host<'_> {
+    fn run(&self, lua: &Lua, script: Function, arguments: &[Bytes], out: &mut Replies) -> mlua::Result<Done> {
+        let end = self.end;
+        for (name, words) in [("KEYS", self.keys), ("ARGV", arguments)] {
+            let table = lua.create_table()?;
+            for word in words {
+                table.raw_push(lua.create_string(word)?)?;
+            }
+            lua.globals().raw_set(name, table)?;
+        }
+        let host = lua.create_table()?;
+        let sha1hex = |_: &Lua, text: LuaString| Ok(known::name(&text.as_bytes()));
+        host.raw_set("sha1hex", lua.create_function(sha1hex)?)?;
+        host.raw_set("probe", lua.create_function(pattern::probe)?)?;
+        host.raw_set("to_json", lua.create_function(json::encode)?)?;
+        host.raw_set("from_json", lua.create_function(json::decode)?)?;
+        host.raw_set("pack", lua.create_function(msgpack::pack)?)?;
+        host.raw_set("unpack", lua.create_function(msgpack::unpack)?)?;
+        host.raw_set("most_memory", MOST_MEMORY)?;
+        host.raw_set("null", Value::NULL)?;
+        lua.scope(|scope| {
+            host.raw_set("check", scope.create_function(|_, ()| self.check())?)?;
+            host.raw_set(
+                "call",
+                scope.create_function(|lua, (words, count)| self.call(lua, &words, count))?,
+            )?;
+            let protect: Function = lua.load(include_str!("prelude.lua")).set_name("@weir").call(host)?;
+            lua.gc_restart();
+            lua.set_hook(HookTriggers::new().every_nth_instruction(STEPS), move |_, _| {
+                match Instant::now() > end {
+                    true => refusal(TOO_SLOW),
+                    false => Ok(VmState::Continue),
+                }
+            })?;
+            let (has_ended, value): (bool, Value) = protect.call(script)?;
+            if has_ended {
+                return answer::write(&value, out).map(Ok);
+            }
+            Ok(Err(match value {
+                Value::Error(error) => failed(&error),
+                Value::Table(table) => Halt::Error(table.raw_get::<LuaString>("err")?.to_string_lossy().into()),
+                other => Halt::Error(format!("ERR {}", other.to_string()?).into()),
+            }))
+        })
+    }
+
+    /// Fails if the script has to end.
+    fn check(&self) -> mlua::Result<()> {
+        match self.pause.borrow().is_some() || Instant::now() > self.end {
+            true => refusal("the script has to end"),
+            false => Ok(()),
+        }
+    }
+
+    /// `redis.pcall`.
+    fn call(&self, lua: &Lua, given: &Table, count: usize) -> mlua::Result<Value> {
+        self.check()?;
+        let (mut words, mut bytes, mut out) = (Vec::new(), 0, Replies::default());
+        for place in 1..=count {
+            let word: Bytes = match given.raw_get(place)? {
+                Value::String(text) => Bytes::copy_from_slice(&text.as_bytes()),
+                Value::Integer(number) => number.to_string().into(),
+                Value::Number(number) => score::text(number).into(),
+                _ => return refusal("Lua redis lib command arguments must be strings or integers"),
+            };
+            bytes += word.len();
+            if bytes > MOST_MEMORY {
+                return refusal("a command of a script has 64 MiB at most");
+            }
+            words.push(word);
+        }
+        match self.ask(&words, &mut out) {
+            Ok(()) => {}
+            Err(Halt::Error(error)) => out.error(&error),
+            Err(Halt::Pause(pause)) => *self.pause.borrow_mut() = Some(pause),
+        }
+        self.check()?;
+        answer::read(lua, &mut out.bytes())
+    }
+
+    fn ask(&self, words: &[Bytes], out: &mut Replies) -> Done {
+        if words.is_empty() {
+            return Err("ERR Please specify at least one argument for this redis lib call".into());
+        }
+        let (command, mut rows) = (Command::of(words)?, self.rows.borrow_mut());
+        match command.does {
+            Does::Rows(_) if !self.may_write && !command.flags.contains(&"readonly") => {
+                Err("ERR Write commands are not allowed from read-only scripts.".into())
+            }
+            Does::Rows(_) if !rows.is_in_one_piece() && command.keys(words).any(|key| !self.keys.contains(key)) => {
+                Err(UNDECLARED.into())
+            }
+            Does::Rows(does) if !command.is_script() => rows.attempt(does, words, out),
+            _ if is(&words[0], "time") => {
+                talk::tell_time(out);
+                Ok(())
+            }
+            _ => Err("ERR This Redis command is not allowed from script".into()),
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! `cmsgpack`: Lua's values as MessagePack, and back.
+
+use bytes::BufMut;
+use mlua::{Lua, LuaString, Table, Value};
+
+use super::json::{LONGEST, shape};
+use super::{DEEPEST, refusal};
+
+/// The values that follow each other in some bytes, and how many they are.
+pub(super) fn unpack(lua: &Lua, bytes: LuaString) -> mlua::Result<(Table, usize)> {
+    let bytes = bytes.as_bytes();
+    let (mut rest, values, mut count) = (&bytes[..], lua.create_table()?, 0);
+    if rest.len() > LONGEST {
+        return refusal("MessagePack has 8 MiB at most");
+    }
+    while !rest.is_empty() {
+        count += 1;
+        values.raw_set(count, read(lua, &mut rest, DEEPEST)?)?;
+    }
+    Ok((values, count))
+}
+
+fn take<'b>(bytes: &mut &'b [u8], len: u64) -> mlua::Result<&'b [u8]> {
+    let taken = usize::try_from(len).ok().and_then(|len| bytes.split_off(..len));
+    taken.map_or_else(|| refusal("Missing bytes in input."), Ok)
+}
+
+fn number(bytes: &mut &[u8], len: u64) -> mlua::Result<u64> {
+    Ok(take(bytes, len)?
+        .iter()
+        .fold(0, |number, byte| number << 8 | u64::from(*byte)))
+}
+
+fn read(lua: &Lua, bytes: &mut &[u8], depth: usize) -> mlua::Result<Value> {
+    if depth == 0 {
+        return refusal("MessagePack is 64 deep at most");
+    }
+    let sign = number(bytes, 1)?;
+    let len = match sign {
+        0x80..=0x9F => sign & 0x0F,
+        0xA0..=0xBF => sign & 0x1F,
+        0xC4 | 0xD9 => number(bytes, 1)?,
+        0xC5 | 0xDA | 0xDC | 0xDE => number(bytes, 2)?,
+        0xC6 | 0xDB | 0xDD | 0xDF => number(bytes, 4)?,
+        _ => 0,
+    };
+    Ok(match sign {
+        0xC0 => Value::Nil,
+        0xC2 | 0xC3 => Value::Boolean(sign == 0xC3),
+        ..=0x7F | 0xE0.. => Value::Number(f64::from(sign as i8)),
+        0xCA => Value::Number(f64::from(f32::from_bits(number(bytes, 4)? as u32))),
+        0xCB => Value::Number(f64::from_bits(number(bytes, 8)?)),
+        0xCC..=0xCF => Value::Number(number(bytes, 1 << (sign - 0xCC))? as f64),
+        0xD0..=0xD3 => {
+            let len = 1 << (sign - 0xD0);
+            let unused = 64 - 8 * len;
+            Value::Number(((number(bytes, len)? << unused) as i64 >> unused) as f64)
+        }
+        0xA0..=0xBF | 0xC4..=0xC6 | 0xD9..=0xDB => Value::String(lua.create_string(take(bytes, len)?)?),
+        0x80..=0x9F | 0xDC..=0xDF => {
+            let table = lua.create_table()?;
+            for place in 1..=len {
+                let key = match sign {
+                    0x90..=0x9F | 0xDC | 0xDD => Value::Number(place as f64),
+                    _ => read(lua, bytes, depth - 1)?,
+                };
+                table.raw_set(key, read(lua, bytes, depth - 1)?)?;
+            }
+            Value::Table(table)
+        }
+        _ => return refusal("Bad data format in input."),
+    })
+}
+
+pub(super) fn pack(lua: &Lua, (values, count): (Table, usize)) -> mlua::Result<LuaString> {
+    let mut out = Vec::new();
+    (1..=count).try_for_each(|place| write(&values.raw_get(place)?, &mut out, DEEPEST))?;
+    lua.create_string(out)
+}
+
+/// A length: within the sign `short` where it is below `few`, else behind `long` or the sign after that.
+fn head(out: &mut Vec<u8>, len: usize, (short, few): (u8, usize), long: u8) {
+    if len < few {
+        return out.put_u8(short | len as u8);
+    }
+    let is_wide = len > 0xFFFF;
+    out.put_u8(long + u8::from(is_wide));
+    out.put_uint(len as u64, if is_wide { 4 } else { 2 });
+}
+
+fn write(value: &Value, out: &mut Vec<u8>, depth: usize) -> mlua::Result<()> {
+    if depth == 0 || out.len() > LONGEST {
+        return refusal("MessagePack has 8 MiB at most, and is 64 deep at most");
+    }
+    match *value {
+        Value::Boolean(is) => out.put_u8(0xC2 + u8::from(is)),
+        Value::Integer(number @ -32..=127) => out.put_i8(number as i8),
+        Value::Integer(number) => {
+            let bits = if number < 0 {
+                65 - number.leading_ones()
+            } else {
+                64 - number.leading_zeros()
+            };
+            let len = bits.div_ceil(8).next_power_of_two();
+            out.put_u8(len.ilog2() as u8 + if number < 0 { 0xD0 } else { 0xCC });
+            out.put_int(number, len as usize);
+        }
+        Value::Number(number) if f64::from(number as f32) == number => {
+            out.put_u8(0xCA);
+            out.put_f32(number as f32);
+        }
+        Value::Number(number) => {
+            out.put_u8(0xCB);
+            out.put_f64(number);
+        }
+        Value::String(ref text) => {
+            let text = text.as_bytes();
+            match text.len() {
+                len @ 32..=255 => out.put_slice(&[0xD9, len as u8]),
+                len => head(out, len, (0xA0, 32), 0xDA),
+            }
+            out.put_slice(&text);
+        }
+        Value::Table(ref table) => match shape(table)? {
+            (count, Some(len)) if count == len => {
+                head(out, len, (0x90, 16), 0xDC);
+                (1..=len).try_for_each(|place| write(&table.raw_get(place)?, out, depth - 1))?;
+            }
+            (count, _) => {
+                head(out, count, (0x80, 16), 0xDE);
+                table.for_each(|key: Value, value: Value| {
+                    write(&key, out, depth - 1)?;
+                    write(&value, out, depth - 1)
+                })?;
+            }
+        },
+        _ => out.put_u8(0xC0),
+    }
+    Ok(())
+}

@@ -1,0 +1,91 @@
+-- Runs before each script, in its own state: takes away what reaches outside, and guards what could run without end.
+local host = ...
+local call, check, probe = host.call, host.check, host.probe
+local error, type, select, tonumber, tostring, raw_pcall, raw_unpack = error, type, select, tonumber, tostring, pcall, unpack
+local find, rep, insert, floor = string.find, string.rep, table.insert, math.floor
+
+dofile, loadfile, load, loadstring, print, newproxy, coroutine, getfenv, setfenv, collectgarbage, string.dump, string.gfind = nil
+
+-- A script that has to end cannot catch that.
+local function caught(ok, first, ...)
+  if not ok then
+    check()
+    if type(first) == "table" and first.err then first = first.err end
+    if type(first) == "userdata" then first = tostring(first) end
+  end
+  return ok, first, ...
+end
+local function handled(handler, ok, ...)
+  if ok then return ok, ... end
+  return ok, handler(...)
+end
+local function trimmed(...)
+  if select("#", ...) == 1 and ... then return true end
+  return caught(...)
+end
+function pcall(...) return trimmed(raw_pcall(...)) end
+function xpcall(work, handler) return handled(handler, trimmed(raw_pcall(work))) end
+
+local function near(index)
+  index = tonumber(index)
+  if not (index and index > -1e6 and index < 1e8) then error("index out of range", 3) end
+  return index
+end
+function unpack(list, from, to) return raw_unpack(list, near(from or 1), near(to or #list)) end
+function table.insert(list, ...)
+  if select("#", ...) > 1 then near((...)) end
+  return insert(list, ...)
+end
+function string.rep(text, count)
+  local bytes = #rep(text, 1) * count
+  if not (bytes < host.most_memory) then error("not enough memory", 2) end
+  return bytes > 0 and rep(text, count) or ""
+end
+function string.find(text, pattern, from, plain)
+  probe(text, pattern, plain and "plain" or "find", from)
+  return find(text, pattern, from, plain)
+end
+for _, name in ipairs({ "match", "gmatch", "gsub" }) do
+  local search = string[name]
+  string[name] = function(text, pattern, ...)
+    probe(text, pattern, name, name == "match" and ... or nil)
+    return search(text, pattern, ...)
+  end
+end
+-- Those of C have one state for the whole process.
+local seed = 1
+function math.randomseed(number) seed = floor(number) % 2147483646 + 1 end
+function math.random(low, high)
+  seed = seed * 48271 % 2147483647
+  if not high then low, high = 1, low end
+  return high and low + floor(seed / 2147483647 * (high - low + 1)) or seed / 2147483647
+end
+
+redis = {
+  pcall = function(...) return call({ ... }, select("#", ...)) end,
+  call = function(...)
+    local answer = call({ ... }, select("#", ...))
+    if type(answer) == "table" and answer.err then error(answer) end
+    return answer
+  end,
+  error_reply = function(text) return { err = find(text, " ", 1, true) and text or "ERR " .. text } end,
+  status_reply = function(text) return { ok = text } end,
+  sha1hex = host.sha1hex,
+  replicate_commands = function() return true end,
+  log = function() end,
+  LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
+}
+cjson = { encode = host.to_json, decode = host.from_json, null = host.null }
+cmsgpack = {
+  pack = function(...) return host.pack({ ... }, select("#", ...)) end,
+  unpack = function(bytes)
+    local values, count = host.unpack(bytes)
+    return raw_unpack(values, 1, count)
+  end,
+}
+
+setmetatable(_G, {
+  __index = function(_, name) error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2) end,
+  __newindex = function() error("Attempt to modify a readonly table", 2) end,
+})
+return raw_pcall

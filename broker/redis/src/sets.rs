@@ -1,0 +1,146 @@
+//! Commands on sets.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use crate::collection::{Collection, Kind::Set, MOST_READ, TOO_MANY, name_of};
+use crate::elements::{by_chance, how_many, integer};
+use crate::reply::{MOST_BYTES, Replies};
+use crate::rows::{Done, Halt, Rows};
+use crate::strings::SYNTAX;
+
+/// How sets are put together.
+pub(crate) const UNION: u8 = 0;
+pub(crate) const COMMON: u8 = 1;
+pub(crate) const DIFFERENCE: u8 = 2;
+
+fn add(rows: &mut dyn Rows, set: &mut Collection, member: &[u8]) -> Result<bool, Halt> {
+    Ok(set.get(rows, member)?.is_none() && set.set(rows, member, b"")?)
+}
+
+pub(crate) fn sadd(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
+    let (mut set, mut added) = (Collection::open(rows, &words[1], Set)?, 0);
+    for member in &words[2..] {
+        added += i64::from(add(rows, &mut set, member)?);
+    }
+    out.number(added);
+    set.save(rows)
+}
+
+pub(crate) fn smembers(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
+    let set = Collection::open(rows, &words[1], Set)?;
+    let entries = set.entries(rows, 0..set.len())?;
+    out.set(entries.len());
+    entries.iter().for_each(|entry| out.bulk(name_of(entry)));
+    Ok(())
+}
+
+pub(crate) fn smismember(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
+    let mut set = Collection::open(rows, &words[1], Set)?;
+    out.array(words.len() - 2);
+    for member in &words[2..] {
+        out.number(i64::from(set.get(rows, member)?.is_some()));
+    }
+    Ok(())
+}
+
+pub(crate) fn spop(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
+    let count = how_many(&words[2..])?;
+    let mut set = Collection::open(rows, &words[1], Set)?;
+    let taken = count.unwrap_or(1).min(set.len());
+    match count {
+        Some(_) => out.set(taken as usize),
+        None if taken == 0 => out.null(),
+        None => {}
+    }
+    for _ in 0..taken {
+        out.bulk(name_of(&set.remove(rows, rand::random_range(0..set.len()))?));
+    }
+    set.save(rows)
+}
+
+pub(crate) fn srandmember(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
+    if words.len() > 3 {
+        return Err(SYNTAX.into());
+    }
+    let count = words.get(2).map(|count| integer(count)).transpose()?;
+    let set = Collection::open(rows, &words[1], Set)?;
+    let entries = by_chance(rows, &set, count.unwrap_or(1))?;
+    match count {
+        Some(_) => out.array(entries.len()),
+        None if entries.is_empty() => out.null(),
+        None => {}
+    }
+    entries.iter().for_each(|entry| out.bulk(name_of(entry)));
+    Ok(())
+}
+
+pub(crate) fn smove(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
+    let (mut from, member) = (Collection::open(rows, &words[1], Set)?, &words[3]);
+    let is_there = from.get(rows, member)?.is_some();
+    out.number(i64::from(is_there));
+    if !from.exists() || words[1] == words[2] {
+        return Ok(());
+    }
+    let mut to = Collection::open(rows, &words[2], Set)?;
+    if from.unset(rows, member)? {
+        add(rows, &mut to, member)?;
+    }
+    from.save(rows)?;
+    to.save(rows)
+}
+
+fn together(rows: &mut dyn Rows, keys: &[Bytes], how: u8) -> Result<BTreeSet<Bytes>, Halt> {
+    let sets = keys
+        .iter()
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .filter(|key| **key != keys[0]);
+    let mut sets = std::iter::once(&keys[0])
+        .chain(sets)
+        .map(|key| Collection::open(rows, key, Set))
+        .collect::<Result<Vec<_>, _>>()?;
+    let mut members = BTreeSet::new();
+    match how {
+        COMMON => sets.sort_by_key(Collection::len),
+        DIFFERENCE if keys[1..].contains(&keys[0]) => return Ok(members),
+        _ => {}
+    }
+    let mut others = sets.split_off(if how == UNION { sets.len() } else { 1 });
+    let (mut count, mut bytes) = (0, 0);
+    for set in sets {
+        'entries: for entry in set.entries(rows, 0..set.len())? {
+            for other in &mut others {
+                if other.get(rows, name_of(&entry))?.is_some() != (how == COMMON) {
+                    continue 'entries;
+                }
+            }
+            (count, bytes) = (count + 1, bytes + entry.len());
+            if count > MOST_READ || bytes > MOST_BYTES {
+                return Err(TOO_MANY.into());
+            }
+            members.insert(Bytes::copy_from_slice(name_of(&entry)));
+        }
+    }
+    Ok(members)
+}
+
+/// `SUNION`, `SINTER`, `SDIFF`.
+pub(crate) fn combine<const HOW: u8>(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
+    let members = together(rows, &words[1..], HOW)?;
+    out.set(members.len());
+    members.iter().for_each(|member| out.bulk(member));
+    Ok(())
+}
+
+/// The same with `STORE`.
+pub(crate) fn store<const HOW: u8>(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
+    let members = together(rows, &words[2..], HOW)?;
+    let mut set = Collection::replace(rows, &words[1], Set)?;
+    for member in &members {
+        set.set(rows, member, b"")?;
+    }
+    out.number(members.len() as i64);
+    set.save(rows)
+}

@@ -1,0 +1,212 @@
+//! What commands decide, over rows in memory. That Redis answers the same is compared in `compat-tests/redis`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use proptest::prelude::*;
+
+use super::collection::is_abandoned;
+use super::commands::{Command, Does};
+use super::layout::{MARK, part_of};
+use super::reply::Replies;
+use super::rows::tests::InMemory;
+use super::rows::{Halt, Rows};
+
+fn words(text: &str) -> Vec<Bytes> {
+    text.split(' ')
+        .map(|word| Bytes::copy_from_slice(word.as_bytes()))
+        .collect()
+}
+
+/// The answer to a command, in one line.
+fn ask(rows: &mut InMemory, text: &str) -> String {
+    let (words, mut out) = (words(text), Replies::default());
+    let command = Command::of(&words).unwrap_or_else(|halt| panic!("{text}: {halt:?}"));
+    let Does::Rows(does) = command.does else {
+        panic!("{text} is not about rows")
+    };
+    match does(rows, &words, &mut out) {
+        Ok(()) => String::from_utf8_lossy(out.bytes()).trim_end().replace("\r\n", " "),
+        Err(Halt::Error(error)) => format!("-{error}"),
+        Err(halt) => panic!("{text}: {halt:?}"),
+    }
+}
+
+fn check(rows: &mut InMemory, answers: &[(&str, &str)]) {
+    for (command, answer) in answers {
+        assert_eq!(ask(rows, command), *answer, "{command}");
+    }
+}
+
+#[test]
+fn a_value_is_set_as_the_options_say() {
+    let mut rows = InMemory::default();
+    check(
+        &mut rows,
+        &[
+            ("SET k a XX", "$-1"),
+            ("SET k a NX", "+OK"),
+            ("SET k b NX", "$-1"),
+            ("SET k b GET", "$1 a"),
+            ("SET k c NX GET", "$1 b"),
+            ("SET k c EX 10", "+OK"),
+            ("PTTL k", ":10000"),
+            ("SET k d KEEPTTL", "+OK"),
+            ("PTTL k", ":10000"),
+            ("SET k d", "+OK"),
+            ("TTL k", ":-1"),
+            ("SET k d EX 0", "-ERR invalid expire time in 'set' command"),
+            ("SET k d EX 1 PX 1", "-ERR syntax error"),
+            ("GET k", "$1 d"),
+        ],
+    );
+}
+
+#[test]
+fn rows_end_by_the_clock_and_the_conditions() {
+    let mut rows = InMemory {
+        now_ms: 1_000_000,
+        ..InMemory::default()
+    };
+    check(
+        &mut rows,
+        &[
+            ("EXPIRE k 10", ":0"),
+            ("SET k v", "+OK"),
+            ("EXPIRE k 10 GT", ":0"),
+            ("EXPIRE k 10 LT", ":1"),
+            ("EXPIRE k 20 NX", ":0"),
+            ("EXPIRE k 20 GT", ":1"),
+            ("PEXPIRETIME k", ":1020000"),
+            ("GETEX k PX 500", "$1 v"),
+            ("INCR n", ":1"),
+        ],
+    );
+    rows.now_ms += 500;
+    check(
+        &mut rows,
+        &[
+            ("GET k", "$-1"),
+            ("TTL k", ":-2"),
+            ("SETNX k new", ":1"),
+            ("EXPIREAT k 1", ":1"),
+            ("EXISTS k n", ":1"),
+        ],
+    );
+    assert!(
+        !rows.rows.contains_key(&b"k"[..]),
+        "a row whose end has passed is deleted"
+    );
+}
+
+#[test]
+fn what_fails_has_written_nothing() {
+    let mut rows = InMemory::default();
+    rows.put(&Bytes::from_static(b"t"), Some(Bytes::from_static(b"text")), None)
+        .unwrap();
+    check(
+        &mut rows,
+        &[
+            ("MSETNX a 1 t 2", ":0"),
+            ("MSET a 1 b", "-ERR wrong number of arguments for 'mset' command"),
+            ("INCR t", "-ERR value is not an integer or out of range"),
+            (
+                "SETRANGE t 536870912 x",
+                "-ERR string exceeds maximum allowed size (proto-max-bulk-len)",
+            ),
+            (
+                "SETRANGE t 9223372036854775807 x",
+                "-ERR string exceeds maximum allowed size (proto-max-bulk-len)",
+            ),
+            ("GETRANGE t -9223372036854775808 9223372036854775807", "$4 text"),
+        ],
+    );
+    assert_eq!(rows.rows.len(), 1);
+}
+
+#[test]
+fn the_records_of_a_collection_are_as_the_manual_says() {
+    let mut rows = InMemory::default();
+    check(&mut rows, &[("HSET k f v", ":1")]);
+    let head = rows.rows[&b"k\0k"[..]].0.clone();
+    let part = |rest: &[u8]| Bytes::from([b"\0c", &head[2..18], rest].concat());
+    assert_eq!(
+        (&head[..2], &head[18..]),
+        (&b"\x01h"[..], &b"\0\0\0\0\0\0\0\x02\0\x09\0\0\0\0\0\0\0\x01f"[..])
+    );
+    assert_eq!(rows.rows[&part(b"ef")].0, b"\0\0\0\0\0\0\0\x01v"[..]);
+    assert_eq!(rows.rows[&part(b"o")].0, b"k\0k"[..]);
+    assert_eq!(rows.rows.len(), 4);
+}
+
+#[test]
+fn what_an_ended_collection_leaves_is_nobodys_and_is_not_seen_again() {
+    let mut rows = InMemory::default();
+    let ids = |rows: &InMemory| rows.rows.keys().filter_map(|key| part_of(key)).collect::<BTreeSet<_>>();
+    check(
+        &mut rows,
+        &[("SADD k a", ":1"), ("RENAME k s", "+OK"), ("PEXPIRE s 5", ":1")],
+    );
+    let old = ids(&rows).pop_first().unwrap();
+    assert_eq!(is_abandoned(&mut rows, &old), Ok(false));
+    rows.now_ms += 5;
+    check(
+        &mut rows,
+        &[("SADD s b", ":1"), ("SISMEMBER s a", ":0"), ("SMEMBERS s", "*1 $1 b")],
+    );
+    for id in ids(&rows) {
+        assert_eq!(is_abandoned(&mut rows, &id), Ok(id == old));
+    }
+}
+
+#[test]
+fn scripts_reach_nothing_outside_and_come_to_an_end() {
+    let mut rows = InMemory::default();
+    for (script, answer) in [
+        ("return(os.time())", "nonexistent global variable 'os'"),
+        ("return(io)", "nonexistent global variable 'io'"),
+        ("return(loadstring)", "nonexistent global"),
+        ("return(string.dump)", "$-1"),
+        ("\x1bLuaQ", "only text"),
+        ("return(#string.rep('x',1e9))", "memory"),
+        ("local\tt={}t[1]=t;return(t)", "64 deep"),
+        ("local\tt={}t[1]=t;return(cjson.encode(t))", "64 deep"),
+        ("return(cmsgpack.unpack(string.rep('\\145',1e5)))", "64 deep"),
+        ("return(('a'):rep(99):find(('a*'):rep(30)..'b'))", "takes too long"),
+        ("return(('a:b'):match('.*:(.*)'))", "$1 b"),
+        ("return(unpack({},-2^31,2^31-1))", "out of range"),
+        (
+            "repeat\tpcall(function()repeat\tuntil(nil)end)until(nil)",
+            "has run for",
+        ),
+        ("return(redis.call('eval','',0))", "not allowed from script"),
+    ] {
+        let found = ask(&mut rows, &format!("EVAL {script} 0"));
+        assert!(found.contains(answer), "{script}: {found}");
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(8))]
+
+    /// Members are long, so that the tree is high.
+    #[test]
+    fn a_sorted_set_keeps_its_order_and_leaves_nothing(steps in proptest::collection::vec((0..150_u8, -20..20_i8, 0..4_u8), 0..400)) {
+        let (mut rows, mut model) = (InMemory::default(), BTreeMap::new());
+        for (member, score, what) in steps {
+            let member = format!("{member:0>300}");
+            match what {
+                0 => prop_assert_eq!(ask(&mut rows, &format!("ZREM z {member}")) == ":1", model.remove(&member).is_some()),
+                _ => prop_assert_eq!(ask(&mut rows, &format!("ZADD z {score} {member}")) == ":1", model.insert(member, score).is_none()),
+            }
+        }
+        let mut order: Vec<_> = model.iter().map(|(member, score)| (score, member)).collect();
+        order.sort();
+        for (rank, (_, member)) in order.iter().enumerate() {
+            prop_assert_eq!(ask(&mut rows, &format!("ZRANK z {member}")), format!(":{rank}"));
+            prop_assert_eq!(ask(&mut rows, &format!("ZRANGE z {rank} {rank}")), format!("*1 $300 {member}"));
+        }
+        ask(&mut rows, "ZPOPMIN z 1000");
+        prop_assert!(rows.rows.keys().all(|key| *key == MARK));
+    }
+}

@@ -1,0 +1,144 @@
+//! Deletes the records that large collections have left behind when they were deleted, and all that have ended.
+//!
+//! It keeps nothing on the disk: what is nobody's is seen in the table itself, so a crash or another leader loses nothing. It looks after
+//! the tables that Redis' clients have used on this node since its start, while the node leads them.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use model::{Error, Result};
+use parking_lot::Mutex;
+use redis_commands::collection::is_abandoned;
+use redis_commands::layout::part_of;
+use redis_commands::of_turn::OfTurn;
+use tables::{ServedAt, Topic, Turn, Values};
+
+use super::Inner;
+use super::rows::{Halt, Rows};
+use super::run::in_time;
+use super::whole::{has_collections, off_thread};
+
+/// So long it rests between two rounds at least, and so many times as long as it has looked.
+const REST: Duration = Duration::from_secs(1);
+const RESTS_FOR_WORK: u32 = 20;
+/// A table that has as many records as after the last time is gone through only after so long.
+const ANYWAY: Duration = Duration::from_secs(600);
+/// Records that are looked at in one turn.
+const PAGE: usize = 1_000;
+
+/// The tables that are looked after. A task does so while there are any.
+#[derive(Default)]
+pub(super) struct Sweeper(Mutex<BTreeMap<String, Option<Swept>>>);
+
+/// When a table was gone through, and how many records were left if nobody else wrote.
+#[derive(Clone, Copy)]
+struct Swept {
+    at: Instant,
+    len: u64,
+}
+
+/// Adds a table that exists.
+pub(super) fn look_after(inner: &Arc<Inner>, table: &str) {
+    let mut tables = inner.sweeper.0.lock();
+    if tables.is_empty() {
+        tokio::spawn(rounds(Arc::downgrade(inner)));
+    }
+    tables.entry(table.to_owned()).or_default();
+}
+
+async fn rounds(inner: Weak<Inner>) {
+    let mut worked = Duration::ZERO;
+    loop {
+        tokio::time::sleep(REST.max(std::mem::take(&mut worked) * RESTS_FOR_WORK).min(ANYWAY)).await;
+        let Some(inner) = inner.upgrade() else { return };
+        let tables = inner.sweeper.0.lock().clone();
+        for (name, before) in tables {
+            match sweep(&inner, &name, before, &mut worked).await {
+                Ok(swept) => _ = inner.sweeper.0.lock().insert(name, swept),
+                Err(halt) => tracing::debug!(
+                    table = name,
+                    ?halt,
+                    "what Redis' collections have left is deleted later"
+                ),
+            }
+        }
+        let mut tables = inner.sweeper.0.lock();
+        tables.retain(|name, _| inner.rights.exists(name));
+        if tables.is_empty() {
+            return;
+        }
+    }
+}
+
+/// Goes through a table if that is due, and adds how long it has looked.
+async fn sweep(
+    inner: &Arc<Inner>,
+    name: &str,
+    before: Option<Swept>,
+    worked: &mut Duration,
+) -> Result<Option<Swept>, Halt> {
+    if inner.tables.written_at(name, b"") != Ok(ServedAt::Here) {
+        return Ok(None);
+    }
+    let topic = Topic::new(inner.tables.clone(), name, Values::Bytes, Vec::new());
+    let counted = topic.clone();
+    let len = off_thread(async move {
+        match has_collections(&counted).await? {
+            true => counted.len().await.map(Some),
+            false => Ok(None),
+        }
+    });
+    let Some(mut len) = len.await? else { return Ok(None) };
+    // A large collection that is deleted leaves as many records, if as many others come.
+    if before.is_some_and(|before| before.len == len && before.at.elapsed() < ANYWAY) {
+        return Ok(before);
+    }
+    let mut cursor = 0;
+    loop {
+        let (begun, inner, topic) = (Instant::now(), inner.clone(), topic.clone());
+        let (turn, deleted, next) = off_thread(async move { look(&inner, &topic, cursor).await }).await?;
+        *worked += begun.elapsed();
+        if deleted > 0 {
+            let failed = |error| Halt::from(tables::TurnPause::Refused(error));
+            // One was renamed meanwhile.
+            let Some(settling) = in_time(turn.decide()).await.map_err(failed)? else {
+                continue;
+            };
+            in_time(settling.done()).await.map_err(failed)?;
+            len = len.saturating_sub(deleted);
+        }
+        if next == 0 {
+            return Ok(Some(Swept {
+                at: Instant::now(),
+                len,
+            }));
+        }
+        cursor = next;
+    }
+}
+
+/// A turn that deletes what is nobody's in a page of records, how many those are, and where the next page begins.
+async fn look(inner: &Inner, topic: &Topic, cursor: u64) -> Result<(Turn, u64, u64)> {
+    let page = topic.keys(cursor, PAGE).await?;
+    let mut turn = topic.turn(true, true).await?;
+    let mut rows = OfTurn::new(&mut turn, topic.name(), &inner.hub, &inner.scripts);
+    let failed = |halt: Halt| Error::Unavailable(format!("{halt:?}"));
+    let (mut known, mut deleted) = (HashMap::new(), 0);
+    for key in &page.keys {
+        let Some(id) = part_of(key) else { continue };
+        let mark = rows.turn.mark();
+        let goes = match known.get(&id) {
+            Some(goes) => *goes,
+            None => is_abandoned(&mut rows, &id).map_err(failed)?,
+        };
+        known.insert(id, goes);
+        match goes {
+            true => rows.put(key, None, None).map_err(failed)?,
+            // Nothing rests on a collection that lives, and may be written all the time.
+            false => rows.turn.back_to(mark),
+        }
+        deleted += u64::from(goes);
+    }
+    Ok((turn, deleted, page.next))
+}
