@@ -111,12 +111,12 @@ def alone(redis: str, seeds: Sequence[int]) -> str:
     Weir.binary = Path(os.environ.get("WEIR_BINARY", Weir.binary))
     with tempfile.TemporaryDirectory() as folder, Weir(Path(folder), {}) as broker:
         for seed in seeds:
-            _compare(redis, broker.bootstrap, str(150 + seed), seed, range(COMMANDS))
+            _compare(redis, broker.bootstrap, str(1_000 + seed), seed, range(COMMANDS))
         _leave(broker.bootstrap)
         broker.kill()
         broker.start()
         for seed in seeds:
-            _compare(redis, broker.bootstrap, str(150 + seed), seed, range(COMMANDS, 2 * COMMANDS))
+            _compare(redis, broker.bootstrap, str(1_000 + seed), seed, range(COMMANDS, 2 * COMMANDS))
         _await_sweeping(broker)
     return f"{2 * COMMANDS} commands of each of the seeds {list(seeds)}"
 
@@ -127,15 +127,15 @@ def in_cluster(redis: str) -> str:
     with tempfile.TemporaryDirectory() as folder, Cluster("weir", Path(folder)) as cluster:
         nodes = [broker.bootstrap for broker in cluster.brokers.values()]
         for place, node in enumerate(nodes):
-            _compare(redis, node, "149", 0, range(200 * place, 200 * place + 200))
+            _compare(redis, node, "99", 0, range(200 * place, 200 * place + 200))
             turned = nodes[place:] + nodes[:place]
             waits.elements(turned)
             waits.channels(turned)
             waits.watching(turned)
         next(iter(cluster.brokers.values())).kill()
         end = time.monotonic() + PATIENCE
-        with Connection(nodes[1], database="149") as weir:
+        with Connection(nodes[1], database="99") as weir:
             while isinstance(answer := weir.ask([b"DEL", b"none"]), Error):
                 true(time.monotonic() < end, f"it still answers {answer}")
-        _compare(redis, nodes[1], "149", 0, range(600, 800))
+        _compare(redis, nodes[1], "99", 0, range(600, 800))
     return "three nodes, then two"

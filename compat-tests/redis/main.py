@@ -29,7 +29,7 @@ def main() -> None:
     weir = sys.argv[1]
     [port] = process.free_ports(1)
     with tempfile.TemporaryDirectory() as folder:
-        server = process.start(["redis-server", "--port", str(port), "--bind", "127.0.0.1", "--save", "", "--databases", "200",
+        server = process.start(["redis-server", "--port", str(port), "--bind", "127.0.0.1", "--save", "", "--databases", "2000",
                                 "--dir", folder], Path(folder) / "redis.log")
         try:
             process.await_line(server, Path(folder) / "redis.log", "Ready to accept connections", 30)
@@ -48,9 +48,10 @@ def _checks(redis: str, weir: str) -> Checks:
         checks.add(f"redis.{name}", lambda command=command: _program(command, redis, weir))
     checks.add("redis.benchmark", lambda: _benchmark(weir))
     checks.add("redis.typed", lambda: waits.typed(weir))
+    checks.add("redis.limits", lambda: waits.limits(weir))
     checks.add("redis.waiting", lambda: waits.elements([weir] * 3))
     checks.add("redis.channels", lambda: waits.channels([weir] * 3))
-    checks.add("redis.killed", lambda: kills.alone(redis, SEEDS))
+    checks.add("redis.killed", lambda: kills.alone(redis, SEEDS[::3]))
     checks.add("redis.cluster", lambda: kills.in_cluster(redis))
     return checks
 

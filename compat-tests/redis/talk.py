@@ -1,6 +1,7 @@
 """Redis' protocol by hand: what is sent and answered is seen as it is, and no client library smooths it."""
 
 import socket
+from typing import Any
 
 
 class Error(str):
@@ -37,7 +38,7 @@ class Connection:
         """Sends bytes as they are."""
         self._socket.sendall(sent)
 
-    def answer(self):
+    def answer(self) -> Any:
         """The next answer, with its type."""
         line = self._input.readline()
         if not line.endswith(b"\r\n"):

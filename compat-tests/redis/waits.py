@@ -1,4 +1,4 @@
-"""What takes several connections at the same time, each to one of three addresses: waiting for elements, and channels."""
+"""What no script of commands can say: typed lines, limits, and what takes connections to three addresses at the same time."""
 
 import uuid
 from concurrent.futures import ThreadPoolExecutor
@@ -35,6 +35,18 @@ def typed(address: str) -> str:
     with Connection(address) as weir:
         equal(1, _ask(weir, "EXISTS typed"), "the key that the requests had named")
     return "four lines, three requests"
+
+
+def limits(address: str) -> str:
+    """As many keys as the manual says go together, and one command that writes too much writes nothing."""
+    keys = [b"%d" % number for number in range(10_000)]
+    with Connection(address, database="9") as weir:
+        equal(1, _ask(weir, "SADD set a"), "members")
+        equal(1, weir.ask([b"MSETNX", *(word for key in keys for word in (key, b"v"))]), "the answer")
+        equal(len(keys), weir.ask([b"DEL", *keys]), "keys")
+        true(weir.ask([b"SADD", b"set", *keys]).startswith("ERR too much at once"), "each element counts")
+        equal([b"a"], _ask(weir, "SMEMBERS set"), "members")
+    return f"{len(keys)} keys"
 
 
 def elements(addresses: list[str]) -> str:

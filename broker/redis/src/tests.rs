@@ -174,6 +174,8 @@ fn scripts_reach_nothing_outside_and_come_to_an_end() {
         ("return(cmsgpack.unpack(string.rep('\\145',1e5)))", "64 deep"),
         ("return(('a'):rep(99):find(('a*'):rep(30)..'b'))", "takes too long"),
         ("return(('a:b'):match('.*:(.*)'))", "$1 b"),
+        ("local\tf;f=function()string.gsub('a','.',f)end;f()", "16 deep"),
+        ("local\tf;f=function()table.sort({1,2},f)end;f()", "stack overflow"),
         ("return(unpack({},-2^31,2^31-1))", "out of range"),
         (
             "repeat\tpcall(function()repeat\tuntil(nil)end)until(nil)",

@@ -3,7 +3,7 @@
 require "sidekiq"
 require "sidekiq/api"
 
-ENV["REDIS_URL"] = "redis://#{ARGV[0]}:#{ARGV[1]}/21" unless Sidekiq.server?
+ENV["REDIS_URL"] = "redis://#{ARGV[0]}:#{ARGV[1]}/18" unless Sidekiq.server?
 Sidekiq.options[:poll_interval_average] = 0.1
 SECONDS = 60
 

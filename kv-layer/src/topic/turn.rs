@@ -22,6 +22,8 @@ use crate::{OnlyIf, Outcome, Row, Table, Tables, Values, Write};
 
 /// With fewer writes a row is looked for among them one by one.
 const FEW: usize = 8;
+/// The most readings that a turn rests on. Redis' commands need several for each row that they write.
+const MOST_READ: usize = 5 * MOST_TOGETHER;
 
 /// Why a turn does not go on as it is.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -244,7 +246,7 @@ impl Turn {
         if self.moment.is_none() {
             self.check_at_hand(&table, key)?;
         }
-        if self.rests_on.len() == MOST_TOGETHER {
+        if self.rests_on.len() == MOST_READ {
             return Err(Pause::Full);
         }
         let row = match &self.moment {

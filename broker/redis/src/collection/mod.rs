@@ -55,14 +55,20 @@ pub fn type_name(head: &[u8]) -> &'static str {
     kind_of(head).map_or("unknown", |(_, name)| name)
 }
 
-/// Whether the records with this id are nobody's. The turn rests on that.
+/// Whether the records with this id are nobody's. The turn rests on its not having been renamed meanwhile.
 pub fn is_abandoned(rows: &mut dyn Rows, id: &Id) -> Result<bool, Halt> {
     let Some(owner) = rows.read(&layout::owner(id), Read::Rests)? else {
         return Ok(true);
     };
-    let head = rows.read(&owner.value, Read::Rests)?;
-    // What a later release has written is left alone.
-    Ok(head.is_none_or(|head| head.value.starts_with(&[VERSION]) && head.value.get(2..18) != Some(id)))
+    // Both what is committed and what is newest have to say so. Nothing rests on the head: its key may be in use again, and busy.
+    for how in [Read::Told, Read::Along] {
+        // What a later release has written is left alone.
+        let has_it = |head: Row| !head.value.starts_with(&[VERSION]) || head.value.get(2..18) == Some(id);
+        if rows.read(&owner.value, how)?.is_some_and(has_it) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// A collection, while one command works on it. That of a key without one is empty.

@@ -52,6 +52,18 @@ for _, name in ipairs({ "match", "gmatch", "gsub" }) do
     return search(text, pattern, ...)
   end
 end
+-- Each gsub takes much of the thread's stack while its function runs.
+local gsub, depth = string.gsub, 0
+local function left(ok, first, ...)
+  depth = depth - 1
+  if not ok then error(first, 0) end
+  return first, ...
+end
+function string.gsub(...)
+  if depth == 16 then error("gsub within gsub goes 16 deep at most", 2) end
+  depth = depth + 1
+  return left(raw_pcall(gsub, ...))
+end
 -- Those of C have one state for the whole process.
 local seed = 1
 function math.randomseed(number) seed = floor(number) % 2147483646 + 1 end

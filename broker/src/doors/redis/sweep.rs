@@ -121,7 +121,7 @@ async fn sweep(
 /// A turn that deletes what is nobody's in a page of records, how many those are, and where the next page begins.
 async fn look(inner: &Inner, topic: &Topic, cursor: u64) -> Result<(Turn, u64, u64)> {
     let page = topic.keys(cursor, PAGE).await?;
-    let mut turn = topic.turn(true, true).await?;
+    let mut turn = topic.turn(false, true).await?;
     let mut rows = OfTurn::new(&mut turn, topic.name(), &inner.hub, &inner.scripts);
     let failed = |halt: Halt| Error::Unavailable(format!("{halt:?}"));
     let (mut known, mut deleted) = (HashMap::new(), 0);

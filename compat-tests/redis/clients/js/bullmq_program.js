@@ -2,7 +2,7 @@
 const { FlowProducer, Queue, QueueEvents, Worker } = require("bullmq");
 
 const SECONDS = 60;
-const options = { connection: { host: process.argv[2], port: Number(process.argv[3]), db: 22 } };
+const options = { connection: { host: process.argv[2], port: Number(process.argv[3]), db: 19 } };
 
 async function work(job) {
   await job.updateProgress(50);
