@@ -1,6 +1,7 @@
 """Redis' protocol by hand: what is sent and answered is seen as it is, and no client library smooths it."""
 
 import socket
+from typing import Any
 
 
 class Error(str):
@@ -30,10 +31,14 @@ class Connection:
 
     def ask_all(self, commands: list[list[bytes]]) -> list:
         """Sends commands at once and waits for all answers."""
-        self._socket.sendall(b"".join(map(encode, commands)))
+        self.send(b"".join(map(encode, commands)))
         return [self.answer() for _ in commands]
 
-    def answer(self):
+    def send(self, sent: bytes) -> None:
+        """Sends bytes as they are."""
+        self._socket.sendall(sent)
+
+    def answer(self) -> Any:
         """The next answer, with its type."""
         line = self._input.readline()
         if not line.endswith(b"\r\n"):
@@ -50,11 +55,13 @@ class Connection:
                 return None if rest == b"-1" else self._input.read(int(rest) + 2)[:-2]
             case b"_":
                 return None
-            case b"*" | b"~":
+            case b",":
+                return float(rest)
+            case b"*" | b"~" | b">":
                 if rest == b"-1":
                     return []
                 answers = [self.answer() for _ in range(int(rest))]
-                return answers if kind == b"*" else sorted(answers)
+                return sorted(answers) if kind == b"~" else answers
             case b"%":
                 return {repr(self.answer()): self.answer() for _ in range(int(rest))}
             case _:
@@ -62,6 +69,7 @@ class Connection:
 
     def close(self) -> None:
         """Ends it."""
+        self._input.close()
         self._socket.close()
 
     def __enter__(self) -> "Connection":
