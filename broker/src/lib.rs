@@ -9,6 +9,7 @@ pub mod audit;
 pub mod cli;
 pub mod config;
 pub mod connection;
+pub mod console;
 pub mod controller;
 pub mod coordinator;
 pub mod doors;

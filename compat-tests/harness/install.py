@@ -120,19 +120,24 @@ def kafka_version() -> str:
 
 def kcat() -> None:
     """kcat as Debian packages it."""
-    if shutil.which("kcat"):
+    debian("kcat")
+
+
+def debian(program: str) -> None:
+    """A program whose package has its name."""
+    if shutil.which(program):
         return
     if not shutil.which("apt-get") or os.geteuid() != 0:
-        raise Failure("kcat is not installed; install your system's package kcat, or run this as root on Debian")
+        raise Failure(f"{program} is not installed; install your system's package {program}, or run this as root on Debian")
     log = paths.TARGET / "apt.log"
     environment = os.environ | {"DEBIAN_FRONTEND": "noninteractive"}
-    install = ["apt-get", "install", "-y", "--no-install-recommends", "kcat"]
+    install = ["apt-get", "install", "-y", "--no-install-recommends", program]
     try:
-        run(install, log, "apt-get install kcat", env=environment)
+        run(install, log, f"apt-get install {program}", env=environment)
     except Failure:
         # The lists of packages may be missing or old.
         run(["apt-get", "update"], log, "apt-get update", env=environment)
-        run(install, log, "apt-get install kcat", env=environment)
+        run(install, log, f"apt-get install {program}", env=environment)
 
 
 def when_changed(name: str, inputs: list[Path], step) -> None:

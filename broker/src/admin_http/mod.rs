@@ -1,4 +1,4 @@
-//! The admin listener: `/livez`, `/readyz`, `/metrics`.
+//! The admin listener: `/livez`, `/readyz`, `/metrics`, and the [console](crate::console).
 //!
 //! Plain text, for people and probes. `/readyz` answers 200 when every partition without a trouble serves, and lists
 //! those with one in either case, one a line.
@@ -8,6 +8,7 @@ mod secured;
 
 use std::fmt;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Router;
@@ -15,6 +16,7 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use axum::serve::ListenerExt;
 use tokio::net::TcpListener;
 
 use crate::doors::Rights;
@@ -76,16 +78,22 @@ struct Admin {
 }
 
 /// Serves the admin listener until the future is dropped; `secured`: with the TLS and login of this entrance, by these rules.
+/// `more` has further paths.
 pub async fn serve(
     listener: TcpListener,
     readiness: Arc<dyn Readiness>,
     metrics: Arc<Metrics>,
     secured: Option<(Arc<Entrance>, Arc<Rights>)>,
+    more: Router,
 ) -> io::Result<()> {
-    let router = router(readiness, metrics);
+    let router = router(readiness, metrics).merge(more);
     match secured {
         Some((entrance, rights)) => secured::serve(listener, router, entrance, rights).await,
-        None => axum::serve(Looking::new(listener), router).await,
+        None => {
+            // axum tells a request its address only behind a listener of its own.
+            let service = router.into_make_service_with_connect_info::<SocketAddr>();
+            axum::serve(Looking::new(listener).tap_io(|_| {}), service).await
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! The admin listener with the TLS and the login of a listener for clients.
 //!
 //! Probes have neither, so everybody is told whether the node lives and is ready, also without TLS, and no more than that. All else is for
-//! who may describe the cluster.
+//! who may describe the cluster, but for the console, which goes by each user's rules.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -22,6 +22,7 @@ use tokio::net::{TcpListener, TcpStream};
 use super::first_bytes::ACCEPT_BACK_OFF;
 use crate::connection::ConnectionInfo;
 use crate::connection::stream::Stream;
+use crate::console;
 use crate::doors::Rights;
 use crate::doors::http::Login;
 use crate::entrance::{Entrance, Guest, Port, TurnedAway};
@@ -72,7 +73,7 @@ async fn talk(socket: TcpStream, guest: &Guest, router: Router, rights: &Rights)
 
 /// `login`: `None` where the client has come without TLS, and should have had it.
 async fn answer(
-    request: Request<Incoming>,
+    mut request: Request<Incoming>,
     router: &TowerToHyperService<Router>,
     login: Option<&Login>,
     rights: &Rights,
@@ -82,6 +83,10 @@ async fn answer(
         None => (StatusCode::BAD_REQUEST, "This port speaks TLS: use https://.\n").into_response(),
         Some(login) => match login.visitor(request.headers()).await {
             None => Login::challenge((StatusCode::UNAUTHORIZED, format!("{}\n", Login::ASKED)).into_response()),
+            Some(visitor) if console::has_path(request.uri().path()) => {
+                request.extensions_mut().insert(visitor);
+                return router.call(request).await;
+            }
             // A probe that is told less is no refusal for the audit log.
             Some(visitor) => match rights.of_cluster(&visitor, !is_probe) {
                 Ok(()) => return router.call(request).await,

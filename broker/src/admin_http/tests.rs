@@ -1,5 +1,6 @@
 use std::sync::Arc;
 
+use axum::Router;
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -21,7 +22,13 @@ async fn answers_probes_and_scrapes() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let switch = Arc::new(Switch::default());
-    let server = tokio::spawn(serve(listener, switch.clone(), Arc::new(Metrics::default()), None));
+    let server = tokio::spawn(serve(
+        listener,
+        switch.clone(),
+        Arc::new(Metrics::default()),
+        None,
+        Router::new(),
+    ));
     let get = async |path: &str| {
         let mut stream = TcpStream::connect(address).await.unwrap();
         stream
@@ -74,6 +81,7 @@ async fn what_is_no_http_is_closed_at_once() {
         Arc::new(Switch::default()),
         Arc::new(Metrics::default()),
         None,
+        Router::new(),
     ));
     let tls = [0x16, 3, 1, 0, 200, 1, 0, 0];
     let kafka = [0, 0, 0, 20, 0, 18, 0, 3];

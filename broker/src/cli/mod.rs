@@ -59,6 +59,12 @@ use clap_complete::CompleteEnv;
 use kafka_options::with_habits;
 use leading::LeadingArgs;
 
+// What the console shows, too.
+pub(crate) use cluster::health::facts_of;
+pub(crate) use cluster::judge::{Facts, Finding, Severity, judge, told_together};
+pub(crate) use cluster::status::{Node as NodeStatus, Status};
+pub(crate) use group::progress::{Offset as GroupOffset, Reached, lag_of};
+
 pub use acl::AclArgs;
 #[cfg(target_os = "linux")]
 pub use bench::BenchArgs;

@@ -120,6 +120,8 @@ pub struct DoorsConfig {
     pub http: bool,
     /// `weir.doors` has `redis`.
     pub redis: bool,
+    /// `weir.console`.
+    pub console: String,
     /// `weir.http.allowed.hosts`.
     pub allowed_hosts: Vec<String>,
     /// `weir.http.allowed.origins`.
@@ -253,6 +255,7 @@ impl BrokerConfig {
             doors: DoorsConfig {
                 http: settings.list("weir.doors").iter().any(|door| door == "http"),
                 redis: settings.list("weir.doors").iter().any(|door| door == "redis"),
+                console: settings.text("weir.console").unwrap_or_default(),
                 allowed_hosts: settings.list("weir.http.allowed.hosts"),
                 allowed_origins: settings.list("weir.http.allowed.origins"),
             },

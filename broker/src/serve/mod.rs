@@ -36,6 +36,7 @@ use crate::api::{Api, Context};
 use crate::cli::{LoadError, ServeArgs, host_name};
 use crate::config::{AuditTarget, BrokerConfig};
 use crate::connection::Limits;
+use crate::console::Console;
 use crate::coordinator::Coordinators;
 use crate::doors::Rights;
 use crate::doors::http::Http;
@@ -326,7 +327,9 @@ async fn serve(
     let _ = tokio::task::spawn_blocking(move || tables::block_on(recovering.recover())).await;
     server.set_admin(admin.address);
     let door = server.clone();
-    let _inside = Inside::new(config.node_id, cluster.clone(), move |stream| door.take(stream, None));
+    let inside = Inside::new(config.node_id, cluster.clone(), move |stream| door.take(stream, None));
+    let names = listen::guard(&config, &listeners);
+    let console = Console::new(&config, context.clone(), inside.clone(), names, admin.address);
     if config.doors.http {
         let guard = listen::guard(&config, &listeners);
         let creates = config.topics.auto_create_topics_enable;
@@ -364,6 +367,7 @@ async fn serve(
             readiness.clone(),
             metrics.clone(),
             secured,
+            console.router(),
         ));
     }
     let ending = watch::Sender::new(false);

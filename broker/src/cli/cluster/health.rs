@@ -16,8 +16,8 @@ use crate::cli::output::{Cell, OutputArgs, Page, Report};
 use crate::cli::signals::stopped;
 use crate::cli::time::show_time;
 use crate::config::HostPort;
-use client::Cluster;
 use client::admin::{OffsetSpec, TopicPartition};
+use client::{ClientError, Cluster};
 
 #[derive(Debug, Args)]
 pub(super) struct HealthArgs {
@@ -179,6 +179,23 @@ async fn look(cluster: &Cluster, place: &ClusterArgs) -> Result<Health, ToolErro
 }
 
 async fn facts(cluster: &Cluster, place: &ClusterArgs) -> Result<Facts, ToolError> {
+    let facts = facts_of(cluster).await?;
+    // One that has just answered, and the controller if that has: it hears a majority.
+    let answering = facts
+        .nodes
+        .iter()
+        .filter(|node| facts.disks.dirs.iter().any(|dir| dir.broker == node.id));
+    let asked = answering.min_by_key(|node| Some(node.id) != facts.controller);
+    let status = match asked.filter(|_| facts.disks.are_of_nodes) {
+        // Where HTTP is switched off, the rest is still judged.
+        Some(node) => status::ask_at(&Door::new(place)?.at(node.address.clone())).await.ok(),
+        None => None,
+    };
+    Ok(Facts { status, ..facts })
+}
+
+/// What a cluster tells over Kafka's protocol: all but how its nodes stand.
+pub(crate) async fn facts_of(cluster: &Cluster) -> Result<Facts, ClientError> {
     let topics = cluster.topics().await?;
     let info = cluster.describe().await?;
     let disks = cluster.disks().await?;
@@ -205,19 +222,8 @@ async fn facts(cluster: &Cluster, place: &ClusterArgs) -> Result<Facts, ToolErro
     let min_isr = settings
         .into_iter()
         .filter_map(|(topic, value)| Some((topic, value.parse().ok()?)));
-    // One that has just answered, and the controller if that has: it hears a majority.
-    let answering = info
-        .nodes
-        .iter()
-        .filter(|node| disks.dirs.iter().any(|dir| dir.broker == node.id));
-    let asked = answering.min_by_key(|node| Some(node.id) != info.controller);
-    let status = match asked.filter(|_| disks.are_of_nodes) {
-        // Where HTTP is switched off, the rest is still judged.
-        Some(node) => status::ask_at(&Door::new(place)?.at(node.address.clone())).await.ok(),
-        None => None,
-    };
     Ok(Facts {
-        status,
+        status: None,
         topics,
         nodes: info.nodes,
         controller: info.controller,

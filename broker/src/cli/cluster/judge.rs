@@ -25,23 +25,23 @@ const MAX_NAMED: usize = 8;
 
 /// What a cluster says of itself.
 #[derive(Debug, Default)]
-pub(super) struct Facts {
-    pub(super) topics: Vec<Topic>,
-    pub(super) nodes: Vec<Node>,
-    pub(super) controller: Option<i32>,
-    pub(super) disks: Disks,
+pub(crate) struct Facts {
+    pub(crate) topics: Vec<Topic>,
+    pub(crate) nodes: Vec<Node>,
+    pub(crate) controller: Option<i32>,
+    pub(crate) disks: Disks,
     /// Partitions whose leader does not tell their end.
-    pub(super) unanswered: BTreeMap<TopicPartition, ClientError>,
+    pub(crate) unanswered: BTreeMap<TopicPartition, ClientError>,
     /// `min.insync.replicas` of topics, where it is known.
-    pub(super) min_isr: BTreeMap<String, usize>,
+    pub(crate) min_isr: BTreeMap<String, usize>,
     /// How the nodes stand, in a cluster of Weir.
-    pub(super) status: Option<Status>,
+    pub(crate) status: Option<Status>,
 }
 
 /// Whether somebody has to act.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Severity {
+pub(crate) enum Severity {
     /// Somebody has to.
     Problem,
     /// It serves, and may heal by itself.
@@ -50,28 +50,28 @@ pub(super) enum Severity {
 
 /// Something that is not as it should be.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub(super) struct Finding {
-    pub(super) severity: Severity,
+pub(crate) struct Finding {
+    pub(crate) severity: Severity,
     /// A word for programs.
-    pub(super) kind: String,
+    pub(crate) kind: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) topic: Option<String>,
+    pub(crate) topic: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(super) partitions: Vec<i32>,
+    pub(crate) partitions: Vec<i32>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) broker: Option<i32>,
+    pub(crate) broker: Option<i32>,
     /// What is wrong.
-    pub(super) detail: String,
+    pub(crate) detail: String,
     /// What helps.
-    pub(super) step: String,
+    pub(crate) step: String,
     /// What is the same for all that have it from one cause; empty where that is the detail.
     #[serde(skip)]
-    pub(super) cause: String,
+    pub(crate) cause: String,
 }
 
 impl Finding {
     /// What it is about, for people.
-    pub(super) fn subject(&self) -> String {
+    pub(crate) fn subject(&self) -> String {
         let topic = match (&self.topic, &self.partitions[..]) {
             (None, _) => None,
             (Some(topic), [one]) => Some(format!("{topic}-{one}")),
@@ -95,7 +95,7 @@ impl Finding {
 }
 
 /// Findings of many topics that have one cause, told in one line: what they are about, and one of them.
-pub(super) fn told_together(findings: &[Finding]) -> Vec<(String, &Finding)> {
+pub(crate) fn told_together(findings: &[Finding]) -> Vec<(String, &Finding)> {
     let key = |finding: &Finding| (finding.severity, finding.kind.clone(), finding.cause.clone());
     let mut alike: BTreeMap<_, Vec<&Finding>> = BTreeMap::new();
     for finding in findings.iter().filter(|it| !it.cause.is_empty()) {
@@ -118,7 +118,7 @@ pub(super) fn told_together(findings: &[Finding]) -> Vec<(String, &Finding)> {
 }
 
 /// What is not as it should be, the worst first.
-pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
+pub(crate) fn judge(facts: &Facts) -> Vec<Finding> {
     let mut findings = of_brokers(facts);
     let is_told = |id| findings.iter().any(|it| it.broker == Some(id));
     let of_nodes = facts

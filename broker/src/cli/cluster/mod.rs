@@ -2,7 +2,7 @@
 
 mod drain;
 pub(super) mod health;
-mod judge;
+pub(super) mod judge;
 mod ready;
 mod recover;
 mod replace;

@@ -24,25 +24,25 @@ pub(super) struct StatusArgs {
 
 /// How a cluster stands, as one of its nodes says.
 #[derive(Debug, Serialize, Deserialize)]
-pub(in crate::cli) struct Status {
-    pub(in crate::cli) controller: Option<i32>,
-    pub(in crate::cli) nodes: Vec<Node>,
-    pub(in crate::cli) lacking: Vec<Lacking>,
+pub(crate) struct Status {
+    pub(crate) controller: Option<i32>,
+    pub(crate) nodes: Vec<Node>,
+    pub(crate) lacking: Vec<Lacking>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(in crate::cli) struct Node {
-    pub(in crate::cli) id: i32,
-    pub(in crate::cli) lives: bool,
-    pub(in crate::cli) to_be_replaced: bool,
-    pub(in crate::cli) leads: usize,
-    pub(in crate::cli) replicas: usize,
-    pub(in crate::cli) needed_by: Vec<String>,
-    pub(in crate::cli) not_spread: Vec<String>,
+pub(crate) struct Node {
+    pub(crate) id: i32,
+    pub(crate) lives: bool,
+    pub(crate) to_be_replaced: bool,
+    pub(crate) leads: usize,
+    pub(crate) replicas: usize,
+    pub(crate) needed_by: Vec<String>,
+    pub(crate) not_spread: Vec<String>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(in crate::cli) struct Lacking {
+pub(crate) struct Lacking {
     pub(super) topic: String,
     pub(super) partition: i32,
     pub(super) leader: Option<i32>,

@@ -1,6 +1,6 @@
 //! `weir group describe`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use clap::Args;
@@ -8,6 +8,7 @@ use clap_complete::ArgValueCompleter;
 use serde::Serialize;
 
 use super::list::state_cell;
+use super::progress::{Offset, Reached, lag_of};
 use super::{SHARE, with_group_hint};
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::complete;
@@ -48,23 +49,6 @@ struct Member {
     client_id: String,
     host: String,
     partitions: usize,
-}
-
-#[derive(Debug, Serialize)]
-struct Offset {
-    topic: String,
-    partition: i32,
-    /// The next offset to read, or the first that a share group is not done with; absent if there is none.
-    committed: Option<i64>,
-    latest: Option<i64>,
-    lag: Option<i64>,
-    /// The member that reads it; the first of them, where several do.
-    member: Option<String>,
-    /// In a share group: all that read it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    members: Option<Vec<String>>,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    metadata: String,
 }
 
 #[derive(Debug, Serialize)]
@@ -138,46 +122,15 @@ async fn describe(cluster: &Arc<Cluster>, name: &str, output: &OutputArgs) -> Re
         Ok(group) => group,
         Err(problem) => return Err(with_group_hint(cluster, name, problem).await),
     };
-    let (committed, shared) = match group.kind {
-        SHARE => (BTreeMap::new(), cluster.share_offsets(name).await?),
-        _ => (cluster.committed(name).await?, BTreeMap::new()),
-    };
-    let mut owners: BTreeMap<TopicPartition, Vec<String>> = BTreeMap::new();
-    for member in &group.members {
-        for partition in &member.partitions {
-            owners.entry(partition.clone()).or_default().push(member.id.clone());
-        }
-    }
-    let partitions: BTreeSet<&TopicPartition> = committed.keys().chain(shared.keys()).chain(owners.keys()).collect();
+    let reached = Reached::ask(cluster, name, group.kind).await?;
+    let assigned = group.members.iter().flat_map(|member| &member.partitions);
+    let partitions: BTreeSet<&TopicPartition> = reached.partitions().chain(assigned).collect();
     // A topic that was deleted has no end, and what was committed for it may still be there.
     let there = cluster.partitions().await?;
     let asked = partitions.iter().filter(|it| there.contains(**it));
     let asked: Vec<TopicPartition> = asked.map(|it| (*it).clone()).collect();
     let latest = offsets_at_hand(cluster, &asked, OffsetSpec::Latest, output).await?;
-    let offsets = partitions.iter().map(|partition| {
-        let committed = committed.get(*partition);
-        let latest = latest.get(*partition).copied();
-        let behind = |offset: i64| Some((latest? - offset).max(0));
-        let (reached, lag) = match shared.get(*partition) {
-            Some(it) => (it.start, it.lag),
-            None => (
-                committed.map(|it| it.offset),
-                committed.and_then(|it| behind(it.offset)),
-            ),
-        };
-        let owners = owners.get(*partition).cloned().unwrap_or_default();
-        Offset {
-            topic: partition.0.clone(),
-            partition: partition.1,
-            committed: reached,
-            latest,
-            lag,
-            member: owners.first().cloned(),
-            members: (group.kind == SHARE).then_some(owners),
-            metadata: committed.map(|it| it.metadata.clone()).unwrap_or_default(),
-        }
-    });
-    let offsets: Vec<Offset> = offsets.collect();
+    let offsets = reached.offsets(&group.members, &latest);
     Ok(Described {
         name: name.to_owned(),
         state: group.state,
@@ -195,49 +148,4 @@ async fn describe(cluster: &Arc<Cluster>, name: &str, output: &OutputArgs) -> Re
             .collect(),
         offsets,
     })
-}
-
-/// How much the group has not read; `None` where it has not committed how far it is in a partition that has records, or nobody
-/// knows where one of those that are there ends.
-fn lag_of(offsets: &[Offset], there: &BTreeSet<TopicPartition>) -> Option<i64> {
-    let is_gone = |offset: &Offset| !there.contains(&(offset.topic.clone(), offset.partition));
-    let is_known = |offset: &Offset| offset.lag.is_some() || offset.latest == Some(0) || is_gone(offset);
-    let is_whole = !offsets.is_empty() && offsets.iter().all(is_known);
-    is_whole.then(|| {
-        let lags = offsets.iter().filter_map(|offset| offset.lag);
-        lags.fold(0, i64::saturating_add)
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{BTreeSet, Offset};
-
-    #[test]
-    fn a_lag_that_nobody_knows_is_not_0() {
-        let there = BTreeSet::from([("t".to_owned(), 0)]);
-        let lag_of = |offsets: &[Offset]| super::lag_of(offsets, &there);
-        let offset = |committed: Option<i64>, latest: Option<i64>| Offset {
-            topic: "t".to_owned(),
-            partition: 0,
-            committed,
-            latest,
-            lag: committed.zip(latest).map(|(committed, latest)| latest - committed),
-            member: None,
-            members: None,
-            metadata: String::new(),
-        };
-        assert_eq!(lag_of(&[]), None);
-        assert_eq!(lag_of(&[offset(None, Some(2))]), None);
-        assert_eq!(lag_of(&[offset(Some(1), Some(3)), offset(None, Some(2))]), None);
-        // Nothing is there to be read.
-        assert_eq!(lag_of(&[offset(Some(1), Some(3)), offset(None, Some(0))]), Some(2));
-        // It is out of service, or was deleted.
-        assert_eq!(lag_of(&[offset(Some(5), None)]), None);
-        let deleted = Offset {
-            partition: 1,
-            ..offset(Some(5), None)
-        };
-        assert_eq!(lag_of(&[deleted]), Some(0));
-    }
 }

@@ -3,6 +3,7 @@
 mod delete;
 mod describe;
 mod list;
+pub(super) mod progress;
 mod reset;
 
 use clap::{Args, Subcommand};

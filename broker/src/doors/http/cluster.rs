@@ -8,14 +8,16 @@ use super::answer::json as answer;
 use axum::http::StatusCode;
 
 pub(super) fn get(standing: &Standing) -> Response {
-    answer(
-        StatusCode::OK,
-        &json!({
-            "controller": standing.controller,
-            "nodes": standing.nodes.iter().map(node).collect::<Vec<_>>(),
-            "lacking": standing.lacking.iter().map(partition).collect::<Vec<_>>(),
-        }),
-    )
+    answer(StatusCode::OK, &standing_as_json(standing))
+}
+
+/// As tools read it.
+pub(crate) fn standing_as_json(standing: &Standing) -> Value {
+    json!({
+        "controller": standing.controller,
+        "nodes": standing.nodes.iter().map(node).collect::<Vec<_>>(),
+        "lacking": standing.lacking.iter().map(partition).collect::<Vec<_>>(),
+    })
 }
 
 fn node(node: &NodeStanding) -> Value {

@@ -27,14 +27,7 @@ pub struct Guard {
 impl Guard {
     /// Looks at a request's headers. Answers the origin of the page that has sent it, if one has; or what is wrong.
     pub(super) fn check(&self, headers: &HeaderMap) -> Result<Option<HeaderValue>, String> {
-        if let Some(host) = headers.get(header::HOST) {
-            let host = String::from_utf8_lossy(host.as_bytes());
-            if !self.is_own(without_port(&host)) {
-                return Err(format!(
-                    "'{host}' is no name that this server knows as its own: put it into weir.http.allowed.hosts"
-                ));
-            }
-        }
+        self.check_host(headers)?;
         let Some(origin) = headers.get(header::ORIGIN) else {
             return Ok(None);
         };
@@ -47,6 +40,19 @@ impl Guard {
             ));
         }
         Ok(Some(origin.clone()))
+    }
+
+    /// Refuses a request that calls this server by a name that may be a stranger's.
+    pub(crate) fn check_host(&self, headers: &HeaderMap) -> Result<(), String> {
+        if let Some(host) = headers.get(header::HOST) {
+            let host = String::from_utf8_lossy(host.as_bytes());
+            if !self.is_own(without_port(&host)) {
+                return Err(format!(
+                    "'{host}' is no name that this server knows as its own: put it into weir.http.allowed.hosts"
+                ));
+            }
+        }
+        Ok(())
     }
 
     fn is_own(&self, host: &str) -> bool {

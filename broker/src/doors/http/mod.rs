@@ -59,6 +59,7 @@ use others::Others;
 use request::Path;
 use route::Whole;
 
+pub(crate) use cluster::standing_as_json;
 pub use guard::Guard;
 pub use login::Login;
 

@@ -1,0 +1,66 @@
+//! What a page asks: the words behind `?`, and which part of a list it wants.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+
+use percent_encoding::percent_decode_str;
+use serde_json::{Value, json};
+
+use super::refusal::Refusal;
+
+/// Rows on one page of a list.
+const LISTED: usize = 100;
+
+/// The words of a request. One without a value is not there.
+pub(super) struct Asked(BTreeMap<String, String>);
+
+impl Asked {
+    pub(super) fn read(query: Option<&str>) -> Self {
+        let decode = |text: &str| {
+            percent_decode_str(&text.replace('+', " "))
+                .decode_utf8_lossy()
+                .into_owned()
+        };
+        let words = query.unwrap_or_default().split('&').filter_map(|it| it.split_once('='));
+        let words = words.filter(|(_, value)| !value.is_empty());
+        Asked(words.map(|(name, value)| (decode(name), decode(value))).collect())
+    }
+
+    pub(super) fn text(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(String::as_str)
+    }
+
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.0.contains_key(name)
+    }
+
+    /// The topic or group that it is about.
+    pub(super) fn name(&self) -> Result<&str, Refusal> {
+        self.text("name").ok_or_else(|| Refusal::invalid("a name is missing"))
+    }
+
+    pub(super) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, Refusal> {
+        let read = |text: &str| {
+            let wrong = |_| Refusal::invalid(format!("the {name} is a whole number from 0 on, not '{text}'"));
+            text.trim().parse().map_err(wrong)
+        };
+        self.text(name).map(read).transpose()
+    }
+
+    /// Says of a name whether it has all words of the filter, in any case.
+    pub(super) fn filter(&self) -> impl Fn(&str) -> bool + use<> {
+        let filter = self.text("filter").unwrap_or_default().to_lowercase();
+        move |name| {
+            let name = name.to_lowercase();
+            filter.split_whitespace().all(|word| name.contains(word))
+        }
+    }
+
+    /// One page of a list, or its last where it has fewer.
+    pub(super) fn page<T>(&self, all: &[T], row: impl FnMut(&T) -> Value) -> Result<Value, Refusal> {
+        let pages = all.len().div_ceil(LISTED).max(1);
+        let page = self.number::<usize>("page")?.unwrap_or(1).clamp(1, pages);
+        let rows: Vec<_> = all.iter().skip((page - 1) * LISTED).take(LISTED).map(row).collect();
+        Ok(json!({ "rows": rows, "count": all.len(), "page": page, "pages": pages }))
+    }
+}

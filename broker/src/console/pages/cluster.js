@@ -1,0 +1,101 @@
+// The cluster: whether it is healthy, what may be stopped, who is behind, and where records come.
+
+import { to } from './address.js'
+import { ask } from './api.js'
+import { h, svg } from './dom.js'
+import { UNKNOWN, bytes, counted, number, short } from './format.js'
+import * as groups from './groups.js'
+import { fact, live, said, state, table, tiles, title } from './parts.js'
+import * as topics from './topics.js'
+
+/** Rows of the short lists. */
+const FEW = 6
+
+/** @param {{ problems: number, warnings: number }} cluster */
+export function verdict({ problems, warnings }) {
+  if (problems > 0) return state('bad', counted(problems, 'problem'))
+  return warnings > 0 ? state('warn', counted(warnings, 'warning')) : state('good', 'Healthy')
+}
+
+/** @param {{ names: string[], count: number }} partitions */
+function named({ names, count }) {
+  if (names.length === 0) return counted(count, 'partition')
+  return names.join(', ') + (count > names.length ? ` and ${number(count - names.length)} more` : '')
+}
+
+/**
+ * @param {any} node
+ * @param {boolean} isAlone
+ */
+function mayStop({ lives, needed_by, not_spread }, isAlone) {
+  const why = (/** @type {string} */ text) => h('span', { class: 'dim' }, text)
+  if (isAlone) return [state('warn', 'No'), why(': it is the only node')]
+  if (!lives) return why(UNKNOWN)
+  if (needed_by.count > 0) return [state('bad', 'No'), why(`: it is needed by ${named(needed_by)}`)]
+  if (not_spread.count > 0) return [state('warn', 'Yes'), why(`, but for ${named(not_spread)}, with too few replicas`)]
+  return state('good', 'Yes')
+}
+
+/** @param {{ total: number, free: number } | null} disk */
+function room(disk) {
+  if (!disk?.total) return UNKNOWN
+  const used = svg('rect', { width: `${Math.round(100 - (100 * disk.free) / disk.total)}%`, height: '100%' })
+  return [svg('svg', { class: 'meter', 'aria-hidden': 'true' }, used), `${bytes(disk.free)} free`]
+}
+
+/** @param {any[]} all */
+function nodes(all) {
+  /** @type {import('./parts.js').Column[]} */
+  const columns = [
+    { title: 'Node', cell: (it) => [h('b', {}, it.id), it.is_controller && h('span', { class: 'tag minor' }, 'controller')] },
+    { title: 'State', cell: (it) => (it.lives ? state('good', 'Alive') : state('bad', it.to_be_replaced ? 'Waits for an empty node' : 'Not heard')) },
+    { title: 'May be stopped', class: 'wrap', cell: (it) => mayStop(it, all.length === 1), hint: 'One node at a time' },
+    { title: 'Address', class: 'minor', cell: (it) => [it.address ?? UNKNOWN, it.rack && h('span', { class: 'tag' }, it.rack)] },
+    { title: 'Leads', class: 'right minor', cell: (it) => number(it.leads) },
+    { title: 'Replicas', class: 'right minor', cell: (it) => number(it.replicas) },
+    { title: 'Disk', class: 'minor', cell: (it) => room(it.disk) },
+  ]
+  return table(columns, all)
+}
+
+/** @param {any} it */
+function finding({ severity, subject, topic, detail, step }) {
+  const about = topic ? h('a', { href: to(['topics', topic, 'partitions']) }, subject) : subject
+  return h('div', { class: `panel finding ${severity}` }, h('b', {}, about), `: ${detail}`, h('p', { class: 'dim' }, said(step)))
+}
+
+/** @param {any} cluster */
+function draw(cluster) {
+  const living = cluster.nodes.filter((/** @type {any} */ it) => it.lives).length
+  return [
+    h('div', { class: 'facts' }, fact('Id', cluster.id), fact('Version', cluster.version)),
+    tiles([
+      ['Health', verdict(cluster)],
+      ['Nodes alive', `${living} of ${cluster.nodes.length}`],
+      ['Topics', number(cluster.topics)],
+      ['Partitions', number(cluster.partitions)],
+      ['Size', bytes(cluster.bytes)],
+      ['Records a second', short(cluster.per_second)],
+    ]),
+    h('div', {}, cluster.findings.map(finding), cluster.untold > 0 && h('p', { class: 'note' }, `And ${number(cluster.untold)} more, too many to list or of topics that you may not see.`)),
+    h('h2', {}, 'Nodes'),
+    nodes(cluster.nodes),
+    cluster.nodes.length > 1 && h('p', { class: 'note' }, h('span', {}, said('Stop one node at a time. In scripts ask `weir cluster status --spare ID --wait 60`'))),
+  ]
+}
+
+/** @param {AbortSignal} signal */
+export function view(signal) {
+  const behind = async () => groups.few((await ask('groups', {}, signal)).rows.slice(0, FEW))
+  const busy = async () => topics.few((await ask('topics', { sort: 'rate' }, signal)).rows.slice(0, FEW))
+  return [
+    title('Cluster'),
+    live(h('div'), async () => draw(await ask('cluster', {}, signal)), signal),
+    h(
+      'div',
+      { class: 'pair' },
+      h('section', {}, h('h2', {}, 'Most behind'), live(h('div'), behind, signal)),
+      h('section', {}, h('h2', {}, 'Busiest topics'), live(h('div'), busy, signal)),
+    ),
+  ]
+}

@@ -1,0 +1,119 @@
+//! Which records a page wants, and what it gets of each.
+
+use bytes::Bytes;
+use regex::bytes::{Regex, RegexBuilder};
+use serde::Serialize;
+use storage::record_batch::Record;
+
+use crate::console::decode::{Decoded, MOST_SHOWN, Shown, decode, show};
+use crate::console::refusal::Refusal;
+use crate::console::visit::Visit;
+
+/// Bytes of text that a list has of a key or a value.
+const PREVIEW: usize = 1 << 10;
+/// Headers that are shown of a record.
+const MOST_HEADERS: usize = 200;
+/// Bytes of text that are shown of a header's name, and of its value.
+const OF_HEADER: usize = 8 << 10;
+/// Bytes of what is searched for.
+const MOST_SOUGHT: usize = 1 << 10;
+/// What a record counts for beside its bytes.
+const OVERHEAD: usize = 32;
+
+/// A record, as a page gets it. It shares no memory with its batch.
+#[derive(Debug, Serialize)]
+pub(super) struct Found {
+    partition: i32,
+    pub(super) offset: i64,
+    pub(super) timestamp: i64,
+    key: Option<Shown>,
+    value: Option<Shown>,
+    header_count: usize,
+    /// A list has none.
+    headers: Vec<(Shown, Option<Shown>)>,
+}
+
+/// Lets records through.
+pub(super) struct Sieve {
+    sought: Option<Regex>,
+    is_whole: bool,
+}
+
+impl Sieve {
+    /// For previews of the records that have a text, in any case; without one, of all.
+    pub(super) fn for_list(sought: Option<&str>) -> Result<Self, Refusal> {
+        let read = |text: &str| {
+            let build = || {
+                RegexBuilder::new(&regex::escape(text))
+                    .case_insensitive(true)
+                    .build()
+                    .ok()
+            };
+            let regex = (text.len() <= MOST_SOUGHT).then(build).flatten();
+            regex.ok_or_else(|| Refusal::invalid(format!("a search has {MOST_SOUGHT} bytes at most")))
+        };
+        Ok(Sieve {
+            sought: sought.map(read).transpose()?,
+            is_whole: false,
+        })
+    }
+
+    /// For all that can be shown of a record.
+    pub(super) fn for_one() -> Self {
+        Sieve {
+            sought: None,
+            is_whole: true,
+        }
+    }
+
+    /// A search looks at key and value as they are shown, and at all bytes as they are: words within binary values are found, too.
+    pub(super) async fn sift(&self, visit: &Visit, partition: i32, record: &Record) -> Option<Found> {
+        let (key, value) = (decoded(visit, &record.key).await, decoded(visit, &record.value).await);
+        if let Some(sought) = &self.sought {
+            let texts = key.iter().chain(&value).map(|(it, _)| it.text.as_bytes());
+            if !texts.chain(parts(record)).any(|it| sought.is_match(it)) {
+                return None;
+            }
+        }
+        let (most, most_headers) = if self.is_whole {
+            (MOST_SHOWN, MOST_HEADERS)
+        } else {
+            (PREVIEW, 0)
+        };
+        let mut headers = Vec::new();
+        for header in record.headers.iter().take(most_headers) {
+            let value = decoded(visit, &header.value).await;
+            let value = value.map(|(it, bytes)| it.shown(bytes, OF_HEADER));
+            headers.push((show(visit, &header.key, OF_HEADER).await, value));
+        }
+        Some(Found {
+            partition,
+            offset: record.offset,
+            timestamp: record.timestamp,
+            key: key.map(|(it, bytes)| it.shown(bytes, most)),
+            value: value.map(|(it, bytes)| it.shown(bytes, most)),
+            header_count: record.headers.len(),
+            headers,
+        })
+    }
+}
+
+/// What is not null, decoded, and of how many bytes.
+async fn decoded<'a>(visit: &Visit, bytes: &'a Option<Bytes>) -> Option<(Decoded<'a>, usize)> {
+    let bytes = bytes.as_ref()?;
+    Some((decode(visit, bytes).await, bytes.len()))
+}
+
+fn parts(record: &Record) -> impl Iterator<Item = &[u8]> {
+    let of_headers = record
+        .headers
+        .iter()
+        .flat_map(|it| [&it.key].into_iter().chain(&it.value));
+    let all = record.key.iter().chain(&record.value).chain(of_headers);
+    all.map(|it| &it[..])
+}
+
+/// What a record counts for in a budget and a quota.
+pub(super) fn size(record: &Record) -> usize {
+    OVERHEAD + parts(record).map(<[u8]>::len).sum::<usize>()
+}

@@ -1,0 +1,79 @@
+//! Why a page gets no answer, in words for who looks at it.
+
+use std::time::Duration;
+
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use client::{ClientError, ErrorCode};
+use serde_json::json;
+
+/// Why a request was not answered.
+#[derive(Debug, Clone)]
+pub(super) struct Refusal {
+    pub(super) status: StatusCode,
+    message: String,
+    /// When it is worth asking again.
+    wait: Option<Duration>,
+}
+
+impl Refusal {
+    pub(super) fn new(status: StatusCode, message: impl Into<String>) -> Self {
+        Refusal {
+            status,
+            message: message.into(),
+            wait: None,
+        }
+    }
+
+    pub(super) fn invalid(message: impl Into<String>) -> Self {
+        Refusal::new(StatusCode::BAD_REQUEST, message)
+    }
+
+    pub(super) fn forbidden(message: impl Into<String>) -> Self {
+        Refusal::new(StatusCode::FORBIDDEN, message)
+    }
+
+    pub(super) fn missing(message: impl Into<String>) -> Self {
+        Refusal::new(StatusCode::NOT_FOUND, message)
+    }
+
+    pub(super) fn unavailable(message: impl Into<String>) -> Self {
+        Refusal::new(StatusCode::SERVICE_UNAVAILABLE, message)
+    }
+
+    pub(super) fn over_quota(wait: Duration) -> Self {
+        let seconds = wait.as_secs() + 1;
+        let message =
+            format!("you have read more than your quota allows (consumer_byte_rate): it goes on in {seconds} s");
+        Refusal {
+            wait: Some(wait),
+            ..Refusal::new(StatusCode::TOO_MANY_REQUESTS, message)
+        }
+    }
+
+    pub(super) fn into_response(self) -> Response {
+        let wait_ms = self.wait.map(|wait| wait.as_millis() as u64);
+        let text = json!({ "message": self.message, "wait_ms": wait_ms }).to_string();
+        (self.status, [(header::CONTENT_TYPE, "application/json")], text).into_response()
+    }
+}
+
+/// What it was about is left out: a question for all visitors can fail on a topic or group that is not this one's to see.
+impl From<ClientError> for Refusal {
+    fn from(problem: ClientError) -> Self {
+        tracing::debug!(%problem, "the console got no answer");
+        let reason = match &problem {
+            ClientError::Connect { .. }
+            | ClientError::NoBroker { .. }
+            | ClientError::Lost { .. }
+            | ClientError::TimedOut { .. } => problem.to_string(),
+            ClientError::Refused { code, .. } if *code == ErrorCode::GROUP_ID_NOT_FOUND => {
+                return Refusal::missing("there is no such group: it may have been deleted, or have expired");
+            }
+            ClientError::Refused { code, .. } => format!("a node says {code}"),
+            ClientError::NoLeader { .. } => "a partition has no leader".to_owned(),
+            _ => "a partition cannot be read".to_owned(),
+        };
+        Refusal::unavailable(format!("the cluster gives no answer for now: {reason}"))
+    }
+}

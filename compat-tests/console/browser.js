@@ -1,0 +1,63 @@
+// Chromium, and what holds for every page that it shows.
+
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import http from 'node:http'
+import https from 'node:https'
+import { text } from 'node:stream/consumers'
+import { chromium } from 'playwright-core'
+import { PATIENCE, until } from './brokers.js'
+
+const QUIET = ['--disable-gpu', '--disable-quic', '--no-first-run', '--disable-background-networking', '--disable-component-update', '--disable-sync']
+
+let launching
+
+export const browser = () => (launching ??= chromium.launch({ executablePath: process.env.WEIR_CHROMIUM, args: QUIET }))
+
+export const close = async () => (await launching)?.close()
+
+/**
+ * Does something on a page of a broker's console. No request may leave its origin, no script may fail, and the browser may complain
+ * of nothing but answers with one of the statuses `refused`.
+ */
+export async function visit(broker, { refused = [], ...options }, body) {
+  const context = await (await browser()).newContext({ ignoreHTTPSErrors: true, timezoneId: 'UTC', ...options })
+  context.setDefaultTimeout(PATIENCE)
+  const [page, wrong] = [await context.newPage(), []]
+  const isExpected = (message) => refused.some((status) => message.text().includes(`status of ${status}`))
+  context.on('request', (request) => request.url().startsWith(`${broker.origin}/`) || wrong.push(`it has asked ${request.url()}`))
+  page.on('console', (message) => isExpected(message) || wrong.push(message.text()))
+  page.on('pageerror', (error) => wrong.push(error.stack))
+  page.on('dialog', (dialog) => wrong.push(`a dialog: ${dialog.message()}`))
+  const tools = {
+    page,
+    open: (address) => page.goto(`${broker.origin}/console/#/${address}`),
+    texts: (selector) => page.locator(selector).allTextContents(),
+    /** Waits until something in sight has a text. */
+    sees: (words, selector = 'main') => page.locator(selector).filter({ hasText: words, visible: true }).first().waitFor(),
+    /** Waits until the elements have exactly these texts. */
+    async lists(selector, wanted) {
+      let found
+      const are = async () => JSON.stringify((found = await tools.texts(selector))) === JSON.stringify(wanted)
+      await until(selector, are).catch(() => assert.deepEqual(found, wanted))
+    },
+  }
+  try {
+    await body(tools)
+  } catch (error) {
+    wrong.push(error.stack, `the page says: ${(await page.locator('body').innerText()).slice(0, 1500)}`)
+  }
+  await context.close()
+  assert(wrong.length === 0, wrong.join('\n'))
+}
+
+/** Asks without a browser, which would not send every header. The certificates of the checks vouch for themselves. */
+export async function get(broker, path, options = {}) {
+  const protocol = broker.origin.startsWith('https') ? https : http
+  const [response] = await once(protocol.get(broker.origin + path, { rejectUnauthorized: false, agent: false, ...options }), 'response')
+  const body = await text(response)
+  const json = response.headers['content-type'] === 'application/json' ? JSON.parse(body) : null
+  return { status: response.statusCode, headers: response.headers, body, json }
+}
+
+export const api = (broker, what, words = {}, options = {}) => get(broker, `/console/api/${what}?${new URLSearchParams(words)}`, options)
