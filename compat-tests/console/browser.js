@@ -8,7 +8,14 @@ import { text } from 'node:stream/consumers'
 import { chromium } from 'playwright-core'
 import { PATIENCE, until } from './brokers.js'
 
-const QUIET = ['--disable-gpu', '--disable-quic', '--no-first-run', '--disable-background-networking', '--disable-component-update', '--disable-sync']
+const QUIET = [
+  '--disable-gpu',
+  '--disable-quic',
+  '--no-first-run',
+  '--disable-background-networking',
+  '--disable-component-update',
+  '--disable-sync',
+]
 
 let launching
 

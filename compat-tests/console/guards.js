@@ -10,26 +10,63 @@ import { KEYS, ROW, range, shared } from './views.js'
 const MARKUP = '<img src=x onerror=alert(1)></script><script>alert(2)</script>"\'&amp;'
 const RULES = { 'authorizer.class.name': 'org.apache.kafka.metadata.authorizer.StandardAuthorizer' }
 /** Each kind of question, about what `secured` has. */
-const QUESTIONS = { cluster: {}, topics: {}, groups: {}, topic: { name: 'secret' }, group: { name: 'spies' }, records: { name: 'secret' }, record: { name: 'secret', partition: 0, offset: 0 }, rows: { name: 'secret' } }
+const QUESTIONS = {
+  cluster: {},
+  topics: {},
+  groups: {},
+  topic: { name: 'secret' },
+  group: { name: 'spies' },
+  records: { name: 'secret' },
+  record: { name: 'secret', partition: 0, offset: 0 },
+  rows: { name: 'secret' },
+}
 
 /** A broker with TLS and logins, whose admin listener has them, too. */
 async function secured(name, settings) {
   const file = (own) => join(DIRECTORY, name, own)
   mkdirSync(file(''), { recursive: true })
-  await run('openssl', ['req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-nodes', '-subj', '/CN=localhost', '-addext',
-    'subjectAltName=IP:127.0.0.1', '-addext', 'basicConstraints=CA:FALSE', '-keyout', file('key.pem'), '-out', file('certificate.pem')])
+  await run('openssl', [
+    'req',
+    '-x509',
+    '-newkey',
+    'ec',
+    '-pkeyopt',
+    'ec_paramgen_curve:P-256',
+    '-nodes',
+    '-subj',
+    '/CN=localhost',
+    '-addext',
+    'subjectAltName=IP:127.0.0.1',
+    '-addext',
+    'basicConstraints=CA:FALSE',
+    '-keyout',
+    file('key.pem'),
+    '-out',
+    file('certificate.pem'),
+  ])
   writeFileSync(file('broker.pem'), readFileSync(file('key.pem'), 'utf8') + readFileSync(file('certificate.pem'), 'utf8'))
   writeFileSync(file('password'), 'admins-password')
-  writeFileSync(file('admin.properties'), `security.protocol=SASL_SSL
+  writeFileSync(
+    file('admin.properties'),
+    `security.protocol=SASL_SSL
 ssl.truststore.type=PEM
 ssl.truststore.location=${file('certificate.pem')}
 sasl.mechanism=SCRAM-SHA-512
 sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="admin" password="admins-password";
-`)
-  const broker = await Broker.start(name, {
-    listeners: 'SASL_SSL://127.0.0.1:0', 'ssl.keystore.type': 'PEM', 'ssl.keystore.location': file('broker.pem'),
-    'sasl.enabled.mechanisms': 'SCRAM-SHA-512', 'weir.admin.listener.name': 'SASL_SSL', ...settings,
-  }, ['--admin-user', 'admin', '--admin-password-file', file('password')])
+`,
+  )
+  const broker = await Broker.start(
+    name,
+    {
+      listeners: 'SASL_SSL://127.0.0.1:0',
+      'ssl.keystore.type': 'PEM',
+      'ssl.keystore.location': file('broker.pem'),
+      'sasl.enabled.mechanisms': 'SCRAM-SHA-512',
+      'weir.admin.listener.name': 'SASL_SSL',
+      ...settings,
+    },
+    ['--admin-user', 'admin', '--admin-password-file', file('password')],
+  )
   broker.login = ['--command-config', file('admin.properties')]
   return broker
 }
@@ -42,7 +79,13 @@ export const checks = {
   async markup_stays_text() {
     const [broker, group] = [await shared(), `../${MARKUP}?a=b#%`]
     await broker.table('markup')
-    await broker.produce('markup', [{ key: MARKUP, value: JSON.stringify({ [MARKUP]: MARKUP, ['__proto__']: 'javascript:alert(3)' }), headers: [{ name: MARKUP, value: MARKUP }] }])
+    await broker.produce('markup', [
+      {
+        key: MARKUP,
+        value: JSON.stringify({ [MARKUP]: MARKUP, ['__proto__']: 'javascript:alert(3)' }),
+        headers: [{ name: MARKUP, value: MARKUP }],
+      },
+    ])
     await broker.commit(group, 'markup', 0)
     await visit(broker, { refused: [400, 404] }, async ({ page, open, sees, lists }) => {
       const isText = async () => assert.equal(await page.locator('main :is(img, script, [onerror], a:not([href^="#/"]))').count(), 0)
@@ -71,11 +114,19 @@ export const checks = {
     const broker = await shared()
     for (const path of ['/console/', '/console/main.js', '/console/api/topics', '/console/nothing']) {
       const { headers } = await get(broker, path)
-      assert.match(headers['content-security-policy'], /^default-src 'none'; script-src 'self';.*frame-ancestors 'none'; require-trusted-types-for/)
+      assert.match(
+        headers['content-security-policy'],
+        /^default-src 'none'; script-src 'self';.*frame-ancestors 'none'; require-trusted-types-for/,
+      )
       assert.equal(headers['x-content-type-options'], 'nosniff')
       assert.equal((await get(broker, path, { headers: { host: 'rebound.example' } })).status, 403)
     }
-    for (const headers of [{ origin: 'https://other.example' }, { 'sec-fetch-site': 'same-site' }, { 'x-forwarded-for': '192.0.2.1' }, { host: 'weir' }]) {
+    for (const headers of [
+      { origin: 'https://other.example' },
+      { 'sec-fetch-site': 'same-site' },
+      { 'x-forwarded-for': '192.0.2.1' },
+      { host: 'weir' },
+    ]) {
       await assertRefused(broker, 403, { headers })
     }
     await assertRefused(broker, 405, { method: 'POST' })
@@ -85,8 +136,13 @@ export const checks = {
 
   async closed() {
     const unguarded = { listeners: 'SASL_PLAINTEXT://127.0.0.1:0', 'sasl.enabled.mechanisms': 'SCRAM-SHA-512' }
-    const starting = [Broker.start('logins', unguarded), Broker.start('rules', RULES), Broker.start('no-http', { 'weir.doors': 'kafka' }),
-      Broker.start('off', { 'weir.console': 'off' }), Broker.start('on', { ...RULES, 'weir.console': 'on' })]
+    const starting = [
+      Broker.start('logins', unguarded),
+      Broker.start('rules', RULES),
+      Broker.start('no-http', { 'weir.doors': 'kafka' }),
+      Broker.start('off', { 'weir.console': 'off' }),
+      Broker.start('on', { ...RULES, 'weir.console': 'on' }),
+    ]
     await using(starting, async (logins, rules, noHttp, off, on) => {
       for (const broker of [logins, rules, noHttp]) await assertRefused(broker, 403)
       await visit(logins, {}, async ({ open, sees }) => {
@@ -104,11 +160,27 @@ export const checks = {
   async secured() {
     await using([secured('secured', RULES)], async (broker) => {
       const [alice, scraper] = [{ auth: 'alice:alices-password' }, { auth: 'scraper:scrapers-password' }]
-      await Promise.all([broker.weir(['user', 'add', 'alice'], 'alices-password'), broker.weir(['user', 'add', 'scraper'], 'scrapers-password'),
-        broker.table('secret'), broker.weir(['topic', 'create', 'open'])])
-      await Promise.all([broker.produce('secret', range(7, (number) => ({ key: `spy-${number}`, value: '{}' }))), broker.produce('open', [{ key: 'one', value: 'x' }]),
-        broker.weir(['acl', 'allow', 'alice', 'read', 'topic:open', 'group:both']), broker.weir(['acl', 'allow', 'scraper', 'describe', 'cluster'])])
-      for (const [group, topic] of [['spies', 'secret'], ['both', 'secret'], ['both', 'open']]) await broker.commit(group, topic, 0)
+      await Promise.all([
+        broker.weir(['user', 'add', 'alice'], 'alices-password'),
+        broker.weir(['user', 'add', 'scraper'], 'scrapers-password'),
+        broker.table('secret'),
+        broker.weir(['topic', 'create', 'open']),
+      ])
+      await Promise.all([
+        broker.produce(
+          'secret',
+          range(7, (number) => ({ key: `spy-${number}`, value: '{}' })),
+        ),
+        broker.produce('open', [{ key: 'one', value: 'x' }]),
+        broker.weir(['acl', 'allow', 'alice', 'read', 'topic:open', 'group:both']),
+        broker.weir(['acl', 'allow', 'scraper', 'describe', 'cluster']),
+      ])
+      for (const [group, topic] of [
+        ['spies', 'secret'],
+        ['both', 'secret'],
+        ['both', 'open'],
+      ])
+        await broker.commit(group, topic, 0)
 
       await assertRefused(broker, 401)
       await assertRefused(broker, 401, { auth: 'alice:wrong' }, ['topics'])
@@ -117,30 +189,44 @@ export const checks = {
       assert.equal((await api(broker, 'topic', { name: 'open', settings: 1 }, alice)).status, 403)
       assert.deepEqual([(await get(broker, '/metrics', alice)).status, (await get(broker, '/metrics', scraper)).status], [403, 200])
       assert.equal((await api(broker, 'groups', { filter: 'both' }, { auth: 'admin:admins-password' })).json.rows[0].lag, 8)
-      for (const [who, what, words] of [[alice, 'topics', { internal: 1 }], [alice, 'groups'], [alice, 'groups', { topic: 'secret' }], [alice, 'group', { name: 'both' }], [scraper, 'cluster'], [scraper, 'topics']]) {
+      for (const [who, what, words] of [
+        [alice, 'topics', { internal: 1 }],
+        [alice, 'groups'],
+        [alice, 'groups', { topic: 'secret' }],
+        [alice, 'group', { name: 'both' }],
+        [scraper, 'cluster'],
+        [scraper, 'topics'],
+      ]) {
         const { status, body } = await api(broker, what, words, who)
         assert(status === 200 && !/secret|spies|__consumer|,8\]/.test(body), `${what}: ${body}`)
       }
       await until('the audit log has the refusal', () => /"User:alice".*"what":"Console".*"resource":"Topic:secret"/.test(broker.log()))
 
-      await visit(broker, { httpCredentials: { username: 'alice', password: 'alices-password' }, refused: [403] }, async ({ open, sees, lists }) => {
-        await open('')
-        await lists(ROW, ['open'])
-        await sees('alice', '#who')
-        await open('groups')
-        await lists('tbody td:nth-child(-n + 2)', ['both', '1'])
-        await open('topics/open?live=1')
-        await lists(KEYS, ['one'])
-        await broker.weir(['acl', 'deny', 'alice', 'read', 'topic:open'])
-        await broker.produce('open', [{ key: 'two', value: 'x' }])
-        await sees("User:alice is not allowed to read the topic 'open'")
-        await sees('The tail has ended')
-        await lists(KEYS, ['one'])
-      })
+      await visit(
+        broker,
+        { httpCredentials: { username: 'alice', password: 'alices-password' }, refused: [403] },
+        async ({ open, sees, lists }) => {
+          await open('')
+          await lists(ROW, ['open'])
+          await sees('alice', '#who')
+          await open('groups')
+          await lists('tbody td:nth-child(-n + 2)', ['both', '1'])
+          await open('topics/open?live=1')
+          await lists(KEYS, ['one'])
+          await broker.weir(['acl', 'deny', 'alice', 'read', 'topic:open'])
+          await broker.produce('open', [{ key: 'two', value: 'x' }])
+          await sees("User:alice is not allowed to read the topic 'open'")
+          await sees('The tail has ended')
+          await lists(KEYS, ['one'])
+        },
+      )
 
       await broker.weir(['topic', 'create', 'large'])
-      await Promise.all([broker.produce('large', [{ value: 'x'.repeat(500_000) }]), broker.weir(['acl', 'allow', 'alice', 'read', 'topic:large']),
-        broker.weir(['quota', 'set', 'consumer_byte_rate=1000', '--user', 'alice'])])
+      await Promise.all([
+        broker.produce('large', [{ value: 'x'.repeat(500_000) }]),
+        broker.weir(['acl', 'allow', 'alice', 'read', 'topic:large']),
+        broker.weir(['quota', 'set', 'consumer_byte_rate=1000', '--user', 'alice']),
+      ])
       const search = () => api(broker, 'records', { name: 'large', search: 'nothing' }, alice)
       assert.deepEqual([(await search()).status, (await search()).status], [200, 429])
     })

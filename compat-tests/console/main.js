@@ -18,18 +18,26 @@ const [pages, ports, ...chosen] = process.argv.slice(2)
 async function cluster() {
   const secret = join(DIRECTORY, 'secret')
   writeFileSync(secret, 'a secret of three brokers', { mode: 0o600 })
-  const voters = ports.split(',').map((port, place) => `${place + 1}@127.0.0.1:${port}`).join(',')
-  const starting = [1, 2, 3].map((id) => Broker.start(`node-${id}`, { 'node.id': id, 'controller.quorum.voters': voters, 'weir.cluster.secret.file': secret }))
+  const voters = ports
+    .split(',')
+    .map((port, place) => `${place + 1}@127.0.0.1:${port}`)
+    .join(',')
+  const starting = [1, 2, 3].map((id) =>
+    Broker.start(`node-${id}`, { 'node.id': id, 'controller.quorum.voters': voters, 'weir.cluster.secret.file': secret }),
+  )
   await using(starting, async (one, _, three) => {
     await one.table('spread', '--partitions', '3', '--replication-factor', '3')
-    await one.produce('spread', views.range(30, (number) => ({ key: `key-${number}`, value: `{"n":${number}}` })))
+    await one.produce(
+      'spread',
+      views.range(30, (number) => ({ key: `key-${number}`, value: `{"n":${number}}` })),
+    )
     await one.commit('readers', 'spread', 0)
-    await browser.visit(one, { refused: [503] }, async ({ page, open, sees, lists }) => {
+    await browser.visit(one, { refused: [503] }, async ({ page, open, sees, lists, texts }) => {
       const showsAll = async () => {
         await open('groups')
         await lists('tbody td:nth-child(-n + 2)', ['readers', '30'])
-        await open('topics/spread')
-        await sees('30 records', '[role=status]')
+        await open('topics/spread?live=1')
+        await page.locator('summary').nth(29).waitFor()
         await open('tables/spread?where=n = 7')
         await lists('td', ['key-7', '7'])
       }
@@ -39,22 +47,32 @@ async function cluster() {
       await showsAll()
       await open('cluster')
       await three.stop()
+      await sees('problem', '.tiles')
+      assert(!(await texts('td.wrap')).includes('Yes'), 'a second node may be stopped')
       await sees(/^3Not heard/, 'tr')
       await sees('broker 3', '.finding')
       await sees('2 of 3 replicas are in sync', '.finding')
       await sees('problem', '#health')
-      await page.locator('td.wrap', { hasText: /^No: it is needed by .*spread-0/ }).nth(1).waitFor()
+      await page
+        .locator('td.wrap', { hasText: /^No: it is needed by .*spread-0/ })
+        .nth(1)
+        .waitFor()
       await showsAll()
     })
   })
 }
 
-/** The pages' scripts have types, nothing that is unused, and are all in the binary. */
+/** The pages' scripts have types and one form, nothing that is unused, and are all in the binary. */
 async function scripts() {
   const files = readdirSync(pages)
-  const compiler = fileURLToPath(new URL('node_modules/typescript/bin/tsc', import.meta.url))
-  const rules = ['--allowJs', '--checkJs', '--noEmit', '--strict', '--noUnusedLocals', '--noUnusedParameters', '--skipLibCheck', '--target', 'es2023', '--module', 'es2022']
-  await run(process.execPath, [compiler, ...rules, ...files.filter((file) => file.endsWith('.js')).map((file) => join(pages, file))])
+  const scripts = files.filter((file) => file.endsWith('.js')).map((file) => join(pages, file))
+  const tool = (path, options) =>
+    run(process.execPath, [fileURLToPath(new URL(`node_modules/${path}`, import.meta.url)), ...options.split(' '), ...scripts])
+  await tool(
+    'typescript/bin/tsc',
+    '--allowJs --checkJs --noEmit --strict --noUnusedLocals --noUnusedParameters --skipLibCheck --target es2023',
+  )
+  await tool('prettier/bin/prettier.cjs', '--check --no-semi --single-quote --print-width 140')
   for (const file of files) {
     const { status, body } = await browser.get(await views.shared(), `/console/${file}`)
     assert.equal(status, 200, file)
@@ -69,7 +87,10 @@ for (const [name] of left) console.log(`PLAN\t${name}`)
 async function work() {
   while (left.length > 0) {
     const [[name, check], begun] = [left.shift(), Date.now()]
-    const [result, detail] = await check().then((detail) => ['ok', detail ?? ''], (error) => ['fail', error.stack])
+    const [result, detail] = await check().then(
+      (detail) => ['ok', detail ?? ''],
+      (error) => ['fail', error.stack],
+    )
     console.log(['CHECK', name, result, Date.now() - begun, detail.replace(/\s+/g, ' ')].join('\t'))
   }
 }

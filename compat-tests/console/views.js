@@ -15,21 +15,30 @@ export const ROW = '[data-row]'
 export const KEYS = 'summary > :nth-child(4)'
 
 export const range = (count, make) => Array.from({ length: count }, (_, number) => make(number))
-const order = (number) => ({ key: `order-${number}`, value: `{"id":${number},"item":"${number % 1000 === 7 ? 'Grüner Tee' : 'coffee'}"}`, timestamp: BEGIN + 1000 * number, partition: number % 3 })
-const user = (number) => ({ key: `user-${String(number).padStart(3, '0')}`, value: JSON.stringify({ city: ['Oslo', 'Rome'][number % 2], age: number }) })
+const order = (number) => ({
+  key: `order-${number}`,
+  value: `{"id":${number},"item":"${number % 1000 === 7 ? 'Grüner Tee' : 'coffee'}"}`,
+  timestamp: BEGIN + 1000 * number,
+  partition: number % 3,
+})
+const user = (number) => ({
+  key: `user-${String(number).padStart(3, '0')}`,
+  value: JSON.stringify({ city: ['Oslo', 'Rome'][number % 2], age: number }),
+})
 
 let starting
 
 /** The broker that checks share, which leave alone what it begins with. */
-export const shared = () => (starting ??= (async () => {
-  const broker = await Broker.start('shared')
-  await broker.weir(['topic', 'create', 'orders', '--partitions', '3', '--config', 'retention.ms=999999999'])
-  await broker.table('users', '--config', 'kv.indexes=city')
-  await Promise.all([broker.produce('orders', range(ORDERS, order)), broker.produce('users', range(120, user))])
-  await broker.commit('billing', 'orders', 900)
-  await broker.commit('audit', 'orders', 1000)
-  return broker
-})())
+export const shared = () =>
+  (starting ??= (async () => {
+    const broker = await Broker.start('shared')
+    await broker.weir(['topic', 'create', 'orders', '--partitions', '3', '--config', 'retention.ms=999999999'])
+    await broker.table('users', '--config', 'kv.indexes=city')
+    await Promise.all([broker.produce('orders', range(ORDERS, order)), broker.produce('users', range(120, user))])
+    await broker.commit('billing', 'orders', 900)
+    await broker.commit('audit', 'orders', 1000)
+    return broker
+  })())
 
 export const close = async () => (await starting)?.stop()
 
@@ -37,13 +46,14 @@ export const checks = {
   async first_look() {
     await using([Broker.start('empty')], async (broker) => {
       const tasks = `/proc/${broker.process.pid}/task`
-      const works = () => readdirSync(tasks).some((task) => {
-        try {
-          return readFileSync(`${tasks}/${task}/comm`, 'utf8').includes('weir-console')
-        } catch {
-          return false
-        }
-      })
+      const works = () =>
+        readdirSync(tasks).some((task) => {
+          try {
+            return readFileSync(`${tasks}/${task}/comm`, 'utf8').includes('weir-console')
+          } catch {
+            return false
+          }
+        })
       assert.match((await get(broker, '/metrics')).body, /^weir_connections 0$/m)
       assert(!works(), 'a console that nobody has opened has a thread')
       await visit(broker, { refused: [404] }, async ({ page, open, sees }) => {
@@ -88,11 +98,20 @@ export const checks = {
   async records() {
     await visit(await shared(), {}, async ({ page, open, sees, lists }) => {
       await open('topics/orders')
-      await lists(KEYS, range(50, (number) => `order-${ORDERS - 1 - number}`))
+      await lists(
+        KEYS,
+        range(50, (number) => `order-${ORDERS - 1 - number}`),
+      )
       await page.getByRole('button', { name: 'Older records' }).click()
-      await lists(KEYS, range(100, (number) => `order-${ORDERS - 1 - number}`))
+      await lists(
+        KEYS,
+        range(100, (number) => `order-${ORDERS - 1 - number}`),
+      )
       await page.getByLabel('Where to begin').selectOption('oldest')
-      await lists(KEYS, range(50, (number) => `order-${number}`))
+      await lists(
+        KEYS,
+        range(50, (number) => `order-${number}`),
+      )
       await open(`topics/orders?from=time&at=${BEGIN + 1000 * (ORDERS - 2)}`)
       await lists(KEYS, [`order-${ORDERS - 2}`, `order-${ORDERS - 1}`])
       await open('topics/orders')
@@ -100,7 +119,10 @@ export const checks = {
       await page.getByRole('button', { name: 'Show' }).click()
       await lists(KEYS, ['order-2007', 'order-1007', 'order-7'])
       await sees('3 found in all 3,000 offsets')
-      await lists('mark', range(3, () => 'Grüner T'))
+      await lists(
+        'mark',
+        range(3, () => 'Grüner T'),
+      )
       await page.locator('summary').last().click()
       await page.getByRole('link', { name: 'Partition 1, offset 2' }).click()
       await page.reload()
@@ -114,7 +136,12 @@ export const checks = {
     let state = seed + 1
     const below = (most) => (state = (state * 48271) % 2147483647) % most
     const [broker, count] = [await shared(), 900]
-    const record = (number) => ({ key: String(number), value: (below(4) ? 'hay' : 'needle').padEnd(below(50) ? 9 : 200_000, '.'), timestamp: BEGIN + below(5000), partition: below(1 + below(4)) })
+    const record = (number) => ({
+      key: String(number),
+      value: (below(4) ? 'hay' : 'needle').padEnd(below(50) ? 9 : 200_000, '.'),
+      timestamp: BEGIN + below(5000),
+      partition: below(1 + below(4)),
+    })
     const records = range(count, record)
     await broker.weir(['topic', 'create', 'random', '--partitions', '5'])
     await broker.produce('random', records)
@@ -125,7 +152,11 @@ export const checks = {
       }
       const ordered = (all) => all.toSorted((a, b) => a.partition - b.partition).map((it) => it.key.text ?? it.key)
       const wanted = records.filter((it) => it.value.includes(words.search ?? ''))
-      assert.deepEqual(ordered(read), ordered('offset' in words ? wanted : wanted.toReversed()), `WEIR_CONSOLE_SEED=${seed} ${JSON.stringify(words)}`)
+      assert.deepEqual(
+        ordered(read),
+        ordered('offset' in words ? wanted : wanted.toReversed()),
+        `WEIR_CONSOLE_SEED=${seed} ${JSON.stringify(words)}`,
+      )
     }
     return `seed ${seed}`
   },
@@ -133,12 +164,27 @@ export const checks = {
   async values() {
     const broker = await shared()
     const long = `${'x'.repeat(50_000)}the end`
-    const values = ['{"z":12345678901234567890,"1":[],"z":1.0}', { base64: 'AAH/QQ==' }, null, '', long, '['.repeat(20_000) + ']'.repeat(20_000)]
+    const values = [
+      '{"z":12345678901234567890,"1":[],"z":1.0}',
+      { base64: 'AAH/QQ==' },
+      null,
+      '',
+      long,
+      '['.repeat(20_000) + ']'.repeat(20_000),
+    ]
     await broker.weir(['topic', 'create', 'values'])
-    await broker.produce('values', values.map((value) => ({ value, headers: [{ name: 'trace', value: 'abc' }] })))
+    await broker.produce(
+      'values',
+      values.map((value) => ({ value, headers: [{ name: 'trace', value: 'abc' }] })),
+    )
     await visit(broker, { refused: [400, 404] }, async ({ page, open, sees, lists }) => {
       await open('topics/values?from=oldest')
-      await lists('details:nth-child(-n + 4) summary > :last-child', ['{"z": 12345678901234567890, "1": [], "z": 1.0}', 'hex00 01 ff 41 ', 'null', 'empty'])
+      await lists('details:nth-child(-n + 4) summary > :last-child', [
+        '{"z": 12345678901234567890, "1": [], "z": 1.0}',
+        'hex00 01 ff 41 ',
+        'null',
+        'empty',
+      ])
       await page.locator('summary').nth(4).click()
       await lists('pre', [long])
       await lists('.headers td', ['trace', 'abc'])
@@ -165,7 +211,10 @@ export const checks = {
       await lists(KEYS, ['first'])
       await broker.produce('events', [{ key: 'second', value: 'b', partition: 1 }])
       await lists(KEYS, ['second', 'first'])
-      await broker.produce('events', range(1000, (number) => ({ key: `flood-${number}`, value: 'c', partition: 0 })))
+      await broker.produce(
+        'events',
+        range(1000, (number) => ({ key: `flood-${number}`, value: 'c', partition: 0 })),
+      )
       await sees('flood-999', 'details:first-child')
       await sees('came too fast, and were passed over')
     })
@@ -174,7 +223,10 @@ export const checks = {
   async groups() {
     const broker = await shared()
     await broker.weir(['topic', 'create', 'jobs'])
-    await broker.produce('jobs', range(10, () => ({ value: 'work' })))
+    await broker.produce(
+      'jobs',
+      range(10, () => ({ value: 'work' })),
+    )
     await broker.commit('slow', 'jobs', 4)
     await broker.weir(['group', 'reset', 'workers', '--share', '--topic', 'jobs', '--to-earliest', '--execute'])
     const member = spawn(WEIR, ['consume', 'jobs', '--group', 'quick', '-b', broker.kafka], { stdio: 'ignore' })
@@ -187,7 +239,10 @@ export const checks = {
       await lists('.tiles dd', ['0', 'caught up', 'Stable', '1'])
       await open('groups/slow')
       await sees('6 records behind', '.chart')
-      await broker.produce('jobs', range(94, () => ({ value: 'more' })))
+      await broker.produce(
+        'jobs',
+        range(94, () => ({ value: 'more' })),
+      )
       await sees('100 records behind', '.chart')
       await sees('growing', '.tiles')
       await until('the first point is read', async () => {
@@ -213,7 +268,10 @@ export const checks = {
       await page.getByLabel('Order').fill('age desc')
       await page.getByRole('button', { name: 'Explain' }).click()
       await sees('looks up city', '.plan')
-      await lists('td:nth-child(3)', range(50, (number) => String(118 - 2 * number)))
+      await lists(
+        'td:nth-child(3)',
+        range(50, (number) => String(118 - 2 * number)),
+      )
       await page.getByRole('button', { name: 'Count all' }).click()
       await sees('51 in all')
       await page.getByRole('link', { name: 'Next' }).click()
@@ -269,7 +327,14 @@ export const checks = {
 
   async narrow() {
     await visit(await shared(), { viewport: { width: 400, height: 800 } }, async ({ page, open, sees }) => {
-      const views = { cluster: 'billing', topics: /\d topics/, 'topics/orders': 'order-2999', groups: 'audit', 'groups/billing': 'behind', 'tables/users': 'user-000' }
+      const views = {
+        cluster: 'billing',
+        topics: /\d topics/,
+        'topics/orders': 'order-2999',
+        groups: 'audit',
+        'groups/billing': 'behind',
+        'tables/users': 'user-000',
+      }
       for (const [address, words] of Object.entries(views)) {
         await open(address)
         await sees(words)

@@ -70,6 +70,8 @@ fn node(visit: &Visit, survey: &Survey, node: &NodeStatus) -> Value {
         "rack": broker.and_then(|it| it.rack.as_ref()),
         "is_controller": facts.controller == Some(node.id),
         "lives": node.lives,
+        // One that has just stopped counts as living for some more seconds.
+        "is_silent": node.lives && facts.disks.silent.iter().any(|(id, _)| *id == node.id),
         "to_be_replaced": node.to_be_replaced,
         "leads": node.leads,
         "replicas": node.replicas,

@@ -50,34 +50,34 @@ pub(super) struct Closed {
 
 const OFF: Closed = Closed {
     why: "it is switched off",
-    how: "Set weir.console=auto.",
+    how: "Set `weir.console=auto`.",
 };
 const NO_HTTP: Closed = Closed {
     why: "this broker gives no records over HTTP (weir.doors)",
-    how: "Add http to weir.doors, or set weir.console=on to open the console alone.",
+    how: "Add http to `weir.doors`, or set `weir.console=on` to open the console alone.",
 };
 const NO_LOGIN: Closed = Closed {
     why: "clients have TLS, logins or access rules to pass, and the admin port asks for no login",
-    how: "Give it the login of a listener that asks who comes: weir.admin.listener.name=NAME. With weir.console=on everybody who \
+    how: "Give it the login of a listener that asks who comes: `weir.admin.listener.name=NAME`. With `weir.console=on` everybody who \
           reaches this port sees what User:ANONYMOUS may see, which is everything where there are no access rules.",
 };
 const REACHED: Closed = Closed {
     why: "other machines can reach the admin port, and it asks for no login",
-    how: "If everybody who reaches this port may read all records, set weir.console=on (in a container KAFKA_WEIR_CONSOLE=on). If \
+    how: "If everybody who reaches this port may read all records, set `weir.console=on` (in a container `KAFKA_WEIR_CONSOLE=on`). If \
           not, give the broker logins and access rules: docs/security.md.",
 };
 const BY_PROXY: Closed = Closed {
     why: "this request has come by a proxy or by another name than localhost, and the admin port asks for no login",
     how: "Open it as localhost, also through a tunnel of SSH. If everybody who comes this way may read all records, set \
-          weir.console=on.",
+          `weir.console=on`.",
 };
 const WIDER: Closed = Closed {
     why: "other machines can reach the admin port, and not the listener whose login it has",
-    how: "If its users may read records from there, set weir.console=on.",
+    how: "If its users may read records from there, set `weir.console=on`.",
 };
 const NO_RULES: Closed = Closed {
     why: "every login could read records here, also one that was only given out for metrics",
-    how: "Switch on access rules (authorizer.class.name, without allow.everyone.if.no.acl.found), or set weir.console=on.",
+    how: "Switch on access rules (`authorizer.class.name`, without `allow.everyone.if.no.acl.found`), or set `weir.console=on`.",
 };
 
 impl Exposure {

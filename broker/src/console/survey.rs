@@ -108,8 +108,14 @@ async fn take(console: &Console, client: &Cluster, before: Option<Arc<Survey>>) 
         (None, status)
     };
     facts.status = judged;
+    let mut findings = judge(&facts);
+    // Tools are told of advertised addresses, by which nodes do not reach each other.
+    for finding in findings.iter_mut().filter(|it| it.kind == "broker_unreachable") {
+        finding.detail = format!("it does not answer node {}", console.node_id);
+        finding.step = "look whether it runs, and at the network between the nodes".to_owned();
+    }
     Ok(Survey {
-        findings: judge(&facts),
+        findings,
         status: facts.status.take().or(beside),
         facts,
         topics,

@@ -26,7 +26,7 @@ pub(super) async fn list(visit: &Visit, asked: &Asked) -> Result<Value, Refusal>
     match asked.text("sort") {
         Some("partitions") => topics.sort_by_key(|it| Reverse(it.partitions)),
         Some("records") => topics.sort_by_key(|it| Reverse(it.records)),
-        Some("rate") => topics.sort_by(|a, b| b.per_second.unwrap_or(0.0).total_cmp(&a.per_second.unwrap_or(0.0))),
+        Some("rate") => topics.sort_by_key(|it| Reverse((it.per_second.unwrap_or(0.0).ceil() as u64, it.records))),
         Some("size") => topics.sort_by_key(|it| Reverse(bytes(it))),
         Some("state") => topics.sort_by_key(|it| Reverse(it.impaired)),
         _ => {}

@@ -1,7 +1,7 @@
 // Lag over time: a chart, and a small line for lists.
 
 import { fill, h, svg } from './dom.js'
-import { clock, counted, number, short, span } from './format.js'
+import { clock, counted, number, short } from './format.js'
 
 /** @typedef {[number, number | null]} Point A time, and the lag then if it was known. */
 
@@ -29,6 +29,16 @@ function stretches(points, x, y) {
 /** @param {[string, string][]} corners */
 const path = (corners) => `M${corners.join('L')}h0`
 
+/**
+ * A line, and the area between it and the floor.
+ * @param {[string, string][]} corners
+ * @param {number} floor
+ */
+const drawn = (corners, floor) => [
+  svg('path', { class: 'area', d: `${path(corners)}V${floor}H${corners[0][0]}z` }),
+  svg('path', { class: 'line', d: path(corners) }),
+]
+
 /** @param {Point[]} points */
 const highest = (points) => Math.max(1, ...points.map(([, lag]) => lag ?? 0))
 
@@ -49,7 +59,11 @@ export function sketch(points) {
   const top = highest(points)
   const lines = stretches(points, across(points, 0, 110), (lag) => 18 - (16 * lag) / top)
   const drawing = { class: 'sketch', viewBox: '0 0 110 20', preserveAspectRatio: 'none', role: 'img', 'aria-label': trend(points) }
-  return svg('svg', drawing, svg('path', { class: 'line', d: lines.map(path).join('') }))
+  return svg(
+    'svg',
+    drawing,
+    lines.flatMap((corners) => drawn(corners, 18)),
+  )
 }
 
 /**
@@ -62,8 +76,8 @@ export function trend(points) {
   if (lag === 0) return 'caught up'
   if (lag == null || before == null || then === now) return 'not known yet'
   const perSecond = ((lag - before) / (now - then)) * 1000
-  if (perSecond > 0) return perSecond < 1 ? 'growing slowly' : `growing, ${short(perSecond)}/s`
-  return perSecond < 0 ? `done in ${span((lag / -perSecond) * 1000)}` : 'unchanged'
+  if (perSecond === 0) return 'unchanged'
+  return (perSecond > 0 ? 'growing' : 'shrinking') + (Math.abs(perSecond) < 1 ? ' slowly' : `, ${short(Math.abs(perSecond))}/s`)
 }
 
 /** A chart, whose points can be read with the pointer or the arrow keys. */
@@ -78,7 +92,7 @@ export function chart() {
   const draw = () => {
     if (points.length === 0 || !area.clientWidth) return
     const [width, floor, place] = [area.clientWidth, HEIGHT - MARGIN.bottom, x()]
-    const unit = 10 ** Math.floor(Math.log10(Math.max(highest(points) / 2, 1)))
+    const unit = Math.ceil(10 ** Math.floor(Math.log10(Math.max(highest(points) / 2, 1))) / 2)
     const top = 2 * unit * Math.ceil(highest(points) / unit / 2)
     const y = (/** @type {number} */ lag) => floor - (lag / top) * (floor - MARGIN.top)
     const levels = [0, top / 2, top].flatMap((lag) => [
@@ -86,17 +100,22 @@ export function chart() {
       svg('text', { x: MARGIN.left - 8, y: y(lag) + 4, 'text-anchor': 'end' }, short(lag)),
     ])
     const [first, last] = [points[0][0], points[points.length - 1][0]]
-    const times = /** @type {const} */ ([[last, 'end'], [(first + last) / 2, 'middle'], [first, 'start']]).slice(0, first < last ? 3 : 1)
+    const times = /** @type {const} */ ([
+      [last, 'end'],
+      [(first + last) / 2, 'middle'],
+      [first, 'start'],
+    ]).slice(0, first < last ? 3 : 1)
     const labels = times.map(([time, anchor]) => svg('text', { x: place(time), y: HEIGHT - 5, 'text-anchor': anchor }, clock(time)))
-    const lines = stretches(points, place, y).flatMap((corners) => [
-      svg('path', { class: 'area', d: `${path(corners)}V${floor}H${corners[0][0]}z` }),
-      svg('path', { class: 'line', d: path(corners) }),
-    ])
+    const lines = stretches(points, place, y).flatMap((corners) => drawn(corners, floor))
     const [time, lag] = points.find(([time]) => time === chosen) ?? points[points.length - 1]
     const dot = lag != null && svg('circle', { class: 'dot', cx: place(time), cy: y(lag), r: 3.5 })
     fill(area, svg('svg', { viewBox: `0 0 ${width} ${HEIGHT}`, 'aria-hidden': 'true' }, levels, labels, lines, dot))
     const since = `Noted since ${clock(first)}, at most ${number(Math.max(...points.map(([, lag]) => lag ?? 0)))}`
-    fill(reading, h('span', {}, `${clock(time)}: ${lag == null ? 'not known' : `${counted(lag, 'record')} behind`}`), h('span', { class: 'end' }, since))
+    fill(
+      reading,
+      h('span', {}, `${clock(time)}: ${lag == null ? 'not known' : `${counted(lag, 'record')} behind`}`),
+      h('span', { class: 'end' }, since),
+    )
   }
   const choose = (/** @type {number | null} */ time) => {
     chosen = time

@@ -25,15 +25,23 @@ function named({ names, count }) {
 
 /**
  * @param {any} node
- * @param {boolean} isAlone
+ * @param {any[]} all
  */
-function mayStop({ lives, needed_by, not_spread }, isAlone) {
+function mayStop({ lives, is_silent, needed_by, not_spread }, all) {
   const why = (/** @type {string} */ text) => h('span', { class: 'dim' }, text)
-  if (isAlone) return [state('warn', 'No'), why(': it is the only node')]
-  if (!lives) return why(UNKNOWN)
+  const silent = all.find((it) => it.is_silent)
+  if (all.length === 1) return [state('warn', 'No'), why(': it is the only node')]
+  if (!lives || is_silent) return why(UNKNOWN)
   if (needed_by.count > 0) return [state('bad', 'No'), why(`: it is needed by ${named(needed_by)}`)]
+  if (silent) return [state('bad', 'No'), why(`: node ${silent.id} does not answer`)]
   if (not_spread.count > 0) return [state('warn', 'Yes'), why(`, but for ${named(not_spread)}, with too few replicas`)]
   return state('good', 'Yes')
+}
+
+/** @param {any} node */
+function standing({ lives, is_silent, to_be_replaced }) {
+  if (lives) return is_silent ? state('bad', 'No answer') : state('good', 'Alive')
+  return state('bad', to_be_replaced ? 'Waits for an empty node' : 'Not heard')
 }
 
 /** @param {{ total: number, free: number } | null} disk */
@@ -48,8 +56,8 @@ function nodes(all) {
   /** @type {import('./parts.js').Column[]} */
   const columns = [
     { title: 'Node', cell: (it) => [h('b', {}, it.id), it.is_controller && h('span', { class: 'tag minor' }, 'controller')] },
-    { title: 'State', cell: (it) => (it.lives ? state('good', 'Alive') : state('bad', it.to_be_replaced ? 'Waits for an empty node' : 'Not heard')) },
-    { title: 'May be stopped', class: 'wrap', cell: (it) => mayStop(it, all.length === 1), hint: 'One node at a time' },
+    { title: 'State', cell: standing },
+    { title: 'May be stopped', class: 'wrap', cell: (it) => mayStop(it, all), hint: 'One node at a time' },
     { title: 'Address', class: 'minor', cell: (it) => [it.address ?? UNKNOWN, it.rack && h('span', { class: 'tag' }, it.rack)] },
     { title: 'Leads', class: 'right minor', cell: (it) => number(it.leads) },
     { title: 'Replicas', class: 'right minor', cell: (it) => number(it.replicas) },
@@ -66,7 +74,7 @@ function finding({ severity, subject, topic, detail, step }) {
 
 /** @param {any} cluster */
 function draw(cluster) {
-  const living = cluster.nodes.filter((/** @type {any} */ it) => it.lives).length
+  const living = cluster.nodes.filter((/** @type {any} */ it) => it.lives && !it.is_silent).length
   return [
     h('div', { class: 'facts' }, fact('Id', cluster.id), fact('Version', cluster.version)),
     tiles([
@@ -75,12 +83,19 @@ function draw(cluster) {
       ['Topics', number(cluster.topics)],
       ['Partitions', number(cluster.partitions)],
       ['Size', bytes(cluster.bytes)],
-      ['Records a second', short(cluster.per_second)],
+      ['Records per second', short(cluster.per_second)],
     ]),
-    h('div', {}, cluster.findings.map(finding), cluster.untold > 0 && h('p', { class: 'note' }, `And ${number(cluster.untold)} more, too many to list or of topics that you may not see.`)),
+    h(
+      'div',
+      {},
+      cluster.findings.map(finding),
+      cluster.untold > 0 &&
+        h('p', { class: 'note' }, `And ${number(cluster.untold)} more, too many to list or of topics that you may not see.`),
+    ),
     h('h2', {}, 'Nodes'),
     nodes(cluster.nodes),
-    cluster.nodes.length > 1 && h('p', { class: 'note' }, h('span', {}, said('Stop one node at a time. In scripts ask `weir cluster status --spare ID --wait 60`'))),
+    cluster.nodes.length > 1 &&
+      h('p', { class: 'note' }, h('span', {}, said('Stop one node at a time. In scripts ask `weir cluster status --spare ID --wait 60`'))),
   ]
 }
 

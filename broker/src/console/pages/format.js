@@ -40,14 +40,6 @@ export function time(milliseconds) {
 /** @param {number} milliseconds */
 export const clock = (milliseconds) => time(milliseconds).slice(11, 19)
 
-/** @param {number} milliseconds */
-export function span(milliseconds) {
-  const seconds = Math.max(1, Math.round(milliseconds / 1000))
-  if (seconds < 120) return `${seconds} s`
-  if (seconds < 7200) return `${Math.round(seconds / 60)} min`
-  return seconds < 172_800 ? `${Math.round(seconds / 3600)} h` : `${Math.round(seconds / 86_400)} days`
-}
-
 /**
  * Words of the broker as a sentence.
  * @param {string} text

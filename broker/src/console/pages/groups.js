@@ -12,7 +12,9 @@ import { empty, fact, filtered, live, opens, paged, pager, state, table, tiles, 
 /** @param {string | null} name */
 function standing(name) {
   if (name === 'Stable') return state('good', name)
-  return name === 'Empty' ? state('dim', 'No members') : state('warn', name?.replace(/(?<=.)[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`) ?? UNKNOWN)
+  return name === 'Empty'
+    ? state('dim', 'No members')
+    : state('warn', name?.replace(/(?<=.)[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`) ?? UNKNOWN)
 }
 
 const lag = (/** @type {number | null} */ records) => h(records ? 'b' : 'span', { class: !records && 'dim' }, number(records))
@@ -40,7 +42,12 @@ const MEMBERS = [
   { title: 'Member', class: 'minor mono dim', cell: (it) => h('bdi', { title: it.id }, it.id) },
 ]
 
-const none = (name = 'TOPIC') => empty('No groups', 'A group appears when its first consumer joins, if you may see it. This is one:', `weir consume ${name} --group readers`)
+const none = (name = 'TOPIC') =>
+  empty(
+    'No groups',
+    'A group appears when its first consumer joins, if you may see it. This is one:',
+    `weir consume ${name} --group readers`,
+  )
 
 /**
  * Some groups, for the first page.
@@ -54,7 +61,9 @@ export const few = (rows) => (rows.length ? table([COLUMN.name, COLUMN.lag, COLU
  * @param {any} answer
  */
 export const ofTopic = (name, answer) =>
-  answer.count ? [table([COLUMN.name, COLUMN.lag, COLUMN.history, COLUMN.state, COLUMN.kind], answer.rows), pager(answer, 'group')] : none(name)
+  answer.count
+    ? [table([COLUMN.name, COLUMN.lag, COLUMN.history, COLUMN.state, COLUMN.kind], answer.rows), pager(answer, 'group')]
+    : none(name)
 
 /** @param {AbortSignal} signal */
 export function list(signal) {
@@ -78,13 +87,22 @@ function offsets(group) {
     {
       title: group.kind === 'share' ? 'Start' : 'Committed',
       class: 'right',
-      cell: (it) => (it.committed == null ? UNKNOWN : h('a', { href: next(it), 'data-row': true, title: 'The records that it reads next' }, number(it.committed))),
+      cell: (it) =>
+        it.committed == null
+          ? UNKNOWN
+          : h('a', { href: next(it), 'data-row': true, title: 'The records that it reads next' }, number(it.committed)),
     },
     { title: 'End', class: 'right minor', cell: (it) => number(it.latest) },
-    { title: 'Read by', class: 'minor dim', cell: (it) => (it.members?.length > 1 ? `${it.members.length} members` : h('bdi', {}, clients.get(it.member) ?? UNKNOWN)) },
+    {
+      title: 'Read by',
+      class: 'minor dim',
+      cell: (it) => (it.members?.length > 1 ? `${it.members.length} members` : h('bdi', {}, clients.get(it.member) ?? UNKNOWN)),
+    },
   ]
   const rows = group.offsets.toSorted((/** @type {any} */ a, /** @type {any} */ b) => (b.lag ?? -1) - (a.lag ?? -1))
-  return rows.length ? paged(columns, rows, 'partition') : [empty('No offsets', 'The group has committed none, or only for topics that you may not see.')]
+  return rows.length
+    ? paged(columns, rows, 'partition')
+    : [empty('No offsets', 'The group has committed none, or only for topics that you may not see.')]
 }
 
 /**
@@ -102,7 +120,12 @@ export function view(name, signal) {
     update(below, h('h2', {}, 'Partitions'), h('div', {}, offsets(group)), members)
     return [
       h('div', { class: 'facts' }, fact('Kind', group.kind), group.assignor ? fact('Assignor', group.assignor) : null),
-      tiles([['Lag', number(group.lag)], ['Trend', trend(group.history)], ['State', standing(group.state)], ['Members', number(group.members.length)]]),
+      tiles([
+        ['Lag', number(group.lag)],
+        ['Trend', trend(group.history)],
+        ['State', standing(group.state)],
+        ['Members', number(group.members.length)],
+      ]),
     ]
   }
   return [title(name, 'Groups'), live(h('div'), draw, signal), overTime, below]

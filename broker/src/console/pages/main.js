@@ -4,10 +4,9 @@ import { here } from './address.js'
 import { REFRESH, ask, repeat } from './api.js'
 import * as cluster from './cluster.js'
 import { byId, fill, h, update } from './dom.js'
-import { sentence } from './format.js'
 import * as groups from './groups.js'
 import * as keys from './keys.js'
-import { empty, failure, state, title } from './parts.js'
+import { empty, failure, said, state, title } from './parts.js'
 import * as table from './table.js'
 import * as topic from './topic.js'
 import * as topics from './topics.js'
@@ -84,7 +83,8 @@ function begin(session) {
     const { why, how } = session.closed
     document.title = 'No data · Weir'
     byId('views').hidden = true
-    return fill(byId('view'), h('div', { class: 'panel empty' }, h('h2', {}, 'The console shows no data here'), h('p', {}, sentence(why)), h('p', {}, how), h('p', {}, 'Then start the broker anew. docs/console.md says more.')))
+    const words = [why, how, 'then start the broker anew. docs/console.md says more'].map((text) => h('p', {}, said(text)))
+    return fill(byId('view'), h('div', { class: 'panel closed' }, h('h1', {}, 'The console shows no data here'), words))
   }
   addEventListener('hashchange', () => show(session))
   show(session)

@@ -29,10 +29,14 @@ export function title(name, list) {
  * A sentence of the broker, in which commands stand between backticks.
  * @param {string} text
  */
-export const said = (text) => sentence(text).split('`').map((part, place) => (place % 2 ? h('code', {}, part) : part))
+export const said = (text) =>
+  sentence(text)
+    .split('`')
+    .map((part, place) => (place % 2 ? h('code', {}, part) : part))
 
 /** @param {unknown} problem */
-export const failure = (problem) => h('div', { class: 'panel problem', role: 'alert' }, said(problem instanceof Error ? problem.message : String(problem)))
+export const failure = (problem) =>
+  h('div', { class: 'panel problem', role: 'alert' }, said(problem instanceof Error ? problem.message : String(problem)))
 
 /**
  * Says that there is nothing, and what to do.
@@ -56,7 +60,12 @@ export const state = (tone, text) => h('span', { class: `state ${tone}` }, text)
 export const fact = (name, value) => h('span', {}, `${name} `, h('b', {}, value))
 
 /** @param {[string, Child][]} all */
-export const tiles = (all) => h('dl', { class: 'tiles' }, all.map(([name, value]) => h('div', { class: 'panel' }, h('dt', {}, name), h('dd', {}, value))))
+export const tiles = (all) =>
+  h(
+    'dl',
+    { class: 'tiles' },
+    all.map(([name, value]) => h('div', { class: 'panel' }, h('dt', {}, name), h('dd', {}, value))),
+  )
 
 /**
  * The link that opens a row, to which the keys j and k lead.
@@ -76,7 +85,12 @@ export function table(columns, rows, sorted) {
     const content = sorted && sort ? h('a', { href: changed({ sort, page: null }), id: `sort-${sort}` }, title) : title
     return h('th', { class: classes, scope: 'col', 'aria-sort': order, title: hint }, content)
   }
-  const row = (/** @type {any} */ it) => h('tr', {}, columns.map((column) => h('td', { class: column.class }, column.cell(it))))
+  const row = (/** @type {any} */ it) =>
+    h(
+      'tr',
+      {},
+      columns.map((column) => h('td', { class: column.class }, column.cell(it))),
+    )
   return h('div', { class: 'panel scroll' }, h('table', {}, h('thead', {}, h('tr', {}, columns.map(head))), h('tbody', {}, rows.map(row))))
 }
 
@@ -149,9 +163,23 @@ export function filtered({ what, words, label, switches = [] }, draw, signal) {
       load()
     }, TYPED)
   }
-  const filter = h('input', { id: 'find', class: 'grow', type: 'search', placeholder: label, 'aria-label': label, autocomplete: 'off', value: here().words.filter, input: () => change({}) })
+  const filter = h('input', {
+    id: 'find',
+    class: 'grow',
+    type: 'search',
+    placeholder: label,
+    'aria-label': label,
+    autocomplete: 'off',
+    value: here().words.filter,
+    input: () => change({}),
+  })
   const boxes = switches.map(([word, text]) =>
-    h('label', {}, h('input', { type: 'checkbox', checked: !!here().words[word], change: (event) => change({ [word]: event.target.checked }) }), text),
+    h(
+      'label',
+      {},
+      h('input', { type: 'checkbox', checked: !!here().words[word], change: (event) => change({ [word]: event.target.checked }) }),
+      text,
+    ),
   )
   load()
   return [h('div', { class: 'bar' }, filter, boxes), content]

@@ -12,7 +12,11 @@ import { line, whole } from './value.js'
 
 /** The titles above rows. */
 export const heads = () =>
-  h('div', { class: 'heads', 'aria-hidden': 'true' }, ['Time', 'Partition', 'Offset', 'Key', 'Value'].map((text, place) => h('span', { class: [1, 2].includes(place) && 'right' }, text)))
+  h(
+    'div',
+    { class: 'heads', 'aria-hidden': 'true' },
+    ['Time', 'Partition', 'Offset', 'Key', 'Value'].map((text, place) => h('span', { class: [1, 2].includes(place) && 'right' }, text)),
+  )
 
 /**
  * @param {string} name
@@ -30,7 +34,13 @@ function all(name, record, sought) {
     h('div', { class: 'note' }, link, timestamp >= 0 && h('span', {}, `${time(timestamp)} (${timestamp})`), around),
     record.key && whole('Key', record.key, sought),
     whole('Value', record.value, sought),
-    rows.length > 0 && h('div', {}, h('div', { class: 'note' }, h('b', {}, 'Headers'), cut), h('div', { class: 'panel headers' }, h('table', {}, h('tbody', {}, rows)))),
+    rows.length > 0 &&
+      h(
+        'div',
+        {},
+        h('div', { class: 'note' }, h('b', {}, 'Headers'), cut),
+        h('div', { class: 'panel headers' }, h('table', {}, h('tbody', {}, rows))),
+      ),
   ]
 }
 

@@ -22,9 +22,23 @@ const PLACES = { newest: 'Newest first', oldest: 'Oldest first', time: 'From a t
 function controls(name) {
   const { search, from = 'newest', at, partition, live } = here().words
   const label = 'Search keys, values and headers'
-  const sought = h('input', { id: 'find', class: 'grow wide', type: 'search', placeholder: label, 'aria-label': label, autocomplete: 'off', value: search })
-  const place = h('select', { id: 'from', 'aria-label': 'Where to begin' }, Object.entries(PLACES).map(([value, text]) => h('option', { value, selected: value === from }, text)))
-  const since = time(from === 'time' && at ? Number(at) : Date.now() - 3_600_000).slice(0, 19).replace(' ', 'T')
+  const sought = h('input', {
+    id: 'find',
+    class: 'grow wide',
+    type: 'search',
+    placeholder: label,
+    'aria-label': label,
+    autocomplete: 'off',
+    value: search,
+  })
+  const place = h(
+    'select',
+    { id: 'from', 'aria-label': 'Where to begin' },
+    Object.entries(PLACES).map(([value, text]) => h('option', { value, selected: value === from }, text)),
+  )
+  const since = time(from === 'time' && at ? Number(at) : Date.now() - 3_600_000)
+    .slice(0, 19)
+    .replace(' ', 'T')
   const moment = h('input', { id: 'time', type: 'datetime-local', step: 1, 'aria-label': 'Time', value: since })
   const offset = h('input', { id: 'offset', type: 'number', min: 0, 'aria-label': 'Offset', value: from === 'offset' ? at : 0 })
   const only = h('input', { id: 'partition', type: 'number', min: 0, placeholder: 'all', value: partition })
@@ -40,8 +54,22 @@ function controls(name) {
   }
   place.addEventListener('change', submit)
   reveal()
-  const tail = h('button', { id: 'live', class: 'state', type: 'button', 'aria-pressed': String(!!live), click: () => apply(!live) }, 'Live')
-  return h('form', { class: 'bar', submit }, sought, place, moment, offset, h('label', {}, 'Partition', only), h('button', { id: 'show', class: 'main' }, 'Show'), tail)
+  const tail = h(
+    'button',
+    { id: 'live', class: 'state', type: 'button', 'aria-pressed': String(!!live), click: () => apply(!live) },
+    'Live',
+  )
+  return h(
+    'form',
+    { class: 'bar', submit },
+    sought,
+    place,
+    moment,
+    offset,
+    h('label', {}, 'Partition', only),
+    h('button', { id: 'show', class: 'main' }, 'Show'),
+    tail,
+  )
 }
 
 /**
@@ -62,7 +90,9 @@ export function view(name, signal) {
     const page = await ask('records', { ...words, ...where }, until)
     /** @type {HTMLElement[]} */
     const made = page.records.map((/** @type {any} */ it) => row(name, it, search, signal))
-    const lacks = page.missing.length > 0 && `no leader answers for ${counted(page.missing.length, 'partition')} (${page.missing.slice(0, 10).join(', ')}): their records are missing here`
+    const lacks =
+      page.missing.length > 0 &&
+      `no leader answers for ${counted(page.missing.length, 'partition')} (${page.missing.slice(0, 10).join(', ')}): their records are missing here`
     return { ...page, made, lacks }
   }
   const settle = (/** @type {HTMLElement | false} */ instead) => {
@@ -84,7 +114,12 @@ export function view(name, signal) {
       above = page.ends
       rows.prepend(...page.made)
       while (rows.childElementCount > MOST_ROWS.live) rows.lastChild?.remove()
-      settle(empty('Waiting for records', search ? `Those that have “${search}” appear here as they are written.` : 'They appear here as they are written.'))
+      settle(
+        empty(
+          'Waiting for records',
+          search ? `Those that have “${search}” appear here as they are written.` : 'They appear here as they are written.',
+        ),
+      )
       update(status, 'Following new records', skipped > 0 && `; ${number(skipped)} came too fast, and were passed over`)
       if (page.lacks) throw new Refusal(page.lacks, 503)
     }
@@ -108,7 +143,11 @@ export function view(name, signal) {
   const none = () => {
     if (search) return empty(`No record has “${search}”`, 'A search finds the text as it is typed, in any case of letters.')
     if (from === 'time' || from === 'offset' || partition) return empty('No records here', 'Begin earlier, or read all partitions.')
-    return empty('No records', 'Nothing is written yet, or retention has taken it. Press Live to wait for records, or write one:', `echo hello | weir produce ${name}`)
+    return empty(
+      'No records',
+      'Nothing is written yet, or retention has taken it. Press Live to wait for records, or write one:',
+      `echo hello | weir produce ${name}`,
+    )
   }
   const turnPage = async () => {
     looking = new AbortController()

@@ -15,7 +15,8 @@ const MOST_COLUMNS = 24
 /** Characters of a cell. */
 const CELL = 120
 
-const HINT = "Conditions have `= != < <= > >= in`, `starts with`, `contains`, `has`, `is null`, `and`, `or`, `not`. Text stands in 'single quotes'"
+const HINT =
+  "Conditions have `= != < <= > >= in`, `starts with`, `contains`, `has`, `is null`, `and`, `or`, `not`. Text stands in 'single quotes'"
 
 /** @param {string} name */
 function controls(name) {
@@ -23,12 +24,17 @@ function controls(name) {
   const typed = { class: 'mono', autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false' }
   const where = h('input', { id: 'find', ...typed, placeholder: "city = 'Oslo' and age >= 18", value: words.where })
   const order = h('input', { id: 'order', ...typed, placeholder: 'age desc', value: words.order })
-  const run = (/** @type {boolean} */ explain) => go(to(['tables', name], { where: where.value.trim(), order: order.value.trim(), explain }))
+  const run = (/** @type {boolean} */ explain) =>
+    go(to(['tables', name], { where: where.value.trim(), order: order.value.trim(), explain }))
   const submit = (/** @type {Event} */ event) => {
     event.preventDefault()
     run(!!words.explain)
   }
-  const explain = h('button', { id: 'explain', type: 'button', 'aria-pressed': String(!!words.explain), click: () => run(!words.explain) }, 'Explain')
+  const explain = h(
+    'button',
+    { id: 'explain', type: 'button', 'aria-pressed': String(!!words.explain), click: () => run(!words.explain) },
+    'Explain',
+  )
   const boxes = [h('label', { class: 'grow wide' }, 'Where', where), h('label', { class: 'grow' }, 'Order', order)]
   return h('form', { class: 'bar', submit }, boxes, h('button', { id: 'run', class: 'main' }, 'Run'), explain)
 }
@@ -60,7 +66,12 @@ function grid(rows) {
       const opens = button.ariaExpanded !== 'true'
       button.ariaExpanded = String(opens)
       if (!opens) return element.nextSibling?.remove()
-      const about = h('div', { class: 'note' }, h('span', {}, `Revision ${revision}`), expires != null && h('span', {}, `Ends ${time(expires)}`))
+      const about = h(
+        'div',
+        { class: 'note' },
+        h('span', {}, `Revision ${revision}`),
+        expires != null && h('span', {}, `Ends ${time(expires)}`),
+      )
       const all = h('div', { class: 'whole' }, about, whole('Key', key), whole('Value', value))
       element.after(h('tr', { class: 'detail' }, h('td', { colspan: Math.max(names.length, 1) + 1 }, all)))
     }
@@ -70,7 +81,11 @@ function grid(rows) {
     return element
   }
   const heads = [h('th', { scope: 'col' }, 'Key'), ...(names.length ? names.map(head) : [h('th', { scope: 'col' }, 'Value')])]
-  return h('div', { class: 'panel scroll' }, h('table', { class: 'rows' }, h('thead', {}, h('tr', {}, heads)), h('tbody', {}, rows.map(draw))))
+  return h(
+    'div',
+    { class: 'panel scroll' },
+    h('table', { class: 'rows' }, h('thead', {}, h('tr', {}, heads)), h('tbody', {}, rows.map(draw))),
+  )
 }
 
 /**
@@ -83,16 +98,37 @@ async function result(name, signal) {
   const { rows, next } = await ask('rows', { name, where, order, after, scan }, signal)
   const took = `${counted(rows.length, 'row')} in ${number(Math.ceil(performance.now() - begun))} ms`
   if (rows.length === 0 && !after) {
-    return where ? empty('No row meets this condition', 'Text is compared exactly, and 18 is not the same as \'18\'.') : empty('No rows', 'This writes one:', `weir kv put ${name} ada '{"city":"London"}'`)
+    return where
+      ? empty('No row meets this condition', "Text is compared exactly, and 18 is not the same as '18'.")
+      : empty('No rows', 'This writes one:', `weir kv put ${name} ada '{"city":"London"}'`)
   }
   const total = h('span', { role: 'status' })
   const count = async () => {
     fill(total, 'Counting…')
-    fill(total, await ask('rows', { name, where, scan, count: true }, signal).then(({ count }) => `${number(count)} in all`, (problem) => said(problem.message)))
+    fill(
+      total,
+      await ask('rows', { name, where, scan, count: true }, signal).then(
+        ({ count }) => `${number(count)} in all`,
+        (problem) => said(problem.message),
+      ),
+    )
   }
-  const step = (/** @type {string} */ text, /** @type {string | null} */ after) => h('a', { class: 'button', id: text.toLowerCase(), href: changed({ after }) }, text)
+  const step = (/** @type {string} */ text, /** @type {string | null} */ after) =>
+    h('a', { class: 'button', id: text.toLowerCase(), href: changed({ after }) }, text)
   const counter = (next || after) && h('button', { class: 'link', type: 'button', click: count }, 'Count all')
-  return [grid(rows), h('div', { class: 'note' }, h('span', {}, took), counter, total, h('span', { class: 'end' }), after && step('First', null), next && step('Next', next))]
+  return [
+    grid(rows),
+    h(
+      'div',
+      { class: 'note' },
+      h('span', {}, took),
+      counter,
+      total,
+      h('span', { class: 'end' }),
+      after && step('First', null),
+      next && step('Next', next),
+    ),
+  ]
 }
 
 /** @param {unknown} problem */
@@ -107,13 +143,30 @@ function refused(problem) {
  */
 export function view(name, signal) {
   const { where, order, scan, explain } = here().words
-  const [heading, summary, plan, content] = [title(name, 'Tables'), h('div', { class: 'facts' }), h('div'), h('div', {}, h('p', { class: 'note' }, 'Loading…'))]
+  const [heading, summary, plan, content] = [
+    title(name, 'Tables'),
+    h('div', { class: 'facts' }),
+    h('div'),
+    h('div', {}, h('p', { class: 'note' }, 'Loading…')),
+  ]
   heading.append(h('a', { class: 'button', href: to(['topics', name]) }, 'Records of its topic'))
   const describe = (/** @type {any} */ { rows, invalid, bytes: size, indexes }) =>
-    fill(summary, fact('Rows', number(rows)), invalid > 0 && fact('Records that are no rows', number(invalid)), fact('Size', bytes(size)), fact('Indexes', indexes.join(', ') || 'none'))
+    fill(
+      summary,
+      fact('Rows', number(rows)),
+      invalid > 0 && fact('Records that are no rows', number(invalid)),
+      fact('Size', bytes(size)),
+      fact('Indexes', indexes.join(', ') || 'none'),
+    )
   // What goes wrong with these goes wrong with the rows, too, and is told there.
   ask('rows', { name, stats: true }, signal).then(describe, () => {})
-  if (explain) ask('rows', { name, where, order, scan, explain }, signal).then((it) => fill(plan, h('pre', { class: 'panel plan' }, it.explain)), () => {})
-  result(name, signal).catch(refused).then((it) => fill(content, it))
+  if (explain)
+    ask('rows', { name, where, order, scan, explain }, signal).then(
+      (it) => fill(plan, h('pre', { class: 'panel plan' }, it.explain)),
+      () => {},
+    )
+  result(name, signal)
+    .catch(refused)
+    .then((it) => fill(content, it))
   return [heading, summary, controls(name), h('p', { class: 'note minor' }, h('span', {}, said(HINT))), plan, content]
 }

@@ -31,7 +31,10 @@ function standing({ trouble, leader, in_sync, replicas }) {
 function partitions(name, all) {
   /** @type {import('./parts.js').Column[]} */
   const columns = [
-    { title: 'Partition', cell: (it) => h('a', { href: to(['topics', name], { partition: it.partition }), 'data-row': true }, it.partition) },
+    {
+      title: 'Partition',
+      cell: (it) => h('a', { href: to(['topics', name], { partition: it.partition }), 'data-row': true }, it.partition),
+    },
     { title: 'Leader', cell: (it) => it.leader ?? UNKNOWN },
     { title: 'Replicas', class: 'minor', cell: (it) => it.replicas.join(', ') },
     { title: 'In sync', class: 'minor', cell: (it) => it.in_sync.join(', ') },
@@ -45,7 +48,8 @@ function partitions(name, all) {
 
 /** @param {any[]} all */
 function facts(all) {
-  const sum = (/** @type {(it: any) => number | null} */ of) => (all.some((it) => of(it) == null) ? null : all.reduce((sum, it) => sum + of(it), 0))
+  const sum = (/** @type {(it: any) => number | null} */ of) =>
+    all.some((it) => of(it) == null) ? null : all.reduce((sum, it) => sum + of(it), 0)
   const size = sum((it) => it.bytes)
   return [
     fact('Records', number(sum((it) => (it.end == null || it.begin == null ? null : it.end - it.begin)))),
@@ -71,19 +75,27 @@ export function view(name, signal) {
   }
   const settings = async () => {
     const { settings } = await ask('topic', { name, settings: true }, signal)
-    return table(SETTINGS, settings.sort((/** @type {any} */ a, /** @type {any} */ b) => b.is_set - a.is_set))
+    return table(
+      SETTINGS,
+      settings.sort((/** @type {any} */ a, /** @type {any} */ b) => b.is_set - a.is_set),
+    )
   }
   const content = () => {
     if (tab === 'partitions') return live(h('div'), async () => partitions(name, (await describe()).partitions), signal)
     // What goes wrong is told by the tab.
     repeat(describe, () => {}, signal)
-    if (tab === 'groups') return live(h('div'), async () => groups.ofTopic(name, await ask('groups', { topic: name, page: here().words.page }, signal)), signal)
+    if (tab === 'groups')
+      return live(h('div'), async () => groups.ofTopic(name, await ask('groups', { topic: name, page: here().words.page }, signal)), signal)
     if (tab === 'settings') return live(h('div'), settings, signal)
     return offset ? record.view(name, partition, offset, signal) : records.view(name, signal)
   }
   const tabs = TABS.map((text) => {
     const own = text.toLowerCase()
-    return h('a', { id: `tab-${own}`, href: to(own === 'records' ? ['topics', name] : ['topics', name, own]), 'aria-current': own === tab && 'page' }, text)
+    return h(
+      'a',
+      { id: `tab-${own}`, href: to(own === 'records' ? ['topics', name] : ['topics', name, own]), 'aria-current': own === tab && 'page' },
+      text,
+    )
   })
   return [head, summary, h('nav', { class: 'tabs', 'aria-label': 'Of this topic' }, tabs), content()]
 }

@@ -11,19 +11,45 @@ const tag = (/** @type {string} */ text) => h('span', { class: 'tag' }, text)
 
 /** @type {Record<string, Column>} */
 const COLUMN = {
-  topic: { title: 'Topic', sort: 'name', cell: (it) => [opens(to(['topics', it.name]), it.name), it.is_table && tag('table'), it.is_internal && tag('internal')] },
+  topic: {
+    title: 'Topic',
+    sort: 'name',
+    cell: (it) => [opens(to(['topics', it.name]), it.name), it.is_table && tag('table'), it.is_internal && tag('internal')],
+  },
   table: { title: 'Table', sort: 'name', cell: (it) => opens(to(['tables', it.name]), it.name) },
-  records: { title: 'Records', sort: 'records', class: 'right', cell: (it) => number(it.records), hint: 'Offsets from beginning to end. Compaction and transactions leave fewer records.' },
-  rate: { title: 'A second', sort: 'rate', class: 'right minor', cell: (it) => h('span', { class: !it.per_second && 'dim' }, short(it.per_second)), hint: 'Records that were written' },
+  records: {
+    title: 'Records',
+    sort: 'records',
+    class: 'right',
+    cell: (it) => number(it.records),
+    hint: 'Offsets from beginning to end. Compaction and transactions leave fewer records.',
+  },
+  rate: {
+    title: 'Per second',
+    sort: 'rate',
+    class: 'right minor',
+    cell: (it) => h('span', { class: !it.per_second && 'dim' }, short(it.per_second)),
+    hint: 'Records that were written',
+  },
   size: { title: 'Size', sort: 'size', class: 'right minor', cell: (it) => bytes(it.bytes), hint: 'Of one replica' },
   partitions: { title: 'Partitions', sort: 'partitions', class: 'right minor', cell: (it) => number(it.partitions) },
   replicas: { title: 'Replicas', class: 'right minor', cell: (it) => it.replicas },
-  state: { title: 'State', sort: 'state', cell: (it) => (it.impaired ? state('bad', `${number(it.impaired)} impaired`) : state('good', 'OK')) },
+  state: {
+    title: 'State',
+    sort: 'state',
+    cell: (it) => (it.impaired ? state('bad', `${number(it.impaired)} impaired`) : state('good', 'OK')),
+  },
 }
 const FIGURES = [COLUMN.records, COLUMN.rate, COLUMN.size, COLUMN.partitions, COLUMN.replicas, COLUMN.state]
 
-const noTopics = () => empty('No topics', 'There is none yet, or none that you may see. This makes one:', 'echo hello | weir produce greetings --create')
-const noTables = () => empty('No tables', 'A table is a compacted topic whose latest records can be asked for. This makes one:', `weir kv put users ada '{"city":"London"}'`)
+const noTopics = () =>
+  empty('No topics', 'There is none yet, or none that you may see. This makes one:', 'echo hello | weir produce greetings --create')
+const noTables = () =>
+  empty(
+    'No tables',
+    'A table is a compacted topic whose latest records can be asked for. This makes one:',
+    `weir kv put users ada '{"city":"London"}'`,
+  )
 
 /**
  * Some topics, for the first page.
@@ -41,9 +67,15 @@ export function list(ofTables, signal) {
     const { filter, sort = 'name' } = here().words
     if (answer.count === 0 && filter) return empty(`No ${what} has “${filter}” in its name`, 'Try fewer letters.')
     if (answer.count === 0) return ofTables ? noTables() : noTopics()
-    return [table([COLUMN[what], ...FIGURES], answer.rows, sort), pager(answer, what, answer.impaired > 0 && state('bad', `${number(answer.impaired)} impaired`))]
+    return [
+      table([COLUMN[what], ...FIGURES], answer.rows, sort),
+      pager(answer, what, answer.impaired > 0 && state('bad', `${number(answer.impaired)} impaired`)),
+    ]
   }
   /** @type {[string, string][]} */
   const switches = ofTables ? [] : [['internal', 'Internal topics']]
-  return [title(ofTables ? 'Tables' : 'Topics'), ...filtered({ what: 'topics', words: { tables: ofTables }, label: `Filter ${what}s`, switches }, draw, signal)]
+  return [
+    title(ofTables ? 'Tables' : 'Topics'),
+    ...filtered({ what: 'topics', words: { tables: ofTables }, label: `Filter ${what}s`, switches }, draw, signal),
+  ]
 }

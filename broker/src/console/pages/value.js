@@ -2,12 +2,14 @@
 
 import { h } from './dom.js'
 import { bytes } from './format.js'
-import { spaced } from './json.js'
+import { spaced, tokens } from './json.js'
 
 /** @typedef {{ form: 'text' | 'json' | 'hex', text: string, label: string | null, bytes: number, is_cut: boolean }} Shown */
 
 /** Characters of which a line is made. */
 const LINE = 300
+/** Characters that a line shows before what was searched for, about. */
+const LEAD = 24
 /** More characters than this get no colours, and no marks. */
 const MOST_COLOURED = 100_000
 /** Bytes in a row of hex. */
@@ -52,16 +54,35 @@ function dump(hex) {
 }
 
 /**
- * Its beginning, for a row of a list.
+ * Where a line begins so that what was searched for is in sight; in JSON that is between two tokens.
+ * @param {Shown} shown
+ * @param {string} sought
+ */
+function beginning({ form, text }, sought) {
+  const found = sought && form !== 'hex' ? text.toLowerCase().indexOf(sought.toLowerCase()) : 0
+  if (found < 3 * LEAD) return 0
+  return form === 'json' ? (tokens(text).findLast((it) => it.kind === 'name' && it.at <= found)?.at ?? 0) : found - LEAD
+}
+
+/**
+ * A part of it, for a row of a list.
  * @param {Shown | null} shown
  */
 export function line(shown, sought = '') {
   if (!shown) return h('i', { class: 'dim' }, 'null')
   if (shown.bytes === 0) return h('i', { class: 'dim' }, 'empty')
-  const text = shown.text.slice(0, LINE)
+  const from = beginning(shown, sought)
+  const text = shown.text.slice(from, from + LINE)
   const label = shown.label ?? (shown.form === 'hex' && 'hex')
-  const content = shown.form === 'json' ? json(text, false, sought) : shown.form === 'hex' ? text.replace(/../g, '$& ') : marked(text, sought)
-  return h('span', {}, label && h('span', { class: 'tag' }, label), h('bdi', { dir: 'ltr' }, content))
+  const content =
+    shown.form === 'json' ? json(text, false, sought) : shown.form === 'hex' ? text.replace(/../g, '$& ') : marked(text, sought)
+  return h(
+    'span',
+    {},
+    label && h('span', { class: 'tag' }, label),
+    from > 0 && h('span', { class: 'dim' }, '… '),
+    h('bdi', { dir: 'ltr' }, content),
+  )
 }
 
 /**
@@ -72,15 +93,22 @@ export function line(shown, sought = '') {
 export function whole(title, shown, sought = '') {
   const head = h('div', { class: 'note' }, h('b', {}, title))
   if (!shown) return h('div', {}, head, h('pre', { class: 'panel dim' }, 'null'))
-  head.append(h('span', { class: 'tag' }, shown.label ?? shown.form), bytes(shown.bytes) + (shown.is_cut ? ', of which this is the beginning' : ''))
+  head.append(
+    h('span', { class: 'tag' }, shown.label ?? shown.form),
+    bytes(shown.bytes) + (shown.is_cut ? ', of which this is the beginning' : ''),
+  )
   // Browsers give the clipboard only to pages of localhost or with TLS.
   if (navigator.clipboard && !shown.is_cut) {
     const copy = async () => {
-      button.textContent = await navigator.clipboard.writeText(shown.text).then(() => 'Copied', () => 'The browser does not allow it')
+      button.textContent = await navigator.clipboard.writeText(shown.text).then(
+        () => 'Copied',
+        () => 'The browser does not allow it',
+      )
     }
     const button = h('button', { class: 'link', type: 'button', 'aria-label': `Copy ${title.toLowerCase()}`, click: copy }, 'Copy')
     head.append(button)
   }
-  const content = shown.form === 'json' ? json(shown.text, true, sought) : shown.form === 'hex' ? dump(shown.text) : marked(shown.text, sought)
+  const content =
+    shown.form === 'json' ? json(shown.text, true, sought) : shown.form === 'hex' ? dump(shown.text) : marked(shown.text, sought)
   return h('div', {}, head, h('pre', { class: `panel ${shown.form}` }, content))
 }
