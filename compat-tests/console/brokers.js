@@ -26,7 +26,7 @@ export async function run(program, words, input = '') {
 
 /** Waits until something is so. */
 export async function until(what, look) {
-  for (const end = Date.now() + PATIENCE; !(await look()); await new Promise((done) => setTimeout(done, 50))) {
+  for (const end = Date.now() + PATIENCE; !(await look()); await new Promise((done) => setTimeout(done, 100))) {
     if (Date.now() > end) throw new Error(`not so in time: ${what}`)
   }
 }

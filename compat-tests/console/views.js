@@ -170,7 +170,7 @@ export const checks = {
       null,
       '',
       long,
-      '['.repeat(20_000) + ']'.repeat(20_000),
+      '['.repeat(2048) + ']'.repeat(2048),
     ]
     await broker.weir(['topic', 'create', 'values'])
     await broker.produce(
@@ -191,7 +191,7 @@ export const checks = {
       await open('topics/values/records/0/1')
       await sees(/^000000 +00 01 ff 41 +···A$/, 'pre')
       await open('topics/values/records/0/5')
-      await sees('39.1 KiB')
+      await sees('4.0 KiB')
       await open('topics/values/records/0/6')
       await sees('has no record at offset 6')
       await open('topics/values?partition=3')

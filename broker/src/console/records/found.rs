@@ -1,5 +1,7 @@
 //! Which records a page wants, and what it gets of each.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use regex::bytes::{Regex, RegexBuilder};
 use serde::Serialize;
@@ -66,11 +68,18 @@ impl Sieve {
         }
     }
 
+    /// Whether it may let few records through.
+    pub(super) fn is_search(&self) -> bool {
+        self.sought.is_some()
+    }
+
     /// A search looks at key and value as they are shown, and at all bytes as they are: words within binary values are found, too.
     pub(super) async fn sift(&self, visit: &Visit, partition: i32, record: &Record) -> Option<Found> {
         let (key, value) = (decoded(visit, &record.key).await, decoded(visit, &record.value).await);
         if let Some(sought) = &self.sought {
-            let texts = key.iter().chain(&value).map(|(it, _)| it.text.as_bytes());
+            // Text that is borrowed is among the bytes.
+            let texts = key.iter().chain(&value).map(|(it, _)| &it.text);
+            let texts = texts.filter(|it| matches!(it, Cow::Owned(_))).map(|it| it.as_bytes());
             if !texts.chain(parts(record)).any(|it| sought.is_match(it)) {
                 return None;
             }

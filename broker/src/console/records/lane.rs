@@ -16,6 +16,8 @@ use crate::console::visit::Visit;
 
 /// Offsets of the first window.
 const FIRST_WINDOW: i64 = 8;
+/// And of a search's: each window costs a whole batch.
+const SEARCHED: i64 = 64;
 /// After a window of fewer bytes the next is so many times as large, unless it took a good part of the time.
 const GROWTH: (usize, i64) = (1 << 20, 4);
 const SLOW: Duration = Duration::from_millis(50);
@@ -107,6 +109,9 @@ impl Lane {
     /// Reads the next window, when all that was found is taken. Nothing changes if the budget ends before it does.
     pub(super) async fn read(&mut self, visit: &Visit, sieve: &Sieve, budget: &mut Budget) -> Result<(), Refusal> {
         let Range { start, end } = self.unread;
+        if sieve.is_search() {
+            self.window = self.window.max(SEARCHED);
+        }
         let mut window = match self.is_forward {
             true => start..end.min(start.saturating_add(self.window)),
             false => start.max(end - self.window)..end,
