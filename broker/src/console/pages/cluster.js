@@ -10,6 +10,8 @@ import * as topics from './topics.js'
 
 /** Rows of the short lists. */
 const FEW = 6
+/** Subjects that a finding names. */
+const MOST_NAMED = 3
 
 /** @param {{ problems: number, warnings: number }} cluster */
 export function verdict({ problems, warnings }) {
@@ -66,10 +68,25 @@ function nodes(all) {
   return table(columns, all)
 }
 
-/** @param {any} it */
-function finding({ severity, subject, topic, detail, step }) {
-  const about = topic ? h('a', { href: to(['topics', topic, 'partitions']) }, subject) : subject
-  return h('div', { class: `panel finding ${severity}` }, h('b', {}, about), `: ${detail}`, h('p', { class: 'dim' }, said(step)))
+/**
+ * Findings that say the same are told once: a node that is gone leaves one for each topic.
+ * @param {any[]} all
+ */
+function findings(all) {
+  /** @type {Map<string, any[]>} */
+  const alike = new Map()
+  for (const it of all) {
+    const key = [it.severity, it.detail, it.step].join()
+    alike.set(key, [...(alike.get(key) ?? []), it])
+  }
+  const about = (/** @type {any} */ { topic, subject }) =>
+    topic ? h('a', { href: to(['topics', topic, 'partitions']) }, subject) : subject
+  return [...alike.values()].map((same) => {
+    const { severity, detail, step } = same[0]
+    const subjects = same.slice(0, MOST_NAMED).flatMap((it, place) => [place > 0 && '; ', about(it)])
+    const more = same.length > MOST_NAMED && ` and ${number(same.length - MOST_NAMED)} more`
+    return h('div', { class: `panel finding ${severity}` }, h('b', {}, subjects, more), `: ${detail}`, h('p', { class: 'dim' }, said(step)))
+  })
 }
 
 /** @param {any} cluster */
@@ -88,7 +105,7 @@ function draw(cluster) {
     h(
       'div',
       {},
-      cluster.findings.map(finding),
+      findings(cluster.findings),
       cluster.untold > 0 &&
         h('p', { class: 'note' }, `And ${number(cluster.untold)} more, too many to list or of topics that you may not see.`),
     ),
