@@ -1,7 +1,7 @@
 //! The admin listener with the TLS and the login of a listener for clients.
 //!
 //! Probes have neither, so everybody is told whether the node lives and is ready, also without TLS, and no more than that. All else is for
-//! who may describe the cluster, but for the schema registry, which has rules of its own.
+//! who may describe the cluster, but for the schema registry and the console, which ask the rules themselves.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -22,8 +22,10 @@ use tokio::net::{TcpListener, TcpStream};
 use super::first_bytes::ACCEPT_BACK_OFF;
 use crate::connection::ConnectionInfo;
 use crate::connection::stream::Stream;
+use crate::console;
 use crate::doors::Rights;
 use crate::doors::http::Login;
+use crate::registry;
 use crate::entrance::{Entrance, Guest, Port, TurnedAway};
 
 /// What everybody may ask.
@@ -82,7 +84,7 @@ async fn answer(
         None => (StatusCode::BAD_REQUEST, "This port speaks TLS: use https://.\n").into_response(),
         Some(login) => match login.visitor(request.headers()).await {
             None => Login::challenge((StatusCode::UNAUTHORIZED, format!("{}\n", Login::ASKED)).into_response()),
-            Some(visitor) if crate::registry::is_path(request.uri().path()) => {
+            Some(visitor) if registry::is_path(request.uri().path()) || console::has_path(request.uri().path()) => {
                 request.extensions_mut().insert(visitor);
                 return router.call(request).await;
             }

@@ -36,6 +36,7 @@ use crate::api::{Api, Context};
 use crate::cli::{LoadError, ServeArgs, host_name};
 use crate::config::{AuditTarget, BrokerConfig};
 use crate::connection::Limits;
+use crate::console::Console;
 use crate::coordinator::Coordinators;
 use crate::doors::Rights;
 use crate::doors::http::Http;
@@ -333,6 +334,8 @@ async fn serve(
     tables.set_value_check(registry.clone());
     let is_open = !context.access.is_on() && listen::are_as_open(&listeners, admin.address);
     let of_registry = crate::registry::router(registry, listen::guard(&config, &listeners), is_open);
+    let names = listen::guard(&config, &listeners);
+    let console = Console::new(&config, context.clone(), inside.clone(), names, admin.address);
     if config.doors.http {
         let guard = listen::guard(&config, &listeners);
         let creates = config.topics.auto_create_topics_enable;
@@ -370,7 +373,7 @@ async fn serve(
             socket,
             readiness.clone(),
             metrics.clone(),
-            of_registry.clone(),
+            of_registry.clone().merge(console.router()),
             secured,
         ));
     }
