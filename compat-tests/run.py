@@ -125,7 +125,7 @@ def _options() -> argparse.Namespace:
     parser.add_argument("--broker", choices=["kafka", "weir", "both", "compared"], default="both",
                         help="compared: Weir, and Kafka only for the suites that need its answers (default %(default)s)")
     parser.add_argument("--suite", action="append", choices=list(suites.SUITES), metavar="SUITE",
-                        help="one of " + ", ".join(suites.SUITES) + "; may be repeated; default all but flink and spark")
+                        help="one of " + ", ".join(suites.SUITES) + "; may be repeated; default all but flink, spark and sql")
     parser.add_argument("--check", action="append", default=[], metavar="TEXT",
                         help="only checks whose name contains this; may be repeated")
     parser.add_argument("--records", type=int, default=100_000,

@@ -7,7 +7,7 @@ FROM rust:1.95-slim-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends python3
 WORKDIR /source
 COPY . .
-RUN cargo build --locked --release -p weir-broker
+RUN cargo build --locked --release -p weir-broker --features sql
 RUN python3 broker/package/image.py --files-only target/release/weir /files.tar \
     && mkdir /image && tar -xf /files.tar -C /image
 

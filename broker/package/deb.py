@@ -106,12 +106,12 @@ def write(package: Path, binary: Path, version: str, when: int) -> None:
 def main() -> None:
     """The command line."""
     parser = argparse.ArgumentParser(description="Writes a Debian package of a built binary.")
-    parser.add_argument("binary", type=Path, help="as `cargo build --release -p weir-broker` makes it: target/release/weir")
+    parser.add_argument("binary", type=Path, help="as `cargo build --release -p weir-broker --features sql` makes it: target/release/weir")
     parser.add_argument("package", type=Path, help="where to write the package, a .deb for `apt install`")
     parser.add_argument("--version", help="the package's version [default: the binary's, and when the project was changed last]")
     args = parser.parse_args()
     if not args.binary.is_file():
-        sys.exit(f"deb: {args.binary} is not there: build it first, with `cargo build --release -p weir-broker`")
+        sys.exit(f"deb: {args.binary} is not there: build it first, with `cargo build --release -p weir-broker --features sql`")
     if not shutil.which("dpkg-shlibdeps"):
         sys.exit("deb: dpkg-shlibdeps is missing: install Debian's package dpkg-dev")
     when = int(os.environ.get("SOURCE_DATE_EPOCH") or last_commit())

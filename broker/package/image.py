@@ -197,13 +197,13 @@ def last_commit() -> int:
 def main() -> None:
     """The command line."""
     parser = argparse.ArgumentParser(description="Writes a container image of a built binary.")
-    parser.add_argument("binary", type=Path, help="as `cargo build --release -p weir-broker` makes it: target/release/weir")
+    parser.add_argument("binary", type=Path, help="as `cargo build --release -p weir-broker --features sql` makes it: target/release/weir")
     parser.add_argument("archive", type=Path, help="where to write the image, a .tar for `docker load`")
     parser.add_argument("--tag", default="weir:latest", help="the image's name and tag [default: %(default)s]")
     parser.add_argument("--files-only", action="store_true", help="write only what is in the image, for the Dockerfile")
     args = parser.parse_args()
     if not args.binary.is_file():
-        sys.exit(f"image: {args.binary} is not there: build it first, with `cargo build --release -p weir-broker`")
+        sys.exit(f"image: {args.binary} is not there: build it first, with `cargo build --release -p weir-broker --features sql`")
     when = int(os.environ.get("SOURCE_DATE_EPOCH") or last_commit())
     if args.files_only:
         args.archive.write_bytes(layer(args.binary, when))

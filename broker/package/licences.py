@@ -14,7 +14,7 @@ NAMES = ("LICENSE", "LICENCE", "COPYING", "COPYRIGHT", "NOTICE", "UNLICENSE")
 def linked_crates() -> list[dict[str, Any]]:
     """The packages of other people that the broker needs when it runs, not only when it is built."""
     metadata = json.loads(subprocess.run(
-        ["cargo", "metadata", "--locked", "--format-version", "1", "--filter-platform", host()],
+        ["cargo", "metadata", "--locked", "--features", "weir-broker/sql", "--format-version", "1", "--filter-platform", host()],
         cwd=PROJECT, check=True, stdout=subprocess.PIPE).stdout)
     packages = {package["id"]: package for package in metadata["packages"]}
     nodes = {node["id"]: node for node in metadata["resolve"]["nodes"]}

@@ -6,6 +6,8 @@ Every block marked `sh` is run, in the order of the page, in one shell. A commen
 * `<!-- not run: REASON -->`: it is only read.
 
 A block marked `text` right behind it is what it prints; `…` stands for what differs from run to run.
+
+A page with the line `<!-- needs the feature NAME -->` is run only with a binary that has it.
 """
 
 import re
@@ -59,6 +61,11 @@ def blocks(page: str) -> list[Block]:
             found.append(Block(last.line, last.commands, last.way, body))
         above = _BEHIND if fence["kind"] == "sh" else ""
     return found
+
+
+def features(page: str) -> set[str]:
+    """The features of the binary that a page needs."""
+    return set(re.findall(r"^<!-- needs the feature (\w+) -->$", page, re.MULTILINE))
 
 
 # Stands for the line above a block that follows another one at once.

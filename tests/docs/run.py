@@ -14,7 +14,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from manual import Block, Way, blocks, prints_it
+from manual import Block, Way, blocks, features, prints_it
 
 PROJECT = Path(__file__).resolve().parents[2]
 # For a machine that is busy; no page waits this long by intent.
@@ -29,6 +29,7 @@ def main() -> int:
     """Runs the pages that were asked for, or all."""
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0] if __doc__ else None)
     parser.add_argument("--weir", type=Path, default=PROJECT / "target" / "release" / "weir", help="the binary to run")
+    parser.add_argument("--feature", action="append", default=[], help="one that the binary has: pages that need it are run, too")
     parser.add_argument("pages", nargs="*", type=Path, help="pages, in place of all")
     options = parser.parse_args()
     if not options.weir.exists():
@@ -38,7 +39,8 @@ def main() -> int:
     failed = 0
     for page in pages:
         begin = time.monotonic()
-        found = blocks(page.read_text())
+        text = page.read_text()
+        found = blocks(text) if features(text) <= set(options.feature) else []
         problem = _run(found, options.weir.resolve())
         failed += problem is not None
         ran = sum(block.way is not Way.NOT for block in found)

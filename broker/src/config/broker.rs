@@ -120,6 +120,14 @@ pub struct DoorsConfig {
     pub http: bool,
     /// `weir.doors` has `redis`.
     pub redis: bool,
+    /// `weir.doors` has `postgres`.
+    pub postgres: bool,
+    /// `weir.sql.max.queries`.
+    pub sql_max_queries: usize,
+    /// `weir.sql.memory.bytes`.
+    pub sql_memory_bytes: usize,
+    /// `weir.sql.timeout.ms`.
+    pub sql_timeout_ms: u64,
     /// `weir.http.allowed.hosts`.
     pub allowed_hosts: Vec<String>,
     /// `weir.http.allowed.origins`.
@@ -253,6 +261,10 @@ impl BrokerConfig {
             doors: DoorsConfig {
                 http: settings.list("weir.doors").iter().any(|door| door == "http"),
                 redis: settings.list("weir.doors").iter().any(|door| door == "redis"),
+                postgres: settings.list("weir.doors").iter().any(|door| door == "postgres"),
+                sql_max_queries: settings.count("weir.sql.max.queries"),
+                sql_memory_bytes: settings.count("weir.sql.memory.bytes"),
+                sql_timeout_ms: settings.long("weir.sql.timeout.ms").unsigned_abs(),
                 allowed_hosts: settings.list("weir.http.allowed.hosts"),
                 allowed_origins: settings.list("weir.http.allowed.origins"),
             },

@@ -37,7 +37,7 @@ mod warnings;
 mod tests;
 
 pub use access::{AccessConfig, AuditTarget};
-pub use broker::BrokerConfig;
+pub use broker::{BrokerConfig, DoorsConfig};
 pub use cluster::{ClusterConfig, Founder, PeerTls, TransferRates};
 pub use describe::ConfigEntry;
 pub use encryption::KeySource;

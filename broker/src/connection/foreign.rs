@@ -1,7 +1,7 @@
 //! Other protocols, known by their first bytes: what came, and what to do about it.
 //!
 //! Read as the size of a frame, each of these beginnings is larger than any frame, or negative. So they are looked for only
-//! where a size is refused anyway.
+//! where a size is refused anyway. PostgreSQL's is the exception: see [`postgres`](super::postgres).
 
 use std::net::SocketAddr;
 
@@ -22,6 +22,8 @@ pub enum Foreign {
     Ssh,
     /// Redis' protocol.
     Redis,
+    /// PostgreSQL's protocol.
+    Postgres,
     /// AMQP.
     Amqp,
     /// MQTT.
@@ -97,6 +99,9 @@ impl Foreign {
             Foreign::Redis => "the client speaks Redis' protocol, this listener speaks Kafka's protocol: tables are served to it \
                                where weir.doors has redis"
                 .to_owned(),
+            Foreign::Postgres => "the client speaks PostgreSQL's protocol, this listener speaks Kafka's protocol: SQL is served \
+                                  to it where weir.doors has postgres"
+                .to_owned(),
             Foreign::Proxy(version) => format!(
                 "a PROXY protocol header (version {version}) came, which this listener does not read: \
                  turn it off in the load balancer in front of the broker"
@@ -137,6 +142,7 @@ impl Foreign {
             Foreign::Kafka => "Kafka's protocol",
             Foreign::Ssh => "SSH",
             Foreign::Redis => "Redis' protocol",
+            Foreign::Postgres => "PostgreSQL's protocol",
             Foreign::Amqp => "AMQP",
             Foreign::Mqtt => "MQTT",
             Foreign::ZooKeeper => "ZooKeeper's commands",

@@ -13,6 +13,7 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 
 use super::foreign::Foreign;
 use super::limits::{FREE_BYTES, SMALL_FRAME};
+use super::postgres::Opening;
 
 /// Smallest and largest read while no large frame is under way.
 const READ_SIZES: (usize, usize) = (4 * 1024, SMALL_FRAME);
@@ -103,6 +104,9 @@ impl FrameReader {
         let Some((size, rest)) = self.buffer.split_first_chunk() else {
             return Ok(None);
         };
+        if self.is_new && Opening::of(&self.buffer).is_some() {
+            return Err(FrameError::Foreign(Foreign::Postgres));
+        }
         let size = i32::from_be_bytes(*size);
         let limit = self.max_frame;
         let len = usize::try_from(size)

@@ -44,6 +44,8 @@ pub struct Doors {
     pub http: OnceLock<Arc<dyn Door>>,
     /// Redis' protocol.
     pub redis: OnceLock<Arc<dyn Door>>,
+    /// PostgreSQL's.
+    pub postgres: OnceLock<Arc<dyn Door>>,
 }
 
 impl Doors {
@@ -52,6 +54,7 @@ impl Doors {
         match foreign {
             Foreign::Http => self.http.get().cloned(),
             Foreign::Redis => self.redis.get().cloned(),
+            Foreign::Postgres => self.postgres.get().cloned(),
             _ => None,
         }
     }

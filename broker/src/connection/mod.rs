@@ -17,6 +17,7 @@ pub mod frames;
 pub mod handover;
 pub mod limits;
 mod output;
+pub mod postgres;
 pub mod response_memory;
 mod sending;
 mod sequence;

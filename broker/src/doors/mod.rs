@@ -1,10 +1,12 @@
-//! The other protocols that the ports for clients speak: tables over HTTP, and over Redis' protocol.
+//! The other protocols that the ports for clients speak: tables over HTTP and over Redis' protocol, and SQL over PostgreSQL's.
 //!
 //! A connection says by its first bytes what it speaks. `weir.doors` closes doors. They have the TLS and the users of their listener, and
 //! the rules of Kafka's clients ([`Rights`]).
 
 pub mod http;
+pub mod postgres;
 pub mod redis;
 mod rights;
+pub mod sql;
 
 pub use rights::Rights;

@@ -115,6 +115,12 @@ impl Rights {
         }
     }
 
+    /// The metadata of now.
+    #[cfg(feature = "sql")]
+    pub(super) fn image(&self) -> Arc<node::metadata::image::Image> {
+        self.node.image().clone()
+    }
+
     pub(super) fn exists(&self, topic: &str) -> bool {
         self.node.image().topic(topic).is_some()
     }

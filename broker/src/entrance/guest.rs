@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use rustls::server::Acceptor;
 use security::tls;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::LazyConfigAcceptor;
 
@@ -16,6 +16,7 @@ use super::lanes::Taken;
 use super::{Checks, Entrance, Hall, Port};
 use crate::connection::ConnectionInfo;
 use crate::connection::foreign::Foreign;
+use crate::connection::postgres::{self, Opening};
 use crate::connection::stream::{ReadAhead, Stream};
 use crate::metrics::Limit;
 
@@ -27,6 +28,7 @@ const LATE: &str = "it has not shown in time who it is (weir.handshake.timeout.m
 const USE_HTTPS: &str = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nContent-Length: 36\r\nConnection: close\r\n\r\n\
                          This port speaks TLS: use https://.\n";
 const USE_REDISS: &str = "-ERR this port speaks TLS: use rediss://, or --tls\r\n";
+const USE_SSLMODE: &str = "this port speaks TLS: use sslmode=verify-full, or require";
 
 /// A connection that is not let in. The log has been told why, where that is worth it.
 #[derive(Debug)]
@@ -118,25 +120,33 @@ impl Guest {
     }
 
     async fn shake_hands(&self, tls: &tls::Server, mut socket: TcpStream) -> Result<Stream, TurnedAway> {
-        let mut first = [0; 12];
+        let mut first = [0; 512];
         // Who only looks whether the port is open is no news.
-        let length = socket.peek(&mut first).await.ok().filter(|length| *length > 0);
+        let length = peek_behind_questions(&mut socket, &mut first)
+            .await
+            .ok()
+            .filter(|length| *length > 0);
         let first = &first[..length.ok_or(TurnedAway)?];
         let failed = |reason: &str| {
             self.hall().failed(&self.info, reason);
             TurnedAway
         };
         let advice = match Foreign::of(first) {
-            Some(Foreign::Http) => Some(USE_HTTPS),
-            Some(Foreign::Redis) => Some(USE_REDISS),
-            _ => None,
+            Some(Foreign::Http) => Some(USE_HTTPS.into()),
+            Some(Foreign::Redis) => Some(USE_REDISS.into()),
+            _ => match Opening::of(first) {
+                // PostgreSQL's clients call queries off without TLS. Nothing else can come of a connection that begins so.
+                Some(Opening::Cancel(_)) => return Ok(Stream::Plain(socket)),
+                Some(_) => Some(postgres::fatal("28000", USE_SSLMODE)),
+                None => None,
+            },
         };
         if let Some(advice) = advice {
             // What is unread when a socket is closed makes the client lose what it was told.
             let _ = socket.try_read(&mut vec![0; 16 << 10]);
-            let _ = socket.write_all(advice.as_bytes()).await;
+            let _ = socket.write_all(&advice).await;
             return Err(failed(
-                "the client speaks HTTP or Redis' protocol without TLS, which this listener has",
+                "the client speaks HTTP, Redis' or PostgreSQL's protocol without TLS, which this listener has",
             ));
         }
         let accepted = async {
@@ -199,4 +209,17 @@ impl Guest {
         let checks = self.entrance.checks.as_ref();
         &checks.expect("only a listener that asks something has strangers").hall
     }
+}
+
+/// Looks at a connection's first bytes, behind those by which a client of PostgreSQL asks how it may encrypt.
+async fn peek_behind_questions(socket: &mut TcpStream, first: &mut [u8]) -> io::Result<usize> {
+    let mut length = socket.peek(first).await?;
+    for (question, answer) in [(Opening::Gss, b"N"), (Opening::Tls, b"S")] {
+        if Opening::of(&first[..length]) == Some(question) {
+            socket.read_u64().await?;
+            socket.write_all(answer).await?;
+            length = socket.peek(first).await?;
+        }
+    }
+    Ok(length)
 }

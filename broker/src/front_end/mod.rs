@@ -158,6 +158,11 @@ impl<S: Service> Server<S> {
         let _ = self.shared.doors.redis.set(door);
     }
 
+    /// From now on PostgreSQL's protocol is served, too.
+    pub fn open_postgres(&self, door: Arc<dyn Door>) {
+        let _ = self.shared.doors.postgres.set(door);
+    }
+
     /// From now on the quotas of addresses hold, and those of clients at the doors.
     pub fn set_client_quotas(&self, quotas: Arc<Quotas>) {
         let _ = self.shared.doors.quotas.set(quotas.clone());

@@ -39,7 +39,9 @@ use crate::connection::Limits;
 use crate::coordinator::Coordinators;
 use crate::doors::Rights;
 use crate::doors::http::Http;
+use crate::doors::postgres::Postgres;
 use crate::doors::redis::Redis;
+use crate::doors::sql::Sql;
 use crate::encryption::{self, KeyError};
 use crate::entrance::EntranceError;
 use crate::front_end::{Server, Workers};
@@ -326,7 +328,11 @@ async fn serve(
     let _ = tokio::task::spawn_blocking(move || tables::block_on(recovering.recover())).await;
     server.set_admin(admin.address);
     let door = server.clone();
-    let _inside = Inside::new(config.node_id, cluster.clone(), move |stream| door.take(stream, None));
+    let inside = Inside::new(config.node_id, cluster.clone(), move |stream| door.take(stream, None));
+    let sql = Arc::new(Sql::new(&config.doors, tables.clone(), rights.clone(), inside.clone()));
+    if config.doors.postgres {
+        server.open_postgres(Arc::new(Postgres(sql.clone())));
+    }
     if config.doors.http {
         let guard = listen::guard(&config, &listeners);
         let creates = config.topics.auto_create_topics_enable;
@@ -338,6 +344,7 @@ async fn serve(
             creates,
             admin.address,
             cluster.clone(),
+            sql,
         )));
     }
     if config.doors.redis {

@@ -20,6 +20,7 @@ mod route;
 mod row;
 mod search;
 mod searched;
+mod sql;
 mod transaction;
 mod watch;
 mod write;
@@ -50,6 +51,7 @@ use tokio::sync::{oneshot, watch as watch_value};
 use crate::connection::handover::{Door, HandedOver};
 use crate::connection::{Control, Order};
 use crate::doors::Rights;
+use crate::doors::sql::Sql;
 use crate::entrance::Visitor;
 use crate::peers::Cluster;
 use crate::quotas::Toll;
@@ -85,11 +87,13 @@ struct Inner {
     searches: Arc<search::Places>,
     /// Those of the cluster, if there are any.
     others: Option<Others>,
+    sql: Arc<Sql>,
 }
 
 impl Http {
     /// Serves these tables. `creates`: a write makes a topic that does not exist. `admin`: where metrics and health are. `cluster`: the nodes
     /// that are asked for rows that this one does not have.
+    #[expect(clippy::too_many_arguments, reason = "each is a part of the broker")]
     pub fn new(
         node: Arc<Node>,
         tables: Arc<Tables>,
@@ -98,6 +102,7 @@ impl Http {
         creates: bool,
         admin: SocketAddr,
         cluster: Option<Arc<Cluster>>,
+        sql: Arc<Sql>,
     ) -> Self {
         let inner = Inner {
             node,
@@ -108,6 +113,7 @@ impl Http {
             admin,
             searches: Arc::default(),
             others: cluster.map(Others::new),
+            sql,
         };
         Http { inner: Arc::new(inner) }
     }
@@ -188,6 +194,9 @@ impl Inner {
         visitor: Visitor,
         toll: &Toll,
     ) -> Answer {
+        if request.uri().path() == "/sql" {
+            return self.sql(request, client, visitor).await;
+        }
         let is_asked_about = self.rights.restrict(&visitor)
             || self.rights.witness(&visitor)
             || visitor.has_logged_in()

@@ -1,0 +1,166 @@
+//! PostgreSQL's operators and casts that DataFusion lacks, as calls of [functions](crate::catalog::functions).
+
+use std::mem;
+use std::ops::ControlFlow;
+
+use datafusion::sql::sqlparser::ast::{
+    AccessExpr, BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList,
+    FunctionArguments, Ident, ObjectName, Subscript, UnaryOperator, Value, VisitorMut,
+};
+
+use super::{GO_ON, Visited, last, null, string};
+use crate::catalog::arrays;
+use crate::{Error, Fault};
+
+/// Characters that a function may be told to make: the memory of single values is not counted.
+const LONGEST_MADE: usize = 10_000;
+
+pub(super) struct Forms;
+
+impl VisitorMut for Forms {
+    type Break = Error;
+
+    fn post_visit_expr(&mut self, expression: &mut Expr) -> Visited {
+        let written = match expression {
+            Expr::BinaryOp { left, op, right } => json(op).map(|name| call(name, vec![take(left), take(right)])),
+            Expr::AnyOp {
+                left,
+                compare_op: BinaryOperator::Eq,
+                right,
+                ..
+            } => among(left, right, false),
+            Expr::AllOp {
+                left,
+                compare_op: BinaryOperator::NotEq,
+                right,
+            } => among(left, right, true),
+            Expr::CompoundFieldAccess { root, access_chain } => match &mut access_chain[..] {
+                [AccessExpr::Subscript(Subscript::Index { index })] => {
+                    Some(call("array_element", vec![take(root), take(index)]))
+                }
+                _ => None,
+            },
+            Expr::Cast { expr, data_type, .. } => cast(expr, data_type),
+            Expr::Function(function) => return adapt(function),
+            _ => None,
+        };
+        if let Some(written) = written {
+            *expression = written;
+        }
+        GO_ON
+    }
+}
+
+fn json(operator: &BinaryOperator) -> Option<&'static str> {
+    match operator {
+        BinaryOperator::Arrow => Some("json_extract_path"),
+        BinaryOperator::LongArrow => Some("json_extract_path_text"),
+        BinaryOperator::HashArrow => Some("json_at"),
+        BinaryOperator::HashLongArrow => Some("json_text_at"),
+        _ => None,
+    }
+}
+
+/// `= ANY (list)` and `<> ALL (list)`.
+fn among(value: &mut Expr, list: &mut Expr, negated: bool) -> Option<Expr> {
+    let elements = match list {
+        Expr::Subquery(_) => return None,
+        Expr::Nested(inner) | Expr::Cast { expr: inner, .. } => return among(value, inner, negated),
+        Expr::Array(array) => Some(mem::take(&mut array.elem)),
+        _ => text(list).and_then(arrays::read).map(|elements| {
+            let each = elements.into_iter();
+            each.map(|element| element.map_or_else(null, string)).collect()
+        }),
+    };
+    Some(match elements {
+        Some(list) if list.is_empty() => Expr::value(Value::Boolean(negated)),
+        Some(list) => Expr::InList {
+            expr: Box::new(take(value)),
+            list,
+            negated,
+        },
+        None if negated => Expr::UnaryOp {
+            op: UnaryOperator::Not,
+            expr: Box::new(call("array_has", vec![take(list), take(value)])),
+        },
+        None => call("array_has", vec![take(list), take(value)]),
+    })
+}
+
+fn cast(value: &mut Expr, to: &mut DataType) -> Option<Expr> {
+    match to.to_string().to_lowercase().as_str() {
+        "regclass" if text(value).is_some() || matches!(value, Expr::Function(_)) => {
+            return Some(call("to_regclass", vec![take(value)]));
+        }
+        "regclass" => return Some(call("pg_class_name", vec![take(value)])),
+        "regtype" if text(value).is_none() => return Some(call("format_type", vec![take(value)])),
+        "oid" => *to = DataType::BigInt(None),
+        "json" | "jsonb" | "name" | "bpchar" | "\"char\"" | "uuid" | "regtype" | "regproc" | "regnamespace"
+        | "text[]" => {
+            *to = DataType::Text;
+        }
+        _ => {}
+    }
+    None
+}
+
+fn adapt(function: &mut Function) -> Visited {
+    let name = last(&function.name);
+    let FunctionArguments::List(list) = &mut function.args else {
+        return GO_ON;
+    };
+    let arguments = list.args.iter_mut().filter_map(|argument| match argument {
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(argument)) => Some(argument),
+        _ => None,
+    });
+    let mut arguments: Vec<_> = arguments.collect();
+    let is_short = |count: &Expr| {
+        count
+            .to_string()
+            .parse()
+            .is_ok_and(|count: usize| count <= LONGEST_MADE)
+    };
+    match (name.as_str(), &mut arguments[..]) {
+        // DataFusion's sum of whole numbers wraps around.
+        ("sum", [value]) => **value = call("exact", vec![take(value)]),
+        ("lpad" | "rpad", [_, count, ..]) if is_short(count) => {}
+        ("repeat", [part, count]) if is_short(count) && text(part).is_some_and(|part| part.len() <= 10) => {}
+        ("lpad" | "rpad" | "repeat", _) => {
+            return ControlFlow::Break(Fault::TooLarge.because(format!(
+                "{name} takes its count as a number up to {LONGEST_MADE}, and repeat a string of up to 10 bytes"
+            )));
+        }
+        _ => {}
+    }
+    GO_ON
+}
+
+fn text(expression: &Expr) -> Option<&str> {
+    let Expr::Value(value) = expression else { return None };
+    match &value.value {
+        Value::SingleQuotedString(text) => Some(text),
+        _ => None,
+    }
+}
+
+fn take(expression: &mut Expr) -> Expr {
+    mem::replace(expression, null())
+}
+
+fn call(name: &str, arguments: Vec<Expr>) -> Expr {
+    let arguments = arguments.into_iter().map(FunctionArgExpr::Expr);
+    Expr::Function(Function {
+        name: ObjectName::from(vec![Ident::new(name)]),
+        uses_odbc_syntax: false,
+        parameters: FunctionArguments::None,
+        args: FunctionArguments::List(FunctionArgumentList {
+            duplicate_treatment: None,
+            args: arguments.map(FunctionArg::Unnamed).collect(),
+            clauses: Vec::new(),
+        }),
+        within_group: Vec::new(),
+        filter: None,
+        null_treatment: None,
+        over: None,
+    })
+}

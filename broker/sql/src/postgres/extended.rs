@@ -1,0 +1,217 @@
+//! Statements that are prepared, bound to values, and carried out in steps.
+//!
+//! Each run is planned anew, with its values in place: so they reach the indexes, and rules and columns are those of now.
+
+use bytes::BufMut;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+use super::parameters;
+use super::session::{Answer, Session};
+use super::wire::Fields;
+use crate::encode::{Form, is_binary};
+use crate::job::Head;
+use crate::statement::Statement;
+use crate::types::Type;
+use crate::{Error, Fault, Result};
+
+/// Of a session: its prepared statements, its portals, and the bytes of either.
+const MOST_PREPARED: usize = 2_000;
+const MOST_PORTALS: usize = 64;
+const MOST_BYTES: usize = 16 << 20;
+
+pub(super) struct Prepared {
+    /// Nothing where its text was empty.
+    statement: Option<Statement>,
+    /// The types of its parameters; 0 where that is not known.
+    oids: Vec<u32>,
+    /// The types of the columns, as the client was last told them.
+    told: Option<Vec<Type>>,
+    bytes: usize,
+}
+
+pub(super) struct Portal {
+    statement: Option<Statement>,
+    /// The name of what it was made of.
+    prepared: String,
+    formats: Vec<bool>,
+    told: Option<Vec<Type>>,
+    answer: Option<Answer>,
+    bytes: usize,
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
+    pub(super) fn parse(&mut self, mut fields: Fields) -> Result<()> {
+        let (name, text) = (fields.text()?, fields.text()?);
+        let mut oids = fields.list(|it| it.take().map(u32::from_be_bytes))?;
+        self.prepared.remove(&name);
+        let mut statements = Statement::read(&text)?;
+        if statements.len() > 1 {
+            return Err(Fault::Syntax.because("one statement can be prepared, not several at once"));
+        }
+        let statement = statements.pop();
+        if let Some(Statement::Query(query)) = &statement {
+            oids.resize(oids.len().max(query.parameters()), 0);
+        }
+        let bytes = name.len() + text.len() + 4 * oids.len() + size(statement.as_ref());
+        check_room(
+            "prepared statements",
+            MOST_PREPARED,
+            bytes,
+            self.prepared.values().map(|it| it.bytes),
+        )?;
+        let prepared = Prepared {
+            statement,
+            oids,
+            told: None,
+            bytes,
+        };
+        self.prepared.insert(name, prepared);
+        self.line.write(b'1', &[]);
+        Ok(())
+    }
+
+    pub(super) async fn bind(&mut self, mut fields: Fields) -> Result<()> {
+        let (name, of) = (fields.text()?, fields.text()?);
+        let given = fields.list(|it| Ok(it.u16()? == 1))?;
+        let values = fields.list(Fields::value)?;
+        let formats = fields.list(|it| Ok(it.u16()? == 1))?;
+        self.portals.remove(&name);
+        let oids = &self.prepared.get(&of).ok_or_else(|| missing(&of))?.oids;
+        if oids.len() != values.len() {
+            return Err(Fault::Invalid.because(format!(
+                "the statement has {} parameters, not {}",
+                oids.len(),
+                values.len()
+            )));
+        }
+        if (0..oids.len()).any(|at| oids[at] == 0 && is_binary(&given, at) && values[at].is_some()) {
+            self.find_types(&of).await?;
+        }
+        let prepared = self.prepared.get(&of).ok_or_else(|| missing(&of))?;
+        let statement = match &prepared.statement {
+            Some(Statement::Query(query)) => {
+                let values = prepared.oids.iter().zip(values).enumerate();
+                let values =
+                    values.map(|(at, (oid, value))| parameters::value(*oid, is_binary(&given, at), value).map(Some));
+                Some(Statement::Query(query.bound(&values.collect::<Result<Vec<_>>>()?)?))
+            }
+            other => other.clone(),
+        };
+        let bytes = name.len() + prepared.bytes + formats.len() + size(statement.as_ref());
+        check_room("portals", MOST_PORTALS, bytes, self.portals.values().map(|it| it.bytes))?;
+        let portal = Portal {
+            statement,
+            prepared: of,
+            formats,
+            told: prepared.told.clone(),
+            answer: None,
+            bytes,
+        };
+        self.portals.insert(name, portal);
+        self.line.write(b'2', &[]);
+        Ok(())
+    }
+
+    pub(super) async fn describe(&mut self, mut fields: Fields) -> Result<()> {
+        let (kind, name) = (fields.take()?, fields.text()?);
+        if kind == *b"S" {
+            let head = self.find_types(&name).await?;
+            let prepared = self.prepared.get_mut(&name).ok_or_else(|| missing(&name))?;
+            let mut oids = Vec::new();
+            oids.put_u16(prepared.oids.len() as u16);
+            prepared.oids.iter().for_each(|oid| oids.put_u32(*oid));
+            prepared.told = head.as_ref().map(|head| head.types.clone());
+            self.line.write(b't', &oids);
+            self.tell(head.as_ref(), &[]);
+            return Ok(());
+        }
+        let mut portal = self.open(&name).await?;
+        let head = portal.answer.as_ref().map(|answer| &answer.head);
+        self.tell(head, &portal.formats);
+        portal.told = head.map(|head| head.types.clone());
+        if let Some(prepared) = self.prepared.get_mut(&portal.prepared) {
+            prepared.told.clone_from(&portal.told);
+        }
+        self.portals.insert(name, portal);
+        Ok(())
+    }
+
+    pub(super) async fn execute(&mut self, mut fields: Fields) -> Result<()> {
+        let (name, most) = (fields.text()?, fields.i32()?);
+        let most = usize::try_from(most).ok().filter(|most| *most > 0);
+        let mut portal = self.open(&name).await?;
+        match (&mut portal.answer, &portal.statement) {
+            (Some(answer), _) if portal.told.as_ref().is_some_and(|told| *told != answer.head.types) => {
+                let problem = "cached plan must not change result type: the columns are others by now, prepare it anew";
+                return Err(Fault::Changed.because(problem));
+            }
+            (Some(answer), _) => self.send(answer, most.unwrap_or(usize::MAX)).await?,
+            (None, Some(statement)) => self.command(statement)?,
+            (None, None) => self.line.write(b'I', &[]),
+        }
+        self.portals.insert(name, portal);
+        Ok(())
+    }
+
+    pub(super) fn close(&mut self, mut fields: Fields) -> Result<()> {
+        match (fields.take()?, fields.text()?) {
+            ([b'S'], name) => drop(self.prepared.remove(&name)),
+            (_, name) => drop(self.portals.remove(&name)),
+        }
+        self.line.write(b'3', &[]);
+        Ok(())
+    }
+
+    /// Takes a portal out, with its query begun. One that fails is not put back.
+    async fn open(&mut self, name: &str) -> Result<Portal> {
+        let mut portal = self.portals.remove(name).ok_or_else(|| missing(name))?;
+        if let (Some(Statement::Query(query)), None) = (&portal.statement, &portal.answer) {
+            let form = Form::Postgres(portal.formats.clone());
+            portal.answer = Some(self.begin(query.clone(), Some(form)).await?);
+        }
+        Ok(portal)
+    }
+
+    /// Gives the parameters of a statement the types that the client has left open, and says what its columns are.
+    async fn find_types(&mut self, name: &str) -> Result<Option<Head>> {
+        let prepared = self.prepared.get(name).ok_or_else(|| missing(name))?;
+        let Some(Statement::Query(query)) = &prepared.statement else {
+            return Ok(None);
+        };
+        let null = |oid: &u32| (*oid != 0).then(|| parameters::null(Type::by_oid(*oid).unwrap_or(Type::Text)));
+        let query = query.bound(&prepared.oids.iter().map(null).collect::<Vec<_>>())?;
+        let head = self.begin(query, None).await?.head;
+        let oids = self.prepared.get_mut(name).into_iter().flat_map(|it| &mut it.oids);
+        for (place, oid) in oids.enumerate().filter(|(_, oid)| **oid == 0) {
+            *oid = head.parameters.get(place).unwrap_or(&Type::Text).facts().oid;
+        }
+        Ok(Some(head))
+    }
+
+    fn tell(&mut self, head: Option<&Head>, formats: &[bool]) {
+        match head {
+            Some(head) => self.line.describe(head, formats),
+            None => self.line.write(b'n', &[]),
+        }
+    }
+}
+
+fn size(statement: Option<&Statement>) -> usize {
+    match statement {
+        Some(Statement::Query(query)) => query.size(),
+        _ => 0,
+    }
+}
+
+fn check_room(what: &str, most: usize, bytes: usize, kept: impl ExactSizeIterator<Item = usize>) -> Result<()> {
+    match kept.len() < most && bytes + kept.sum::<usize>() <= MOST_BYTES {
+        true => Ok(()),
+        false => Err(Fault::TooLarge.because(format!(
+            "a session keeps {most} {what} at most, of {MOST_BYTES} bytes: close some"
+        ))),
+    }
+}
+
+fn missing(name: &str) -> Error {
+    Fault::NoStatement.because(format!("there is no prepared statement or portal '{name}'"))
+}

@@ -1,0 +1,126 @@
+//! Which records of a topic can meet the conditions: by their partitions, offsets and times.
+//!
+//! Producers give records any time. So reading can begin at the first record that is new enough, and cannot end at one that is too new.
+
+use std::fmt;
+use std::ops::Range;
+
+use datafusion::common::ScalarValue;
+use datafusion::logical_expr::Operator;
+
+use super::term::{Ask, Term};
+use crate::read::Part;
+
+/// Where records may lie.
+#[derive(Debug, Default)]
+pub(crate) struct Bounds {
+    partition: Span,
+    offset: Span,
+    time: Span,
+}
+
+/// Whole numbers from one to another, both included.
+#[derive(Debug, Default)]
+struct Span {
+    least: Option<i64>,
+    most: Option<i64>,
+    /// Only these, in order.
+    among: Option<Vec<i64>>,
+}
+
+impl Bounds {
+    pub(super) fn of(terms: &[Term<'_>]) -> Self {
+        let mut bounds = Bounds::default();
+        for Term { part, ask } in terms {
+            match part {
+                Part::Partition => bounds.partition.narrow(ask, 1),
+                Part::Offset => bounds.offset.narrow(ask, 1),
+                // The moment may lie between two milliseconds.
+                Part::Timestamp => bounds.time.narrow(ask, 0),
+                _ => None,
+            };
+        }
+        bounds
+    }
+
+    /// The time before which no record is wanted.
+    pub(crate) fn since(&self) -> Option<i64> {
+        self.time.least.filter(|since| *since > 0)
+    }
+
+    pub(crate) fn has_time(&self, timestamp: i64) -> bool {
+        self.time.has(timestamp)
+    }
+
+    /// What is to be read of partitions that hold these offsets; `in_time`: where those begin that are new enough.
+    pub(crate) fn offsets(&self, held: &[Range<i64>], in_time: &[i64]) -> Vec<(i32, Range<i64>)> {
+        let end = self.offset.most.map_or(i64::MAX, |most| most.saturating_add(1));
+        let each = held.iter().zip(0..).map(|(held, partition)| {
+            let from = self.offset.least.max(in_time.get(partition as usize).copied());
+            (partition, held.start.max(from.unwrap_or(0))..held.end.min(end))
+        });
+        each.filter(|(partition, offsets)| self.partition.has(i64::from(*partition)) && !offsets.is_empty())
+            .collect()
+    }
+}
+
+impl Span {
+    /// `step`: how far the next number lies from a bound that is excluded.
+    fn narrow(&mut self, ask: &Ask, step: i64) -> Option<()> {
+        let (least, most) = match ask {
+            Ask::Compare(Operator::Eq, value) => (number(value), number(value)),
+            Ask::Compare(Operator::GtEq, value) => (number(value), None),
+            Ask::Compare(Operator::LtEq, value) => (None, number(value)),
+            Ask::Compare(Operator::Gt, value) => (number(value)?.checked_add(step), None),
+            Ask::Compare(Operator::Lt, value) => (None, number(value)?.checked_sub(step)),
+            Ask::OneOf(values) => {
+                let mut among = values.iter().map(number).collect::<Option<Vec<_>>>()?;
+                among.sort_unstable();
+                let among = self.among.insert(among);
+                (among.first().copied(), among.last().copied())
+            }
+            _ => return None,
+        };
+        self.least = self.least.max(least);
+        self.most = self.most.into_iter().chain(most).min();
+        Some(())
+    }
+
+    fn has(&self, number: i64) -> bool {
+        self.least.is_none_or(|least| number >= least)
+            && self.most.is_none_or(|most| number <= most)
+            && self
+                .among
+                .as_ref()
+                .is_none_or(|among| among.binary_search(&number).is_ok())
+    }
+}
+
+/// A time in whole milliseconds.
+fn number(value: &ScalarValue) -> Option<i64> {
+    match value {
+        ScalarValue::Int32(number) => number.map(i64::from),
+        ScalarValue::Int64(number) | ScalarValue::TimestampMillisecond(number, _) => *number,
+        ScalarValue::TimestampMicrosecond(time, _) => time.map(|time| time.div_euclid(1_000)),
+        ScalarValue::TimestampNanosecond(time, _) => time.map(|time| time.div_euclid(1_000_000)),
+        _ => None,
+    }
+}
+
+impl fmt::Display for Bounds {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut said = Vec::new();
+        for (name, span) in [
+            ("partition", &self.partition),
+            ("offset", &self.offset),
+            ("timestamp", &self.time),
+        ] {
+            said.extend(span.least.map(|least| format!("{name} >= {least}")));
+            said.extend(span.most.map(|most| format!("{name} <= {most}")));
+        }
+        match said.is_empty() {
+            true => f.write_str("all records"),
+            false => write!(f, "records with {}", said.join(" and ")),
+        }
+    }
+}

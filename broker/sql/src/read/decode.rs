@@ -1,0 +1,169 @@
+//! Fills the columns that were asked for. Each value is gone through once, and not at all where none of its fields is wanted.
+
+use std::sync::Arc;
+
+use datafusion::arrow::array::{
+    ArrayRef, BooleanArray, Float64Array, Int32Array, Int64Array, RecordBatch, RecordBatchOptions, StringArray,
+    TimestampMillisecondArray,
+};
+use datafusion::arrow::datatypes::SchemaRef;
+use serde_json::{Map, Value};
+
+use super::{Kind, Part, Relation};
+use crate::{Fault, Record, Result, json};
+
+/// Makes batches of some columns of a relation.
+#[derive(Debug)]
+pub(super) struct Decoder {
+    pub(super) relation: Relation,
+    pub(super) schema: SchemaRef,
+    parts: Vec<Part>,
+    wanted: Node,
+    /// How many of the parts are fields.
+    fields: usize,
+}
+
+/// The wanted fields of an object.
+#[derive(Debug, Default)]
+struct Node {
+    /// Which of the wanted fields it is itself.
+    slot: Option<usize>,
+    /// Sorted by their names.
+    inner: Vec<(String, Node)>,
+}
+
+impl Decoder {
+    /// Of the columns at these places, which the schema has.
+    pub(super) fn new(relation: Relation, places: &[usize], schema: SchemaRef) -> Self {
+        let parts: Vec<_> = places.iter().map(|at| relation.columns[*at].part.clone()).collect();
+        let (mut wanted, mut fields) = (Node::default(), 0);
+        for part in &parts {
+            if let Part::Field(path, _) = part {
+                path.iter().fold(&mut wanted, |node, name| node.child(name)).slot = Some(fields);
+                fields += 1;
+            }
+        }
+        Decoder {
+            relation,
+            schema,
+            parts,
+            wanted,
+            fields,
+        }
+    }
+
+    pub(super) fn decode(&self, records: &[Record]) -> Result<RecordBatch> {
+        let mut found = vec!["null"; records.len() * self.fields];
+        if self.fields > 0 {
+            for (record, found) in records.iter().zip(found.chunks_mut(self.fields)) {
+                if !self.wanted.pick(record.json().unwrap_or_default(), found) {
+                    found.fill("null");
+                }
+            }
+        }
+        let (mut columns, mut slot) = (Vec::<ArrayRef>::with_capacity(self.parts.len()), 0);
+        for part in &self.parts {
+            let each = records.iter();
+            columns.push(match part {
+                Part::Partition => Arc::new(Int32Array::from_iter_values(each.map(|it| it.partition))),
+                Part::Offset => Arc::new(Int64Array::from_iter_values(each.map(|it| it.offset))),
+                Part::Timestamp => {
+                    let times = each.map(|it| (it.timestamp >= 0).then_some(it.timestamp));
+                    Arc::new(TimestampMillisecondArray::from_iter(times).with_timezone(self.relation.zone.as_str()))
+                }
+                Part::Key => Arc::new(StringArray::from_iter(
+                    each.map(|it| it.key.as_deref().map(json::shown)),
+                )),
+                Part::Value => Arc::new(StringArray::from_iter(
+                    each.map(|it| it.value.as_deref().map(json::shown)),
+                )),
+                Part::Headers => Arc::new(StringArray::from_iter_values(each.map(headers))),
+                Part::Field(path, kind) => {
+                    let values: Vec<_> = found.iter().copied().skip(slot).step_by(self.fields).collect();
+                    slot += 1;
+                    self.field(path, *kind, &values)?
+                }
+            });
+        }
+        let options = RecordBatchOptions::new().with_row_count(Some(records.len()));
+        Ok(RecordBatch::try_new_with_options(
+            self.schema.clone(),
+            columns,
+            &options,
+        )?)
+    }
+
+    fn field(&self, path: &[String], kind: Kind, values: &[&str]) -> Result<ArrayRef> {
+        for value in values {
+            self.check(path, kind, value)?;
+        }
+        let values = values.iter();
+        // As in conditions on rows: the last number that there is stands for those beyond, and there is one zero.
+        let float = |number: f64| number.clamp(f64::MIN, f64::MAX) + 0.0;
+        Ok(match kind {
+            Kind::Bool => Arc::new(BooleanArray::from_iter(values.map(|it| it.parse::<bool>().ok()))),
+            Kind::Int => Arc::new(Int64Array::from_iter(values.map(|it| it.parse::<i64>().ok()))),
+            Kind::Float => Arc::new(Float64Array::from_iter(values.map(|it| it.parse().ok().map(float)))),
+            _ => Arc::new(StringArray::from_iter(values.map(|it| json::text(it)))),
+        })
+    }
+
+    /// Refuses a value that its column cannot hold, and has the column be wider from now on.
+    pub(super) fn check(&self, path: &[String], kind: Kind, value: &str) -> Result<()> {
+        let wider = kind.with(Kind::of(value));
+        if wider == kind {
+            return Ok(());
+        }
+        let Relation { shapes, topic, .. } = &self.relation;
+        shapes.widen(topic, path, wider);
+        Err(Fault::Changed.because(format!(
+            "the field {} of {} also has values such as {value:.60}, so its column has another type from now on: ask again",
+            path.join("."),
+            topic.name
+        )))
+    }
+}
+
+impl Node {
+    fn child(&mut self, name: &str) -> &mut Node {
+        let place = self.find(name.as_bytes()).unwrap_or_else(|place| {
+            self.inner.insert(place, (name.to_owned(), Node::default()));
+            place
+        });
+        &mut self.inner[place].1
+    }
+
+    fn find(&self, name: &[u8]) -> Result<usize, usize> {
+        self.inner.binary_search_by(|(inner, _)| inner.as_bytes().cmp(name))
+    }
+
+    /// Takes what is wanted of an object; whether it is one. Of several fields with one name the last counts.
+    fn pick<'j>(&self, object: &'j str, found: &mut [&'j str]) -> bool {
+        json::fields(object, |name, value| {
+            if let Ok(place) = self.find(name) {
+                let node = &self.inner[place].1;
+                node.set(value, found);
+                if !node.inner.is_empty() {
+                    node.pick(value, found);
+                }
+            }
+        })
+    }
+
+    /// Notes the value of this node, and forgets what was inside it.
+    fn set<'j>(&self, value: &'j str, found: &mut [&'j str]) {
+        if let Some(slot) = self.slot {
+            found[slot] = value;
+        }
+        self.inner.iter().for_each(|(_, node)| node.set("null", found));
+    }
+}
+
+/// The headers as an object. Of several with one name the last counts.
+fn headers(record: &Record) -> String {
+    let each = record.headers.iter().map(|(name, value)| {
+        let value = value.as_deref().map_or(Value::Null, |value| json::shown(value).into());
+        (json::shown(name).into_owned(), value)
+    });
+    Value::Object(each.collect::<Map<_, _>>()).to_string()
+}

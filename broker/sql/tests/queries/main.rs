@@ -1,0 +1,32 @@
+//! Queries over topics in memory.
+
+mod answers;
+mod limits;
+mod memory;
+mod pushed;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use memory::Memory;
+use sql::{Engine, Limits, Result};
+
+const LIMITS: Limits = Limits {
+    queries: 2,
+    memory_bytes: 64 << 20,
+    time: Duration::from_secs(600),
+};
+
+/// The whole answer.
+async fn ask(engine: &Engine, source: &Arc<Memory>, query: &str) -> Result<Value> {
+    let text = engine.json(source.clone(), query).await?;
+    Ok(serde_json::from_slice(&text).unwrap())
+}
+
+/// The rows of a query that is answered.
+async fn rows(engine: &Engine, source: &Arc<Memory>, query: &str) -> Value {
+    let answer = ask(engine, source, query).await;
+    answer.unwrap_or_else(|error| panic!("{query}: {error}"))["rows"].take()
+}

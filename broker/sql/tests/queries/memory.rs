@@ -1,0 +1,133 @@
+//! Topics in memory. Their tables are searched by the model's own conditions and orders.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use async_trait::async_trait;
+use futures_util::{StreamExt, stream};
+use model::{Filter, Find, Index, KeyFormat, Ranking};
+
+use sql::{At, Chunks, Fault, Record, Result, Source, Topic, Wanted};
+
+/// A topic of this name may be described and not read, and reading one of that name panics.
+pub(super) const SECRET: &str = "secret";
+pub(super) const BROKEN: &str = "broken";
+
+#[derive(Default)]
+pub(super) struct Memory {
+    topics: Vec<(Topic, Vec<Record>)>,
+    /// Records that were given out, samples aside.
+    pub(super) read: Arc<AtomicUsize>,
+}
+
+impl Memory {
+    /// With a table whose keys are `k0`, `k1` and so on.
+    pub(super) fn table<T: ToString>(self, name: &str, indexes: &str, values: impl IntoIterator<Item = T>) -> Self {
+        let row = |(at, value): (usize, T)| Record::row(format!("k{at}").into(), value.to_string().into());
+        self.with(name, Some(indexes), values.into_iter().enumerate().map(row).collect())
+    }
+
+    pub(super) fn with(mut self, name: &str, indexes: Option<&str>, records: Vec<Record>) -> Self {
+        let topic = Topic {
+            name: name.to_owned(),
+            id: rand::random(),
+            partitions: records.iter().map(|it| it.partition + 1).max().unwrap_or(1),
+            is_table: indexes.is_some(),
+            indexes: Index::list(indexes.unwrap_or_default()).unwrap(),
+        };
+        self.topics.push((topic, records));
+        self
+    }
+
+    fn records(&self, topic: &Topic) -> &[Record] {
+        &self.topics.iter().find(|(it, _)| it.id == topic.id).unwrap().1
+    }
+}
+
+fn found(rows: &[Record], find: &Find) -> Vec<Record> {
+    let (filter, ranking) = (
+        Filter::new(&find.condition),
+        Ranking::new(find.order.clone(), KeyFormat::default()),
+    );
+    let rank = |row: &Record| {
+        ranking
+            .rank(row.key.as_ref().unwrap(), row.value.as_ref().unwrap())
+            .unwrap()
+    };
+    let after = find.after.as_ref().map(|after| ranking.rank_of(after).unwrap());
+    let is_meant = |row: &&Record| {
+        find.key
+            .as_ref()
+            .is_none_or(|key| row.key.as_deref() == Some(key.as_slice()))
+            && filter.holds(row.value.as_ref().unwrap()).unwrap()
+            && after
+                .as_ref()
+                .is_none_or(|after| ranking.compare(&rank(row), after).is_gt())
+    };
+    let mut rows: Vec<_> = rows.iter().filter(is_meant).cloned().collect();
+    if !find.order.is_empty() {
+        rows.sort_by(|one, other| ranking.compare(&rank(one), &rank(other)));
+    }
+    rows.truncate(find.limit.unwrap_or(usize::MAX));
+    rows
+}
+
+#[async_trait]
+impl Source for Memory {
+    fn user(&self) -> String {
+        "ana".to_owned()
+    }
+
+    async fn admit(&self) -> Result<()> {
+        Ok(())
+    }
+
+    fn topics(&self) -> Vec<Topic> {
+        self.topics.iter().map(|(topic, _)| topic.clone()).collect()
+    }
+
+    async fn topic(&self, name: &str) -> Option<Topic> {
+        self.topics().into_iter().find(|topic| topic.name == name)
+    }
+
+    fn may_read(&self, name: &str, _: bool) -> Result<()> {
+        if name == SECRET {
+            Err(Fault::Denied.because(name))
+        } else {
+            Ok(())
+        }
+    }
+
+    async fn offsets(&self, topic: &Topic, at: At) -> Result<Vec<i64>> {
+        let of = |partition| {
+            let mut records = self.records(topic).iter().filter(|it| it.partition == partition);
+            match at {
+                At::Beginning => 0,
+                At::End => records.next_back().map_or(0, |last| last.offset + 1),
+                At::Time(time) => records.find(|it| it.timestamp >= time).map_or(i64::MAX, |it| it.offset),
+            }
+        };
+        Ok((0..topic.partitions).map(of).collect())
+    }
+
+    async fn read(&self, topic: &Topic, wanted: Wanted) -> Result<Chunks> {
+        assert!(topic.name != BROKEN && topic.name != SECRET, "{} is read", topic.name);
+        let all = self.records(topic);
+        let records = match &wanted {
+            Wanted::Rows(find) => found(all, find),
+            Wanted::Records(ranges) => {
+                let is_meant = |it: &&Record| {
+                    ranges
+                        .iter()
+                        .any(|(of, range)| *of == it.partition && range.contains(&it.offset))
+                };
+                all.iter().filter(is_meant).cloned().collect()
+            }
+        };
+        if matches!(wanted, Wanted::Rows(find) if find.scan) {
+            self.read.fetch_add(records.len(), Relaxed);
+        }
+        let chunks: Vec<_> = records.chunks(300).map(|chunk| Ok(chunk.to_vec())).collect();
+        Ok(stream::iter(chunks).boxed())
+    }
+}

@@ -1,0 +1,126 @@
+//! `weir sql`: one query, over HTTP at the address of the brokers.
+
+use std::io::{self, BufWriter, Write};
+
+use axum::http::Method;
+use clap::{Args, ValueEnum};
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+use super::cluster_args::{ClusterArgs, block_on};
+use super::door::{Asked, Door};
+use super::error::ToolError;
+use super::output::{Cell, Format, OutputArgs, Page, Report};
+
+const NUMBERS: [&str; 6] = ["smallint", "integer", "bigint", "real", "double precision", "numeric"];
+
+/// Arguments of `weir sql`.
+#[derive(Debug, Args)]
+pub struct SqlArgs {
+    /// The query, as in "select city, count(*) from users group by city"; - reads it from standard input
+    #[arg(value_name = "QUERY")]
+    query: String,
+    /// How the rows are printed
+    #[arg(long, value_enum, default_value = "table", value_name = "FORMAT")]
+    output: RowFormat,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum RowFormat {
+    /// Columns, for people
+    Table,
+    /// One document, with "columns" and "rows"
+    Json,
+    /// A line with the names, and one for each row; NULL is an empty field without quotes
+    Csv,
+}
+
+/// An answer as the door gives it. Values stay as they are written, so that numbers keep all their digits.
+#[derive(Serialize, Deserialize)]
+struct Answer<'a> {
+    columns: Vec<Column>,
+    #[serde(borrow)]
+    rows: Vec<Vec<&'a RawValue>>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Column {
+    name: String,
+    #[serde(rename = "type")]
+    kind: String,
+}
+
+/// Runs `weir sql`.
+pub(super) fn run(args: &SqlArgs) -> Result<(), ToolError> {
+    let query = match args.query.as_str() {
+        "-" => io::read_to_string(io::stdin()),
+        query => Ok(query.to_owned()),
+    };
+    let query = query.map_err(|problem| ToolError::Failed(format!("the query cannot be read: {problem}")))?;
+    let asked = Asked {
+        method: Method::POST,
+        path: "/sql".to_owned(),
+        body: query.into(),
+        ..Asked::default()
+    };
+    let body = block_on(async { Door::new(&args.cluster)?.ask(asked).await })?.body;
+    let unreadable = |problem| ToolError::Failed(format!("the answer cannot be read: {problem}"));
+    let answer = || serde_json::from_slice::<Answer<'_>>(&body).map_err(unreadable);
+    match args.output {
+        RowFormat::Table => OutputArgs::of(Format::Table).show(&answer()?),
+        RowFormat::Json => io::stdout().write_all(&body).map_err(ToolError::from_output),
+        RowFormat::Csv => answer()?.write_csv().map_err(ToolError::from_output),
+    }
+}
+
+impl Answer<'_> {
+    fn write_csv(&self) -> io::Result<()> {
+        let mut out = BufWriter::new(io::stdout().lock());
+        let names: Vec<_> = self.columns.iter().map(|column| field(&column.name)).collect();
+        writeln!(out, "{}", names.join(","))?;
+        for row in &self.rows {
+            let fields = row.iter().map(|value| match text(value) {
+                Some(text) if value.get().starts_with('"') => field(&text),
+                other => other.unwrap_or_default(),
+            });
+            writeln!(out, "{}", fields.collect::<Vec<_>>().join(","))?;
+        }
+        out.flush()
+    }
+}
+
+impl Report for Answer<'_> {
+    fn draw(&self, page: &mut Page) {
+        let head = |Column { name, kind }: &Column| match NUMBERS.contains(&kind.as_str()) {
+            true => format!(">{name}"),
+            false => name.clone(),
+        };
+        let heads: Vec<_> = self.columns.iter().map(head).collect();
+        let cells = |row: &Vec<&RawValue>| row.iter().map(|value| Cell::some(text(value))).collect();
+        let heads: Vec<_> = heads.iter().map(String::as_str).collect();
+        page.table(&heads, self.rows.iter().map(cells).collect());
+        if self.rows.is_empty() {
+            page.line(Cell::dim("no rows"));
+        }
+    }
+}
+
+/// A value for people; nothing for NULL.
+fn text(value: &RawValue) -> Option<String> {
+    serde_json::from_str(value.get()).unwrap_or_else(|_| Some(value.get().to_owned()))
+}
+
+/// A text in CSV. One that a spreadsheet would take for a formula gets `'` before it.
+fn field(text: &str) -> String {
+    let guard = if text.starts_with(['=', '+', '-', '@', '\t', '\r']) {
+        "'"
+    } else {
+        ""
+    };
+    match text.is_empty() || text.contains([',', '"', '\n', '\r']) {
+        true => format!("\"{guard}{}\"", text.replace('"', "\"\"")),
+        false => format!("{guard}{text}"),
+    }
+}

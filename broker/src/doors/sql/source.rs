@@ -1,0 +1,217 @@
+//! The topics, as one visitor may see them.
+//!
+//! Invariant: all that a query gets passes [`Seen::read`], and is given only while its visitor may read the topic.
+
+use std::fmt::Display;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use client::admin::OffsetSpec;
+use client::consume::{Consumer, FetchOptions, Position};
+use futures_util::{StreamExt, stream};
+use node::metadata::decide::says_table;
+use node::metadata::image::{self, Image, ResourceType};
+use sql::{At, Chunks, Error, Fault, Record, Result, Source, Topic, Wanted};
+use tables::{ServedAt, Tables};
+use tokio::runtime::Handle;
+use tokio::sync::OnceCell;
+
+use super::{elsewhere, here};
+use crate::connection::Control;
+use crate::doors::Rights;
+use crate::doors::rights::Need;
+use crate::entrance::Visitor;
+use crate::inside::Inside;
+use crate::quotas::Toll;
+
+/// So long a partition without a leader is waited for.
+const PATIENCE: Duration = Duration::from_secs(20);
+/// Of a fetch, of which some wait to be decoded.
+const FETCH_BYTES: i32 = 1 << 20;
+
+/// All topics.
+#[derive(Clone)]
+pub(super) struct Topics {
+    pub(super) tables: Arc<Tables>,
+    pub(super) rights: Arc<Rights>,
+    pub(super) inside: Arc<Inside>,
+}
+
+/// Those of one visitor.
+pub(super) struct Seen {
+    all: Topics,
+    visitor: Visitor,
+    /// Of a connection that pays for each query here.
+    toll: Option<(Arc<Toll>, Arc<Control>)>,
+    kafka: OnceCell<Arc<client::Cluster>>,
+}
+
+impl Seen {
+    pub(super) fn new(all: Topics, visitor: Visitor, toll: Option<(Arc<Toll>, Arc<Control>)>) -> Self {
+        Seen {
+            all,
+            visitor,
+            toll,
+            kafka: OnceCell::new(),
+        }
+    }
+
+    fn may_describe(&self, name: &str) -> bool {
+        self.all
+            .rights
+            .of_table(&self.visitor, Need::Describe, name, false)
+            .is_ok()
+    }
+
+    fn described(&self, image: &Image, topic: &image::Topic) -> Topic {
+        let is_table = says_table(image.overrides(ResourceType::Topic, &topic.name));
+        Topic {
+            name: topic.name.to_string(),
+            id: topic.id.as_u128(),
+            partitions: topic.partitions.len() as i32,
+            is_table,
+            indexes: if is_table {
+                self.all.tables.indexes(&topic.name)
+            } else {
+                Vec::new()
+            },
+        }
+    }
+
+    async fn kafka(&self) -> Result<Arc<client::Cluster>> {
+        let connected = self
+            .kafka
+            .get_or_try_init(|| self.all.inside.kafka("weir-sql", PATIENCE));
+        connected.await.cloned().map_err(unavailable)
+    }
+
+    async fn records(&self, topic: &str, offsets: Vec<(i32, Range<i64>)>) -> Result<Chunks> {
+        let position = |(partition, offsets): (i32, Range<i64>)| {
+            let (next, end) = (offsets.start, Some(offsets.end));
+            ((topic.to_owned(), partition), Position { next, end })
+        };
+        let options = FetchOptions {
+            max_bytes: FETCH_BYTES,
+            partition_max_bytes: FETCH_BYTES,
+            ..FetchOptions::default()
+        };
+        let consumer = Consumer::start(
+            self.kafka().await?,
+            offsets.into_iter().map(position).collect(),
+            options,
+        );
+        Ok(stream::try_unfold(consumer, next_records).boxed())
+    }
+}
+
+#[async_trait]
+impl Source for Seen {
+    fn user(&self) -> String {
+        let principal = self.visitor.info().identity().principal.to_string();
+        principal.strip_prefix("User:").unwrap_or(&principal).to_owned()
+    }
+
+    async fn admit(&self) -> Result<()> {
+        if let Some((toll, control)) = &self.toll {
+            toll.pay(self.visitor.info().identity(), "postgres", control).await;
+        }
+        match self.visitor.holds() {
+            true => Ok(()),
+            false => Err(Fault::Protocol.because("the login has run out (connections.max.reauth.ms): connect again")),
+        }
+    }
+
+    fn topics(&self) -> Vec<Topic> {
+        let image = self.all.rights.image();
+        // The broker's own are read by who names them.
+        let listed = image
+            .topics()
+            .filter(|it| !it.name.starts_with("__") && self.may_describe(&it.name));
+        listed.map(|topic| self.described(&image, topic)).collect()
+    }
+
+    async fn topic(&self, name: &str) -> Option<Topic> {
+        if !self.may_describe(name) {
+            return None;
+        }
+        if !self.all.rights.exists(name) {
+            // Another node may have made it just now: this waits for the newest metadata.
+            let _ = self.all.tables.find(name).await;
+        }
+        let image = self.all.rights.image();
+        image.topic(name).map(|topic| self.described(&image, topic))
+    }
+
+    fn may_read(&self, name: &str, audits: bool) -> Result<()> {
+        may_read(&self.all.rights, &self.visitor, name, audits)
+    }
+
+    async fn offsets(&self, topic: &Topic, at: At) -> Result<Vec<i64>> {
+        let wanted = match at {
+            At::Beginning => OffsetSpec::Earliest,
+            At::End => OffsetSpec::Latest,
+            At::Time(time) => OffsetSpec::Time(time),
+        };
+        let asked: Vec<_> = (0..topic.partitions)
+            .map(|it| ((topic.name.clone(), it), wanted))
+            .collect();
+        let (kafka, runtime) = (self.kafka().await?, Handle::current());
+        // What the client asks again and again cannot go from thread to thread.
+        let found = tokio::task::spawn_blocking(move || runtime.block_on(kafka.offsets(&asked, true)));
+        let found = found.await.map_err(unavailable)?.map_err(unavailable)?;
+        if found.len() != topic.partitions as usize {
+            return Err(unavailable(format!(
+                "not all partitions of {} have answered",
+                topic.name
+            )));
+        }
+        Ok(found.into_values().map(|offset| offset.unwrap_or(i64::MAX)).collect())
+    }
+
+    async fn read(&self, topic: &Topic, wanted: Wanted) -> Result<Chunks> {
+        let (Topics { tables, rights, inside }, name) = (self.all.clone(), topic.name.clone());
+        let chunks = match wanted {
+            Wanted::Records(offsets) => self.records(&name, offsets).await?,
+            Wanted::Rows(find) => match tables.read_at(&name) {
+                ServedAt::Here => here::rows(tables, &name, *find).await?,
+                ServedAt::Node(node) => {
+                    let values = tables::Layout::of(&rights.image(), &name).values;
+                    elsewhere::rows(&inside, node, &name, values, *find).await?
+                }
+                ServedAt::Nowhere => {
+                    return Err(unavailable(format!("no node that runs has all partitions of {name}")));
+                }
+            },
+        };
+        let visitor = self.visitor.clone();
+        let allowed = chunks.map(move |chunk| may_read(&rights, &visitor, &name, true).and(chunk));
+        Ok(allowed.boxed())
+    }
+}
+
+fn may_read(rights: &Rights, visitor: &Visitor, name: &str, audits: bool) -> Result<()> {
+    let allowed = rights.of_table(visitor, Need::Read, name, audits);
+    allowed.map_err(|denied| Fault::Denied.because(denied.to_string()))
+}
+
+async fn next_records(mut consumer: Consumer) -> Result<Option<(Vec<Record>, Consumer)>> {
+    let Some(chunk) = consumer.next().await.map_err(unavailable)? else {
+        return Ok(None);
+    };
+    let partition = chunk.partition.1;
+    let records = chunk.decoded.records.into_iter().map(|(record, _)| Record {
+        partition,
+        offset: record.offset,
+        timestamp: record.timestamp,
+        key: record.key,
+        value: record.value,
+        headers: record.headers.into_iter().map(|it| (it.key, it.value)).collect(),
+    });
+    Ok(Some((records.collect(), consumer)))
+}
+
+pub(super) fn unavailable(problem: impl Display) -> Error {
+    Fault::Unavailable.because(problem.to_string())
+}

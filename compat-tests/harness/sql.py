@@ -1,0 +1,204 @@
+"""The suite of SQL: psql, psycopg and PostgreSQL's JDBC driver, at one node, a cluster and a secured broker. Its binary has the feature sql."""
+
+import json
+import os
+import shutil
+import socket
+import struct
+import subprocess
+import sys
+from pathlib import Path
+
+from . import install, java, paths
+from .brokers import COMMON, Broker, Weir
+from .cluster import Cluster
+from .process import Failure, run
+from .suite import Run, Suite
+
+SOURCES = paths.SOURCES / "sql"
+TARGET = paths.TARGET / "sql"
+PYTHON = TARGET / "venv" / "bin" / "python"
+SECONDS = 300
+
+VIEWS = "shop.page-views"
+USERS = {f"u{age}": {"city": ["Oslo", "Rome", "Bergen"][age % 3], "age": age, "score": age / 4, "active": age % 2 == 0} for age in range(100)}
+# Each is answered the same by every node, whichever has the rows.
+ANSWERS = {
+    "select city, count(*) from users where age > 18 group by city order by 1": "Bergen|27\nOslo|27\nRome|27\n",
+    "select key from users where city = 'Rome' order by age desc limit 2": "u97\nu94\n",
+    "select age from users where key in ('u7', 'nobody', '')": "7\n",
+    "select sum(age) from users": "4950\n",
+    f'select count(*), max(ms) from "{VIEWS}" where timestamp >= \'2023-11-14 22:20:00Z\'': "20|59\n",
+    f'select count(*) from "{VIEWS}" v join users u on u.key = v.key where u.city = \'Oslo\'': "20\n",
+}
+
+
+def _call(command: list[str], given: str = "", refusal: str = "", **environment: str) -> str:
+    """What a program prints. With `refusal` it has to fail, and say that."""
+    done = subprocess.run(command, input=given, capture_output=True, text=True, timeout=SECONDS, env=os.environ | environment, check=False)
+    if (done.returncode != 0) != bool(refusal) or refusal not in done.stderr:
+        raise AssertionError(f"{command[-2:]} ended with {done.returncode}: {done.stdout[-300:]} {done.stderr[-1500:]}")
+    return done.stdout
+
+
+def _weir(broker: Broker, *words: str, given: str = "", refusal: str = "", **environment: str) -> str:
+    return _call([str(Weir.binary), *words], given, refusal, WEIR_BOOTSTRAP=broker.bootstrap, **environment)
+
+
+def _place(broker: Broker, more: str = "user=ana") -> str:
+    host, port = broker.bootstrap.rsplit(":", 1)
+    return f"host={host} port={port} dbname=weir {more}"
+
+
+def _psql(place: str, query: str, refusal: str = "") -> str:
+    return _call(["psql", "-XAt", place, "-c", query], refusal=refusal)
+
+
+def _same(found: object, expected: object) -> None:
+    if found != expected:
+        raise AssertionError(f"expected {expected!r}, found {found!r}")
+
+
+def _fill(broker: Broker, *options: str, **environment: str) -> None:
+    """A table with an index, and a topic with a record each ten seconds."""
+    table = [f"--config={setting}" for setting in ("cleanup.policy=compact", "kv.enable=true", "kv.indexes=city+age age")]
+    _weir(broker, "topic", "create", "users", *table, *options, **environment)
+    _weir(broker, "topic", "create", VIEWS, "--partitions=3", "--config=retention.ms=-1", *options, **environment)
+    _weir(broker, "produce", "users", "-K", "\t", given="".join(f"{key}\t{json.dumps(row)}\n" for key, row in USERS.items()), **environment)
+    views = [{"key": f"u{at}", "value": json.dumps({"ms": at}), "timestamp": 1_700_000_000_000 + 10_000 * at} for at in range(60)]
+    _weir(broker, "produce", VIEWS, "--input=json", given="".join(json.dumps(view) + "\n" for view in views), **environment)
+
+
+def _answers(broker: Broker) -> str:
+    for query, answer in ANSWERS.items():
+        _same(_psql(_place(broker), query), answer)
+    return f"{len(ANSWERS)} queries"
+
+
+def _catalogs(broker: Broker) -> str:
+    place = _place(broker)
+    _same(_psql(place, r"\dt"), f"public|{VIEWS}|table|weir\npublic|users|table|weir\n")
+    columns = "key|text|||\ncity|text|||\nage|bigint|||\nscore|double precision|||\nactive|boolean|||\nvalue|text|||\n"
+    _same(_psql(place, r"\d users"), columns)
+    for command, shown in {r"\d+ users": "score", r"\dt+": "users", r"\l": "weir", r"\dn": "public"}.items():
+        if shown not in _psql(place, command):
+            raise AssertionError(f"{command} does not show {shown}")
+    return r"\dt, \d, \l, \dn"
+
+
+def _command(broker: Broker) -> str:
+    query = "select key, score, '=1,\"2\"' as odd, null as nothing from users where age = 1"
+    _same(json.loads(_weir(broker, "sql", "--output=json", query))["rows"], [["u1", 0.25, '=1,"2"', None]])
+    _same(_weir(broker, "sql", "--output=csv", "-", given=query), 'key,score,odd,nothing\nu1,0.25,"\'=1,""2""",\n')
+    _weir(broker, "sql", "drop table users", refusal="only reads")
+    return "as JSON and CSV"
+
+
+def _odd_rows(broker: Broker) -> str:
+    """A value of another kind is found though the sample lacks it, and the index has it elsewhere."""
+    for name, odd in {"text": '"5"', "list": "[7]", "object": "{}", "bool": "true"}.items():
+        _weir(broker, "topic", "create", name, "--partitions=2", "--config=cleanup.policy=compact", "--config=kv.enable=true", "--config=kv.indexes=n")
+        # The sample is the first 1,000 rows of the first partition, and `odd` lies in the second.
+        rows = "".join(f'k{at}\t{{"n":{at + 10}}}\n' for at in range(2400)) + f'odd\t{{"n":{odd}}}\n'
+        _weir(broker, "produce", name, "-K", "\t", given=rows)
+        if name == "text":
+            _same(_psql(_place(broker), "select key from text where n < 10"), "odd\n")
+        else:
+            _psql(_place(broker), f'select key from "{name}" where n < 10', refusal="Cannot cast")
+        _weir(broker, "topic", "delete", name, "--yes")
+    return "a text, a list, an object and a boolean among numbers"
+
+
+def _leaving(broker: Broker) -> str:
+    """The broker has one place for queries. It is free again when a client has gone, and nonsense ends no more than its connection."""
+    host, port = broker.bootstrap.rsplit(":", 1)
+    endless = b"select max(value % 7) from generate_series(1, 9000000000000000000)"
+    start = struct.pack(">II", 18, 3 << 16) + b"user\0ana\0\0"
+    for sent, awaited in [(start + b"Q" + struct.pack(">I", len(endless) + 5) + endless + b"\0", b""), (start + b"B\0\0\0\5x", b"08P01"),
+                          (b"POST /sql HTTP/1.1\r\nHost: weir\r\nContent-Length: %d\r\n\r\n%s" % (len(endless), endless), b"")]:
+        with socket.create_connection((host, int(port)), SECONDS) as client:
+            client.sendall(sent)
+            if awaited:
+                _same(awaited in client.makefile("rb").read(), True)
+            else:
+                while subprocess.run(["psql", "-X", _place(broker), "-c", "set statement_timeout = 500; select 1"], capture_output=True, check=False).returncode == 0:
+                    pass
+        _same(_psql(_place(broker), "select 1"), "1\n")
+    return "over both protocols"
+
+
+def _cluster(directory: Path) -> str:
+    with Cluster("weir", directory) as cluster:
+        _fill(cluster.brokers[1], "--replication-factor=1")
+        return ", ".join(_answers(broker) for broker in cluster.brokers.values())
+
+
+def _secured(directory: Path) -> str:
+    directory.mkdir()
+    key, certificate = directory / "key.pem", directory / "certificate.pem"
+    _call(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=weir", "-addext",
+           "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE", "-keyout", str(key), "-out", str(certificate)])
+    (directory / "broker.pem").write_text(key.read_text() + certificate.read_text())
+    (directory / "password").write_text("the admin's")
+    (directory / "admin").write_text(
+        f"security.protocol=SASL_SSL\nssl.truststore.type=PEM\nssl.truststore.location={certificate}\nsasl.mechanism=SCRAM-SHA-512\n"
+        "sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=\"admin\" password=\"the admin's\";\n")
+    settings = {"listener.security.protocol.map": "PLAINTEXT:SASL_SSL", "ssl.keystore.type": "PEM", "ssl.keystore.location": str(directory / "broker.pem"),
+                "sasl.enabled.mechanisms": "SCRAM-SHA-512", "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+                "weir.admin.user": "admin", "weir.admin.password.file": str(directory / "password"), "weir.audit.to": f"file:{directory / 'audit'}"}
+    with Weir(directory, COMMON | settings) as broker:
+        admin = {"WEIR_COMMAND_CONFIG": str(directory / "admin")}
+        _fill(broker, **admin)
+        _weir(broker, "user", "add", "ana", given="ana's\n", **admin)
+        _weir(broker, "acl", "allow", "ana", "read", f"topic:{VIEWS}", **admin)
+        ana = _place(broker, f"user=ana password=ana\\'s sslmode=verify-full sslrootcert={certificate}")
+        _same(_psql(ana, f'select current_user, count(*) from "{VIEWS}"'), "ana|60\n")
+        _same(_psql(ana, "show tables"), f"{VIEWS}\n")
+        for table in ("users", "nothing"):
+            _psql(ana, f"table {table}", refusal=f"not allowed to read the topic '{table}'")
+        _psql(f"{ana} password=wrong", "select 1", refusal="authentication failed")
+        _psql(f"{ana} sslmode=disable", "select 1", refusal="speaks TLS")
+        _same(_weir(broker, "sql", "--output=csv", "select count(*) from users", **admin), "count\n100\n")
+        _weir(broker, "acl", "allow", "ana", "read", "topic:users", **admin)
+        _call([str(PYTHON), "-B", str(SOURCES / "driver.py"), "session", ana])
+    if not any("User:ana" in line and "Topic:nothing" in line for line in (directory / "audit").read_text().splitlines()):
+        raise AssertionError("the audit log lacks the refusal")
+    return "TLS, a login, rules, the audit log, and a query called off"
+
+
+def _run(pass_: Run, _: Broker) -> None:
+    """Apache Kafka has no SQL, so there is nothing to ask of it."""
+    if pass_.kind != "weir":
+        return
+    with Weir(pass_.directory / "sql", COMMON | {"weir.sql.max.queries": "1", "weir.sql.timeout.ms": str(2000 * SECONDS)}) as broker:
+        _fill(broker)
+        for name, check in {"psql": _answers, "psql_catalogs": _catalogs, "command": _command, "leaving": _leaving}.items():
+            pass_.check("sql", f"sql.{name}", lambda: check(broker))
+        for name in ("types", "session", "grafana"):
+            pass_.check("sql", f"sql.psycopg_{name}", lambda: _call([str(PYTHON), "-B", str(SOURCES / "driver.py"), name, _place(broker)]))
+        jdbc = [java.binary("java"), *java.SHORT_LIVED, "-cp", f"{TARGET / 'jars'}/*:{TARGET / 'classes'}", "Jdbc", broker.bootstrap]
+        pass_.check("sql", "sql.jdbc", lambda: _call(jdbc))
+        pass_.check("sql", "sql.odd_rows", lambda: _odd_rows(broker))
+    pass_.check("sql", "sql.cluster", lambda: _cluster(pass_.directory / "sql-cluster"))
+    pass_.check("sql", "sql.secured", lambda: _secured(pass_.directory / "sql-secured"))
+
+
+def _prepare() -> None:
+    if not shutil.which("psql"):
+        raise Failure("psql is not installed: it is in Debian's package postgresql-client")
+    TARGET.mkdir(parents=True, exist_ok=True)
+    requirements, pom, program = SOURCES / "requirements.txt", SOURCES / "pom.xml", SOURCES / "Jdbc.java"
+
+    def python() -> None:
+        run([sys.executable, "-m", "venv", "--clear", str(TARGET / "venv")], TARGET / "pip.log", "making a Python environment")
+        run([str(PYTHON), "-m", "pip", "install", "-q", "-r", str(requirements)], TARGET / "pip.log", "installing psycopg")
+
+    install.when_changed("sql-python", [requirements], python)
+    install.when_changed("sql-jars", [pom], lambda: install.copy_jars(pom, TARGET / "jars"))
+    javac = [java.binary("javac"), "-d", str(TARGET / "classes"), str(program)]
+    install.when_changed("sql-java", [program], lambda: run(javac, TARGET / "javac.log", "compiling the program for JDBC"))
+
+
+SUITES = [
+    Suite("sql", "SQL: psql, psycopg, JDBC", lambda: "this tree", _prepare, body=_run, restarts=False, is_by_hand=True),
+]
