@@ -106,7 +106,7 @@ def write(package: Path, binary: Path, version: str, when: int) -> None:
 def main() -> None:
     """The command line."""
     parser = argparse.ArgumentParser(description="Writes a Debian package of a built binary.")
-    parser.add_argument("binary", type=Path, help="as `cargo build --release -p weir-broker --features sql` makes it: target/release/weir")
+    parser.add_argument("binary", type=Path, help="as `cargo build --release -p weir-broker --features sql` makes it")
     parser.add_argument("package", type=Path, help="where to write the package, a .deb for `apt install`")
     parser.add_argument("--version", help="the package's version [default: the binary's, and when the project was changed last]")
     args = parser.parse_args()

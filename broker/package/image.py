@@ -197,7 +197,7 @@ def last_commit() -> int:
 def main() -> None:
     """The command line."""
     parser = argparse.ArgumentParser(description="Writes a container image of a built binary.")
-    parser.add_argument("binary", type=Path, help="as `cargo build --release -p weir-broker --features sql` makes it: target/release/weir")
+    parser.add_argument("binary", type=Path, help="as `cargo build --release -p weir-broker --features sql` makes it")
     parser.add_argument("archive", type=Path, help="where to write the image, a .tar for `docker load`")
     parser.add_argument("--tag", default="weir:latest", help="the image's name and tag [default: %(default)s]")
     parser.add_argument("--files-only", action="store_true", help="write only what is in the image, for the Dockerfile")

@@ -159,7 +159,8 @@ def _secured(directory: Path) -> str:
         _psql(f"{ana} password=wrong", "select 1", refusal="authentication failed")
         _psql(f"{ana} sslmode=disable", "select 1", refusal="speaks TLS")
         _same(_weir(broker, "sql", "--output=csv", "select count(*) from users", **admin), "count\n100\n")
-        _weir(broker, "acl", "allow", "ana", "read", "topic:users", **admin)
+        for table in ("users", "nothing"):
+            _weir(broker, "acl", "allow", "ana", "read", f"topic:{table}", **admin)
         _call([str(PYTHON), "-B", str(SOURCES / "driver.py"), "session", ana])
     if not any("User:ana" in line and "Topic:nothing" in line for line in (directory / "audit").read_text().splitlines()):
         raise AssertionError("the audit log lacks the refusal")

@@ -66,7 +66,7 @@ def session(connection: Connection) -> None:
         while not ended.wait(0.1):
             connection.cancel()
 
-    caller = threading.Thread(target=call_off)
+    caller = threading.Thread(target=call_off, daemon=True)
     caller.start()
     refused(connection, ENDLESS, errors.QueryCanceled)
     ended.set()

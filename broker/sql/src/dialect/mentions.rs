@@ -10,6 +10,8 @@ use crate::{Error, Fault};
 
 /// Tables, topics and subqueries in all FROMs of a query.
 const MOST_RELATIONS: usize = 100;
+/// Of an expression. Planning takes ever longer with it, and cannot be called off.
+const DEEPEST: usize = 200;
 
 /// What a query names.
 #[derive(Debug, Default)]
@@ -22,6 +24,7 @@ pub(crate) struct Mentions {
     qualifiers: HashSet<String>,
     paths: Vec<Vec<Ident>>,
     relations: usize,
+    depth: usize,
 }
 
 impl Mentions {
@@ -53,7 +56,12 @@ impl VisitorMut for Mentions {
             let problem = format!("a query reads from {MOST_RELATIONS} tables and subqueries at most");
             return ControlFlow::Break(Fault::TooLarge.because(problem));
         }
-        if let TableFactor::Table { name, args, .. } = relation {
+        if let TableFactor::Table {
+            name, args: Some(_), ..
+        } = relation
+        {
+            self.functions.insert(last(name));
+        } else if let TableFactor::Table { name, .. } = relation {
             let mut parts: Vec<_> = name.0.iter().filter_map(|part| part.as_ident().cloned()).collect();
             let is_schema = |name: &Ident| ["public", "information_schema"].contains(&meant(name).as_str());
             let schema = parts.iter().take(parts.len().saturating_sub(1)).position(is_schema);
@@ -63,7 +71,6 @@ impl VisitorMut for Mentions {
             parts.push(quoted(topic.join(".")));
             self.qualifiers.extend(parts.iter().map(meant));
             *name = ObjectName::from(parts.split_off(parts.len().saturating_sub(2)));
-            self.functions.extend(args.as_ref().map(|_| last(name)));
         }
         if let TableFactor::Table { alias, .. } | TableFactor::Derived { alias, .. } = relation {
             self.qualifiers.extend(alias.iter().map(|alias| meant(&alias.name)));
@@ -71,7 +78,17 @@ impl VisitorMut for Mentions {
         GO_ON
     }
 
+    fn post_visit_expr(&mut self, _: &mut Expr) -> Visited {
+        self.depth -= 1;
+        GO_ON
+    }
+
     fn pre_visit_expr(&mut self, expression: &mut Expr) -> Visited {
+        self.depth += 1;
+        if self.depth > DEEPEST {
+            let problem = format!("an expression has {DEEPEST} operators in a row at most: write IN (…) for many ORs");
+            return ControlFlow::Break(Fault::TooLarge.because(problem));
+        }
         match expression {
             Expr::Identifier(name) if name.value.contains('.') => self.paths.push(vec![name.clone()]),
             Expr::CompoundIdentifier(path) => self.paths.push(path.clone()),

@@ -70,6 +70,10 @@ impl VisitorMut for Prune {
     fn post_visit_expr(&mut self, expression: &mut Expr) -> Visited {
         match expression {
             Expr::Subquery(query) if has_no_rows(query) => *expression = null(),
+            // psql lists the options of a table's storage, which has none.
+            Expr::Function(it) if last(&it.name) == "array" && it.to_string().contains("unnest(tc.reloptions)") => {
+                *expression = null();
+            }
             // Grafana takes the search path apart, and there is one schema.
             Expr::InSubquery {
                 expr,

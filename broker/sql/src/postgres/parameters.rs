@@ -30,6 +30,7 @@ pub(super) fn value(oid: u32, is_binary: bool, bytes: Option<Bytes>) -> Result<V
     Ok(match (of, text.strip_prefix("\\x")) {
         (Some(Type::Bytes), Some(digits)) if digits.is_ascii() => vec![Token::HexStringLiteral(digits.to_owned())],
         (None | Some(Type::Text), _) => vec![Token::SingleQuotedString(text)],
+        (Some(Type::Interval), _) => cast(Token::SingleQuotedString(in_words(&text)), Type::Interval),
         (Some(of), _) => cast(Token::SingleQuotedString(text), of),
     })
 }
@@ -49,6 +50,21 @@ fn cast(value: Token, to: Type) -> Vec<Token> {
     tokens.extend(to.facts().name.split(' ').map(Token::make_keyword));
     tokens.push(Token::RParen);
     tokens
+}
+
+/// An interval with its `1:02:03` in words, as the engine reads it.
+fn in_words(interval: &str) -> String {
+    let part = |part: &str| {
+        let sign = if part.starts_with('-') { "-" } else { "" };
+        let counts = part.trim_start_matches(['-', '+']).splitn(3, ':');
+        let said = counts.zip(["hours", "minutes", "seconds"]);
+        match part.contains(':') {
+            true => said.map(|(count, unit)| format!("{sign}{count} {unit} ")).collect(),
+            false => format!("{part} "),
+        }
+    };
+    let words: String = interval.split(' ').map(part).collect();
+    words.trim_end().to_owned()
 }
 
 /// The text of a binary value.

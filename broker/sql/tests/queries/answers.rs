@@ -119,7 +119,7 @@ async fn fields_are_told_to_who_may_read_them() {
     );
     for query in [
         "describe secret",
-        "explain table SECRET",
+        "explain select 1 from SECRET",
         "select (select max(key) from secret) from open",
     ] {
         assert_eq!(

@@ -41,10 +41,10 @@ async fn nothing_but_topics_is_read_and_nothing_is_written() {
 async fn the_deepest_query_is_answered_and_a_deeper_one_refused() {
     let (engine, source) = (Engine::new(LIMITS), Arc::new(Memory::default()));
     let sum = |count: usize| format!("select 0{}", "+1".repeat(count));
-    assert_eq!(rows(&engine, &source, &sum(2_490)).await, json!([[2_490]]));
+    assert_eq!(rows(&engine, &source, &sum(199)).await, json!([[199]]));
     let brackets = format!("select {}1{}", "(".repeat(5_000), ")".repeat(5_000));
     let joins = format!("select 1 from t{}", ", t".repeat(5_000));
-    for query in [sum(2_600), brackets, joins, " ".repeat(300_000)] {
+    for query in [sum(2_490), sum(2_600), brackets, joins, " ".repeat(300_000)] {
         assert_eq!(
             ask(&engine, &source, &query).await.unwrap_err().fault,
             Fault::TooLarge,
