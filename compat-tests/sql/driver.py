@@ -44,6 +44,7 @@ def types(connection: Connection) -> None:
     expect(connection, "select count(*) from users where city = any(%s) and %s is null", [(34,)], [["Oslo", 'a "b", c'], None])
     for age in range(3):
         expect(connection, "select age from users where age >= %s order by age limit %s", [(age,)], [age, 1], prepare=True)
+    expect(connection, "select now() - max(timestamp) > %s, current_schema from \"shop.page-views\"", [(True, "public")], [timedelta(days=1)])
     connection.pgconn.prepare(b"open", b"select score from users where age = $1 and city = $2")
     described = connection.pgconn.describe_prepared(b"open")
     assert [described.param_type(0), described.param_type(1), described.ftype(0)] == [20, 25, 701], described.error_message

@@ -8,7 +8,7 @@ use datafusion::sql::sqlparser::ast::{
     FunctionArguments, Ident, ObjectName, Subscript, UnaryOperator, Value, VisitorMut,
 };
 
-use super::{GO_ON, Visited, last, null, string};
+use super::{GO_ON, Visited, last, meant, null, string};
 use crate::catalog::arrays;
 use crate::{Error, Fault};
 
@@ -22,6 +22,11 @@ impl VisitorMut for Forms {
 
     fn post_visit_expr(&mut self, expression: &mut Expr) -> Visited {
         let written = match expression {
+            Expr::BinaryOp { left, op, right } if compares(op) => return by_seconds([&mut **left, &mut **right]),
+            Expr::Between { expr, low, high, .. } => return by_seconds([&mut **expr, &mut **low, &mut **high]),
+            Expr::Identifier(name) if meant(name) == "current_schema" && name.quote_style.is_none() => {
+                Some(call("current_schema", Vec::new()))
+            }
             Expr::BinaryOp { left, op, right } => json(op).map(|name| call(name, vec![take(left), take(right)])),
             Expr::AnyOp {
                 left,
@@ -48,6 +53,30 @@ impl VisitorMut for Forms {
             *expression = written;
         }
         GO_ON
+    }
+}
+
+fn compares(operator: &BinaryOperator) -> bool {
+    use BinaryOperator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
+    matches!(operator, Eq | NotEq | Lt | LtEq | Gt | GtEq)
+}
+
+/// Has intervals compared by their lengths: to DataFusion any number of hours is less than a day.
+fn by_seconds<const N: usize>(sides: [&mut Expr; N]) -> Visited {
+    if sides.iter().any(|side| is_interval(side)) {
+        for side in sides {
+            *side = call("date_part", vec![string("epoch"), take(side)]);
+        }
+    }
+    GO_ON
+}
+
+fn is_interval(expression: &Expr) -> bool {
+    match expression {
+        Expr::Interval(_) => true,
+        Expr::Cast { data_type, .. } => matches!(data_type, DataType::Interval { .. }),
+        Expr::Nested(inner) => is_interval(inner),
+        _ => false,
     }
 }
 

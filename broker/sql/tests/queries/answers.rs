@@ -100,6 +100,8 @@ async fn records_show_all_that_they_have() {
         [2, null, "c", null, "7", true]
     ]);
     assert_eq!(found, expected);
+    let old = "select now() - max(timestamp) > interval '1 day', interval '36 hours' > interval '1 day' from log";
+    assert_eq!(rows(&engine, &source, old).await, json!([[true, true]]));
     let windows = "select date_bin('1 minute', timestamp) as minute, count(*) from log group by 1 order by 1";
     let expected = json!([["1970-01-01T00:00:00+00:00", 2], ["1970-01-01T00:01:00+00:00", 1]]);
     assert_eq!(rows(&engine, &source, windows).await, expected);
