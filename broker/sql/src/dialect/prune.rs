@@ -71,7 +71,7 @@ impl VisitorMut for Prune {
         match expression {
             Expr::Subquery(query) if has_no_rows(query) => *expression = null(),
             // psql lists the options of a table's storage, which has none.
-            Expr::Function(it) if last(&it.name) == "array" && it.to_string().contains("unnest(tc.reloptions)") => {
+            Expr::Function(it) if last(&it.name) == "array" && it.to_string().contains("(tc.reloptions)") => {
                 *expression = null();
             }
             // Grafana takes the search path apart, and there is one schema.
