@@ -64,7 +64,7 @@ async fn a_query_that_ends_badly_gives_back_its_place_and_its_memory() {
         Engine::new(limits),
         Arc::new(Memory::default().table(BROKEN, "", ["{}"])),
     );
-    let many = "select count(distinct value) from generate_series(1, 100000000)";
+    let many = "select count(distinct value * 7 % 99999989) from generate_series(1, 100000000)";
     assert_eq!(ask(&engine, &source, many).await.unwrap_err().fault, Fault::Memory);
     assert_eq!(
         ask(&engine, &source, "table broken").await.unwrap_err().fault,
