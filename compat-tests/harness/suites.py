@@ -8,8 +8,8 @@ import shutil
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
-from . import (brokers, cluster, compaction, console, engines, files, go, install, java, javascript, keys, logins, mirror, paths, process,
-               programs, redis_clients, schemas, secured, tables)
+from . import (brokers, cluster, compaction, console, engines, files, go, install, java, javascript, keys, logins, mirror, paths,
+               process, programs, redis_clients, schemas, secured, sql, tables)
 from .control import Control
 from .suite import RESTART, Run, Suite
 
@@ -141,6 +141,7 @@ SUITES = {suite.name: suite for suite in [
     *tables.SUITES,
     *schemas.SUITES,
     *console.SUITES,
+    *sql.SUITES,
     *cluster.SUITES,
     Suite("tools", "Kafka's command-line tools", install.kafka_version, install.classes, body=_tools,
           profile="tools", restarts=False, is_compared=True),

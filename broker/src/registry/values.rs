@@ -78,6 +78,11 @@ impl Registry {
         Some(shown.map_err(|unfit| unfit.to_string()))
     }
 
+    /// Returns when all that was registered before is known here, or with why it is not.
+    pub async fn catch_up(self: &Arc<Self>) -> Result<(), String> {
+        self.fresh().await.map(drop).map_err(|refusal| refusal.message)
+    }
+
     /// Whether it is plain at once that a topic takes these values. `bytes`: those that were sent for them.
     pub(crate) fn takes_at_once<I>(self: &Arc<Self>, topic: &str, bytes: usize, values: impl FnOnce() -> I) -> bool
     where

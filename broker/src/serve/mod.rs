@@ -40,7 +40,9 @@ use crate::console::Console;
 use crate::coordinator::Coordinators;
 use crate::doors::Rights;
 use crate::doors::http::Http;
+use crate::doors::postgres::Postgres;
 use crate::doors::redis::Redis;
+use crate::doors::sql::Sql;
 use crate::encryption::{self, KeyError};
 use crate::entrance::EntranceError;
 use crate::front_end::{Server, Workers};
@@ -333,9 +335,13 @@ async fn serve(
     let _ = context.registry.set(registry.clone());
     tables.set_value_check(registry.clone());
     let is_open = !context.access.is_on() && listen::are_as_open(&listeners, admin.address);
-    let of_registry = crate::registry::router(registry, listen::guard(&config, &listeners), is_open);
+    let of_registry = crate::registry::router(registry.clone(), listen::guard(&config, &listeners), is_open);
     let names = listen::guard(&config, &listeners);
     let console = Console::new(&config, context.clone(), inside.clone(), names, admin.address);
+    let sql = Arc::new(Sql::new(&config.doors, tables.clone(), rights.clone(), inside.clone(), registry.clone()));
+    if config.doors.postgres {
+        server.open_postgres(Arc::new(Postgres(sql.clone())));
+    }
     if config.doors.http {
         let guard = listen::guard(&config, &listeners);
         let creates = config.topics.auto_create_topics_enable;
@@ -347,6 +353,7 @@ async fn serve(
             creates,
             admin.address,
             cluster.clone(),
+            sql,
         )));
     }
     if config.doors.redis {
