@@ -206,4 +206,18 @@ impl<'a> Reader<'a> {
         }
         Ok(())
     }
+
+    /// The same, and answers the field with this tag, if it is among them.
+    pub fn tagged_field(&mut self, wanted: u32) -> Result<Option<Bytes>, DecodeError> {
+        let mut found = None;
+        for _ in 0..if self.flexible { self.unsigned_varint()? } else { 0 } {
+            let (tag, length) = (self.unsigned_varint()?, self.unsigned_varint()? as usize);
+            self.need(length)?;
+            let field = self.bytes.split_to(length);
+            if tag == wanted {
+                found = Some(field);
+            }
+        }
+        Ok(found)
+    }
 }

@@ -41,8 +41,8 @@ impl Appender<'_> {
     }
 
     /// Appends the end of a transaction.
-    pub(super) fn marker(&self, marker: Marker, bumps_epoch: bool) -> Appended {
-        let mut batch = marker.batch(self.node.clock().wall_ms());
+    pub(super) fn marker(&self, marker: Marker, bumps_epoch: bool, decided_ms: i64) -> Appended {
+        let mut batch = marker.batch(decided_ms);
         if bumps_epoch {
             batch.admitted = Admitted::InLaterEpoch;
         }

@@ -415,8 +415,11 @@ impl<M: Machine> Coordinator<M> {
                     id,
                     marker,
                     bumps_epoch,
+                    decided_ms,
                 }) => {
-                    self.append(&mut state, id, |appender| appender.marker(marker, bumps_epoch));
+                    self.append(&mut state, id, |appender| {
+                        appender.marker(marker, bumps_epoch, decided_ms)
+                    });
                 }
             }
         }

@@ -69,7 +69,7 @@ pub(super) fn split_key(key: &[u8]) -> Option<(i64, &[u8])> {
 
 impl Shard {
     /// Ends a producer's transaction in this partition. It is answered when the marker is committed.
-    pub fn write_marker(&mut self, token: Token, marker: Marker, bumps_epoch: bool, now: Now) {
+    pub fn write_marker(&mut self, token: Token, marker: Marker, bumps_epoch: bool, decided_ms: i64, now: Now) {
         self.runtime.now = now;
         if self.runtime.appends.len() >= MAX_PENDING_APPENDS {
             let refusal = Response::Marker(Err(ResponseError::CoordinatorLoadInProgress));
@@ -81,6 +81,7 @@ impl Shard {
             id,
             marker,
             bumps_epoch,
+            decided_ms,
         });
         // Who asks for stable offsets waits for it, and need not ask again.
         for group_id in self.pending_groups.get(&marker.producer_id).into_iter().flatten() {

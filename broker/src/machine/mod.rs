@@ -66,6 +66,8 @@ pub enum Effect<R> {
         marker: Marker,
         /// Whether its epoch is above that of the transaction.
         bumps_epoch: bool,
+        /// Its timestamp.
+        decided_ms: i64,
     },
 }
 

@@ -44,6 +44,8 @@ pub enum Order {
         commits: bool,
         /// Whether their epoch is above that of the transaction's batches.
         bumps_epoch: bool,
+        /// When it was decided, on the wall clock. All its markers have that time: by it a backup knows them for one transaction's.
+        decided_ms: i64,
         /// Where.
         partitions: Partitions,
     },
@@ -275,6 +277,7 @@ impl Runtime {
             },
             commits: decided.status == Status::PrepareCommit,
             bumps_epoch: decided.bumps_epoch,
+            decided_ms: decided.updated_ms,
             partitions: entry.unmarked.clone(),
         });
         entry.busy = Some(Busy::Marking);

@@ -228,7 +228,18 @@ impl Node {
         marker: Marker,
         bumps_epoch: bool,
     ) -> Result<Append, AppendError> {
-        let batch = crate::partition::marker_batch(marker, bumps_epoch, self.ground.clock.wall_ms());
+        self.append_marker_of(partition, marker, bumps_epoch, self.ground.clock.wall_ms())
+    }
+
+    /// The same with the time at which the transaction was decided for its timestamp.
+    pub fn append_marker_of(
+        &self,
+        partition: &Arc<Partition>,
+        marker: Marker,
+        bumps_epoch: bool,
+        decided_ms: i64,
+    ) -> Result<Append, AppendError> {
+        let batch = crate::partition::marker_batch(marker, bumps_epoch, decided_ms);
         self.append_and_flush(partition, &batch, Urgency::WhenAwaited, Partition::append)
     }
 

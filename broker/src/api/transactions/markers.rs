@@ -9,14 +9,13 @@ use std::time::Duration;
 use consensus::BatchEnd;
 use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
-use storage::record_batch::Marker;
 
 use crate::api::Context;
 use crate::api::synced::until_synced;
 use crate::coordinator::Answer;
 use crate::error_codes::{of_append, unless_deleted};
 use crate::group::Response;
-use crate::transaction::Partitions;
+use crate::wire::codec_gaps::write_txn_markers::Markers;
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, is_internal_topic};
 use node::{Commit, Committed, Located, TopicKey};
 
@@ -33,23 +32,19 @@ enum UnderWay {
 /// Appends a marker to each partition at once; their results come later, in the same order.
 pub(super) fn write(
     context: &Context,
-    (marker, bumps_epoch): (Marker, bool),
-    partitions: &Partitions,
+    markers: &Markers,
 ) -> impl Future<Output = Vec<Result<(), ResponseError>>> + use<> {
-    let append = |(topic, index): &(Arc<str>, i32)| append(context, (marker, bumps_epoch), topic, *index);
-    let appended: Vec<_> = partitions.iter().map(append).collect();
+    let append = |(topic, index): &(Arc<str>, i32)| append(context, markers, topic, *index);
+    let appended: Vec<_> = markers.partitions.iter().map(append).collect();
     join_all(appended.into_iter().map(|appended| async move {
         let written = tokio::time::timeout(WRITTEN_WITHIN, written(appended?)).await;
         written.unwrap_or(Err(ResponseError::RequestTimedOut))
     }))
 }
 
-fn append(
-    context: &Context,
-    (marker, bumps_epoch): (Marker, bool),
-    topic: &str,
-    index: i32,
-) -> Result<UnderWay, ResponseError> {
+fn append(context: &Context, markers: &Markers, topic: &str, index: i32) -> Result<UnderWay, ResponseError> {
+    let (marker, bumps_epoch) = (markers.marker, markers.bumps_epoch);
+    let decided_ms = markers.decided_ms.unwrap_or_else(|| context.node.clock().wall_ms());
     let locator = context.node.locator();
     let Located::Here(partition) = locator.find(TopicKey::Name(topic), index) else {
         return Err(ResponseError::UnknownTopicOrPartition);
@@ -57,7 +52,8 @@ fn append(
     if topic == CONSUMER_OFFSETS_TOPIC {
         let coordinator = context.coordinators.groups.of_partition(index);
         let answer = coordinator.and_then(|coordinator| {
-            let written = coordinator.call(|shard, token, now| shard.write_marker(token, marker, bumps_epoch, now));
+            let written =
+                coordinator.call(|shard, token, now| shard.write_marker(token, marker, bumps_epoch, decided_ms, now));
             written.ok()
         });
         return answer.map(UnderWay::Offsets).ok_or(ResponseError::NotLeaderOrFollower);
@@ -68,7 +64,10 @@ fn append(
     if partition.leader_epoch().is_some() && partition.lacks_replicas() {
         return Err(ResponseError::NotEnoughReplicas);
     }
-    match context.node.append_marker(partition, marker, bumps_epoch) {
+    match context
+        .node
+        .append_marker_of(partition, marker, bumps_epoch, decided_ms)
+    {
         Ok(appended) => Ok(UnderWay::Records(
             Commit::new(partition.clone(), appended.end()),
             appended.end(),

@@ -46,6 +46,7 @@ async fn carry_out(context: &Context, orderer: &Orderer<Shard>, order: Order) {
             producer,
             commits,
             bumps_epoch,
+            decided_ms,
             partitions,
         } => {
             let mut written = Partitions::new();
@@ -56,7 +57,7 @@ async fn carry_out(context: &Context, orderer: &Orderer<Shard>, order: Order) {
                     coordinator_epoch,
                     commits,
                 };
-                written = deliver(context, (marker, bumps_epoch), partitions).await;
+                written = deliver(context, (marker, bumps_epoch), decided_ms, partitions).await;
             }
             orderer.tell(|shard, now| shard.markers_written(&id, &written, now));
         }
@@ -64,7 +65,12 @@ async fn carry_out(context: &Context, orderer: &Orderer<Shard>, order: Order) {
 }
 
 /// Has each partition's leader write the marker. Returns the partitions that need it no more.
-async fn deliver(context: &Context, (marker, bumps_epoch): (Marker, bool), partitions: Partitions) -> Partitions {
+async fn deliver(
+    context: &Context,
+    (marker, bumps_epoch): (Marker, bool),
+    decided_ms: i64,
+    partitions: Partitions,
+) -> Partitions {
     let mut by_leader: BTreeMap<Option<i32>, Partitions> = BTreeMap::new();
     for (topic, index) in partitions {
         let leader = remote::leader_of(context, &topic, index);
@@ -72,24 +78,23 @@ async fn deliver(context: &Context, (marker, bumps_epoch): (Marker, bool), parti
     }
     let own_id = context.config.load().node_id;
     let delivered = by_leader.into_iter().map(|(leader, partitions)| async move {
+        let markers = Markers {
+            marker,
+            bumps_epoch,
+            decided_ms: Some(decided_ms),
+            partitions,
+        };
         match leader {
-            None => gone(context, partitions).await,
+            None => gone(context, markers.partitions).await,
             Some(leader) if leader == own_id => {
-                let results = markers::write(context, (marker, bumps_epoch), &partitions).await;
-                let results = partitions.into_iter().zip(results);
+                let results = markers::write(context, &markers).await;
+                let results = markers.partitions.into_iter().zip(results);
                 results
                     .filter(|(_, result)| is_done(*result))
                     .map(|(it, _)| it)
                     .collect()
             }
-            Some(leader) => {
-                let markers = Markers {
-                    marker,
-                    bumps_epoch,
-                    partitions,
-                };
-                elsewhere(context, leader, &markers).await.unwrap_or_default()
-            }
+            Some(leader) => elsewhere(context, leader, &markers).await.unwrap_or_default(),
         }
     });
     join_all(delivered).await.into_iter().flatten().collect()

@@ -33,10 +33,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     }
     let allowed = context.gate(&request).cluster();
     let write = |it: &Markers| {
-        let (writing, count) = (
-            allowed.map(|()| markers::write(context, (it.marker, it.bumps_epoch), &it.partitions)),
-            it.partitions.len(),
-        );
+        let (writing, count) = (allowed.map(|()| markers::write(context, it)), it.partitions.len());
         async move {
             match writing {
                 Ok(writing) => writing.await,

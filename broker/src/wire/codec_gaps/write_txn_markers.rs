@@ -18,6 +18,8 @@ pub const NEWEST: i16 = 2;
 pub const NEWEST_OF_CODEC: i16 = 1;
 /// The version of transactions whose markers have an epoch of their own.
 const BUMPING: u8 = 2;
+/// The tagged field of our own that says when a marker's transaction was decided. Earlier releases pass over it.
+const DECIDED_TAG: u32 = 10_005;
 
 /// One marker, for several partitions.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,6 +28,8 @@ pub struct Markers {
     pub marker: Marker,
     /// Whether it is of transaction version 2.
     pub bumps_epoch: bool,
+    /// When its transaction was decided, if that is told: the marker's timestamp.
+    pub decided_ms: Option<i64>,
     /// Where it is to be written.
     pub partitions: Partitions,
 }
@@ -50,7 +54,7 @@ fn markers(reader: &mut Reader<'_>, version: i16) -> Result<Markers, DecodeError
     }
     let coordinator_epoch = reader.i32()?;
     let bumps_epoch = version >= NEWEST && reader.i8()? >= BUMPING as i8;
-    reader.skip_tagged_fields()?;
+    let decided = reader.tagged_field(DECIDED_TAG)?;
     Ok(Markers {
         marker: Marker {
             producer_id,
@@ -59,6 +63,7 @@ fn markers(reader: &mut Reader<'_>, version: i16) -> Result<Markers, DecodeError
             commits,
         },
         bumps_epoch,
+        decided_ms: decided.and_then(|field| Some(i64::from_be_bytes(*field.first_chunk()?))),
         partitions,
     })
 }
@@ -73,7 +78,8 @@ pub fn encode_request(frame: &mut BytesMut, markers: &Markers) {
     put_partitions(&mut out, &markers.partitions);
     out.i32(markers.marker.coordinator_epoch);
     out.bytes.put_u8(if markers.bumps_epoch { BUMPING } else { 0 });
-    out.no_tagged_fields();
+    let field = |ms: i64| (DECIDED_TAG as i32, Bytes::copy_from_slice(&ms.to_be_bytes()));
+    out.tagged_fields(&markers.decided_ms.map(field).into_iter().collect());
     out.no_tagged_fields();
     *frame = out.bytes;
 }

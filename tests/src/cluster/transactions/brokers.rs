@@ -62,6 +62,7 @@ impl Broker<'_, Ledger> {
                 commits,
                 bumps_epoch,
                 partitions,
+                ..
             } => {
                 let mut written = Partitions::new();
                 for (place, coordinator_epoch) in partitions.into_iter().filter_map(|it| Some(it).zip(orderer.epoch)) {
@@ -146,7 +147,8 @@ impl Broker<'_, Ledger> {
         }
         let coordinator = self.host().coordinators.groups.of_partition(place.1);
         let coordinator = coordinator.ok_or(ResponseError::NotLeaderOrFollower)?;
-        let answer = coordinator.call(|shard, token, now| shard.write_marker(token, marker, bumps_epoch, now));
+        let answer =
+            coordinator.call(|shard, token, now| shard.write_marker(token, marker, bumps_epoch, now.wall_ms, now));
         let Response::Marker(result) = self.received(answer?).await? else {
             unreachable!("a marker is answered as one");
         };
