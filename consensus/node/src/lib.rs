@@ -41,8 +41,11 @@ pub use partition::{
     PartitionSettings, RowCheck, SeenFollower, TopicKey, TopicMap, Topics, Visible,
 };
 pub use repeats::Repeats;
-pub use start::data_dir::{DataDirError, FORMAT, Meta, Place, note_encryption, read as read_meta, write as write_meta};
+pub use start::data_dir::{
+    DataDirError, FORMAT, META, Meta, Place, UNFINISHED, note_encryption, read as read_meta, write as write_meta,
+};
 pub use start::host_limits;
+pub use start::seed::{Seed, SeedError, SeedLog, SeedTopic};
 pub use start::{OpenNode, RecoverMetadata, StartError, stop_kind};
 pub use threads::NodeThreads;
 pub use trouble::{Trouble, TroubleKind};

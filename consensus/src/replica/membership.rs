@@ -58,6 +58,11 @@ pub fn has_other_voters(membership: &[u8]) -> bool {
         })
 }
 
+/// The members of a group of one, as the journal has them.
+pub fn sole_voter(member: u64) -> Vec<u8> {
+    encode_membership(&ConfState::from((vec![member], Vec::new())))
+}
+
 /// Whether somebody is among these members, which are as the journal has them.
 pub fn is_member(membership: &[u8], member: u64) -> bool {
     decode_membership(membership).is_ok_and(|all| {

@@ -50,7 +50,7 @@ pub use flush::ReplicaFlush;
 pub use followers::Follower;
 pub use lead::Append;
 pub use leadership::Leadership;
-pub use membership::{Confirmation, Membership, MembershipChange, has_other_voters, is_member};
+pub use membership::{Confirmation, Membership, MembershipChange, has_other_voters, is_member, sole_voter};
 pub use offer::Offer;
 pub use outbound::Outbound;
 pub use peer::PeerMessage;

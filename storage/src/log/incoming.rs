@@ -189,6 +189,33 @@ impl IncomingLog {
         Ok(())
     }
 
+    /// The next segment comes, and nobody knows yet how long it will be. Its offsets may have gaps.
+    pub fn begin_unannounced(&mut self, base_offset: i64) -> Result<(), IncomingError> {
+        let outline = Outline {
+            base_offset,
+            end_offset: i64::MAX,
+            size: u64::MAX,
+            stamps: Some(0),
+        };
+        self.begin_segment(outline, 0)
+    }
+
+    /// Such a segment ends with the batches that have come, and the next one begins at this offset. On return they are synced.
+    pub fn end_unannounced(&mut self, end_offset: i64) -> Result<(), IncomingError> {
+        let is_whole = |current: &&mut Current| current.rest.is_empty() && current.place.offset <= end_offset;
+        let current = self.current.as_mut().filter(is_whole);
+        let current = current.ok_or_else(|| wrong("a segment that does not end there"))?;
+        current.outline.end_offset = end_offset;
+        current.outline.size = current.checked;
+        current.outline.stamps = Some(current.place.stamps());
+        self.end_segment()
+    }
+
+    /// An epoch that was not announced begins with a batch that has not come yet.
+    pub fn begin_epoch(&mut self, epoch: i32, start: i64) {
+        self.epochs.assign(epoch, start);
+    }
+
     /// Takes the next bytes of the segment.
     pub fn write(&mut self, bytes: &[u8]) -> Result<(), IncomingError> {
         let current = self.current.as_mut().ok_or_else(|| wrong("bytes of no segment"))?;

@@ -24,7 +24,10 @@ const ALONE: u32 = 1;
 /// Is added to the format of a directory whose files are encrypted, which earlier releases would take for damage.
 const ENCRYPTED: u32 = 100;
 
-const META: &str = "weir.meta";
+/// The file that says whose a directory is.
+pub const META: &str = "weir.meta";
+/// What it has while a directory is being made of a backup. No release starts on that.
+pub const UNFINISHED: &str = "unfinished=restore\n";
 /// Kafka's file of the same kind.
 const KAFKA_META: &str = "meta.properties";
 
@@ -100,6 +103,11 @@ pub enum DataDirError {
         /// What else is there.
         found: String,
     },
+    /// It is being made, or that broke off.
+    #[error(
+        "{0} is of a restore that has not finished: if `weir restore` runs no more, empty the directory and run it again"
+    )]
+    Unfinished(PathBuf),
     /// Not Weir's file, or damaged.
     #[error("{0} cannot be read as Weir's: restore it from a copy, or choose an empty --data-dir")]
     Unreadable(PathBuf),
@@ -241,6 +249,9 @@ fn write_as(disk: &dyn Disk, dir: &Path, meta: &Meta, format: u32, is_encrypted:
 
 /// Whose it is, and whether it is encrypted.
 fn parse(text: &str, dir: &Path, path: &Path) -> Result<(Meta, bool), DataDirError> {
+    if text == UNFINISHED {
+        return Err(DataDirError::Unfinished(dir.to_path_buf()));
+    }
     let value = |key: &str| {
         text.lines()
             .find_map(|line| line.strip_prefix(key)?.strip_prefix('='))

@@ -6,6 +6,7 @@
 pub(crate) mod data_dir;
 pub mod host_limits;
 mod metadata;
+pub(crate) mod seed;
 mod strays;
 
 use std::path::PathBuf;
