@@ -46,6 +46,8 @@ mod watch;
 mod window;
 mod worker;
 
+pub use across::COMMIT as COMMIT_HEADER;
+pub use across::decision::{Decision, Part as DecisionPart};
 pub use apply::says_end;
 pub use block_on::block_on;
 pub use breathe::breathe;

@@ -1,3 +1,50 @@
 //! Backups of a running cluster, and data directories made of them.
+//!
+//! A backup is taken as any client reads ([`take()`]): batches as they lie in the logs go into files of Kafka's segment format, and a
+//! [`Manifest`] names all that the backup consists of, files of earlier ones included. [`restore()`] makes a node's directory of one,
+//! or of two and a moment between them.
+//!
+//! Invariants:
+//! - a backup exists once its manifest does, which is written when all that it names is durable; no file that one names changes;
+//! - what is restored of a compacted partition says of each key what the source said at that offset;
+//! - a transaction, Kafka's or of tables, is restored in all its partitions or in none;
+//! - a directory starts only when all of it is restored, and every byte has been checked.
 
 #![forbid(unsafe_code)]
+
+mod batches;
+mod error;
+mod manifest;
+mod prune;
+mod restore;
+mod source;
+mod store;
+mod take;
+mod verify;
+
+#[cfg(test)]
+mod tests;
+
+pub use error::Error;
+pub use manifest::{Manifest, Summary};
+pub use prune::{Pruned, prune};
+pub use restore::{Restore, Restored, Wanted, restore};
+pub use source::{ClusterSource, Offsets, Source};
+pub use store::Store;
+pub use take::{Taken, take};
+pub use verify::{Verified, verify};
+
+/// Partitions that are copied side by side. Each has up to two files in memory.
+const SIDE_BY_SIDE: usize = 8;
+
+/// Is told of so many more records, of so many bytes, that are done.
+pub type Progress<'a> = &'a dyn Fn(u64, u64);
+
+/// Some names, and how many more there are.
+fn some_of(names: &[String]) -> String {
+    const NAMED: usize = 8;
+    match names.split_at_checked(NAMED).filter(|(_, more)| !more.is_empty()) {
+        Some((named, more)) => format!("{} and {} more", named.join(", "), more.len()),
+        None => names.join(", "),
+    }
+}

@@ -9,6 +9,7 @@
 
 mod acl;
 mod assignment;
+mod backup;
 #[cfg(target_os = "linux")]
 mod bench;
 mod cluster;
@@ -59,6 +60,7 @@ use clap_complete::CompleteEnv;
 use kafka_options::with_habits;
 use leading::LeadingArgs;
 
+pub use self::backup::{BackupArgs, RestoreArgs};
 pub use acl::AclArgs;
 #[cfg(target_os = "linux")]
 pub use bench::BenchArgs;
@@ -135,6 +137,16 @@ pub enum Command {
     /// Add, list and delete users, and change their passwords
     #[command(after_help = EXIT_STATUS)]
     User(UserArgs),
+    /// Back up a running cluster to a folder or an object store; list, verify and prune backups
+    ///
+    /// Only what the newest backup there lacks is copied. The files are not encrypted, and users are not in them.
+    #[command(after_help = EXIT_STATUS)]
+    Backup(BackupArgs),
+    /// Make a new data directory of a backup, as it was taken or as of a moment
+    ///
+    /// With --key-file or --key-command the directory is encrypted.
+    #[command(after_help = EXIT_STATUS)]
+    Restore(RestoreArgs),
     /// Say what to change of a cluster and of this machine, worst first
     ///
     /// Run it on a broker's machine, as the broker's user, to have disk, limits, memory and clock looked at too. The exit status is 1
@@ -210,6 +222,8 @@ pub fn run(command: &Command) -> Result<(), ToolError> {
         Command::Quota(args) => quota::run(args),
         Command::Cluster(args) => cluster::run(args),
         Command::User(args) => user::run(args),
+        Command::Backup(args) => backup::run(args),
+        Command::Restore(args) => backup::restore(args),
         Command::Doctor(args) => doctor::run(args),
         Command::Debug(args) => debug::run(args),
         #[cfg(target_os = "linux")]

@@ -15,24 +15,27 @@ const PART_LEN: usize = 16 + 4 + 8 + 4;
 
 /// A commit that has happened, though its rows may not be in their partitions yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Decision {
+pub struct Decision {
     /// Its rows have it in a header: nobody can guess it.
-    pub(crate) mark: u64,
-    pub(crate) parts: Vec<Part>,
+    pub mark: u64,
+    /// What it writes.
+    pub parts: Vec<Part>,
 }
 
 /// The rows of one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Part {
-    pub(crate) partition: GroupId,
+pub struct Part {
+    /// Which one.
+    pub partition: GroupId,
     /// They lie at or above this offset, if they are written.
-    pub(crate) from: i64,
+    pub from: i64,
     /// A batch of them.
-    pub(crate) rows: Bytes,
+    pub rows: Bytes,
 }
 
 impl Decision {
-    pub(crate) fn encode(&self) -> Bytes {
+    /// As it stands in the log.
+    pub fn encode(&self) -> Bytes {
         let len = self.parts.iter().map(|part| PART_LEN + part.rows.len()).sum::<usize>();
         let mut bytes = BytesMut::with_capacity(9 + len);
         bytes.put_u8(VERSION);
@@ -48,7 +51,7 @@ impl Decision {
     }
 
     /// `None` where a newer version has written it.
-    pub(crate) fn decode(mut bytes: Bytes) -> Option<Self> {
+    pub fn decode(mut bytes: Bytes) -> Option<Self> {
         if bytes.remaining() < 9 || bytes.get_u8() != VERSION {
             return None;
         }

@@ -32,7 +32,7 @@ pub(crate) use open::{Commits, Open};
 pub(crate) use recover::{FindTable, marks};
 
 /// The header that the rows of a decision have, with its mark.
-const COMMIT: &str = "commit";
+pub const COMMIT: &str = "commit";
 
 /// What a commit has in one partition.
 pub(crate) struct Part {

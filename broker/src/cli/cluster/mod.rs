@@ -6,6 +6,7 @@ mod judge;
 mod ready;
 mod recover;
 mod replace;
+mod replicate;
 mod spare;
 pub(super) mod status;
 mod upgrade;
@@ -47,6 +48,8 @@ enum ClusterCommand {
     ///
     /// A node that holds no replica leaves the cluster.
     Replace(replace::ReplaceArgs),
+    /// Give topics more replicas, such as those of a broker that was alone or was restored, and wait until these have everything
+    Replicate(replicate::ReplicateArgs),
     /// Have other nodes take over what a node leads and holds, as far as they can
     Drain(drain::DrainArgs),
     /// Have partitions whose majority is lost for good go on with the replica that has most
@@ -151,6 +154,7 @@ pub(super) fn run(args: &ClusterCommandArgs) -> Result<(), ToolError> {
         Some(ClusterCommand::Replace(args)) => return replace::run(args),
         Some(ClusterCommand::Drain(args)) => return drain::run(args),
         Some(ClusterCommand::Recover(args)) => return recover::run(args),
+        Some(ClusterCommand::Replicate(args)) => return replicate::run(args),
         Some(ClusterCommand::Upgrade(args)) => return upgrade::run(args),
         None => {}
     }

@@ -1,0 +1,42 @@
+//! Bytes as the batches that they are.
+
+use bytes::Bytes;
+use storage::record_batch::{BatchHeader, HEADER_LEN, verify_crc};
+
+/// A whole batch, whose checksum is right.
+#[derive(Debug, Clone)]
+pub(crate) struct Batch {
+    pub(crate) header: BatchHeader,
+    pub(crate) bytes: Bytes,
+}
+
+impl Batch {
+    /// The one that some bytes begin with.
+    pub(crate) fn of(bytes: Bytes) -> Result<Self, String> {
+        split(bytes).next().ok_or("a batch is cut short")?
+    }
+
+    /// Whether a record is missing between `position` and its end.
+    pub(crate) fn has_hole_from(&self, position: i64) -> bool {
+        self.header.base_offset > position || self.header.record_count <= self.header.last_offset_delta
+    }
+}
+
+/// The batches in some bytes. One that is cut short ends them, as in the answer to a fetch; so does an error.
+pub(crate) fn split(mut bytes: Bytes) -> impl Iterator<Item = Result<Batch, String>> {
+    std::iter::from_fn(move || {
+        let mut rest = Some(std::mem::take(&mut bytes)).filter(|rest| rest.len() >= HEADER_LEN)?;
+        let header = match BatchHeader::parse(&rest) {
+            Ok(header) => header,
+            Err(error) => return Some(Err(error.to_string())),
+        };
+        if let Err(error) = verify_crc(rest.get(..header.size())?, &header) {
+            return Some(Err(error.to_string()));
+        }
+        if !(0..i64::MAX / 2).contains(&header.base_offset) || header.last_offset_delta < 0 || header.record_count < 0 {
+            return Some(Err("a batch has offsets that cannot be".to_owned()));
+        }
+        bytes = rest.split_off(header.size());
+        Some(Ok(Batch { header, bytes: rest }))
+    })
+}

@@ -1,0 +1,149 @@
+//! Makes a node's data directory of backups.
+//!
+//! [`plan`] says which topics there will be, [`moment`] where each partition ends, and [`decisions`] mends these ends for the
+//! transactions of tables. Then the logs are written side by side ([`log`]), then the groups' [`offsets`], then the [`metadata`]; and
+//! only then the [`directory`] becomes one that starts.
+
+mod decisions;
+mod directory;
+mod log;
+mod metadata;
+mod moment;
+mod offsets;
+mod plan;
+mod stretch;
+
+use std::cell::RefCell;
+use std::path::Path;
+use std::sync::Arc;
+
+use futures_util::{StreamExt, stream};
+use node::metadata::topic_name::CONSUMER_OFFSETS_TOPIC;
+use node::{Seed, SeedTopic};
+use serde::Serialize;
+use storage::disk::Disk;
+
+use crate::{Error, Progress, SIDE_BY_SIDE, Store};
+use directory::Directory;
+use offsets::Ends;
+use plan::Plan;
+
+/// What is to be restored.
+#[derive(Debug, Clone, Default)]
+pub struct Wanted {
+    /// The backup with this id, as it was taken. Without it and a moment, the newest.
+    pub backup: Option<String>,
+    /// The moment, ms since the epoch.
+    pub until_ms: Option<i64>,
+    /// These topics; all where none is named.
+    pub topics: Vec<String>,
+    /// A compacted partition that lacks records from before the moment ends where they are missing.
+    pub accepts_loss: bool,
+}
+
+/// What it takes to restore.
+pub struct Restore<'a> {
+    /// What.
+    pub wanted: Wanted,
+    /// Where to: a directory that is empty, or not there.
+    pub data_dir: &'a Path,
+    /// The id of the node that will start on it.
+    pub node_id: i32,
+    /// The disk for a new data directory at a path.
+    pub disk: &'a dyn Fn(&Path) -> std::io::Result<Arc<dyn Disk>>,
+    /// Who is told how far it has come.
+    pub progress: Progress<'a>,
+}
+
+/// What was restored.
+#[derive(Debug, Default, Serialize)]
+pub struct Restored {
+    /// The backups that it was made of.
+    pub backups: Vec<String>,
+    /// The moment that it shows, ms since the epoch.
+    pub as_of_ms: i64,
+    /// Topics, without the brokers' own.
+    pub topics: usize,
+    /// Their partitions.
+    pub partitions: usize,
+    /// The bytes of their batches.
+    pub bytes: u64,
+    /// Groups with committed offsets.
+    pub groups: usize,
+    /// Access rules.
+    pub rules: usize,
+    /// Entities with quotas.
+    pub quotas: usize,
+    /// Transactions that had not ended by then, counted in each of their partitions.
+    pub aborted: usize,
+    /// What its owner has to know.
+    pub notes: Vec<String>,
+}
+
+/// Makes a data directory. After an error it is as it was.
+pub async fn restore(store: &Store, restore: Restore<'_>) -> Result<Restored, Error> {
+    directory::check_empty(restore.data_dir)?;
+    let plan = Plan::of(store, &restore.wanted).await?;
+    let directory = Directory::begin(restore.data_dir)?;
+    let restored = write(store, plan, &directory, &restore).await?;
+    directory.finish()?;
+    Ok(restored)
+}
+
+async fn write(store: &Store, plan: Plan, directory: &Directory, restore: &Restore<'_>) -> Result<Restored, Error> {
+    let inner = directory.inner();
+    let disk = (restore.disk)(&inner).map_err(|source| Error::Directory {
+        path: restore.data_dir.to_owned(),
+        source,
+    })?;
+    let seed = Seed::begin(disk, inner, restore.node_id)?;
+    let is_offsets = |topic: &&plan::Topic| topic.name == CONSUMER_OFFSETS_TOPIC;
+    let of_users = || plan.topics.iter().filter(|topic| !is_offsets(topic));
+    let stretches = of_users().flat_map(|topic| &topic.stretches);
+    // Nobody is cut off at an error, for a thread may be writing for it: each ends by itself, with its next file.
+    let failure = RefCell::new(None);
+    let (mut restored, mut ends) = (Restored::default(), Ends::new());
+    let mut writing = stream::iter(stretches)
+        .map(|stretch| log::write(store, &seed, stretch, restore.progress, || failure.borrow().is_some()))
+        .buffer_unordered(SIDE_BY_SIDE);
+    while let Some(written) = writing.next().await {
+        match written {
+            Ok(Some((stretch, written))) => {
+                ends.insert(
+                    (stretch.topic.clone(), stretch.group.partition),
+                    (stretch.group.topic_id, written.end),
+                );
+                restored.bytes += written.bytes;
+                restored.aborted += written.aborted;
+            }
+            Ok(None) => {}
+            Err(error) => _ = failure.borrow_mut().get_or_insert(error),
+        }
+    }
+    drop(writing);
+    if let Some(error) = failure.into_inner() {
+        return Err(error);
+    }
+    for stretch in plan.topics.iter().filter(is_offsets).flat_map(|topic| &topic.stretches) {
+        restored.groups += offsets::write(store, &seed, stretch, &ends).await?;
+    }
+    let topics = plan.topics.iter().map(|topic| SeedTopic {
+        name: topic.name.clone(),
+        id: topic.id,
+        settings: topic.settings.clone(),
+        partitions: topic.stretches.len() as i32,
+    });
+    let records = metadata::records(&plan.others, plan.producer_id, restore.node_id);
+    seed.finish(&topics.collect::<Vec<_>>(), records)?;
+    let topics = of_users().count();
+    Ok(Restored {
+        backups: plan.backups,
+        as_of_ms: plan.as_of_ms,
+        topics,
+        partitions: ends.len(),
+        rules: plan.others.rules.len(),
+        quotas: plan.others.quotas.len(),
+        notes: plan.notes.into_iter().chain(plan.others.left_out).collect(),
+        ..restored
+    })
+}

@@ -1,0 +1,252 @@
+//! Which backups a restore is made of, which topics it has, and what of each.
+//!
+//! For a moment these are the last backup before it and the next. Settings, rules and quotas have no times, and are the earlier one's.
+//! So are the topics, and those of the later one that had records by then.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use node::metadata::decide::says_table;
+use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC, is_internal_topic};
+use storage::journal::GroupId;
+use uuid::Uuid;
+
+use super::stretch::Stretch;
+use super::{Wanted, decisions};
+use crate::manifest::{self, Chain, Others, Settings, began_after};
+use crate::{Error, Manifest, SIDE_BY_SIDE, Store, some_of};
+
+const EARLIER: &str = "records from before the moment may be missing: they were deleted before a backup had them";
+const ENDS_EARLY: &str =
+    "ends before the moment, where records were compacted away; transactions may be restored in part";
+const OLD_OFFSETS: &str = "offsets of groups were compacted away: some may be older than the moment, or missing";
+const CUT_BACK: &str = "as of the earlier backup, for the log was cut back before the later one";
+const DELETED: &str = "as of the earlier backup, for it was deleted before the later one";
+const NOT_YET: &str = "left out: not in the earlier backup, and the later one has no record from before the moment";
+const ONE_REPLICA: &str = "one replica instead of several: in a cluster, `weir cluster replicate` adds the others";
+
+/// What a restore writes.
+#[derive(Debug, Default)]
+pub(super) struct Plan {
+    pub(super) backups: Vec<String>,
+    pub(super) as_of_ms: i64,
+    pub(super) topics: Vec<Topic>,
+    pub(super) others: Others,
+    pub(super) producer_id: i64,
+    pub(super) notes: Vec<String>,
+}
+
+/// A topic in it.
+#[derive(Debug)]
+pub(super) struct Topic {
+    pub(super) name: String,
+    pub(super) id: Uuid,
+    pub(super) settings: Settings,
+    pub(super) stretches: Vec<Stretch>,
+    /// What is to be told, each with the partition or topic that it is true of.
+    notes: Vec<(&'static str, String)>,
+}
+
+/// The backups around a moment; at least one.
+struct Around {
+    earlier: Option<Manifest>,
+    later: Option<Manifest>,
+    until_ms: i64,
+}
+
+impl Plan {
+    /// Reads what it takes to know that, and sees to it that all files are there.
+    pub(super) async fn of(store: &Store, wanted: &Wanted) -> Result<Self, Error> {
+        let around = Around::of(store, wanted).await?;
+        let both = || around.earlier.iter().chain(&around.later);
+        let first = both().next().ok_or_else(|| Error::NoBackup(store.to_string()))?;
+        let mut named: BTreeMap<&str, [Option<&manifest::Topic>; 2]> = BTreeMap::new();
+        for (place, manifest) in [&around.earlier, &around.later].into_iter().enumerate() {
+            for topic in manifest.iter().flat_map(|it| &it.topics) {
+                named.entry(&topic.name).or_default()[place] = Some(topic);
+            }
+        }
+        let asked: BTreeSet<&str> = wanted.topics.iter().map(String::as_str).collect();
+        named.retain(|name, _| asked.is_empty() || asked.contains(name) || is_internal_topic(name));
+        let (mut topics, mut notes) = (Vec::new(), BTreeMap::<&str, Vec<String>>::new());
+        for (name, [earlier, later]) in named {
+            match around.topic(store, earlier, later).await? {
+                Some(topic) => topics.push(topic),
+                None => notes.entry(NOT_YET).or_default().push(name.to_owned()),
+            }
+        }
+        if let Some(topic) = asked.iter().find(|name| topics.iter().all(|it| it.name != **name)) {
+            return Err(Error::NoSuchTopic {
+                id: first.id.clone(),
+                topic: (*topic).to_owned(),
+            });
+        }
+        let decisions = topics.extract_if(.., |it| it.name == TABLE_COMMITS_TOPIC).next();
+        let decisions = decisions.filter(|_| topics.iter().any(|topic| says_table(&topic.settings)));
+        for (what, name) in topics.iter().chain(&decisions).flat_map(|topic| &topic.notes) {
+            notes.entry(what).or_default().push(name.clone());
+        }
+        if let Some(partitions) = notes.get(ENDS_EARLY).filter(|_| !wanted.accepts_loss) {
+            return Err(Error::Compacted {
+                partitions: some_of(partitions),
+                id: first.id.clone(),
+            });
+        }
+        if let Some(Topic { id, stretches, .. }) = &decisions {
+            let has_it = |manifest: &&Manifest| manifest.topics.iter().any(|topic| topic.id == *id);
+            let decided = both().filter(has_it).map(|manifest| manifest.decided).max();
+            let decided = stretches[0].end.min(decided.unwrap_or(0));
+            decisions::carry_out(store, &stretches[0], (decided, around.until_ms), &mut topics).await?;
+        }
+        check_files(store, &topics).await?;
+        let notes = notes.iter().map(|(what, names)| format!("{}: {what}", some_of(names)));
+        let mut notes: Vec<String> = notes.collect();
+        match (&around.earlier, &around.later) {
+            (_, None) if wanted.until_ms.is_some() => {
+                notes.push("no backup is later than that moment: this is the newest".into())
+            }
+            (None, _) => {
+                notes.push("no backup is as old as that moment: topics and settings are those of the oldest".into())
+            }
+            _ => {}
+        }
+        Ok(Plan {
+            backups: both().map(|manifest| manifest.id.clone()).collect(),
+            as_of_ms: around.later.as_ref().map_or(first.taken_ms, |_| around.until_ms),
+            topics,
+            others: first.others.clone(),
+            producer_id: both().map(|manifest| manifest.producer_id).max().unwrap_or(0),
+            notes,
+        })
+    }
+}
+
+impl Around {
+    async fn of(store: &Store, wanted: &Wanted) -> Result<Self, Error> {
+        let mut around = Around {
+            earlier: None,
+            later: None,
+            until_ms: i64::MAX,
+        };
+        let Some(until_ms) = wanted.until_ms else {
+            let id = store.choose(wanted.backup.as_deref()).await?;
+            around.earlier = Some(store.manifest(&id).await?);
+            return Ok(around);
+        };
+        let ids = store.ids().await?;
+        let begun = ids.partition_point(|id| !began_after(id, until_ms));
+        for id in ids[..ids.len().min(begun + 1)].iter().rev() {
+            let manifest = store.manifest(id).await?;
+            if manifest.taken_ms <= until_ms {
+                around.earlier = Some(manifest);
+                break;
+            }
+            (around.later, around.until_ms) = (Some(manifest), until_ms);
+        }
+        Ok(around)
+    }
+
+    /// The topic that had a name at the moment, of those that have it in the two backups.
+    async fn topic(
+        &self,
+        store: &Store,
+        earlier: Option<&manifest::Topic>,
+        later: Option<&manifest::Topic>,
+    ) -> Result<Option<Topic>, Error> {
+        if let Some(later) = later {
+            let same = earlier.filter(|earlier| earlier.id == later.id);
+            let mut topic = self.between(store, same, later).await?;
+            let had = same.map_or(0, |earlier| earlier.partitions.len());
+            let has_records = |it: &Stretch| it.pieces.first().is_some_and(|piece| piece.base < it.end);
+            let has_grown = topic.stretches[had..].iter().any(has_records);
+            for stretch in &mut topic.stretches {
+                stretch.end = stretch.end.min(stretch.reach);
+            }
+            if has_grown || self.earlier.is_none() || is_internal_topic(&later.name) {
+                return Ok(Some(topic));
+            }
+            if same.is_some() {
+                topic.stretches.truncate(had);
+                return Ok(Some(topic));
+            }
+        }
+        Ok(earlier.map(|earlier| {
+            let mut topic = Topic::of(earlier);
+            topic
+                .notes
+                .extend(self.later.as_ref().map(|_| (DELETED, earlier.name.clone())));
+            topic
+        }))
+    }
+
+    /// A topic as of the moment. Where a compacted partition lacks records, its reach is below its end.
+    async fn between(
+        &self,
+        store: &Store,
+        earlier: Option<&manifest::Topic>,
+        later: &manifest::Topic,
+    ) -> Result<Topic, Error> {
+        let mut topic = Topic::of(earlier.unwrap_or(later));
+        let had = earlier.map_or(&[][..], |earlier| &earlier.partitions);
+        topic.stretches.truncate(had.len());
+        for (chain, partition) in later.partitions.iter().zip(0..).skip(had.len()) {
+            let mut empty = Chain::default();
+            empty.begin_anew(chain.start);
+            let topic_id = later.id;
+            (topic.stretches).push(Stretch::of(&later.name, GroupId { topic_id, partition }, &empty));
+        }
+        let is_compacted = later.is_compacted || earlier.is_some_and(|earlier| earlier.is_compacted);
+        let pairs = topic.stretches.iter_mut().zip(&later.partitions).enumerate();
+        let going_on = stream::iter(pairs).map(|(index, (stretch, chain))| async move {
+            if had.get(index).is_some_and(|earlier| earlier.history != chain.history) {
+                return Ok(Some((CUT_BACK, stretch.name())));
+            }
+            let what = match stretch.go_on(store, chain, self.until_ms).await? {
+                None => None,
+                Some(_) if !is_compacted => Some(EARLIER),
+                // A group that is set back reads some records again, and loses none. What is left of its offsets is better than none.
+                Some(hole) if stretch.topic == CONSUMER_OFFSETS_TOPIC => {
+                    stretch.reach = if earlier.is_some() { hole } else { stretch.reach };
+                    Some(OLD_OFFSETS)
+                }
+                Some(hole) => {
+                    stretch.reach = hole;
+                    Some(ENDS_EARLY)
+                }
+            };
+            Ok::<_, Error>(what.map(|what| (what, stretch.name())))
+        });
+        let notes: Vec<_> = going_on.buffered(SIDE_BY_SIDE).try_collect().await?;
+        topic.notes.extend(notes.into_iter().flatten());
+        Ok(topic)
+    }
+}
+
+impl Topic {
+    /// As one backup has it.
+    fn of(topic: &manifest::Topic) -> Self {
+        let (name, topic_id) = (&topic.name, topic.id);
+        let chains = topic.partitions.iter().zip(0..);
+        let stretches = chains.map(|(chain, partition)| Stretch::of(name, GroupId { topic_id, partition }, chain));
+        let had_replicas = topic.replicas > 1 && !is_internal_topic(name);
+        Topic {
+            name: name.clone(),
+            id: topic_id,
+            settings: topic.settings.clone(),
+            stretches: stretches.collect(),
+            notes: had_replicas.then(|| (ONE_REPLICA, name.clone())).into_iter().collect(),
+        }
+    }
+}
+
+/// What a list can tell is told before hours of writing.
+async fn check_files(store: &Store, topics: &[Topic]) -> Result<(), Error> {
+    let sizes = store.sizes().await?;
+    for stretch in topics.iter().flat_map(|topic| &topic.stretches) {
+        for piece in stretch.pieces.iter().filter(|piece| piece.base < stretch.end) {
+            let path = stretch.path(piece);
+            store.check_size(&path, piece, sizes.of(&path))?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,221 @@
+//! A cluster, asked in Kafka's protocol.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use client::admin::{OffsetSpec, Resource, ResourceKind, TopicPartition};
+use client::{ClientError, Cluster, Effect, ErrorCode};
+use jiff::Timestamp;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::{BrokerId, FetchRequest, TopicName};
+use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC, TRANSACTION_STATE_TOPIC};
+
+use super::{Described, Fetched, Listed, Offsets, Source, others, transactions};
+use crate::Error;
+use crate::manifest::Others;
+
+/// Those of the brokers' own topics that are copied.
+const OWN_TOPICS: [&str; 2] = [CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC];
+/// Before a broker is asked again that does not know a topic which others know.
+const PAUSE: Duration = Duration::from_millis(100);
+const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
+
+/// A cluster, asked in Kafka's protocol.
+#[derive(Debug)]
+pub struct ClusterSource {
+    cluster: Arc<Cluster>,
+    leaders: RefCell<BTreeMap<TopicPartition, i32>>,
+}
+
+impl ClusterSource {
+    /// Nothing is asked yet.
+    pub fn new(cluster: Arc<Cluster>) -> Self {
+        ClusterSource {
+            cluster,
+            leaders: RefCell::default(),
+        }
+    }
+
+    /// Asks until it is answered, or until the topic is gone: then `None`.
+    async fn unless_gone<T>(
+        &self,
+        topic: &Listed,
+        mut ask: impl AsyncFnMut() -> Result<T, ClientError>,
+    ) -> Result<Option<T>, Error> {
+        let began = Instant::now();
+        loop {
+            match ask().await {
+                Err(error) if is_unknown(&error) && began.elapsed() < self.cluster.timeout() => {}
+                answer => return Ok(Some(answer?)),
+            }
+            if self.topics().await?.iter().all(|it| it.id != topic.id) {
+                return Ok(None);
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    /// One try. The leader is looked up anew after any that fails.
+    async fn fetch_once(&self, partition: &TopicPartition, request: &FetchRequest) -> Result<Fetched, ClientError> {
+        let subject = || format!("{}-{}", partition.0, partition.1);
+        let known = self.leaders.borrow_mut().remove(partition);
+        let leader = match known {
+            Some(leader) => leader,
+            None => {
+                let mut leaders = self.cluster.leaders(&[&partition.0]).await?;
+                let leader = leaders.remove(partition);
+                self.leaders.borrow_mut().extend(leaders);
+                leader.ok_or_else(|| ClientError::NoLeader { subject: subject() })?
+            }
+        };
+        loop {
+            let answer = self.cluster.broker(leader).await?.call(request).await?;
+            check(answer.error_code, subject)?;
+            let data = answer.responses.into_iter().flat_map(|it| it.partitions).next();
+            let (code, records) = data.map_or((0, None), |it| (it.error_code, it.records));
+            if code == ErrorCode::OFFSET_OUT_OF_RANGE.0 {
+                return Ok(Fetched::Nothing);
+            }
+            check(code, subject)?;
+            match records.filter(|records| !records.is_empty()) {
+                Some(records) => {
+                    self.leaders.borrow_mut().insert(partition.clone(), leader);
+                    return Ok(Fetched::Batches(records, leader));
+                }
+                // What a quota leaves out comes after the pause.
+                None if answer.throttle_time_ms > 0 => {
+                    tokio::time::sleep(Duration::from_millis(answer.throttle_time_ms.unsigned_abs().into())).await;
+                }
+                // A new leader learns only by and by what is committed.
+                None => return Err(ClientError::NoLeader { subject: subject() }),
+            }
+        }
+    }
+}
+
+impl Source for ClusterSource {
+    fn now_ms(&self) -> i64 {
+        Timestamp::now().as_millisecond()
+    }
+
+    async fn cluster_id(&self) -> Result<String, Error> {
+        // A list leaves out in silence what may not be seen: these are asked for by name.
+        let own = [CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC, TRANSACTION_STATE_TOPIC];
+        let ask = async || self.cluster.metadata(Some(&own), false).await;
+        let answer = self.cluster.retry(Effect::None, ask).await?;
+        for topic in (answer.topics.iter()).filter(|it| it.error_code == TOPIC_AUTHORIZATION_FAILED) {
+            let name = topic.name.as_ref().map_or("", |name| name.as_str());
+            check(topic.error_code, || format!("topic {name}"))?;
+        }
+        Ok(answer.cluster_id.map(|id| id.to_string()).unwrap_or_default())
+    }
+
+    async fn topics(&self) -> Result<Vec<Listed>, Error> {
+        let mut topics = self.cluster.topics().await?;
+        topics.retain(|it| !it.partitions.is_empty() && (!it.is_internal || OWN_TOPICS.contains(&it.name.as_str())));
+        let mut leaders = self.leaders.borrow_mut();
+        let listed = topics.into_iter().map(|topic| {
+            let led = topic.partitions.iter().filter_map(|it| Some((it.index, it.leader?)));
+            leaders.extend(led.map(|(index, leader)| ((topic.name.clone(), index), leader)));
+            Listed {
+                replicas: topic.partitions[0].replicas.len(),
+                leader_epochs: topic.partitions.iter().map(|it| it.leader_epoch.unwrap_or(0)).collect(),
+                name: topic.name,
+                id: topic.id,
+            }
+        });
+        Ok(listed.collect())
+    }
+
+    async fn describe(&self, topic: &Listed) -> Result<Option<Described>, Error> {
+        let resource = Resource {
+            kind: ResourceKind::Topic,
+            name: topic.name.clone(),
+        };
+        let ask = async || self.cluster.configs(&resource, false).await;
+        let Some(entries) = self.unless_gone(topic, ask).await? else {
+            return Ok(None);
+        };
+        let value = |name: &str| entries.iter().find(|it| it.name == name)?.value.as_deref();
+        let own = entries.iter().filter(|it| it.source.is_set(ResourceKind::Topic));
+        Ok(Some(Described {
+            settings: own
+                .filter_map(|it| Some((it.name.clone(), it.value.clone()?)))
+                .collect(),
+            is_compacted: value("cleanup.policy").is_some_and(|policy| policy.contains("compact")),
+            tombstone_ms: value("delete.retention.ms").and_then(|ms| ms.parse().ok()).unwrap_or(0),
+        }))
+    }
+
+    async fn offsets(&self, topics: &[Listed], which: OffsetSpec) -> Result<Offsets, Error> {
+        let (began, mut topics) = (Instant::now(), topics.iter().collect::<Vec<_>>());
+        loop {
+            let partitions = topics.iter().flat_map(|topic| {
+                (0..topic.leader_epochs.len() as i32).map(move |index| ((topic.name.clone(), index), which))
+            });
+            let asked: Vec<_> = partitions.collect();
+            match self.cluster.offsets(&asked, false).await {
+                Err(error) if is_unknown(&error) && began.elapsed() < self.cluster.timeout() => {}
+                answer => {
+                    let told = answer?.into_iter().map(|((topic, index), offset)| match offset {
+                        Some(offset) => Ok(((topic, index), offset)),
+                        None => Err(ClientError::NoLeader {
+                            subject: format!("{topic}-{index}"),
+                        }),
+                    });
+                    return Ok(told.collect::<Result<Offsets, ClientError>>()?);
+                }
+            }
+            tokio::time::sleep(PAUSE).await;
+            let there: BTreeSet<_> = self.topics().await?.into_iter().map(|topic| topic.id).collect();
+            topics.retain(|topic| there.contains(&topic.id));
+        }
+    }
+
+    async fn await_markers(&self) -> Result<(), Error> {
+        transactions::await_markers(&self.cluster).await
+    }
+
+    async fn fetch(&self, (topic, index): (&Listed, i32), offset: i64, bytes: i32) -> Result<Fetched, Error> {
+        let asked = FetchPartition::default()
+            .with_partition(index)
+            .with_fetch_offset(offset)
+            .with_partition_max_bytes(bytes);
+        let asked = FetchTopic::default()
+            .with_topic(TopicName(topic.name.clone().into()))
+            .with_partitions(vec![asked]);
+        let request = FetchRequest::default()
+            .with_replica_id(BrokerId(-1))
+            .with_max_bytes(bytes)
+            .with_session_epoch(-1)
+            .with_topics(vec![asked]);
+        let partition = (topic.name.clone(), index);
+        let ask = async || {
+            let once = async || self.fetch_once(&partition, &request).await;
+            self.cluster.retry(Effect::None, once).await
+        };
+        Ok(self.unless_gone(topic, ask).await?.unwrap_or(Fetched::Nothing))
+    }
+
+    async fn others(&self) -> Result<Others, Error> {
+        Ok(others::read(&self.cluster).await?)
+    }
+}
+
+fn is_unknown(error: &ClientError) -> bool {
+    error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+}
+
+/// An error unless the code is 0.
+pub(super) fn check(code: i16, subject: impl FnOnce() -> String) -> Result<(), ClientError> {
+    match code {
+        0 => Ok(()),
+        _ => Err(ClientError::Refused {
+            subject: subject(),
+            code: ErrorCode(code),
+            message: None,
+        }),
+    }
+}

@@ -1,0 +1,75 @@
+//! What a backup asks of a cluster. Each answer is of its own moment: the cluster goes on between them.
+
+mod cluster;
+mod others;
+mod transactions;
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use client::admin::{OffsetSpec, TopicPartition};
+use uuid::Uuid;
+
+use crate::Error;
+use crate::manifest::{Others, Settings};
+pub use cluster::ClusterSource;
+
+/// Offsets by their partitions.
+pub type Offsets = BTreeMap<TopicPartition, i64>;
+
+/// A topic that is there.
+#[derive(Debug, Clone)]
+pub struct Listed {
+    pub(crate) name: String,
+    pub(crate) id: Uuid,
+    pub(crate) replicas: usize,
+    /// One for each partition.
+    pub(crate) leader_epochs: Vec<i32>,
+}
+
+/// What is in force for a topic.
+#[derive(Debug, Clone)]
+pub struct Described {
+    /// What is set on the topic itself.
+    pub(crate) settings: Settings,
+    pub(crate) is_compacted: bool,
+    /// So long the cleaner leaves a tombstone, at least.
+    pub(crate) tombstone_ms: i64,
+}
+
+/// What a fetch has brought.
+#[derive(Debug)]
+pub enum Fetched {
+    /// At least one batch, and the broker that has given it.
+    Batches(Bytes, i32),
+    /// The log does not have that offset, or its topic is gone.
+    Nothing,
+}
+
+/// A cluster that runs.
+pub trait Source {
+    /// The clock, in milliseconds since the epoch.
+    fn now_ms(&self) -> i64;
+
+    /// The cluster's id.
+    fn cluster_id(&self) -> impl Future<Output = Result<String, Error>>;
+
+    /// The topics of users, and those with committed offsets and with the decisions of tables.
+    fn topics(&self) -> impl Future<Output = Result<Vec<Listed>, Error>>;
+
+    /// `None` where it is gone.
+    fn describe(&self, topic: &Listed) -> impl Future<Output = Result<Option<Described>, Error>>;
+
+    /// An offset of each partition of these topics, but for those that are gone.
+    fn offsets(&self, topics: &[Listed], which: OffsetSpec) -> impl Future<Output = Result<Offsets, Error>>;
+
+    /// Returns when each transaction that is decided by now has all its markers, and none that is decided later has the timestamp of one
+    /// that had a marker before.
+    fn await_markers(&self) -> impl Future<Output = Result<(), Error>>;
+
+    /// The batches from the one on that has an offset, which is below the end: so many bytes, or one batch.
+    fn fetch(&self, at: (&Listed, i32), offset: i64, bytes: i32) -> impl Future<Output = Result<Fetched, Error>>;
+
+    /// What it has beside topics.
+    fn others(&self) -> impl Future<Output = Result<Others, Error>>;
+}

@@ -1,0 +1,191 @@
+//! What can happen to a source, a place and a directory.
+
+use std::num::NonZeroUsize;
+
+use object_store::ObjectStoreExt;
+
+use super::rig::{Rig, record, rows};
+use super::world::{Step, TOMBSTONE_MS};
+use crate::manifest::new_id;
+use crate::store::{manifest_path, running_path};
+use crate::{Error, Wanted, prune, verify};
+
+impl Rig {
+    fn write(&self, topic: usize, values: std::ops::Range<u8>) {
+        let mut state = self.world.0.borrow_mut();
+        for value in values {
+            state.now_ms += 1;
+            state.put(topic, &[value], Some(&[value]));
+        }
+    }
+
+    fn steps(&self, steps: &[Step]) -> i64 {
+        let mut state = self.world.0.borrow_mut();
+        steps.iter().for_each(|step| state.step(*step));
+        state.now_ms
+    }
+
+    fn values(&self, wanted: Wanted) -> Vec<u8> {
+        let [log, ..] = self.restore(wanted).unwrap();
+        log.iter().map(|batch| record(batch).value.unwrap()[0]).collect()
+    }
+
+    fn files(&self) -> Vec<String> {
+        let mut files: Vec<_> = self.run(self.store.sizes()).unwrap().0.into_keys().collect();
+        files.sort();
+        files
+    }
+}
+
+fn until(ms: i64) -> Wanted {
+    Wanted {
+        until_ms: Some(ms),
+        ..Wanted::default()
+    }
+}
+
+#[test]
+fn only_what_is_new_is_copied() {
+    let rig = Rig::new();
+    rig.write(0, 0..20);
+    let first = rig.take().unwrap().summary;
+    assert_eq!(rig.take().unwrap().summary.new_bytes, 0);
+    rig.write(0, 20..21);
+    assert_eq!(rig.take().unwrap().summary.new_bytes, first.bytes / 20);
+    assert_eq!(rig.values(Wanted::default()), Vec::from_iter(0..21));
+}
+
+#[test]
+fn a_row_whose_tombstone_has_vanished_does_not_come_back() {
+    let rig = Rig::new();
+    rig.steps(&[Step::Write(0, 1, true), Step::Write(0, 2, true)]);
+    rig.take().unwrap();
+    rig.steps(&[Step::Write(0, 1, false), Step::Write(0, 3, true), Step::Clean(0)]);
+    rig.world.0.borrow_mut().now_ms += TOMBSTONE_MS;
+    rig.steps(&[Step::Clean(0)]);
+    rig.take().unwrap();
+    let keys: Vec<_> = rows(&rig.restore(Wanted::default()).unwrap()[2]).into_keys().collect();
+    assert_eq!(keys, [&[2u8][..], &[3u8][..]]);
+}
+
+#[test]
+fn a_moment_has_the_versions_that_were_compacted_away_since() {
+    let rig = Rig::new();
+    let written_ms = rig.steps(&[Step::Write(0, 1, true)]);
+    rig.take().unwrap();
+    let before_ms = rig.steps(&[Step::Write(0, 2, true)]);
+    rig.steps(&[Step::Write(0, 1, true)]);
+    let lost_ms = rig.steps(&[Step::Write(0, 3, true)]);
+    rig.steps(&[Step::Write(0, 3, true), Step::Write(0, 0, true), Step::Clean(0)]);
+    rig.take().unwrap();
+    let table = rows(&rig.restore(until(before_ms)).unwrap()[2]);
+    assert_eq!(
+        Vec::from_iter(table.into_values()),
+        [written_ms, before_ms].map(|ms| ms.to_string())
+    );
+    assert!(matches!(rig.restore(until(lost_ms)), Err(Error::Compacted { partitions, .. }) if partitions == "left-0"));
+    let accepted = Wanted {
+        accepts_loss: true,
+        ..until(lost_ms)
+    };
+    assert_eq!(rig.restore(accepted).unwrap()[2].len(), 3);
+}
+
+#[test]
+fn deleted_records_are_in_the_moments_before() {
+    let rig = Rig::new();
+    rig.write(0, 0..10);
+    rig.take().unwrap();
+    rig.write(0, 10..12);
+    let before_ms = rig.steps(&[]);
+    rig.write(0, 12..14);
+    rig.world.0.borrow_mut().logs[0].start = 7;
+    rig.take().unwrap();
+    assert_eq!(rig.values(Wanted::default()), Vec::from_iter(7..14));
+    assert_eq!(rig.values(until(before_ms)), Vec::from_iter(0..12));
+    rig.write(0, 14..20);
+    rig.world.0.borrow_mut().logs[0].start = 18;
+    assert!(rig.take().unwrap().notes[0].starts_with("a-0: records were deleted"));
+    assert_eq!(rig.values(Wanted::default()), [18, 19]);
+}
+
+#[test]
+fn a_log_that_was_cut_back_is_not_joined_to_what_it_was() {
+    for added in [1, 2, 5] {
+        let rig = Rig::new();
+        rig.write(0, 0..5);
+        rig.take().unwrap();
+        rig.world.0.borrow_mut().cut_back(0, 3);
+        rig.write(0, 100..100 + added);
+        let between_ms = rig.steps(&[]);
+        assert!(rig.take().unwrap().notes[0].contains("cut back"));
+        assert_eq!(
+            rig.values(Wanted::default()),
+            Vec::from_iter((0..3).chain(100..100 + added))
+        );
+        assert_eq!(rig.values(until(between_ms)), Vec::from_iter(0..5));
+    }
+}
+
+#[test]
+fn any_damaged_file_is_named_and_leaves_no_directory() {
+    let rig = Rig::new();
+    rig.write(0, 0..12);
+    let id = rig.take().unwrap().summary.id;
+    let parent = tempfile::tempdir().unwrap();
+    for path in rig.files().into_iter().chain([manifest_path(&id)]) {
+        let place = &rig.store.place;
+        let whole = rig
+            .run(async { place.store.get(&place.below(&path)).await?.bytes().await })
+            .unwrap();
+        // The first is of an offset, which no batch's own checksum covers.
+        let flipped = [7, whole.len() - 3].map(|at| {
+            let mut bytes = whole.to_vec();
+            bytes[at] ^= 1;
+            bytes
+        });
+        for bytes in flipped.into_iter().chain([whole[1..].to_vec()]) {
+            rig.run(rig.store.put(&path, bytes)).unwrap();
+            let error = rig
+                .restore_into(&parent.path().join("new"), Wanted::default())
+                .unwrap_err();
+            assert!(error.to_string().contains(&path), "{error}");
+            assert!(!parent.path().join("new").exists());
+            let verified = rig.run(verify(&rig.store, vec![id.clone()], &|_, _| ())).unwrap();
+            assert_eq!(verified.problems, [error.to_string()]);
+        }
+        rig.run(rig.store.put(&path, whole)).unwrap();
+    }
+    rig.run(rig.store.delete(&rig.files()[1])).unwrap();
+    assert!(matches!(rig.restore(Wanted::default()), Err(Error::Missing(_))));
+    assert!(rig.take().unwrap().notes[0].contains("missing"));
+    assert_eq!(rig.values(Wanted::default()), Vec::from_iter(0..12));
+}
+
+#[test]
+fn nothing_is_pruned_beside_a_backup_that_runs() {
+    let rig = Rig::new();
+    rig.write(0, 0..10);
+    rig.take().unwrap();
+    rig.world.0.borrow_mut().logs[0].start = 10;
+    rig.take().unwrap();
+    let other = new_id(0);
+    rig.run(rig.store.put(&running_path(&other), "")).unwrap();
+    let pruned = rig.run(prune(&rig.store, NonZeroUsize::MIN)).unwrap();
+    assert_eq!((pruned.waits_for, rig.files().len()), (Some(other.clone()), 2));
+    rig.run(rig.store.delete(&running_path(&other))).unwrap();
+    assert_eq!(rig.run(prune(&rig.store, NonZeroUsize::MIN)).unwrap().backups.len(), 1);
+    assert_eq!(rig.files(), Vec::<String>::new());
+}
+
+#[test]
+fn a_directory_with_anything_in_it_is_left_alone() {
+    let (rig, dir) = (Rig::new(), tempfile::tempdir().unwrap());
+    rig.take().unwrap();
+    std::fs::write(dir.path().join("notes"), "mine").unwrap();
+    assert!(matches!(
+        rig.restore_into(dir.path(), Wanted::default()),
+        Err(Error::NotEmpty(_))
+    ));
+    assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
+}

@@ -1,0 +1,150 @@
+//! Backups of a cluster that goes on meanwhile, restored and compared with all that it ever had. `PROPTEST_CASES` says how many; a
+//! failure prints the seed that replays it.
+
+mod faults;
+mod rig;
+mod world;
+
+use proptest::collection::vec;
+use proptest::prelude::*;
+
+use crate::batches::Batch;
+use crate::{Error, Wanted, prune};
+use rig::{Logs, Rig, committed, record, rows};
+use world::{STREAMS, State, Step, TABLES};
+
+/// What happens before a backup and during it, and after how many questions it is killed.
+type Turn = (Vec<Step>, Vec<Vec<Step>>, Option<usize>);
+
+fn step() -> impl Strategy<Value = Step> {
+    prop_oneof![
+        6 => (0..2usize, 0..4u8, any::<bool>()).prop_map(|(table, key, has_value)| Step::Write(table, key, has_value)),
+        8 => Just(Step::Produce),
+        5 => (0..2usize).prop_map(Step::Note),
+        8 => Just(Step::Transact),
+        1 => (0..2usize).prop_map(Step::Clean),
+        1 => Just(Step::Elect),
+    ]
+}
+
+fn turns() -> impl Strategy<Value = Vec<Turn>> {
+    let turn = (
+        vec(step(), 0..60),
+        vec(vec(step(), 0..5), 0..70),
+        prop::option::weighted(0.15, 0..50usize),
+    );
+    vec(turn, 1..5)
+}
+
+/// A backup that was taken: its id and moment, and when it began.
+struct Done {
+    id: String,
+    began_ms: i64,
+    taken_ms: i64,
+}
+
+fn play(rig: &Rig, turns: Vec<Turn>) -> Vec<Done> {
+    let mut done = Vec::new();
+    for (before, meanwhile, patience) in turns {
+        let began_ms = {
+            let mut state = rig.world.0.borrow_mut();
+            before.into_iter().for_each(|step| state.step(step));
+            (state.meanwhile, state.patience) = (meanwhile.into(), patience);
+            state.now_ms
+        };
+        match rig.take() {
+            Ok(taken) => done.push(Done {
+                id: taken.summary.id,
+                began_ms,
+                taken_ms: taken.summary.taken_ms,
+            }),
+            Err(Error::GivenUp) if patience.is_some() => {}
+            Err(error) => panic!("{error}"),
+        }
+    }
+    done
+}
+
+/// The restored logs show the cluster at some time from `from_ms` to `until_ms`, with whole transactions.
+fn check(state: &State, logs: &Logs, from_ms: i64, until_ms: i64) {
+    let [one, other] = STREAMS.map(|stream| committed(&logs[stream]));
+    assert_eq!(one, other, "half a transaction");
+    let decided = |ms: i64| state.committed_ms.partition_point(|decided| *decided <= ms);
+    assert!((decided(from_ms)..=decided(until_ms)).contains(&one.len()), "{one:?}");
+    let [left, right] = TABLES.map(|table| rows(&logs[table]).remove(&b"both"[..]));
+    assert_eq!(left, right, "half a transaction of tables");
+    for (topic, log) in logs.iter().enumerate() {
+        let history = &state.logs[topic].history;
+        let is_added = |batch: &Batch| batch.header.attributes.is_control() || !record(batch).headers.is_empty();
+        let is_old = |batch: &Batch| {
+            let was = history.get(batch.header.base_offset as usize);
+            was.is_some_and(|was| was.bytes == batch.bytes)
+        };
+        assert!(log.iter().all(|it| is_old(it) || is_added(it)), "a record has moved");
+        let end = log
+            .iter()
+            .rfind(|it| !is_added(it))
+            .map_or(0, |it| it.header.next_offset()) as usize;
+        let needed = history
+            .iter()
+            .rposition(|it| !is_added(it) && it.header.max_timestamp <= from_ms);
+        if STREAMS.contains(&topic) {
+            assert!(
+                needed.is_none_or(|offset| offset < end),
+                "records are missing at the end"
+            );
+            assert!(
+                log.iter()
+                    .zip(0..)
+                    .all(|(batch, offset)| batch.header.base_offset == offset)
+            );
+            continue;
+        }
+        // A stream may go on to a marker.
+        assert!(log.iter().all(|it| is_added(it) || it.header.max_timestamp <= until_ms));
+        let plain = |batches: &[Batch]| rows(batches.iter().filter(|it| !is_added(it)));
+        let least = end.max(needed.map_or(0, |offset| offset + 1));
+        assert_eq!(plain(log), plain(&history[..least]), "other rows than the table had");
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: cases(), ..ProptestConfig::default() })]
+
+    #[test]
+    fn each_backup_that_is_kept_shows_one_moment(turns in turns(), keep in 1..4usize) {
+        let rig = Rig::new();
+        let done = play(&rig, turns);
+        prop_assume!(!done.is_empty());
+        rig.run(prune(&rig.store, keep.try_into().unwrap())).unwrap();
+        let kept = &done[done.len().saturating_sub(keep)..];
+        prop_assert_eq!(rig.run(rig.store.ids()).unwrap(), Vec::from_iter(kept.iter().map(|it| it.id.clone())));
+        for backup in kept {
+            let logs = rig.restore(Wanted { backup: Some(backup.id.clone()), ..Wanted::default() }).unwrap();
+            check(&rig.world.0.borrow(), &logs, backup.began_ms, backup.taken_ms);
+        }
+    }
+
+    #[test]
+    fn a_moment_is_restored_as_it_was_or_refused(mut turns in turns(), cleans: bool, which: prop::sample::Index, back in 0..60i64) {
+        for steps in turns.iter_mut().flat_map(|(before, meanwhile, _)| meanwhile.iter_mut().chain([before])) {
+            steps.retain(|step| cleans || !matches!(step, Step::Clean(_)));
+        }
+        let rig = Rig::new();
+        let done = play(&rig, turns);
+        prop_assume!(!done.is_empty());
+        let until_ms = which.get(&done).began_ms - back;
+        // Within the moments at which a backup has asked for its ends, it may have been earlier.
+        let is_clear = done.iter().all(|it| !(it.began_ms + 1..it.taken_ms).contains(&until_ms));
+        let from_ms = done.iter().map(|it| it.began_ms).rfind(|ms| *ms <= until_ms).filter(|_| !is_clear);
+        match rig.restore(Wanted { until_ms: Some(until_ms), ..Wanted::default() }) {
+            Ok(logs) => check(&rig.world.0.borrow(), &logs, from_ms.unwrap_or(until_ms), until_ms),
+            Err(Error::Compacted { .. }) if cleans => {}
+            Err(error) => panic!("{error}"),
+        }
+    }
+}
+
+fn cases() -> u32 {
+    std::env::var("PROPTEST_CASES").map_or(48, |cases| cases.parse().unwrap())
+}

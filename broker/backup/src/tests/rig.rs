@@ -1,0 +1,106 @@
+//! A world, a place in memory, and what a restored directory says.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use object_store::memory::InMemory;
+use objects::Place;
+use storage::disk::{Disk, RealDisk};
+use storage::record_batch::{Marker, Record, Records};
+
+use super::world::{TOMBSTONE_MS, TOPICS, World};
+use crate::batches::{Batch, split};
+use crate::{Error, Restore, Store, Taken, Wanted, restore, take};
+
+pub(super) struct Rig {
+    pub(super) world: World,
+    pub(super) store: Store,
+    runtime: tokio::runtime::Runtime,
+}
+
+/// The batches of each topic of users.
+pub(super) type Logs = [Vec<Batch>; 4];
+
+impl Rig {
+    pub(super) fn new() -> Self {
+        let mut place = Place::named_with("/backups", []).unwrap();
+        (place.store, place.local) = (Arc::new(InMemory::new()), None);
+        Rig {
+            world: World::default(),
+            store: Store::at(place),
+            runtime: tokio::runtime::Builder::new_current_thread()
+                .enable_time()
+                .build()
+                .unwrap(),
+        }
+    }
+
+    pub(super) fn run<T>(&self, work: impl Future<Output = T>) -> T {
+        self.runtime.block_on(work)
+    }
+
+    /// After a pause in which tombstones have become old.
+    pub(super) fn take(&self) -> Result<Taken, Error> {
+        self.world.0.borrow_mut().now_ms += TOMBSTONE_MS;
+        self.run(take(&self.world, &self.store, false, &|_, _| ()))
+    }
+
+    pub(super) fn restore_into(&self, data_dir: &Path, wanted: Wanted) -> Result<(), Error> {
+        let how = Restore {
+            wanted,
+            data_dir,
+            node_id: 1,
+            disk: &|_| Ok(Arc::new(RealDisk::without_syncs(64)) as Arc<dyn Disk>),
+            progress: &|_, _| (),
+        };
+        self.run(restore(&self.store, how)).map(drop)
+    }
+
+    pub(super) fn restore(&self, wanted: Wanted) -> Result<Logs, Error> {
+        let dir = tempfile::tempdir().unwrap();
+        self.restore_into(dir.path(), wanted)?;
+        Ok(std::array::from_fn(|topic| {
+            let entries = std::fs::read_dir(dir.path().join(format!("{}-0", TOPICS[topic]))).unwrap();
+            let paths: BTreeSet<_> = entries.map(|entry| entry.unwrap().path()).collect();
+            let segments = paths
+                .iter()
+                .filter(|path| path.extension().is_some_and(|it| it == "log"));
+            let batches = segments.flat_map(|path| split(std::fs::read(path).unwrap().into()));
+            batches.map(Result::unwrap).collect()
+        }))
+    }
+}
+
+pub(super) fn record(batch: &Batch) -> Record {
+    Records::new(&batch.bytes, 1 << 20).unwrap().next().unwrap().unwrap()
+}
+
+/// The rows of a table with these batches.
+pub(super) fn rows<'a>(batches: impl IntoIterator<Item = &'a Batch>) -> BTreeMap<Bytes, Bytes> {
+    let latest: BTreeMap<_, _> = batches
+        .into_iter()
+        .map(record)
+        .map(|it| (it.key.unwrap(), it.value))
+        .collect();
+    latest
+        .into_iter()
+        .filter_map(|(key, value)| Some((key, value?)))
+        .collect()
+}
+
+/// The keys of the records that transactions have committed. No transaction is left open.
+pub(super) fn committed(batches: &[Batch]) -> Vec<Bytes> {
+    let (mut committed, mut open) = (Vec::new(), Vec::new());
+    for batch in batches {
+        match Marker::read(&batch.header, &batch.bytes) {
+            Some(marker) if marker.commits => committed.append(&mut open),
+            Some(_) => open.clear(),
+            None if batch.header.is_of_transaction() => open.push(record(batch).key.unwrap()),
+            None => {}
+        }
+    }
+    assert_eq!(open, Vec::<Bytes>::new(), "a transaction is open");
+    committed
+}

@@ -1,0 +1,291 @@
+//! A cluster in memory that goes on between any two questions, and remembers all that it ever had.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use client::admin::OffsetSpec;
+use node::metadata::topic_name::TABLE_COMMITS_TOPIC;
+use storage::compression::Codec;
+use storage::journal::GroupId;
+use storage::record_batch::{BatchBuilder, Marker, Records, prefix};
+use tables::{COMMIT_HEADER, Decision, DecisionPart};
+use uuid::Uuid;
+
+use crate::batches::Batch;
+use crate::manifest::Others;
+use crate::source::{Described, Fetched, Listed, Offsets};
+use crate::{Error, Source};
+
+/// The topics, of one partition each: two that take Kafka's transactions, two tables, and the decisions of these.
+pub(super) const TOPICS: [&str; 5] = ["a", "b", "left", "right", TABLE_COMMITS_TOPIC];
+pub(super) const STREAMS: [usize; 2] = [0, 1];
+pub(super) const TABLES: [usize; 2] = [2, 3];
+const DECISIONS: usize = 4;
+/// Tombstones stay for longer than a backup takes, and not as long as the pause between two.
+pub(super) const TOMBSTONE_MS: i64 = 100_000;
+const PRODUCER: i64 = 7;
+
+/// What happens in the cluster.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Step {
+    /// A key of a table gets a value, or is deleted.
+    Write(usize, u8, bool),
+    /// The transactional producer goes on: two records, a decision, two markers.
+    Produce,
+    /// A transaction over both tables goes on: a decision, two rows, the decision's deletion.
+    Transact,
+    /// A record of no transaction comes between those of the producer.
+    Note(usize),
+    Clean(usize),
+    Elect,
+}
+
+#[derive(Default)]
+pub(super) struct Log {
+    /// All that was ever written, one record a batch.
+    pub(super) history: Vec<Batch>,
+    /// The offsets that are still there, each with the time at which the cleaner has met it first.
+    kept: BTreeMap<i64, Option<i64>>,
+    pub(super) start: i64,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    pub(super) now_ms: i64,
+    pub(super) logs: [Log; 5],
+    /// For each question what happens before it is answered.
+    pub(super) meanwhile: VecDeque<Vec<Step>>,
+    /// So many questions are answered; then the backup ends as if it were killed.
+    pub(super) patience: Option<usize>,
+    epoch: i32,
+    produced: u64,
+    /// When each of the producer's transactions was decided.
+    pub(super) committed_ms: Vec<i64>,
+    transacted: u64,
+    standing: Option<Decision>,
+}
+
+#[derive(Default)]
+pub(super) struct World(pub(super) RefCell<State>);
+
+pub(super) fn id_of(topic: usize) -> Uuid {
+    Uuid::from_u128(1_000 + topic as u128)
+}
+
+impl State {
+    pub(super) fn step(&mut self, step: Step) {
+        self.now_ms += 1;
+        match step {
+            Step::Write(table, key, has_value) => {
+                let value = self.now_ms.to_string();
+                self.put(TABLES[table], &[key], has_value.then_some(value.as_bytes()));
+            }
+            Step::Note(stream) => self.put(STREAMS[stream], b"note", None),
+            Step::Produce => self.produce(),
+            Step::Transact => self.transact(),
+            Step::Clean(table) => self.clean(TABLES[table]),
+            Step::Elect => self.epoch += 1,
+        }
+    }
+
+    pub(super) fn put(&mut self, topic: usize, key: &[u8], value: Option<&[u8]>) {
+        let batch = BatchBuilder::new(Codec::None)
+            .push(self.now_ms, Some(key), value, &[])
+            .build();
+        self.append(topic, batch);
+    }
+
+    /// Forgets the records from an offset on, as a repair does.
+    pub(super) fn cut_back(&mut self, topic: usize, end: i64) {
+        self.logs[topic].history.truncate(end as usize);
+        self.logs[topic].kept.split_off(&end);
+    }
+
+    pub(super) fn end(&self, topic: usize) -> i64 {
+        self.logs[topic].history.len() as i64
+    }
+
+    fn append(&mut self, topic: usize, batch: Bytes) {
+        let (offset, mut bytes) = (self.end(topic), batch.to_vec());
+        bytes[..16].copy_from_slice(&prefix(offset, batch.len() as i32 - 12, self.epoch));
+        self.logs[topic].history.push(Batch::of(bytes.into()).unwrap());
+        self.logs[topic].kept.insert(offset, None);
+    }
+
+    fn produce(&mut self) {
+        let (number, phase) = (self.produced / 5, self.produced % 5);
+        self.produced += 1;
+        // The partitions take turns in being first.
+        let stream = STREAMS[((number + phase) % 2) as usize];
+        match phase {
+            0 | 1 => {
+                let mut batch = BatchBuilder::new(Codec::Lz4)
+                    .producer(PRODUCER, 0, number as i32)
+                    .transactional();
+                batch.push(self.now_ms, Some(number.to_string().as_bytes()), Some(b"v"), &[]);
+                self.append(stream, batch.build());
+            }
+            2 => self.committed_ms.push(self.now_ms),
+            _ => {
+                let marker = Marker {
+                    producer_id: PRODUCER,
+                    producer_epoch: 0,
+                    coordinator_epoch: 0,
+                    commits: true,
+                };
+                self.append(stream, marker.batch(self.committed_ms[number as usize]).bytes);
+            }
+        }
+    }
+
+    fn transact(&mut self) {
+        let (mark, phase) = (self.transacted / 4, self.transacted % 4);
+        self.transacted += 1;
+        match phase {
+            0 => {
+                let (value, header) = (mark.to_string(), format!("{mark:016x}"));
+                let headers = [(COMMIT_HEADER, Some(header.as_bytes()))];
+                let mut rows = BatchBuilder::new(Codec::None);
+                rows.push(self.now_ms, Some(b"both"), Some(value.as_bytes()), &headers);
+                let part = |table| DecisionPart {
+                    partition: GroupId {
+                        topic_id: id_of(table),
+                        partition: 0,
+                    },
+                    from: self.end(table),
+                    rows: rows.build(),
+                };
+                let parts = TABLES.map(part).to_vec();
+                let decision = Decision { mark, parts };
+                self.put(DECISIONS, &mark.to_be_bytes(), Some(&decision.encode()));
+                self.standing = Some(decision);
+            }
+            1 | 2 => {
+                let place = ((mark + phase) % 2) as usize;
+                let rows = self.standing.as_ref().unwrap().parts[place].rows.clone();
+                self.append(TABLES[place], rows);
+            }
+            _ => {
+                self.put(DECISIONS, &mark.to_be_bytes(), None);
+                self.standing = None;
+            }
+        }
+    }
+
+    /// All but the last batch, and what a decision that stands may look for.
+    fn clean(&mut self, table: usize) {
+        let held = self.standing.iter().flat_map(|it| &it.parts);
+        let held = held
+            .filter(|it| it.partition.topic_id == id_of(table))
+            .map(|it| it.from);
+        let end = held.fold(self.end(table) - 1, i64::min);
+        let (now_ms, Log { history, kept, .. }) = (self.now_ms, &mut self.logs[table]);
+        let record = |offset: i64| {
+            Records::new(&history[offset as usize].bytes, 1 << 20)
+                .unwrap()
+                .next()
+                .unwrap()
+                .unwrap()
+        };
+        let latest: BTreeMap<_, _> = kept
+            .range(..end)
+            .map(|(offset, _)| (record(*offset).key, *offset))
+            .collect();
+        kept.retain(|offset, met_ms| {
+            let record = record(*offset);
+            *offset >= end
+                || latest[&record.key] == *offset
+                    && (record.value.is_some() || now_ms - *met_ms.get_or_insert(now_ms) < TOMBSTONE_MS)
+        });
+    }
+}
+
+impl World {
+    fn ask(&self) -> Result<std::cell::RefMut<'_, State>, Error> {
+        let mut state = self.0.borrow_mut();
+        for step in state.meanwhile.pop_front().unwrap_or_default() {
+            state.step(step);
+        }
+        match &mut state.patience {
+            Some(0) => return Err(Error::GivenUp),
+            Some(left) => *left -= 1,
+            None => {}
+        }
+        Ok(state)
+    }
+}
+
+fn place_of(topic: &Listed) -> usize {
+    TOPICS.iter().position(|name| *name == topic.name).unwrap()
+}
+
+impl Source for World {
+    fn now_ms(&self) -> i64 {
+        let mut state = self.0.borrow_mut();
+        state.now_ms += 1;
+        state.now_ms
+    }
+
+    async fn cluster_id(&self) -> Result<String, Error> {
+        Ok("world".to_owned())
+    }
+
+    async fn topics(&self) -> Result<Vec<Listed>, Error> {
+        let epoch = self.ask()?.epoch;
+        let listed = TOPICS.iter().enumerate().map(|(place, name)| Listed {
+            name: (*name).to_owned(),
+            id: id_of(place),
+            replicas: 1,
+            leader_epochs: vec![epoch],
+        });
+        Ok(listed.collect())
+    }
+
+    async fn describe(&self, topic: &Listed) -> Result<Option<Described>, Error> {
+        let is_compacted = !STREAMS.contains(&place_of(topic));
+        Ok(Some(Described {
+            settings: [("kv.enable".to_owned(), is_compacted.to_string())].into(),
+            is_compacted,
+            tombstone_ms: TOMBSTONE_MS,
+        }))
+    }
+
+    async fn offsets(&self, topics: &[Listed], which: OffsetSpec) -> Result<Offsets, Error> {
+        let mut offsets = Offsets::new();
+        for topic in topics {
+            let state = self.ask()?;
+            let offset = match which {
+                OffsetSpec::Earliest => state.logs[place_of(topic)].start,
+                _ => state.end(place_of(topic)),
+            };
+            offsets.insert((topic.name.clone(), 0), offset);
+        }
+        Ok(offsets)
+    }
+
+    async fn await_markers(&self) -> Result<(), Error> {
+        let mut state = self.ask()?;
+        while state.produced % 5 > 2 {
+            state.step(Step::Produce);
+        }
+        Ok(())
+    }
+
+    async fn fetch(&self, (topic, _): (&Listed, i32), offset: i64, _: i32) -> Result<Fetched, Error> {
+        let state = self.ask()?;
+        let log = &state.logs[place_of(topic)];
+        let kept = log.kept.range(offset..).take(3);
+        let bytes: Vec<u8> = kept
+            .flat_map(|(offset, _)| log.history[*offset as usize].bytes.clone())
+            .collect();
+        Ok(match offset < log.start || bytes.is_empty() {
+            true => Fetched::Nothing,
+            false => Fetched::Batches(bytes.into(), 1),
+        })
+    }
+
+    async fn others(&self) -> Result<Others, Error> {
+        Ok(Others::default())
+    }
+}

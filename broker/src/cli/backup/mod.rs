@@ -1,0 +1,167 @@
+//! `weir backup`: takes one, and lists, verifies and prunes those of a place. `weir restore` is beside it.
+
+mod report;
+mod restore;
+
+use std::cell::Cell;
+use std::num::NonZeroUsize;
+
+use backup::{ClusterSource, Error, Store};
+use clap::{Args, Subcommand};
+use objects::Place;
+use rustix::fs::Mode;
+
+use super::cluster_args::{ClusterArgs, block_on};
+use super::error::ToolError;
+use super::output::OutputArgs;
+use super::progress::Progress;
+use report::{Listed, Made};
+pub use restore::RestoreArgs;
+pub(super) use restore::run as restore;
+
+/// Arguments of `weir backup`.
+#[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+pub struct BackupArgs {
+    #[command(subcommand)]
+    command: Option<BackupCommand>,
+    /// A folder, or s3://BUCKET/PATH with keys in the variables AWS_…
+    #[arg(value_name = "PLACE", required = true)]
+    place: Option<String>,
+    /// Afterwards remove all but the newest N backups
+    #[arg(long, value_name = "N")]
+    keep: Option<NonZeroUsize>,
+    /// Copy everything, and build on no file of an earlier backup
+    #[arg(long)]
+    full: bool,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+#[derive(Debug, Subcommand)]
+enum BackupCommand {
+    /// List the backups of a place, the oldest first
+    #[command(after_help = super::EXIT_STATUS)]
+    List(PlaceArgs),
+    /// Read the newest backup through, and name each file that is missing or damaged
+    #[command(after_help = super::EXIT_STATUS)]
+    Verify {
+        #[command(flatten)]
+        at: PlaceArgs,
+        /// This one instead
+        #[arg(long, value_name = "ID")]
+        backup: Option<String>,
+        /// All of them
+        #[arg(long, conflicts_with = "backup")]
+        all: bool,
+    },
+    /// Remove old backups, and the files that only they need
+    #[command(after_help = super::EXIT_STATUS)]
+    Prune {
+        #[command(flatten)]
+        at: PlaceArgs,
+        /// So many of the newest stay
+        #[arg(long, value_name = "N")]
+        keep: NonZeroUsize,
+    },
+}
+
+#[derive(Debug, Args)]
+struct PlaceArgs {
+    /// A folder, or s3://BUCKET/PATH with keys in the variables AWS_…
+    #[arg(value_name = "PLACE")]
+    place: String,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+pub(super) fn run(args: &BackupArgs) -> Result<(), ToolError> {
+    match &args.command {
+        None => block_on(take(args)),
+        Some(BackupCommand::List(at)) => block_on(list(at)),
+        Some(BackupCommand::Verify { at, backup, all }) => block_on(verify(at, backup.as_deref(), *all)),
+        Some(BackupCommand::Prune { at, keep }) => {
+            block_on(async { at.output.show(&backup::prune(&open(&at.place)?, *keep).await?) })
+        }
+    }
+}
+
+async fn take(args: &BackupArgs) -> Result<(), ToolError> {
+    let store = open(args.place.as_deref().unwrap_or_default())?;
+    let source = ClusterSource::new(args.cluster.connect().await?);
+    let taken = with_progress(async |progress| backup::take(&source, &store, args.full, progress).await).await?;
+    let pruned = match args.keep {
+        Some(keep) => backup::prune(&store, keep).await.map(Some),
+        None => Ok(None),
+    };
+    let (pruned, failure) = pruned.map_or_else(|error| (None, Some(error)), |pruned| (pruned, None));
+    args.output.show(&Made { taken, pruned })?;
+    match failure {
+        Some(error) => Err(ToolError::Failed(format!(
+            "the backup is taken, and old ones stay: {error}"
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// One that cannot be read hides none of the others.
+async fn list(at: &PlaceArgs) -> Result<(), ToolError> {
+    let store = open(&at.place)?;
+    let (mut listed, mut unread) = (Vec::new(), Vec::new());
+    for id in store.ids().await? {
+        match store.manifest(&id).await {
+            Ok(manifest) => listed.push(manifest.summary()),
+            Err(error) => unread.push(error.to_string()),
+        }
+    }
+    at.output.show(&Listed(listed))?;
+    match unread.is_empty() {
+        true => Ok(()),
+        false => Err(ToolError::Failed(unread.join("\n"))),
+    }
+}
+
+async fn verify(at: &PlaceArgs, id: Option<&str>, all: bool) -> Result<(), ToolError> {
+    let store = open(&at.place)?;
+    let chosen = store.choose(id).await?;
+    let ids = if all { store.ids().await? } else { vec![chosen] };
+    let verified = with_progress(async |progress| backup::verify(&store, ids, progress).await).await?;
+    at.output.show(&verified)?;
+    match verified.problems.is_empty() {
+        true => Ok(()),
+        false => Err(ToolError::Reported),
+    }
+}
+
+/// From here on all that this process makes is its user's alone: a backup has every record, and is not encrypted.
+fn open(place: &str) -> Result<Store, ToolError> {
+    rustix::process::umask(Mode::RWXG | Mode::RWXO);
+    let place = Place::named(place).map_err(|error| ToolError::Usage(error.to_string()))?;
+    Ok(Store::at(place))
+}
+
+async fn with_progress<T>(work: impl AsyncFnOnce(backup::Progress<'_>) -> T) -> T {
+    let (shown, done) = (Progress::records(None, true), Cell::new((0, 0)));
+    let add = |records: u64, bytes: u64| {
+        done.update(|done| (done.0 + records, done.1 + bytes));
+        shown.set(done.get().0, done.get().1);
+    };
+    let outcome = work(&add).await;
+    shown.finish();
+    outcome
+}
+
+impl From<Error> for ToolError {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::Cluster(problem) => problem.into(),
+            Error::Missing(_) | Error::Damaged { .. } => ToolError::Failed(format!(
+                "{error}\n  `weir backup verify --all` names all such files; an earlier backup (--backup), or other topics (--topic), \
+                 may be whole"
+            )),
+            error => ToolError::Failed(error.to_string()),
+        }
+    }
+}
