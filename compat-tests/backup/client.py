@@ -1,0 +1,106 @@
+"""The Kafka client of the suite `backup`: `client.py COMMAND BOOTSTRAP WORD…`."""
+
+import itertools
+import json
+import sys
+from collections.abc import Callable
+
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient
+
+SECONDS = 120
+CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
+PARTITIONS = 3
+QUIET = {"log_level": 0, "retry.backoff.ms": 10, "reconnect.backoff.ms": 10, "reconnect.backoff.max.ms": 200}
+
+
+def fill(bootstrap: str, topic: str, first: str) -> None:
+    """Records in each codec, with keys, headers, nulls, and timestamps of their own."""
+    for turn, codec in enumerate(CODECS):
+        producer = Producer({"bootstrap.servers": bootstrap, "compression.type": codec, "enable.idempotence": turn == 0,
+                             "linger.ms": 1000, **QUIET})
+        producer.list_topics(topic, SECONDS)
+        for number in range(int(first) + 60 * turn, int(first) + 60 * (turn + 1)):
+            producer.produce(topic, f"{codec} " * 40 if number % 9 else None, f"key-{number}", partition=number % PARTITIONS,
+                             timestamp=1_700_000_000_000 + number, headers=[("n", str(number)), ("none", None)])
+        assert producer.flush(SECONDS) == 0
+
+
+def forget(bootstrap: str, topic: str, below: str) -> None:
+    """Deletes the records of a topic's first partition below an offset."""
+    admin = AdminClient({"bootstrap.servers": bootstrap, **QUIET})
+    for deleted in admin.delete_records([TopicPartition(topic, 0, int(below))]).values():
+        deleted.result(SECONDS)
+
+
+def read(bootstrap: str, group: str, *topics: str) -> None:
+    """Prints what is committed in topics, and what a group has committed for them."""
+    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": group, "enable.auto.commit": False, "check.crcs": True,
+                         "enable.partition.eof": True, "isolation.level": "read_committed", "fetch.wait.max.ms": 10, **QUIET})
+    known = consumer.list_topics(timeout=SECONDS).topics
+    partitions = [(topic, index) for topic in topics for index in known[topic].partitions]
+    consumer.assign([TopicPartition(*partition, OFFSET_BEGINNING) for partition in partitions])
+    records, unread = [], set(partitions)
+    while unread:
+        message = consumer.poll(SECONDS)
+        assert message is not None, f"nothing came of {unread}"
+        if (error := message.error()) is None:
+            records.append([message.topic(), message.partition(), message.offset(), message.timestamp(),
+                            (message.key() or b"").decode(), repr(message.value()), repr(message.headers())])
+        elif error.code() == KafkaError._PARTITION_EOF:
+            unread -= {(message.topic(), message.partition())}
+        else:
+            raise KafkaException(error)
+    committed = consumer.committed([TopicPartition(*partition) for partition in partitions], SECONDS)
+    offsets = {f"{it.topic}-{it.partition}": it.offset for it in committed if it.offset >= 0}
+    print(json.dumps({"records": sorted(records), "offsets": offsets}))
+    consumer.close()
+
+
+def transfer(bootstrap: str, count: str) -> None:
+    """Transactions that write their number to each partition of `ledger`, and commit the next as the offset of `input` for the
+    group `bank`. Each fifth is aborted. Prints those that are committed."""
+    producer = Producer({"bootstrap.servers": bootstrap, "transactional.id": "bank", "linger.ms": 0, **QUIET})
+    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "bank", **QUIET})
+    producer.init_transactions(SECONDS)
+    producer.list_topics("ledger", SECONDS)
+    for number in itertools.islice(itertools.count(), int(count)):
+        producer.begin_transaction()
+        try:
+            for partition in range(PARTITIONS):
+                producer.produce("ledger", b"", str(number), partition=partition)
+            offsets = [TopicPartition("input", 0, number + 1)]
+            _insist(lambda: producer.send_offsets_to_transaction(offsets, consumer.consumer_group_metadata(), SECONDS))
+            if number % 5 != 4:
+                _insist(lambda: producer.commit_transaction(SECONDS))
+                print(number, flush=True)
+                continue
+            producer.flush(SECONDS)
+        except KafkaException as problem:
+            if not problem.args[0].txn_requires_abort():
+                raise
+        _insist(lambda: producer.abort_transaction(SECONDS))
+
+
+def _insist(step: Callable[[], object]) -> None:
+    while True:
+        try:
+            step()
+            return
+        except KafkaException as problem:
+            if not problem.args[0].retriable():
+                raise
+
+
+def echo(bootstrap: str, topic: str) -> None:
+    """One idempotent producer for all lines of standard input; prints the offset of each."""
+    producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True, "linger.ms": 0, **QUIET})
+    producer.list_topics(topic, SECONDS)
+    for line in sys.stdin:
+        producer.produce(topic, line, partition=0, on_delivery=lambda error, sent: print(error or sent.offset(), flush=True))
+        producer.flush(SECONDS)
+
+
+if __name__ == "__main__":
+    commands: dict[str, Callable[..., None]] = {"fill": fill, "forget": forget, "read": read, "transfer": transfer, "echo": echo}
+    commands[sys.argv[1]](*sys.argv[2:])
