@@ -30,6 +30,7 @@ REPLICATED = SETTINGS | {"offsets.topic.replication.factor": "3", "transaction.s
 AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
 TABLE = ["--config=cleanup.policy=compact", "--config=kv.enable=true"]
 ACCOUNTS = 6
+LONGEST_NAME = "n" * 249
 # More than any run commits, so that the group's offset is never beyond the end.
 INPUT = 20_000
 
@@ -318,6 +319,8 @@ def _kills(directory: Path) -> str:
         weir = Tool(old.bootstrap)
         weir.run("topic", "create", "events", "--partitions=40")
         weir.run("produce", "events", "--key-delimiter=:", lines="".join(f"{n}:{n}\n" for n in range(400)))
+        weir.run("topic", "create", LONGEST_NAME)
+        weir.run("produce", LONGEST_NAME, lines="long\n")
         weir.run("backup", place)
         for files in (0, 1, 20):
             had = len(list(place.glob("segments/*/*/*.log")))
@@ -344,6 +347,7 @@ def _kills(directory: Path) -> str:
     assert "has not finished" in refusal, refusal
     with _restored(directory / "new", {}, place) as new:
         assert sorted(map(int, new.values("events"))) == list(range(500))
+        assert new.values(LONGEST_NAME) == ["long"]
 
     files[-1].write_bytes(files[-1].read_bytes()[:-1] + b"\xff")
     assert str(files[-1]) in weir.run("restore", place, "--data-dir", directory / "damaged", status=1)

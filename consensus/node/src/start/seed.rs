@@ -15,7 +15,7 @@ use bytes::Bytes;
 use consensus::{FOUNDER, TERMS_SKIPPED, member_of, sole_voter};
 use storage::disk::Disk;
 use storage::journal::{EpochStart, GroupId, GroupState, HardState, JournalError, Record as JournalRecord};
-use storage::log::{IncomingError, IncomingLog, LogFiles};
+use storage::log::{IncomingError, IncomingLog, LogFiles, install_dir};
 use storage::producer_state::ProducerStates;
 use storage::record_batch::{BatchHeader, PREFIX_LEN, prefix};
 use uuid::Uuid;
@@ -54,6 +54,9 @@ pub enum SeedError {
     /// The metadata.
     #[error(transparent)]
     Metadata(#[from] MetadataError),
+    /// The name of a log.
+    #[error("cannot make {0}: {1}")]
+    Name(PathBuf, std::io::Error),
     /// What was written does not serve.
     #[error("{0} cannot be opened: {1}")]
     Unopened(String, String),
@@ -82,6 +85,8 @@ pub struct Seed {
 pub struct SeedLog {
     seed: Seed,
     group: GroupId,
+    /// Its name when it is whole. Until then it has a short one: a topic's may leave no room for a suffix.
+    dir: PathBuf,
     files: LogFiles,
     /// None while the log has no offsets.
     incoming: Option<IncomingLog>,
@@ -124,11 +129,12 @@ impl Seed {
 
     /// Begins the log of a partition, which can be read from `start` on. Several are written side by side.
     pub fn log(&self, topic: &str, group: GroupId, start: i64) -> SeedLog {
-        let dir = self.node.data_dir().join(format!("{topic}-{}", group.partition));
+        let named = |name: &str| self.node.data_dir().join(format!("{name}-{}", group.partition));
         SeedLog {
             seed: self.clone(),
             group,
-            files: LogFiles::new(self.node.disk().clone(), dir),
+            dir: named(topic),
+            files: LogFiles::new(self.node.disk().clone(), named(&group.topic_id.to_string())),
             incoming: None,
             start,
             end: start,
@@ -140,6 +146,9 @@ impl Seed {
 
     /// All logs are finished: gives the metadata their topics and what else it is to have. On return all is durable.
     pub fn finish(self, topics: &[SeedTopic], others: Vec<Record>) -> Result<(), SeedError> {
+        let dir = self.node.data_dir();
+        let named = self.node.disk().sync_dir(dir);
+        named.map_err(|error| SeedError::Name(dir.to_owned(), error))?;
         let mut batch = Vec::new();
         let of_topics = topics.iter().map(|topic| self.records_of(topic));
         for records in of_topics.chain(others.into_iter().map(|record| vec![record])) {
@@ -257,7 +266,11 @@ impl SeedLog {
             producers: Bytes::new(),
             producers_from: self.end,
         };
+        // Nothing is there that it would replace, so all logs share one sync of their names and of the journal.
+        let renamed = node.disk().rename(&install_dir(&self.files.dir), &self.dir);
+        renamed.map_err(|error| SeedError::Name(self.dir, error))?;
         let records = installed::records(&GroupState::default(), &manifest, segments);
+        let records = records.chain([JournalRecord::Installed { is_in_place: true }]);
         node.journal()
             .append(&records.map(|record| (group, record)).collect::<Vec<_>>())?;
         Ok(())
