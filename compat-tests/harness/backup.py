@@ -249,7 +249,7 @@ def _check_markers(data: Path) -> None:
                 found.add(timestamp)
             at += 12 + length
     in_all = min(map(max, times))
-    assert all(time_ms > in_all for time_ms in set.union(*times) - set.intersection(*times)), f"markers differ: {times}"
+    assert all(time_ms > in_all for time_ms in (times[0] ^ times[1]) | (times[0] ^ times[2])), f"markers differ: {times}"
 
 
 def _cluster(directory: Path, s3: dict[str, str]) -> str:
@@ -322,11 +322,11 @@ def _kills(directory: Path) -> str:
         weir.run("topic", "create", LONGEST_NAME)
         weir.run("produce", LONGEST_NAME, lines="long\n")
         weir.run("backup", place)
-        for files in (0, 1, 20):
+        for written in (0, 1, 20):
             had = len(list(place.glob("segments/*/*/*.log")))
             signs = len(list(place.glob("running/*")))
             _killed(weir, log, lambda: len(list(place.glob("running/*"))) > signs
-                    and len(list(place.glob("segments/*/*/*.log"))) >= had + files, "backup", place, "--full")
+                    and len(list(place.glob("segments/*/*/*.log"))) >= had + written, "backup", place, "--full")
             weir.run("backup", "verify", place, "--all")
         for sign in place.glob("running/*"):
             os.utime(sign, (0, 0))
