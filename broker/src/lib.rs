@@ -30,7 +30,6 @@ pub mod serve;
 pub mod settings;
 pub mod share;
 pub mod telemetry;
-pub mod text_encoding;
 pub mod traces;
 pub mod transaction;
 pub mod users;

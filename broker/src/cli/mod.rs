@@ -40,6 +40,7 @@ mod progress;
 mod quota;
 mod record_json;
 mod serve;
+mod shell;
 mod signals;
 mod time;
 mod topic;
@@ -78,6 +79,7 @@ pub use produce::ProduceArgs;
 pub use profile::ProfileArgs;
 pub use quota::QuotaArgs;
 pub use serve::{LoadError, LogFormat, ServeArgs, host_name};
+pub use shell::ShellArgs;
 pub use topic::TopicArgs;
 pub use transaction::TransactionArgs;
 pub use user::UserArgs;
@@ -120,6 +122,9 @@ pub enum Command {
     /// Read, write and search the rows of tables
     #[command(after_help = EXIT_STATUS)]
     Kv(KvArgs),
+    /// Work with tables line by line, with history and completion; also in SQL
+    #[command(after_help = EXIT_STATUS)]
+    Shell(ShellArgs),
     /// List, print and change settings of topics, brokers and groups
     #[command(after_help = EXIT_STATUS)]
     Config(ConfigArgs),
@@ -205,6 +210,7 @@ pub fn run(command: &Command) -> Result<(), ToolError> {
         Command::Produce(args) => produce::run(args),
         Command::Consume(args) => consume::run(args),
         Command::Kv(args) => kv::run(args),
+        Command::Shell(args) => shell::run(args),
         Command::Config(args) => config::run(args),
         Command::Acl(args) => acl::run(args),
         Command::Quota(args) => quota::run(args),

@@ -1,3 +1,48 @@
 //! Rows as files: JSON lines, CSV and Parquet.
+//!
+//! Both ways lead through a [`Spool`], which takes records in their order and keeps the latest of each key in a temporary file. So an
+//! export knows all its columns before it writes the first row, and an import has checked every row before it writes one.
+//!
+//! Invariant: what [`write()`] writes, [`read()`] gives back as the same rows. No bytes of a file panic here.
 
 #![forbid(unsafe_code)]
+
+mod columns;
+mod csv;
+mod error;
+mod format;
+mod import;
+mod json;
+mod latest;
+mod layout;
+mod lines;
+mod origin;
+mod parquet;
+pub mod pieces;
+mod scratch;
+pub mod snapshots;
+mod spool;
+pub mod text_encoding;
+
+#[cfg(test)]
+mod tests;
+
+use std::io::Write;
+
+pub use error::{At, Error, Result};
+pub use format::Format;
+pub use import::{Destination, Read, Reading, read};
+pub use layout::{Layout, Settings};
+pub use origin::Origin;
+pub use spool::{Row, Rows, Spool};
+
+/// Writes rows as a file. Records whose values are no rows of their table are left out. Says how many were written.
+pub fn write(rows: &mut Rows, origin: &Origin, format: Format, out: impl Write + Send) -> Result<u64> {
+    let layout = Layout::of(&origin.settings, origin.partitions())?;
+    match format {
+        Format::JsonLines => lines::write(rows, layout.values, out),
+        Format::Csv => csv::write(rows, layout.values, out),
+        Format::Parquet => parquet::write(rows, &layout, origin, out),
+    }?;
+    Ok(rows.count())
+}

@@ -1,9 +1,14 @@
-//! `weir kv …`: rows of tables, over HTTP at the address of the brokers.
+//! `weir kv …`: rows of tables, over HTTP at the address of the brokers; whole tables to files and back, by Kafka's protocol.
 
 mod add_index;
+mod carry;
+mod export;
+mod import;
+mod restore;
 mod row;
 mod scan;
-mod stats;
+pub(super) mod snapshot;
+pub(super) mod stats;
 mod watch;
 
 use clap::{Args, Subcommand};
@@ -37,6 +42,14 @@ enum KvCommand {
     Stats(stats::StatsArgs),
     /// Give a table an index
     AddIndex(add_index::AddIndexArgs),
+    /// Write all rows to a file or to S3: Parquet, CSV or JSON lines
+    Export(export::ExportArgs),
+    /// Write the rows of such a file; a table that does not exist is made
+    Import(import::ImportArgs),
+    /// Keep a table in a folder or in S3, once or again and again
+    Snapshot(snapshot::SnapshotArgs),
+    /// Make a table of the newest snapshot, and of what was written since
+    Restore(restore::RestoreArgs),
 }
 
 /// Which table.
@@ -58,6 +71,10 @@ pub(super) fn run(args: &KvArgs) -> Result<(), ToolError> {
             KvCommand::Watch(args) => watch::run(args).await,
             KvCommand::Stats(args) => stats::run(args).await,
             KvCommand::AddIndex(args) => add_index::run(args).await,
+            KvCommand::Export(args) => export::run(args).await,
+            KvCommand::Import(args) => import::run(args).await,
+            KvCommand::Snapshot(args) => snapshot::run(args).await,
+            KvCommand::Restore(args) => restore::run(args).await,
         }
     })
 }

@@ -125,7 +125,7 @@ pub(super) async fn del(args: &DelArgs) -> Result<(), ToolError> {
 }
 
 /// A length of time, in seconds.
-fn seconds(text: &str) -> Result<u64, String> {
+pub(super) fn seconds(text: &str) -> Result<u64, String> {
     let expected = || "it must be a number of seconds, or a time such as 30m, 12h or 30d".to_owned();
     if let Ok(seconds) = text.parse() {
         return Ok(seconds);

@@ -29,8 +29,8 @@ pub(super) struct StatsArgs {
 
 /// As the door says it.
 #[derive(Debug, Serialize, Deserialize)]
-struct Stats {
-    rows: u64,
+pub(in crate::cli) struct Stats {
+    pub(in crate::cli) rows: u64,
     values: String,
     indexes: Vec<String>,
     /// Of its log.
@@ -78,7 +78,7 @@ impl Report for Stats {
 }
 
 impl Stats {
-    async fn ask(table: &str, cluster: &ClusterArgs) -> Result<Self, ToolError> {
+    pub(in crate::cli) async fn ask(table: &str, cluster: &ClusterArgs) -> Result<Self, ToolError> {
         let asked = Asked {
             path: format!("{}?stats", door::table(table)),
             ..Asked::default()

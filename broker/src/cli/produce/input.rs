@@ -1,25 +1,23 @@
 //! Standard input as records, read on a thread of its own.
 
 mod delimited;
-mod objects;
-mod rows;
 
 use std::io::{self, Read};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use files::pieces::{Objects, Rows};
+use files::text_encoding::TextReader;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::cli::escapes::Delimiter;
 use crate::cli::record_json;
-use crate::text_encoding::TextReader;
 use client::produce::NewRecord;
 use delimited::Delimited;
-use objects::Objects;
-use rows::Rows;
 
 /// Bytes read at once.
 const CHUNK_BYTES: usize = 256 << 10;
+const SOURCE: &str = "standard input";
 
 /// How standard input holds records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -129,11 +127,11 @@ impl Input {
 
     fn read_rows(&mut self, source: impl Read, sender: &mpsc::Sender<Vec<NewRecord>>) -> Result<(), String> {
         let separator = self.options.key_delimiter.as_ref().map_or(b',', |it| it.0[0]);
-        let mut rows = Rows::new(separator);
+        let mut rows = Rows::new(separator, SOURCE);
         each_chunk(source, sender, |chunk, records| {
             let mut whole = Vec::new();
             let outcome = rows.push(chunk, &mut whole);
-            for row in whole {
+            for (_, row) in whole {
                 records.extend(self.row(row)?);
             }
             outcome
@@ -141,9 +139,9 @@ impl Input {
     }
 
     fn read_objects(&mut self, source: impl Read, sender: &mpsc::Sender<Vec<NewRecord>>) -> Result<(), String> {
-        let mut objects = Objects::default();
+        let mut objects = Objects::new(SOURCE);
         each_chunk(source, sender, |chunk, records| {
-            for object in objects.push(chunk)? {
+            for (_, object) in objects.push(chunk)? {
                 records.extend(self.piece(object)?);
             }
             Ok(())

@@ -5,10 +5,15 @@ use csv_core::{ReadRecordResult, Reader, ReaderBuilder};
 
 /// The longest row.
 const MAX_BYTES: usize = 128 << 20;
+/// The most fields of a row.
+const MAX_FIELDS: usize = 1 << 20;
 const FIRST_BYTES: usize = 4 << 10;
 
 /// Rows out of a text that comes piece by piece.
-pub(super) struct Rows {
+#[derive(Debug)]
+pub struct Rows {
+    /// What the text is called in messages.
+    source: &'static str,
     reader: Reader,
     /// The fields of the row that is being read, one behind the other, and where each ends.
     fields: Vec<u8>,
@@ -20,8 +25,10 @@ pub(super) struct Rows {
 }
 
 impl Rows {
-    pub(super) fn new(separator: u8) -> Self {
+    /// Of a text that is called so.
+    pub fn new(separator: u8, source: &'static str) -> Self {
         Rows {
+            source,
             reader: ReaderBuilder::new().delimiter(separator).build(),
             fields: vec![0; FIRST_BYTES],
             written: 0,
@@ -31,8 +38,9 @@ impl Rows {
         }
     }
 
-    /// Takes the next bytes, none at the end of the text, and adds the rows that are whole. Empty lines are none.
-    pub(super) fn push(&mut self, bytes: &[u8], rows: &mut Vec<Vec<Bytes>>) -> Result<(), String> {
+    /// Takes the next bytes, none at the end of the text, and adds the rows that are whole, each with the line in which it
+    /// begins. Empty lines are none.
+    pub fn push(&mut self, bytes: &[u8], rows: &mut Vec<(u64, Vec<Bytes>)>) -> Result<(), String> {
         if !bytes.is_empty() {
             return self.read(bytes, rows);
         }
@@ -41,18 +49,20 @@ impl Rows {
         match self.written {
             0 => self.read(b"", rows),
             _ => Err(format!(
-                "row {} of standard input has a quote that is not closed, and all behind it would be part of one field: close \
+                "row {} of {} has a quote that is not closed, and all behind it would be part of one field: close \
                  it, or write a quote that is text twice, as in \"5\"\" pipe\"",
-                self.count + 1
+                self.count + 1,
+                self.source
             )),
         }
     }
 
-    fn read(&mut self, mut bytes: &[u8], rows: &mut Vec<Vec<Bytes>>) -> Result<(), String> {
+    fn read(&mut self, mut bytes: &[u8], rows: &mut Vec<(u64, Vec<Bytes>)>) -> Result<(), String> {
         let is_end = bytes.is_empty();
         loop {
             let (fields, ends) = (&mut self.fields[self.written..], &mut self.ends[self.ended..]);
             let (result, read, written, ended) = self.reader.read_record(bytes, fields, ends);
+            let has_ended_line = bytes[..read].ends_with(b"\n");
             bytes = &bytes[read..];
             self.written += written;
             self.ended += ended;
@@ -61,18 +71,33 @@ impl Rows {
                 ReadRecordResult::InputEmpty | ReadRecordResult::End => return Ok(()),
                 ReadRecordResult::OutputFull if self.fields.len() >= MAX_BYTES => {
                     return Err(format!(
-                        "a row of standard input has more than {MAX_BYTES} bytes: look for a quote that is not closed"
+                        "a row of {} has more than {MAX_BYTES} bytes: look for a quote that is not closed",
+                        self.source
                     ));
                 }
                 ReadRecordResult::OutputFull => self.fields.resize(self.fields.len() * 2, 0),
+                ReadRecordResult::OutputEndsFull if self.ends.len() >= MAX_FIELDS => {
+                    return Err(format!(
+                        "a row of {} has more than {MAX_FIELDS} fields: look whether its lines have ends",
+                        self.source
+                    ));
+                }
                 ReadRecordResult::OutputEndsFull => self.ends.resize(self.ends.len() * 2, 0),
                 ReadRecordResult::Record => {
                     let row = Bytes::copy_from_slice(&self.fields[..self.written]);
                     let ends = &self.ends[..self.ended];
                     let starts = std::iter::once(&0).chain(ends);
-                    rows.push(starts.zip(ends).map(|(start, end)| row.slice(*start..*end)).collect());
-                    (self.written, self.ended) = (0, 0);
+                    let fields = starts.zip(ends).map(|(start, end)| row.slice(*start..*end)).collect();
+                    let line_ends = row.iter().filter(|byte| **byte == b'\n').count() + usize::from(has_ended_line);
                     self.count += 1;
+                    // The reader does not count lines that end with a carriage return alone.
+                    let line = self.reader.line().saturating_sub(line_ends as u64).max(self.count);
+                    rows.push((line, fields));
+                    (self.written, self.ended) = (0, 0);
+                    if bytes.is_empty() && !is_end {
+                        // No bytes would tell the reader that the text has ended.
+                        return Ok(());
+                    }
                 }
             }
         }

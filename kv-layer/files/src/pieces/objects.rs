@@ -12,7 +12,12 @@ const MAX_BYTES: usize = 128 << 20;
 
 /// Objects out of a text that comes piece by piece.
 #[derive(Debug, Default)]
-pub(super) struct Objects {
+pub struct Objects {
+    /// What the text is called in messages.
+    source: &'static str,
+    /// Ends of lines so far, and before the object that is being read.
+    lines: u64,
+    lines_before: u64,
     /// The object that is being read.
     object: BytesMut,
     /// Braces and brackets that are open in it.
@@ -37,8 +42,17 @@ enum Place {
 }
 
 impl Objects {
-    /// Takes the next bytes, none at the end of the text, and gives the objects that are whole.
-    pub(super) fn push(&mut self, bytes: &[u8]) -> Result<Vec<Bytes>, String> {
+    /// Of a text that is called so.
+    pub fn new(source: &'static str) -> Self {
+        Objects {
+            source,
+            ..Objects::default()
+        }
+    }
+
+    /// Takes the next bytes, none at the end of the text, and gives the objects that are whole, each with the line in which it
+    /// begins.
+    pub fn push(&mut self, bytes: &[u8]) -> Result<Vec<(u64, Bytes)>, String> {
         let mut whole = Vec::new();
         let mut begin = 0;
         for (at, byte) in bytes.iter().copied().enumerate() {
@@ -52,7 +66,9 @@ impl Objects {
             let is_end = self.step(byte);
             if was_between && self.place != Place::Between {
                 begin = at;
+                self.lines_before = self.lines;
             }
+            self.lines += u64::from(byte == b'\n');
             if is_end {
                 whole.push(self.cut(&bytes[begin..=at]));
                 begin = at + 1;
@@ -63,14 +79,18 @@ impl Objects {
         }
         if self.object.len() > MAX_BYTES {
             return Err(format!(
-                "an object of standard input has more than {MAX_BYTES} bytes: look for a brace that is not closed"
+                "an object of {} has more than {MAX_BYTES} bytes: look for a brace that is not closed",
+                self.source
             ));
         }
         if bytes.is_empty() {
             if self.place != Place::Between {
                 whole.push(self.cut(&[]));
             } else if mem::take(&mut self.in_list) {
-                return Err("standard input ends within a list of records: look whether it is whole".to_owned());
+                return Err(format!(
+                    "{} ends within a list of records: look whether it is whole",
+                    self.source
+                ));
             }
         }
         Ok(whole)
@@ -102,10 +122,10 @@ impl Objects {
     }
 
     /// What was read of an object, with its last bytes; the next one may begin.
-    fn cut(&mut self, rest: &[u8]) -> Bytes {
+    fn cut(&mut self, rest: &[u8]) -> (u64, Bytes) {
         self.object.extend_from_slice(rest);
         self.place = Place::Between;
-        self.object.split().freeze()
+        (self.lines_before + 1, self.object.split().freeze())
     }
 }
 
@@ -116,12 +136,12 @@ mod tests {
     /// The objects of a text that comes in pieces of each size.
     fn objects(text: &str) -> Result<Vec<String>, String> {
         let in_pieces = |size: usize| {
-            let mut objects = Objects::default();
+            let mut objects = Objects::new("the text");
             let mut found = Vec::new();
             for piece in text.as_bytes().chunks(size).chain([&[][..]]) {
                 found.extend(objects.push(piece)?);
             }
-            let found = found.into_iter().map(|it| String::from_utf8(it.to_vec()).unwrap());
+            let found = found.into_iter().map(|(_, it)| String::from_utf8(it.to_vec()).unwrap());
             Ok(found.collect())
         };
         let whole = in_pieces(text.len().max(1));

@@ -1,0 +1,154 @@
+//! `weir kv export`.
+
+use std::fmt;
+use std::io::IsTerminal;
+use std::path::Path;
+use std::sync::Arc;
+
+use clap::{Args, ValueHint};
+use client::Cluster;
+use client::admin::OffsetSpec;
+use files::{Format, Origin, Spool};
+
+use super::TableArgs;
+use super::carry::log::{self, Log};
+use super::carry::target::Target;
+use super::carry::{self, FormatName, STANDARD, counted, now_ms};
+use crate::cli::cluster_args::ClusterArgs;
+use crate::cli::error::{ToolError, did_you_mean};
+use crate::cli::output::human_bytes;
+use crate::cli::signals;
+
+#[derive(Debug, Args)]
+pub(super) struct ExportArgs {
+    #[command(flatten)]
+    table: TableArgs,
+    /// A file, s3://BUCKET/PATH, or - for standard output; one that is there is replaced
+    #[arg(value_hint = ValueHint::FilePath)]
+    file: String,
+    /// Its format [default: by the end of its name; jsonl for standard output]
+    #[arg(long, value_enum)]
+    format: Option<FormatName>,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+/// A table as it was at one moment.
+pub(super) struct Taken {
+    spool: Spool,
+    pub(super) origin: Origin,
+}
+
+/// What was written.
+pub(super) struct Exported {
+    origin: Origin,
+    rows: u64,
+    /// Keys whose latest record is no row.
+    invalid: u64,
+    bytes: u64,
+}
+
+pub(super) async fn run(args: &ExportArgs) -> Result<(), ToolError> {
+    let format = args.format()?;
+    let place = (args.file != STANDARD).then(|| carry::place(&args.file)).transpose()?;
+    let log = table(&args.cluster.connect().await?, &args.table.table).await?;
+    let target = match &place {
+        Some(place) => Target::open(place).await?,
+        None => Target::standard_output(),
+    };
+    let is_stream = target.is_stream();
+    let export = async { Taken::of(&log, &target.folder()).await?.write(format, target).await };
+    let exported = tokio::select! {
+        biased;
+        // Who waits for a stream's reader hears no signal: there it ends the process, as ever.
+        () = signals::stopped(), if !is_stream => return Err(ToolError::Failed(format!("stopped: {} was not written", args.file))),
+        exported = export => exported?,
+    };
+    eprintln!("exported {exported}");
+    Ok(())
+}
+
+impl ExportArgs {
+    fn format(&self) -> Result<Format, ToolError> {
+        let is_standard = self.file == STANDARD;
+        match self.format.map(Format::from).or_else(|| Format::of_name(&self.file)) {
+            Some(Format::Parquet) if is_standard && std::io::stdout().is_terminal() => Err(ToolError::Usage(
+                "Parquet is nothing for a terminal: name a file, or send it on with a pipe".to_owned(),
+            )),
+            Some(format) => Ok(format),
+            None if is_standard => Ok(Format::JsonLines),
+            None => Err(ToolError::Usage(format!(
+                "the name {} says no format: end it with .parquet, .csv or .jsonl, or add --format",
+                self.file
+            ))),
+        }
+    }
+}
+
+/// The log of a table that has to be there.
+pub(super) async fn table(cluster: &Arc<Cluster>, name: &str) -> Result<Log, ToolError> {
+    if let Some(log) = Log::find(cluster, name).await? {
+        return Ok(log);
+    }
+    let topics = cluster.topics().await.unwrap_or_default();
+    let near = did_you_mean(name, topics.iter().map(|topic| topic.name.as_str()));
+    Err(ToolError::Failed(format!(
+        "there is no table {name}{near}\n  list the topics with `weir topic list`"
+    )))
+}
+
+impl Taken {
+    /// Reads a table as it is now. Its rows are kept in this folder.
+    pub(super) async fn of(log: &Log, folder: &Path) -> Result<Self, ToolError> {
+        let begun_ms = now_ms();
+        let mut spool = Spool::new(folder, begun_ms)?;
+        let reached = log
+            .read_to_end(log.offsets(OffsetSpec::Earliest).await?, &mut spool)
+            .await?;
+        if let Some(warning) = log.lost_deletions(&reached, begun_ms) {
+            eprintln!("weir: {warning}");
+        }
+        let origin = Origin {
+            table: log.topic.name.clone(),
+            topic_id: log.topic.id.to_string(),
+            taken_ms: reached.taken_ms,
+            offsets: reached.offsets,
+            settings: log.settings.clone(),
+        };
+        Ok(Taken { spool, origin })
+    }
+
+    pub(super) async fn write(self, format: Format, target: Target) -> Result<Exported, ToolError> {
+        let (spool, origin) = (self.spool, self.origin.clone());
+        let filled = target.fill(move |out| {
+            let mut rows = spool.finish()?;
+            Ok((rows.count(), files::write(&mut rows, &origin, format, out)?))
+        });
+        let ((keys, rows), bytes) = filled.await?;
+        Ok(Exported {
+            origin: self.origin,
+            rows,
+            invalid: keys - rows,
+            bytes,
+        })
+    }
+}
+
+impl fmt::Display for Exported {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (rows, size, offsets) = (
+            counted(self.rows, "row"),
+            human_bytes(self.bytes),
+            log::shown(&self.origin.offsets),
+        );
+        write!(
+            f,
+            "{rows} of {} ({size}), as it was before the offsets {offsets}",
+            self.origin.table
+        )?;
+        match self.invalid {
+            0 => Ok(()),
+            count => write!(f, "; left out: {} with no JSON object", counted(count, "key")),
+        }
+    }
+}

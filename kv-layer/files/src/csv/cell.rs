@@ -1,0 +1,111 @@
+//! What a cell says.
+
+use std::borrow::Cow;
+
+use crate::json::{self, Number};
+
+/// The characters of Windows-1252 from 0x80 to 0x9f. Its others are Unicode's first.
+const WINDOWS_1252: [char; 32] = [
+    '€', '\u{81}', '‚', 'ƒ', '„', '…', '†', '‡', 'ˆ', '‰', 'Š', '‹', 'Œ', '\u{8d}', 'Ž', '\u{8f}', '\u{90}', '‘', '’',
+    '“', '”', '•', '–', '—', '˜', '™', 'š', '›', 'œ', '\u{9d}', 'ž', 'Ÿ',
+];
+
+/// What the cells of a column are.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    Text,
+    /// As JSON writes them: `007` and `+47` are text.
+    Number,
+    /// With a comma for the point.
+    CommaNumber,
+    /// `true` and `false`, in capitals or not.
+    Bool,
+    /// JSON's objects and lists.
+    Nested,
+}
+
+/// What the cells of a column have looked like so far.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Guess {
+    text: bool,
+    whole: bool,
+    point: bool,
+    /// `1,5`, and `1,500`, which may be a thousand times as much.
+    comma: bool,
+    comma_or_thousands: bool,
+    bool: bool,
+    nested: bool,
+}
+
+impl Guess {
+    /// Looks at a cell in UTF-8. Says whether it is a number as JSON writes them, unless it is blank.
+    pub(super) fn note(&mut self, cell: &[u8]) -> Option<bool> {
+        let cell = cell.trim_ascii();
+        if let Some(number) = Number::of(cell) {
+            self.whole |= number.is_whole();
+            self.point |= !number.is_whole();
+            return Some(true);
+        }
+        match (cell.first()?, behind_comma(cell)) {
+            (_, Some(3)) if !cell.starts_with(b"0") => self.comma_or_thousands = true,
+            (_, Some(_)) => self.comma = true,
+            (b'{' | b'[', _) if json::is_value(cell) => self.nested = true,
+            _ if cell.eq_ignore_ascii_case(b"true") || cell.eq_ignore_ascii_case(b"false") => self.bool = true,
+            _ => self.text = true,
+        }
+        Some(false)
+    }
+
+    /// No further cell changes what it is.
+    pub(super) fn is_settled(&self) -> bool {
+        self.text
+    }
+
+    /// Where commas separate the cells, they are not for decimals.
+    pub(super) fn kind(&self, separator: u8) -> Kind {
+        let has_commas = self.comma || self.comma_or_thousands;
+        match (self.whole || self.point || has_commas, self.bool, self.nested) {
+            _ if self.text => Kind::Text,
+            (true, false, false) if !has_commas => Kind::Number,
+            (true, false, false) if self.comma && !self.point && separator != b',' => Kind::CommaNumber,
+            (false, true, false) => Kind::Bool,
+            (false, false, true) => Kind::Nested,
+            _ => Kind::Text,
+        }
+    }
+
+    /// Whether any cell has looked like a number.
+    pub(super) fn has_numbers(&self) -> bool {
+        self.whole || self.point || self.comma || self.comma_or_thousands
+    }
+}
+
+/// How many digits stand behind the comma of a number such as `-12,5`.
+fn behind_comma(cell: &[u8]) -> Option<usize> {
+    let whole =
+        Number::first(cell).filter(|number| number.text.iter().all(|byte| matches!(byte, b'-' | b'0'..=b'9')))?;
+    let digits = cell[whole.text.len()..].strip_prefix(b",")?;
+    (!digits.is_empty() && digits.iter().all(u8::is_ascii_digit)).then_some(digits.len())
+}
+
+/// Whether a text is written behind an apostrophe, so that no sheet takes it for a formula. Those that only look as if they were are
+/// among them, so that one apostrophe can be taken off again.
+pub(super) fn needs_guard(text: &[u8]) -> bool {
+    let first = text.iter().find(|byte| !matches!(byte, b'\'' | b' '));
+    matches!(first, Some(b'=' | b'+' | b'-' | b'@' | b'\t' | b'\r' | b'\n'))
+}
+
+/// A text without that apostrophe.
+pub(super) fn unguarded(cell: &str) -> &str {
+    let text = cell.strip_prefix('\'').filter(|text| needs_guard(text.as_bytes()));
+    text.unwrap_or(cell)
+}
+
+/// UTF-8, or else Windows-1252.
+pub(super) fn decoded(cell: &[u8]) -> Cow<'_, str> {
+    let letter = |byte: &u8| match byte {
+        0x80..0xa0 => WINDOWS_1252[usize::from(byte - 0x80)],
+        _ => char::from(*byte),
+    };
+    str::from_utf8(cell).map_or_else(|_| cell.iter().map(letter).collect(), Cow::Borrowed)
+}

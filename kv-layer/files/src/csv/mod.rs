@@ -1,0 +1,17 @@
+//! CSV: a line of names, then a line a row.
+//!
+//! Cells have no types, so a column has the one that all its cells fit: see [`cell::Guess`]. Who writes a file goes by the same
+//! guess, and says `NAME:text` where it would be wrong.
+
+mod cell;
+mod head;
+mod read;
+mod write;
+
+pub(crate) use read::Sheet;
+pub(crate) use write::write;
+
+/// Behind the name of a column whose cells are text, whatever they look like.
+const AS_TEXT: &str = ":text";
+/// What the file is called in messages.
+const SOURCE: &str = "the file";

@@ -1,0 +1,253 @@
+//! Rows are gone through twice: for their columns, and to be written. Each outermost field is a column.
+
+use std::io::{BufWriter, Write};
+
+use model::Values;
+
+use super::AS_TEXT;
+use super::cell::{Guess, Kind, needs_guard};
+use crate::columns::{self, EXPIRES, KEY, KEY_BASE64, REST, VALUE, VALUE_BASE64};
+use crate::json::{Named, Names, Object, Scanner, Text};
+use crate::{Result, Row, Rows};
+
+const BUFFER_BYTES: usize = 256 << 10;
+/// The bytes that put a cell in quotes: also what separates cells in other countries.
+const IS_SPECIAL: [bool; 256] = {
+    let (mut is_special, special, mut at) = ([false; 256], b",\"\r\n;\t", 0);
+    while at < special.len() {
+        is_special[special[at] as usize] = true;
+        at += 1;
+    }
+    is_special
+};
+
+pub(crate) fn write(rows: &mut Rows, values: Values, out: impl Write) -> Result<()> {
+    let mut sheet = Sheet::default();
+    rows.retain(|row| Ok(sheet.note(row, values).is_some()))?;
+    sheet.settle();
+    let mut out = BufWriter::with_capacity(BUFFER_BYTES, out);
+    let mut line = Vec::new();
+    sheet.head(values, &mut line);
+    out.write_all(&line)?;
+    rows.each(|row| {
+        line.clear();
+        sheet.line(row, values, &mut line)?;
+        Ok(out.write_all(&line)?)
+    })?;
+    Ok(out.flush()?)
+}
+
+#[derive(Default)]
+struct Sheet {
+    names: Names,
+    columns: Vec<Column>,
+    has_binary_keys: bool,
+    has_binary_values: bool,
+    has_ends: bool,
+    has_rest: bool,
+    rest: Object,
+    room: Vec<u8>,
+}
+
+#[derive(Default)]
+struct Column {
+    /// What a reader makes of its cells.
+    guess: Guess,
+    has_texts: bool,
+    has_others: bool,
+    /// Its cells are read as text.
+    is_text: bool,
+    /// Where its value stands in the row at hand; empty if that has none.
+    span: std::ops::Range<usize>,
+}
+
+/// How a value stands in its cell.
+enum Cell<'a> {
+    /// A cell cannot say it: `null`, the empty text, one with half a character.
+    Empty,
+    Text(&'a [u8]),
+    Json(&'a [u8]),
+}
+
+impl<'a> Cell<'a> {
+    fn of(value: &'a [u8], room: &'a mut Vec<u8>) -> Self {
+        match Text::of(value).map(|text| text.read(room)) {
+            Some(None | Some([])) => Cell::Empty,
+            Some(Some(text)) => Cell::Text(text),
+            None if value == b"null" => Cell::Empty,
+            None => Cell::Json(value),
+        }
+    }
+}
+
+impl Sheet {
+    /// Nothing where it is no row.
+    fn note(&mut self, row: Row<'_>, values: Values) -> Option<()> {
+        if values == Values::Json {
+            str::from_utf8(row.value).ok()?;
+            let known = self.columns.len();
+            if self.split(row.value, true).is_none() {
+                self.forget_from(known);
+                return None;
+            }
+            self.has_rest |= !self.rest.is_empty();
+        }
+        for column in self.columns.iter_mut().filter(|column| !column.span.is_empty()) {
+            let cell = match Cell::of(&row.value[column.span.clone()], &mut self.room) {
+                Cell::Empty => {
+                    self.has_rest = true;
+                    continue;
+                }
+                Cell::Text(text) => {
+                    column.has_texts = true;
+                    if needs_guard(text) { b"'" } else { text }
+                }
+                Cell::Json(value) => {
+                    column.has_others = true;
+                    value
+                }
+            };
+            if !column.guess.is_settled() {
+                column.guess.note(cell);
+            }
+        }
+        self.has_binary_keys |= row.key.is_empty() || str::from_utf8(row.key).is_err();
+        self.has_binary_values |= values == Values::Bytes && str::from_utf8(row.value).is_err();
+        self.has_ends |= row.expires.is_some();
+        Some(())
+    }
+
+    /// Finds the value of each column, the last where a name is repeated. Other fields get a column if they may, or go to the rest.
+    fn split(&mut self, object: &[u8], may_add: bool) -> Option<()> {
+        self.columns.iter_mut().for_each(|column| column.span = 0..0);
+        self.rest.clear();
+        let begin = Scanner::new(object);
+        let (mut scanner, mut likely) = (begin.clone(), 0);
+        let mut has_more = scanner.open(b'{', b'}')?;
+        while has_more {
+            let named = match self.names.read(&mut scanner, likely, true)? {
+                Named::Other(name) if may_add => self.add(name),
+                named => named,
+            };
+            let (value, end) = (scanner.value()?, scanner.since(&begin).len());
+            match named {
+                Named::Known(number) => (self.columns[number].span, likely) = (end - value.len()..end, number + 1),
+                Named::Other(name) => self.rest.push(name, value),
+            }
+            has_more = scanner.go_on(b'}')?;
+        }
+        scanner.end()
+    }
+
+    fn add<'a>(&mut self, name: Text<'a>) -> Named<'a> {
+        let comes_back = |name: &str| !columns::is_own(name) && name.trim_ascii() == name && !name.ends_with(AS_TEXT);
+        match name.to_str() {
+            Some(name) if self.columns.len() < columns::MOST && columns::is_usable(&name) && comes_back(&name) => {
+                self.columns.push(Column::default());
+                Named::Known(self.names.add(&name))
+            }
+            _ => Named::Other(name),
+        }
+    }
+
+    fn forget_from(&mut self, count: usize) {
+        self.columns.truncate(count);
+        self.names.truncate(count);
+    }
+
+    /// All rows were noted.
+    fn settle(&mut self) {
+        for column in &mut self.columns {
+            column.is_text = column.has_texts || column.guess.kind(b',') == Kind::Text;
+            self.has_rest |= column.is_text && column.has_others;
+        }
+    }
+
+    fn head(&self, values: Values, line: &mut Vec<u8>) {
+        let own = |name: &str| name.to_owned();
+        let mut names = vec![own(if self.has_binary_keys { KEY_BASE64 } else { KEY })];
+        names.extend((values == Values::Bytes).then(|| own(if self.has_binary_values { VALUE_BASE64 } else { VALUE })));
+        names.extend(self.columns.iter().enumerate().map(|(number, column)| {
+            // Also where a sheet would save it with semicolons, and its commas would be for decimals then.
+            let is_misread = column.has_texts && column.guess.kind(b';') != Kind::Text;
+            [self.names.get(number), if is_misread { AS_TEXT } else { "" }].concat()
+        }));
+        names.extend(self.has_ends.then(|| own(EXPIRES)));
+        names.extend(self.has_rest.then(|| own(REST)));
+        for name in names {
+            push_text(name.as_bytes(), line);
+            line.push(b',');
+        }
+        line.pop();
+        line.push(b'\n');
+    }
+
+    fn line(&mut self, row: Row<'_>, values: Values, line: &mut Vec<u8>) -> Result<()> {
+        push_bytes(row.key, self.has_binary_keys, line);
+        match values {
+            Values::Json => self.split(row.value, false).expect("it was read when it was noted"),
+            Values::Bytes => {
+                line.push(b',');
+                push_bytes(row.value, self.has_binary_values, line);
+            }
+        }
+        for (number, column) in self.columns.iter().enumerate() {
+            line.push(b',');
+            let value = &row.value[column.span.clone()];
+            if value.is_empty() {
+                continue;
+            }
+            let comes_back = match Cell::of(value, &mut self.room) {
+                Cell::Empty => false,
+                Cell::Text(text) => {
+                    push_text(text, line);
+                    true
+                }
+                Cell::Json(value) => {
+                    push_cell(b"", value, line);
+                    !column.is_text
+                }
+            };
+            if !comes_back {
+                self.rest.named(self.names.get(number)).extend_from_slice(value);
+            }
+        }
+        if self.has_ends {
+            line.push(b',');
+            row.expires.map_or(Ok(()), |end| write!(line, "{end}"))?;
+        }
+        if self.has_rest {
+            line.push(b',');
+            if !self.rest.is_empty() {
+                push_cell(b"", self.rest.close(), line);
+            }
+        }
+        line.push(b'\n');
+        Ok(())
+    }
+}
+
+fn push_bytes(bytes: &[u8], as_base64: bool, line: &mut Vec<u8>) {
+    match as_base64 {
+        true => push_text(columns::to_base64(bytes).as_bytes(), line),
+        false => push_text(bytes, line),
+    }
+}
+
+fn push_text(text: &[u8], line: &mut Vec<u8>) {
+    push_cell(if needs_guard(text) { b"'" } else { b"" }, text, line);
+}
+
+fn push_cell(guard: &[u8], cell: &[u8], line: &mut Vec<u8>) {
+    if !cell.iter().any(|byte| IS_SPECIAL[usize::from(*byte)]) {
+        line.extend_from_slice(guard);
+        return line.extend_from_slice(cell);
+    }
+    line.push(b'"');
+    line.extend_from_slice(guard);
+    for piece in cell.split_inclusive(|byte| *byte == b'"') {
+        line.extend_from_slice(piece);
+        line.extend(piece.last().filter(|byte| **byte == b'"'));
+    }
+    line.push(b'"');
+}

@@ -1,0 +1,48 @@
+//! Which kind a file is of.
+
+use crate::{Error, Result};
+
+/// A kind of file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Format {
+    /// Typed columns, and the table's settings.
+    Parquet,
+    /// A line of names, then a line a row.
+    Csv,
+    /// An object a line.
+    JsonLines,
+}
+
+impl Format {
+    /// What the end of a file's name says.
+    pub fn of_name(name: &str) -> Option<Self> {
+        match name.rsplit_once('.')?.1.to_ascii_lowercase().as_str() {
+            "parquet" | "pq" => Some(Format::Parquet),
+            "csv" => Some(Format::Csv),
+            "jsonl" | "ndjson" | "json" => Some(Format::JsonLines),
+            _ => None,
+        }
+    }
+
+    /// What the first bytes of a file say.
+    pub(crate) fn of_beginning(bytes: &[u8]) -> Result<Self> {
+        let refused = |what: &str| Err(Error::File(what.to_owned()));
+        match bytes {
+            [b'P', b'A', b'R', b'1', ..] => Ok(Format::Parquet),
+            [0x1f, 0x8b, ..] | [0x28, 0xb5, 0x2f, 0xfd, ..] => {
+                refused("it is compressed: unpack it on the way, as in `zcat FILE | weir kv import TABLE -`")
+            }
+            [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] => {
+                refused("it is a spreadsheet or an archive: save it as CSV, or unpack it")
+            }
+            _ => {
+                // Byte-order marks and the zeros of UTF-16 are passed over, too.
+                let first = bytes.iter().find(|byte| byte.is_ascii_graphic());
+                match first {
+                    Some(b'{' | b'[') => Ok(Format::JsonLines),
+                    _ => Ok(Format::Csv),
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! The settings of the table that a file's rows are for.
+
+use crate::layout::{KEYS, VALUES};
+use crate::{Destination, Origin, Reading, Settings};
+
+/// What a broker gives a table that is made by a write to it.
+const NEW_TABLE: [(&str, &str); 4] = [
+    ("cleanup.policy", "compact"),
+    ("compression.type", "uncompressed"),
+    ("kv.enable", "true"),
+    ("segment.bytes", "104857600"),
+];
+/// These fit the brokers of one cluster, and stay there.
+const OF_THE_CLUSTER: [&str; 3] = [
+    "min.insync.replicas",
+    "leader.replication.throttled.replicas",
+    "follower.replication.throttled.replicas",
+];
+
+/// `is_bytes`: the file has the columns of a table of bytes.
+pub(super) fn of_table(reading: &Reading, origin: Option<&Origin>, is_bytes: bool) -> Settings {
+    let given = match &reading.destination {
+        Destination::Existing(settings) => return settings.clone(),
+        Destination::New(given) => given,
+    };
+    let mut settings: Settings = NEW_TABLE
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .into();
+    match origin {
+        Some(origin) => settings.extend(origin.settings.clone()),
+        None => settings.extend(is_bytes.then(|| (VALUES.to_owned(), "bytes".to_owned()))),
+    }
+    settings.retain(|name, _| !OF_THE_CLUSTER.contains(&name.as_str()));
+    match reading.keys.len() {
+        0 => None,
+        1 => settings.remove(KEYS),
+        several => settings.insert(KEYS.to_owned(), vec!["string"; several].join("/")),
+    };
+    settings.extend(given.clone());
+    settings
+}

@@ -1,0 +1,123 @@
+//! A JSON number, and which type holds it.
+
+/// Up to here a float of 64 bits holds each whole number.
+const EXACT: u64 = 1 << 53;
+/// So many digits tell such floats apart.
+const FLOAT_DIGITS: usize = 17;
+/// So many digits fit [`Number::digits`].
+const SAFE_DIGITS: usize = 19;
+/// The most digits of Parquet's decimals that others read.
+pub(crate) const DECIMAL_DIGITS: usize = 38;
+const POWERS: [f64; SAFE_DIGITS] = [
+    1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15, 1e16, 1e17, 1e18,
+];
+
+/// A number as it is written.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Number<'a> {
+    pub(crate) text: &'a [u8],
+    /// All digits before the exponent as one number, how many they are, and how many of them stand behind the point.
+    digits: u64,
+    count: usize,
+    decimals: usize,
+    has_exponent: bool,
+}
+
+impl<'a> Number<'a> {
+    /// The number that some bytes begin with.
+    #[inline]
+    pub(crate) fn first(bytes: &'a [u8]) -> Option<Self> {
+        let begin = usize::from(bytes.first() == Some(&b'-'));
+        let mut digits = 0;
+        let whole = read_digits(&bytes[begin..], &mut digits)?;
+        if whole > 1 && bytes[begin] == b'0' {
+            return None;
+        }
+        let (mut end, mut decimals) = (begin + whole, 0);
+        if bytes.get(end) == Some(&b'.') {
+            decimals = read_digits(&bytes[end + 1..], &mut digits)?;
+            end += 1 + decimals;
+        }
+        let has_exponent = matches!(bytes.get(end), Some(b'e' | b'E'));
+        if has_exponent {
+            end += 1 + usize::from(matches!(bytes.get(end + 1), Some(b'+' | b'-')));
+            end += read_digits(&bytes[end..], &mut 0)?;
+        }
+        Some(Number {
+            text: &bytes[..end],
+            digits,
+            count: whole + decimals,
+            decimals,
+            has_exponent,
+        })
+    }
+
+    /// The number that is all of a text.
+    pub(crate) fn of(text: &'a [u8]) -> Option<Self> {
+        Number::first(text).filter(|number| number.text.len() == text.len())
+    }
+
+    /// Whether it is written as a whole number. `-0` is none: only floats have it.
+    #[inline]
+    pub(crate) fn is_whole(&self) -> bool {
+        self.decimals == 0 && !self.has_exponent && self.text != b"-0"
+    }
+
+    /// A whole one, if it fits.
+    #[inline]
+    pub(crate) fn int(&self) -> Option<i64> {
+        let digits = Some(self.digits).filter(|_| self.is_whole() && self.count <= SAFE_DIGITS)?;
+        match self.text[0] {
+            b'-' => 0i64.checked_sub_unsigned(digits),
+            _ => digits.try_into().ok(),
+        }
+    }
+
+    /// The same for a decimal.
+    pub(crate) fn decimal(&self) -> Option<i128> {
+        self.parsed().filter(|_| self.count <= DECIMAL_DIGITS)
+    }
+
+    /// The nearest float.
+    #[inline]
+    pub(crate) fn float(&self) -> Option<f64> {
+        if self.has_exponent || self.count > SAFE_DIGITS || self.digits > EXACT {
+            return self.parsed();
+        }
+        // Both are exact, so the division alone rounds.
+        let size = self.digits as f64 / POWERS[self.decimals];
+        Some(if self.text[0] == b'-' { -size } else { size })
+    }
+
+    /// Whether it says no more than a float does.
+    #[inline]
+    pub(crate) fn fits_float(&self) -> bool {
+        if self.is_whole() {
+            return self.count <= SAFE_DIGITS && self.digits <= EXACT;
+        }
+        if !self.has_exponent && self.count <= FLOAT_DIGITS {
+            return true;
+        }
+        let digits = self.text.iter().take_while(|byte| !matches!(byte, b'e' | b'E'));
+        let digits = digits
+            .filter(|byte| byte.is_ascii_digit())
+            .skip_while(|digit| **digit == b'0');
+        let last = digits.enumerate().filter(|(_, digit)| **digit != b'0').last();
+        last.is_none_or(|(place, _)| place < FLOAT_DIGITS && self.float().is_some_and(f64::is_normal))
+    }
+
+    fn parsed<T: std::str::FromStr>(&self) -> Option<T> {
+        str::from_utf8(self.text).ok()?.parse().ok()
+    }
+}
+
+/// Appends the digits that some bytes begin with to a number, and says how many they are: one at least.
+#[inline]
+fn read_digits(bytes: &[u8], number: &mut u64) -> Option<usize> {
+    let mut count = 0;
+    while let Some(digit @ b'0'..=b'9') = bytes.get(count) {
+        *number = number.wrapping_mul(10).wrapping_add(u64::from(digit - b'0'));
+        count += 1;
+    }
+    (count > 0).then_some(count)
+}

@@ -1,0 +1,237 @@
+//! The columns of a [`Shape`], and how a row is taken apart into them.
+//!
+//! A column has no value both where a field is missing and where it is `null`. Which of them that means is said once for each field;
+//! where rows have both, the outermost field with such a `null` in it also goes to the rest.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use parquet::basic::{LogicalType, Repetition};
+use parquet::errors::Result;
+use parquet::schema::types::{Type, TypePtr};
+
+use super::Spelling;
+use super::column::{Column, Leaf};
+use super::shape::{Fields, Kind, Shape};
+use crate::json::{self, Named, Names, Object, Scanner};
+
+/// Where the values of objects go.
+#[derive(Debug)]
+pub(super) struct Struct {
+    names: Names,
+    fields: Vec<Node>,
+    /// How many objects it has taken, and for each field the last that had it.
+    objects: u64,
+    last: Vec<u64>,
+}
+
+/// Where the values at one place of the rows go.
+#[derive(Debug)]
+struct Node {
+    form: Form,
+    columns: Range<usize>,
+    /// The level of definition where it has no value.
+    outside: i16,
+    /// Whether `null` comes back as that.
+    keeps_null: bool,
+}
+
+#[derive(Debug)]
+enum Form {
+    Leaf(Leaf),
+    /// With the level of repetition of all elements but the first.
+    List(Box<Node>, i16),
+    Struct(Struct),
+}
+
+/// What nodes are planned with, and then fill.
+#[derive(Debug, Default)]
+pub(super) struct Group {
+    pub(super) columns: Vec<Column>,
+    pub(super) spelling: Spelling,
+    /// A `null` would not come back: in any row while it is planned, and in the field at hand then.
+    pub(super) loses_null: bool,
+    /// How many levels without a value it has.
+    pub(super) blanks: usize,
+    pub(super) rest: Object,
+    room: Vec<u8>,
+}
+
+/// Where a node lies.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Within {
+    path: Vec<String>,
+    definition: i16,
+    lists: i16,
+}
+
+impl Struct {
+    /// Adds the columns of some fields to a group, and gives their schema.
+    pub(super) fn plan(shape: &Fields, within: &Within, group: &mut Group) -> Result<(Self, Vec<TypePtr>)> {
+        let (mut fields, mut schema) = (Vec::new(), Vec::new());
+        for (number, field) in shape.fields.iter().enumerate() {
+            let (name, mut within) = (shape.names.get(number), within.clone());
+            within.path.push(name.to_owned());
+            let keeps_null = field.objects == shape.objects;
+            if !keeps_null {
+                group.spelling.absent.insert(within.path.clone());
+                group.loses_null |= field.shape.has_nulls;
+            }
+            let (node, of_node) = Node::plan(&field.shape, name, keeps_null, within, group)?;
+            fields.push(node);
+            schema.push(of_node);
+        }
+        let planned = Struct {
+            names: shape.names.clone(),
+            objects: 0,
+            last: vec![0; fields.len()],
+            fields,
+        };
+        Ok((planned, schema))
+    }
+
+    /// Takes apart an object that its shape has noted. Of a row it also fills the group's rest.
+    pub(super) fn take(
+        &mut self,
+        scanner: &mut Scanner<'_>,
+        is_row: bool,
+        repetition: i16,
+        group: &mut Group,
+    ) -> Option<()> {
+        self.objects += 1;
+        let (mut likely, mut count) = (0, 0);
+        let mut has_more = scanner.open(b'{', b'}')?;
+        while has_more {
+            match self.names.read(scanner, likely, is_row)? {
+                Named::Known(number) => {
+                    let begin = scanner.clone();
+                    self.fields[number].take(scanner, repetition, group)?;
+                    (self.last[number], likely, count) = (self.objects, number + 1, count + 1);
+                    if is_row && std::mem::take(&mut group.loses_null) {
+                        let value = scanner.since(&begin).trim_ascii();
+                        group.rest.named(self.names.get(number)).extend_from_slice(value);
+                    }
+                }
+                Named::Other(name) => group.rest.push(name, scanner.value()?),
+            }
+            has_more = scanner.go_on(b'}')?;
+        }
+        if count < self.fields.len() {
+            let missing = self
+                .fields
+                .iter()
+                .zip(&self.last)
+                .filter(|(_, last)| **last != self.objects);
+            missing.for_each(|(field, _)| field.blank(field.outside, repetition, group));
+        }
+        Some(())
+    }
+}
+
+impl Node {
+    fn plan(
+        shape: &Shape,
+        name: &str,
+        keeps_null: bool,
+        mut within: Within,
+        group: &mut Group,
+    ) -> Result<(Self, TypePtr)> {
+        let (first, outside) = (group.columns.len(), within.definition);
+        let optional = Type::group_type_builder(name).with_repetition(Repetition::OPTIONAL);
+        let (form, schema) = match &shape.kind {
+            Kind::List(elements) => {
+                (within.definition, within.lists) = (outside + 2, within.lists + 1);
+                let repetition = within.lists;
+                let (elements, schema) = Node::plan(elements, "element", true, within, group)?;
+                let repeated = Type::group_type_builder("list").with_repetition(Repetition::REPEATED);
+                let repeated = Arc::new(repeated.with_fields(vec![schema]).build()?);
+                let list = optional.with_logical_type(Some(LogicalType::List));
+                (
+                    Form::List(Box::new(elements), repetition),
+                    list.with_fields(vec![repeated]).build()?,
+                )
+            }
+            // Parquet has no struct without fields.
+            Kind::Object(fields) if !fields.fields.is_empty() => {
+                within.definition += 1;
+                let (fields, schema) = Struct::plan(fields, &within, group)?;
+                (Form::Struct(fields), optional.with_fields(schema).build()?)
+            }
+            kind => {
+                let leaf = match kind {
+                    Kind::Nothing | Kind::Text => Leaf::Text,
+                    Kind::Bool => Leaf::Bool,
+                    Kind::Number(numbers) if numbers.has_fractions => Leaf::Float,
+                    Kind::Number(numbers) if numbers.is_beyond_int => Leaf::Decimal,
+                    Kind::Number(_) => Leaf::Int,
+                    Kind::Json | Kind::Object(_) | Kind::List(_) => Leaf::Json,
+                };
+                group.columns.push(Column::new(within.lists > 0));
+                if matches!(kind, Kind::Number(numbers) if numbers.has_fractions && numbers.has_whole) {
+                    group.spelling.whole.insert(within.path);
+                }
+                (Form::Leaf(leaf), leaf.schema(name)?)
+            }
+        };
+        let node = Node {
+            form,
+            columns: first..group.columns.len(),
+            outside,
+            keeps_null,
+        };
+        Ok((node, Arc::new(schema)))
+    }
+
+    fn take(&mut self, scanner: &mut Scanner<'_>, repetition: i16, group: &mut Group) -> Option<()> {
+        if scanner.peek()? == b'n' {
+            group.loses_null |= !self.keeps_null;
+            self.blank(self.outside, repetition, group);
+            return scanner.word(b"null");
+        }
+        match &mut self.form {
+            Form::Leaf(leaf) => {
+                let column = group.columns[self.columns.start].level(self.outside + 1, repetition);
+                match leaf {
+                    Leaf::Text => column.push_bytes(scanner.text()?.read(&mut group.room)?),
+                    Leaf::Int | Leaf::Time => column.ints.push(scanner.number()?.int()?),
+                    Leaf::Float => column.floats.push(scanner.number()?.float()?),
+                    Leaf::Bool => column.bools.push(scanner.bool()?),
+                    Leaf::Decimal => column.push_bytes(&scanner.number()?.decimal()?.to_be_bytes()),
+                    Leaf::Json | Leaf::Binary => column.push_bytes(scanner.value()?),
+                }
+            }
+            Form::Struct(fields) => fields.take(scanner, false, repetition, group)?,
+            Form::List(elements, further) => {
+                let (mut has_more, mut next) = (scanner.open(b'[', b']')?, repetition);
+                if !has_more {
+                    elements.blank(self.outside + 1, repetition, group);
+                }
+                while has_more {
+                    elements.take(scanner, next, group)?;
+                    (has_more, next) = (scanner.go_on(b']')?, *further);
+                }
+            }
+        }
+        Some(())
+    }
+
+    /// None of its columns has a value.
+    fn blank(&self, definition: i16, repetition: i16, group: &mut Group) {
+        group.blanks += self.columns.len();
+        for column in &mut group.columns[self.columns.clone()] {
+            column.level(definition, repetition);
+        }
+    }
+}
+
+/// A row with the last of the fields that have one name, which is the one that counts.
+pub(super) fn without_twins<'o>(row: &[u8], out: &'o mut Object) -> Option<&'o [u8]> {
+    let mut fields = Vec::new();
+    json::each_field(row, |name, value| fields.push((name, value)))?;
+    let mut names = std::collections::HashSet::new();
+    fields.reverse();
+    fields.retain(|(name, _)| name.to_str().is_none_or(|name| names.insert(name)));
+    out.clear();
+    fields.iter().rev().for_each(|(name, value)| out.push(*name, value));
+    Some(out.close())
+}

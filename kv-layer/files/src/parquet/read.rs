@@ -1,0 +1,97 @@
+//! A Parquet file of any program.
+
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+
+use parquet::basic::Compression;
+use parquet::file::reader::{FileReader, SerializedFileReader};
+use serde::de::DeserializeOwned;
+
+use super::assemble::Node;
+use super::leaf::Leaf;
+use super::{ORIGIN, SPELLING};
+use crate::{At, Error, Origin, Result};
+
+/// The most columns and groups of a schema, and so the most that lie within each other.
+const MOST_ELEMENTS: u64 = 20_000;
+
+/// A file whose footer was read.
+pub(crate) struct Reader(SerializedFileReader<File>);
+
+impl Reader {
+    pub(crate) fn open(file: File) -> Result<Self> {
+        match elements(&file) {
+            None => Err(Error::File(
+                "it does not end as a Parquet file does: it was cut off, or is none. Write or copy it anew".to_owned(),
+            )),
+            Some(count) if count > MOST_ELEMENTS => Err(Error::File(format!(
+                "it has more than {MOST_ELEMENTS} columns: write it anew with those that you need"
+            ))),
+            Some(_) => Ok(Reader(SerializedFileReader::new(file)?)),
+        }
+    }
+
+    /// What an export says of its table.
+    pub(crate) fn origin(&self) -> Result<Option<Origin>> {
+        self.said(ORIGIN)
+    }
+
+    /// Shows each row as an object.
+    pub(crate) fn read(&self, mut take: impl FnMut(At, &[u8]) -> Result<()>) -> Result<()> {
+        let schema = self.0.metadata().file_metadata().schema();
+        let root = Node::root(schema, &self.said(SPELLING)?.unwrap_or_default())?;
+        let (mut row, mut object) = (0, Vec::new());
+        for number in 0..self.0.num_row_groups() {
+            let group = self.0.get_row_group(number)?;
+            let mut codecs = group.metadata().columns().iter().map(|column| column.compression());
+            if codecs.any(|codec| matches!(codec, Compression::BROTLI(_) | Compression::LZO)) {
+                let problem = "it is compressed with Brotli or LZO: write it anew with snappy, zstd, gzip or lz4";
+                return Err(Error::File(problem.to_owned()));
+            }
+            let leaves = (0..group.num_columns()).map(|column| {
+                let described = group.metadata().column(column).column_descr();
+                Ok(Leaf::new(group.get_column_reader(column)?, described))
+            });
+            let mut leaves = leaves.collect::<Result<Vec<_>>>()?;
+            for _ in 0..group.metadata().num_rows() {
+                row += 1;
+                object.clear();
+                root.write(&mut leaves, &mut object)
+                    .map_err(|problem| At::Row(row).wrong(problem))?;
+                take(At::Row(row), &object)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn said<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>> {
+        let all = self.0.metadata().file_metadata().key_value_metadata();
+        let value = all.into_iter().flatten().find(|it| it.key == key);
+        let read = value.and_then(|it| it.value.as_deref()).map(serde_json::from_str);
+        read.transpose()
+            .map_err(|problem| Error::File(format!("its metadata under the key {key} cannot be read: {problem}")))
+    }
+}
+
+/// How many elements the schema of a file has. Its footer begins with a version and their list, in Thrift's compact form.
+fn elements(file: &File) -> Option<u64> {
+    let (mut end, mut head) = ([0; 8], [0; 16]);
+    let footer_end = file.metadata().ok()?.len().checked_sub(8)?;
+    file.read_exact_at(&mut end, footer_end).ok()?;
+    let length = u32::from_le_bytes(end.strip_suffix(b"PAR1")?.try_into().ok()?);
+    file.read_exact_at(&mut head, footer_end.checked_sub(length.into())?)
+        .ok()?;
+    match head {
+        [0x15, _, 0x19, 0xfc, ref count @ ..] => {
+            let last = count.iter().take(5).position(|byte| *byte < 0x80)?;
+            Some(
+                count[..=last]
+                    .iter()
+                    .rev()
+                    .fold(0, |count, byte| count << 7 | u64::from(byte & 0x7f)),
+            )
+        }
+        [0x15, _, 0x19, short, ..] => Some(u64::from(short >> 4)),
+        _ => None,
+    }
+}

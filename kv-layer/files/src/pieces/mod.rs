@@ -1,0 +1,34 @@
+//! Texts that come piece by piece, cut into rows of CSV or into JSON objects.
+
+mod objects;
+mod rows;
+
+use std::fs::File;
+use std::io::{self, Read, Seek};
+
+pub use objects::Objects;
+pub use rows::Rows;
+
+use crate::Result;
+use crate::text_encoding::TextReader;
+
+/// Bytes that are read at once.
+const CHUNK_BYTES: usize = 64 << 10;
+
+/// The text of a file from its beginning.
+pub(crate) fn text_of(mut file: &File) -> io::Result<TextReader<&File>> {
+    file.rewind()?;
+    Ok(TextReader::new(file))
+}
+
+/// Gives the text of a file piece by piece, and an empty piece at its end.
+pub(crate) fn each(file: &File, mut take: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
+    let (mut text, mut chunk) = (text_of(file)?, vec![0; CHUNK_BYTES]);
+    loop {
+        let read = text.read(&mut chunk)?;
+        take(&chunk[..read])?;
+        if read == 0 {
+            return Ok(());
+        }
+    }
+}

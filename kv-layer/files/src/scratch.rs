@@ -1,0 +1,59 @@
+//! A temporary file of blocks. It has no name, so nothing is left of it however the process ends.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use crate::{Error, Result};
+
+/// Blocks of bytes that are written once and read again.
+#[derive(Debug)]
+pub(crate) struct Scratch {
+    file: File,
+    folder: PathBuf,
+    end: u64,
+}
+
+/// Where one lies.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Block {
+    position: u64,
+    length: usize,
+}
+
+impl Scratch {
+    pub(crate) fn new(folder: &Path) -> Result<Self> {
+        Ok(Scratch {
+            file: tempfile::tempfile_in(folder).map_err(|source| failed(folder, source))?,
+            folder: folder.to_owned(),
+            end: 0,
+        })
+    }
+
+    /// Writes these bytes, and leaves none.
+    pub(crate) fn take(&mut self, bytes: &mut Vec<u8>) -> Result<Block> {
+        let (position, length) = (self.end, bytes.len());
+        let written = self.file.write_all_at(bytes, position);
+        written.map_err(|source| failed(&self.folder, source))?;
+        self.end += length as u64;
+        bytes.clear();
+        Ok(Block { position, length })
+    }
+
+    /// The bytes of a block.
+    pub(crate) fn read<'r>(&self, block: Block, room: &'r mut Vec<u8>) -> Result<&'r [u8]> {
+        if room.len() < block.length {
+            room.resize(block.length, 0);
+        }
+        let bytes = &mut room[..block.length];
+        let read = self.file.read_exact_at(bytes, block.position);
+        read.map_err(|source| failed(&self.folder, source))?;
+        Ok(bytes)
+    }
+}
+
+fn failed(folder: &Path, source: io::Error) -> Error {
+    let folder = folder.to_owned();
+    Error::Temporary { folder, source }
+}

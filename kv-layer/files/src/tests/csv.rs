@@ -1,0 +1,114 @@
+//! CSV as people save it, and as sheets open it.
+
+use super::{exported, lines, reading};
+use crate::{Format, Reading, Settings};
+
+const PLAIN: &str = "id,name,zip,price,vip\n1,Zoë €,01234,1.5,TRUE\n2,\"B, \"\"o\"\"\",12345,,false\n";
+const ROWS: [&str; 2] = [
+    r#"1 {"id":1,"name":"Zoë €","zip":"01234","price":1.5,"vip":true}"#,
+    r#"2 {"id":2,"name":"B, \"o\"","zip":"12345","vip":false}"#,
+];
+
+fn csv(values: &[&str]) -> String {
+    let rows = values
+        .iter()
+        .zip(b'a'..)
+        .map(|(value, key)| (vec![key], value.as_bytes().to_vec(), None));
+    String::from_utf8(exported(&rows.collect::<Vec<_>>(), Settings::new(), Format::Csv)).unwrap()
+}
+
+#[test]
+fn the_ways_to_save_a_sheet_give_the_same_rows() {
+    let semicolons = "id;name;zip;price;vip\n1;Zoë €;01234;1,5;TRUE\n2;\"B, \"\"o\"\"\";12345;;false\n";
+    let utf_16 = format!("\u{feff}{}", semicolons.replace(';', "\t"));
+    let windows = PLAIN
+        .chars()
+        .map(|letter| if letter == '€' { 0x80 } else { letter as u8 });
+    let files: [Vec<u8>; 11] = [
+        PLAIN.into(),
+        PLAIN.trim_end().into(),
+        format!("\u{feff}{}", PLAIN.replace('\n', "\r\n")).into(),
+        PLAIN.replace('\n', "\r").into(),
+        PLAIN.replace('\n', ",,\n").into(),
+        format!("Customers, by id\n\n{PLAIN},,,,\n\n").into(),
+        PLAIN.replace("id,name", "id, name").replace("1,Z", " 1 , Z").into(),
+        semicolons.into(),
+        format!("sep=;\r\n{semicolons}").into(),
+        utf_16.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        windows.collect(),
+    ];
+    for file in files {
+        assert_eq!(
+            lines(&file, &reading(&["ID"])).unwrap().0,
+            ROWS,
+            "{}",
+            file.escape_ascii()
+        );
+    }
+}
+
+#[test]
+fn what_may_be_read_in_two_ways_stays_text_and_is_told() {
+    let (rows, notes) = lines("id;n\n1;1,500\n2;7\n", &reading(&["id"])).unwrap();
+    assert_eq!(rows, [r#"1 {"id":1,"n":"1,500"}"#, r#"2 {"id":2,"n":"7"}"#]);
+    assert!(
+        notes.contains("\"n\" is text") && notes.contains("line 2 has \"1,500\""),
+        "{notes}"
+    );
+    let as_text = Reading {
+        texts: vec!["id".to_owned()],
+        ..reading(&["id"])
+    };
+    assert_eq!(
+        lines("id,n:text,q\n1,2,'=3\n", &as_text).unwrap().0,
+        [r#"1 {"id":"1","n":"2","q":"'=3"}"#]
+    );
+}
+
+#[test]
+fn what_is_wrong_is_named_with_its_line() {
+    for (text, said) in [
+        (
+            &b"id,a\r\n1,\"x\r\ny\"\r\n\r\n2,b,c\r\n"[..],
+            "line 5: it has 3 cells, and line 1 names 2 columns",
+        ),
+        (b"id,a\n\n1\n", "line 3: it has 1 cells"),
+        (b"id,a\n,x\n", "line 2: it has no text or number in \"id\""),
+        (b"id,a\n1,x\nid,a\n", "line 3: it names the columns again"),
+        (b"id,a,a\n", "line 1: two columns are called \"a\""),
+        (
+            b"id,a\n1,\xc3\xa9\n2,\xe9\n",
+            "line 3: it is no UTF-8, though line 2 is",
+        ),
+        (
+            b"id,a\n1,\"x\n2,y\n",
+            "row 2 of the file has a quote that is not closed",
+        ),
+        (
+            b"nr;a\n1;2\n",
+            "no line names the column \"id\" of --key; line 1 has \"nr\", \"a\"",
+        ),
+    ] {
+        let problem = lines(text, &reading(&["id"])).unwrap_err();
+        assert!(problem.starts_with(said), "{problem}");
+    }
+}
+
+#[test]
+fn no_text_becomes_a_formula() {
+    let file = csv(&[
+        r#"{"=a":"=1+1","n":-1}"#,
+        r#"{"=a":" @x"}"#,
+        r#"{"=a":"'-2"}"#,
+        r#"{"=a":"\t+1,"}"#,
+    ]);
+    assert_eq!(file, "_key,'=a,n\na,'=1+1,-1\nb,' @x,\nc,''-2,\nd,\"'\t+1,\",\n");
+}
+
+#[test]
+fn a_cell_that_was_changed_counts_more_than_the_rest() {
+    let file = csv(&[r#"{"zip":"12345","note":null}"#]);
+    assert_eq!(file, "_key,zip:text,note,_rest\na,12345,,\"{\"\"note\"\":null}\"\n");
+    let rows = lines(file.replace(",,", ",new,"), &reading(&[])).unwrap().0;
+    assert_eq!(rows, [r#"a {"zip":"12345","note":"new"}"#]);
+}

@@ -1,0 +1,85 @@
+//! Rows out and in again, and files of others. A property that fails prints its input and its seed.
+
+mod csv;
+mod json;
+mod round_trip;
+mod spool;
+
+use std::io::Write;
+
+use crate::{Destination, Format, Origin, Read, Reading, Result, Row, Settings, Spool};
+
+const NOW_MS: i64 = 1_000;
+
+/// Key, value and end.
+type Owned = (Vec<u8>, Vec<u8>, Option<i64>);
+
+fn settings(settings: &[(&str, &str)]) -> Settings {
+    let owned = settings
+        .iter()
+        .map(|(name, value)| (name.to_string(), value.to_string()));
+    owned.collect()
+}
+
+fn reading(keys: &[&str]) -> Reading {
+    Reading {
+        format: None,
+        keys: keys.iter().map(ToString::to_string).collect(),
+        texts: Vec::new(),
+        separator: None,
+        destination: Destination::New(Settings::new()),
+        folder: std::env::temp_dir(),
+        now_ms: NOW_MS,
+    }
+}
+
+fn origin(settings: Settings) -> Origin {
+    Origin {
+        table: "t".to_owned(),
+        offsets: vec![7, 0],
+        settings,
+        ..Origin::default()
+    }
+}
+
+fn exported(rows: &[Owned], settings: Settings, format: Format) -> Vec<u8> {
+    let mut spool = Spool::new(&std::env::temp_dir(), NOW_MS).unwrap();
+    for (key, value, expires) in rows {
+        spool
+            .put(Row {
+                key,
+                value,
+                expires: *expires,
+            })
+            .unwrap();
+    }
+    let mut file = Vec::new();
+    crate::write(&mut spool.finish().unwrap(), &origin(settings), format, &mut file).unwrap();
+    file
+}
+
+fn imported(bytes: &[u8], reading: &Reading) -> Result<Read> {
+    let mut file = tempfile::tempfile().unwrap();
+    file.write_all(bytes).unwrap();
+    crate::read(file, reading)
+}
+
+fn rows_of(spool: Spool) -> Vec<Owned> {
+    let mut all = Vec::new();
+    let take = |row: Row<'_>| {
+        all.push((row.key.to_vec(), row.value.to_vec(), row.expires));
+        Ok(())
+    };
+    spool.finish().unwrap().each(take).unwrap();
+    all
+}
+
+/// The rows of a file, each as `KEY VALUE`, and the notes; or what is wrong with it.
+fn lines(bytes: impl AsRef<[u8]>, reading: &Reading) -> Result<(Vec<String>, String), String> {
+    let read = imported(bytes.as_ref(), reading).map_err(|problem| problem.to_string())?;
+    let line = |(key, value, _): Owned| String::from_utf8([key, value].join(&b' ')).unwrap();
+    Ok((
+        rows_of(read.spool).into_iter().map(line).collect(),
+        read.notes.join("\n"),
+    ))
+}
