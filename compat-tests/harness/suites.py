@@ -8,7 +8,7 @@ import shutil
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
-from . import (brokers, cluster, compaction, engines, files, go, install, java, javascript, keys, logins, mirror, paths, process,
+from . import (brokers, cluster, compaction, engines, exports, files, go, install, java, javascript, keys, logins, mirror, paths, process,
                programs, redis_clients, secured, tables)
 from .control import Control
 from .suite import RESTART, Run, Suite
@@ -139,6 +139,7 @@ SUITES = {suite.name: suite for suite in [
     *engines.SUITES,
     *redis_clients.SUITES,
     *tables.SUITES,
+    *exports.SUITES,
     *cluster.SUITES,
     Suite("tools", "Kafka's command-line tools", install.kafka_version, install.classes, body=_tools,
           profile="tools", restarts=False, is_compared=True),
