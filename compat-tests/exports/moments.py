@@ -21,7 +21,7 @@ def _clean(table: str, gone: int) -> None:
     """Waits until the records before this offset have left the log."""
     def is_clean() -> bool:
         produce(table, {"tick": {}})
-        return int(call("consume", table, "-e", "-n", "1", "-f", "%o").stdout) >= gone
+        return int(call("consume", table, "-e", "--count", "1", "-f", "%o").stdout) >= gone
 
     until("the log is cleaned", is_clean)
 
