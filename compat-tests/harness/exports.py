@@ -47,10 +47,10 @@ def _program(run: Run, group: str, bootstrap: str, folder: Path, variables: dict
     folder.mkdir(parents=True, exist_ok=True)
     # pyarrow would else ask a cloud's metadata service for its region.
     own = {"WEIR_BOOTSTRAP": bootstrap, "XDG_CONFIG_HOME": str(folder), "XDG_STATE_HOME": str(folder),
-           "AWS_EC2_METADATA_DISABLED": "true"} | variables
+           "AWS_EC2_METADATA_DISABLED": "true", "PYTHONPYCACHEPREFIX": str(VENV / "compiled")} | variables
     foreign = [f"--unset={name}" for name in os.environ if name.startswith(("AWS_", "WEIR_COMMAND_CONFIG", "WEIR_PROFILE"))]
     run.program("exports", ["env", *foreign, *(f"{name}={value}" for name, value in own.items()), str(VENV / "bin" / "python"),
-                            "-B", str(SOURCES / "main.py"), str(Weir.binary.resolve()), str(folder), group])
+                            str(SOURCES / "main.py"), str(Weir.binary.resolve()), str(folder), group])
 
 
 def _run(run: Run, _: Broker) -> None:

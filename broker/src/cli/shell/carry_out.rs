@@ -63,7 +63,7 @@ pub(super) async fn carry_out(statement: Statement, cluster: &ClusterArgs) -> Re
         Statement::List { table, prefix, limit } => list(&door, &table, &prefix, limit).await,
         Statement::Size { table } => print(&Stats::ask(&table, cluster).await?.rows.to_string()),
         Statement::Stats { table } => OutputArgs::default().show(&Stats::ask(&table, cluster).await?),
-        Statement::Snapshot { table, place } => snapshot::take(cluster, &table, &place, None).await,
+        Statement::Snapshot { table, place } => snapshot::take(cluster, &table, &at_home(place), None).await,
         Statement::Sql(query) => sql::run(&door, query).await,
         Statement::Help => help(),
         Statement::Quit => Ok(()),
@@ -132,6 +132,14 @@ async fn list(door: &Door, table: &str, prefix: &str, limit: u64) -> Result<(), 
         if after.is_none() {
             return Ok(());
         }
+    }
+}
+
+/// A path with `~/` as other shells read it.
+fn at_home(place: String) -> String {
+    match (place.strip_prefix("~/"), std::env::var("HOME")) {
+        (Some(rest), Ok(home)) => format!("{home}/{rest}"),
+        _ => place,
     }
 }
 

@@ -88,6 +88,14 @@ fn behind_comma(cell: &[u8]) -> Option<usize> {
     (!digits.is_empty() && digits.iter().all(u8::is_ascii_digit)).then_some(digits.len())
 }
 
+/// Whether people would take a text for an amount: `1,234.50`, `$ 5`, `(7)`, `12 %`. Dates and codes with leading zeros are none.
+pub(super) fn is_amount(cell: &str) -> bool {
+    let digits = cell.trim_matches(|letter: char| letter.is_whitespace() || "$€£¥%()-−".contains(letter));
+    let is_part = |letter: char| letter.is_numeric() || ".,' \u{a0}\u{202f}".contains(letter);
+    let is_code = digits.starts_with('0') && !digits[1..].starts_with(['.', ',']);
+    digits.starts_with(char::is_numeric) && digits.chars().all(is_part) && digits.matches('.').count() < 2 && !is_code
+}
+
 /// Whether a text is written behind an apostrophe, so that no sheet takes it for a formula. Those that only look as if they were are
 /// among them, so that one apostrophe can be taken off again.
 pub(super) fn needs_guard(text: &[u8]) -> bool {

@@ -6,7 +6,7 @@ use std::io::Read;
 use bytes::Bytes;
 
 use super::SOURCE;
-use super::cell::{Guess, Kind, decoded, unguarded};
+use super::cell::{Guess, Kind, decoded, is_amount, unguarded};
 use super::head::{Head, is_blank};
 use crate::columns::{KEY, KEY_BASE64, VALUE, VALUE_BASE64};
 use crate::error::quoted;
@@ -31,6 +31,8 @@ struct Seen {
     guess: Guess,
     /// The first cell that is no number.
     other: Option<(At, String)>,
+    /// Whether people would take that for one.
+    is_amount: bool,
 }
 
 impl<'f> Sheet<'f> {
@@ -57,10 +59,13 @@ impl<'f> Sheet<'f> {
         head.cells
             .iter()
             .for_each(|cell| note_encoding(At::Line(head.line), cell));
+        let mut sums = None;
         each_row(file, &head, |at, cells| {
+            sums = Some(at).filter(|_| !head.is_export && is_of_sums(cells));
             for (cell, seen) in cells.iter().zip(&mut seen) {
                 note_encoding(at, cell);
                 if seen.guess.note(decoded(cell).as_bytes()) == Some(false) && seen.other.is_none() {
+                    seen.is_amount = is_amount(&decoded(cell));
                     seen.other = Some((at, quoted(decoded(cell).as_bytes())));
                 }
             }
@@ -75,6 +80,7 @@ impl<'f> Sheet<'f> {
             )),
             (None, _) => {}
         }
+        notes.extend(sums.map(|at| format!("{at} looks like a line of sums, and is a row like the others")));
         let kinds = kinds(&head, &seen, notes);
         Ok(Some(Sheet { file, head, kinds }))
     }
@@ -120,9 +126,10 @@ fn kinds(head: &Head, seen: &[Seen], notes: &mut Vec<String>) -> Vec<Kind> {
         }
         let (kind, name) = (seen.guess.kind(head.separator), quoted(&column.name));
         match (kind, &seen.other) {
-            (Kind::Text, Some((at, cell))) if seen.guess.has_numbers() && !head.is_export => notes.push(format!(
-                "the column {name} is text, its numbers too, since {at} has {cell}; numbers are written as 1234.5"
-            )),
+            (Kind::Text, Some((at, cell))) if (seen.guess.has_numbers() || seen.is_amount) && !head.is_export => notes
+                .push(format!(
+                    "the column {name} is text, its numbers too, since {at} has {cell}; numbers are written as 1234.5"
+                )),
             (Kind::CommaNumber, _) => {
                 notes.push(format!("the commas in the column {name} were read as decimal points"))
             }
@@ -131,6 +138,13 @@ fn kinds(head: &Head, seen: &[Seen], notes: &mut Vec<String>) -> Vec<Kind> {
         kinds.push(kind);
     }
     kinds
+}
+
+/// Sheets often end so.
+fn is_of_sums(cells: &[Bytes]) -> bool {
+    let first = cells.iter().map(|cell| cell.trim_ascii()).find(|cell| !cell.is_empty());
+    let words = ["total", "totals", "grand total", "sum"];
+    first.is_some_and(|first| words.iter().any(|word| first.eq_ignore_ascii_case(word.as_bytes())))
 }
 
 /// Shows the rows below the names, each with a cell for every column.

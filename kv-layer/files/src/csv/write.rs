@@ -7,7 +7,7 @@ use model::Values;
 use super::AS_TEXT;
 use super::cell::{Guess, Kind, needs_guard};
 use crate::columns::{self, EXPIRES, KEY, KEY_BASE64, REST, VALUE, VALUE_BASE64};
-use crate::json::{Named, Names, Object, Scanner, Text};
+use crate::json::{Named, Names, Object, Scanner, Text, is_utf_8};
 use crate::{Result, Row, Rows};
 
 const BUFFER_BYTES: usize = 256 << 10;
@@ -59,6 +59,8 @@ struct Column {
     is_text: bool,
     /// Where its value stands in the row at hand; empty if that has none.
     span: std::ops::Range<usize>,
+    /// Whether that is a text without escapes.
+    is_plain: bool,
 }
 
 /// How a value stands in its cell.
@@ -70,8 +72,14 @@ enum Cell<'a> {
 }
 
 impl<'a> Cell<'a> {
-    fn of(value: &'a [u8], room: &'a mut Vec<u8>) -> Self {
-        match Text::of(value).map(|text| text.read(room)) {
+    #[inline]
+    fn of(value: &'a [u8], is_plain: bool, room: &'a mut Vec<u8>) -> Self {
+        let text = match value {
+            [b'"', text @ .., b'"'] if is_plain => Some(Some(text)),
+            [b'"', ..] => Text::of(value).map(|text| text.read(room)),
+            _ => None,
+        };
+        match text {
             Some(None | Some([])) => Cell::Empty,
             Some(Some(text)) => Cell::Text(text),
             None if value == b"null" => Cell::Empty,
@@ -84,7 +92,7 @@ impl Sheet {
     /// Nothing where it is no row.
     fn note(&mut self, row: Row<'_>, values: Values) -> Option<()> {
         if values == Values::Json {
-            str::from_utf8(row.value).ok()?;
+            is_utf_8(row.value).then_some(())?;
             let known = self.columns.len();
             if self.split(row.value, true).is_none() {
                 self.forget_from(known);
@@ -93,7 +101,7 @@ impl Sheet {
             self.has_rest |= !self.rest.is_empty();
         }
         for column in self.columns.iter_mut().filter(|column| !column.span.is_empty()) {
-            let cell = match Cell::of(&row.value[column.span.clone()], &mut self.room) {
+            let cell = match Cell::of(&row.value[column.span.clone()], column.is_plain, &mut self.room) {
                 Cell::Empty => {
                     self.has_rest = true;
                     continue;
@@ -111,8 +119,8 @@ impl Sheet {
                 column.guess.note(cell);
             }
         }
-        self.has_binary_keys |= row.key.is_empty() || str::from_utf8(row.key).is_err();
-        self.has_binary_values |= values == Values::Bytes && str::from_utf8(row.value).is_err();
+        self.has_binary_keys |= row.key.is_empty() || !is_utf_8(row.key);
+        self.has_binary_values |= values == Values::Bytes && !is_utf_8(row.value);
         self.has_ends |= row.expires.is_some();
         Some(())
     }
@@ -129,10 +137,18 @@ impl Sheet {
                 Named::Other(name) if may_add => self.add(name),
                 named => named,
             };
-            let (value, end) = (scanner.value()?, scanner.since(&begin).len());
+            let (first, start) = (scanner.peek()?, scanner.since(&begin).len());
+            let is_plain = match first {
+                b'"' => scanner.text()?.is_plain(),
+                _ => scanner.value().map(|_| false)?,
+            };
+            let span = start..scanner.since(&begin).len();
             match named {
-                Named::Known(number) => (self.columns[number].span, likely) = (end - value.len()..end, number + 1),
-                Named::Other(name) => self.rest.push(name, value),
+                Named::Known(number) => {
+                    let column = &mut self.columns[number];
+                    (column.span, column.is_plain, likely) = (span, is_plain, number + 1);
+                }
+                Named::Other(name) => self.rest.push(name, &object[span]),
             }
             has_more = scanner.go_on(b'}')?;
         }
@@ -197,7 +213,7 @@ impl Sheet {
             if value.is_empty() {
                 continue;
             }
-            let comes_back = match Cell::of(value, &mut self.room) {
+            let comes_back = match Cell::of(value, column.is_plain, &mut self.room) {
                 Cell::Empty => false,
                 Cell::Text(text) => {
                     push_text(text, line);
@@ -239,8 +255,11 @@ fn push_text(text: &[u8], line: &mut Vec<u8>) {
 }
 
 fn push_cell(guard: &[u8], cell: &[u8], line: &mut Vec<u8>) {
-    if !cell.iter().any(|byte| IS_SPECIAL[usize::from(*byte)]) {
-        line.extend_from_slice(guard);
+    if !cell
+        .iter()
+        .fold(false, |found, byte| found | IS_SPECIAL[usize::from(*byte)])
+    {
+        line.extend(guard.first());
         return line.extend_from_slice(cell);
     }
     line.push(b'"');

@@ -12,7 +12,13 @@ pub(crate) use text::{Text, push_text};
 
 /// Whether a value is a row of a table of JSON.
 pub(crate) fn is_object(value: &[u8]) -> bool {
-    str::from_utf8(value).is_ok() && each_field(value, |_, _| {}).is_some()
+    is_utf_8(value) && each_field(value, |_, _| {}).is_some()
+}
+
+/// Most texts are ASCII, which is told faster.
+#[inline]
+pub(crate) fn is_utf_8(bytes: &[u8]) -> bool {
+    bytes.is_ascii() || str::from_utf8(bytes).is_ok()
 }
 
 /// Whether UTF-8 is one JSON value.
@@ -59,6 +65,16 @@ impl Object {
         name.push_to(&mut self.0);
         self.0.push(b':');
         self.0.extend_from_slice(value);
+    }
+
+    /// Adds all fields of another object.
+    pub(crate) fn push_all(&mut self, object: &[u8]) {
+        if let [b'{', fields @ .., b'}'] = object.trim_ascii()
+            && !fields.trim_ascii().is_empty()
+        {
+            self.separate();
+            self.0.extend_from_slice(fields);
+        }
     }
 
     /// Its text. It has to be cleared before it gets fields again.

@@ -25,7 +25,7 @@ pub(crate) struct Number<'a> {
 
 impl<'a> Number<'a> {
     /// The number that some bytes begin with.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn first(bytes: &'a [u8]) -> Option<Self> {
         let begin = usize::from(bytes.first() == Some(&b'-'));
         let mut digits = 0;
@@ -58,13 +58,13 @@ impl<'a> Number<'a> {
     }
 
     /// Whether it is written as a whole number. `-0` is none: only floats have it.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn is_whole(&self) -> bool {
         self.decimals == 0 && !self.has_exponent && self.text != b"-0"
     }
 
     /// A whole one, if it fits.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn int(&self) -> Option<i64> {
         let digits = Some(self.digits).filter(|_| self.is_whole() && self.count <= SAFE_DIGITS)?;
         match self.text[0] {
@@ -79,7 +79,7 @@ impl<'a> Number<'a> {
     }
 
     /// The nearest float.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn float(&self) -> Option<f64> {
         if self.has_exponent || self.count > SAFE_DIGITS || self.digits > EXACT {
             return self.parsed();
@@ -90,7 +90,7 @@ impl<'a> Number<'a> {
     }
 
     /// Whether it says no more than a float does.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn fits_float(&self) -> bool {
         if self.is_whole() {
             return self.count <= SAFE_DIGITS && self.digits <= EXACT;
@@ -112,7 +112,7 @@ impl<'a> Number<'a> {
 }
 
 /// Appends the digits that some bytes begin with to a number, and says how many they are: one at least.
-#[inline]
+#[inline(always)]
 fn read_digits(bytes: &[u8], number: &mut u64) -> Option<usize> {
     let mut count = 0;
     while let Some(digit @ b'0'..=b'9') = bytes.get(count) {

@@ -19,7 +19,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// The next byte that is no space.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn peek(&mut self) -> Option<u8> {
         loop {
             match self.rest {
@@ -36,7 +36,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Takes these bytes.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn word(&mut self, word: &[u8]) -> Option<()> {
         self.peek()?;
         self.rest = self.rest.strip_prefix(word)?;
@@ -44,14 +44,14 @@ impl<'a> Scanner<'a> {
     }
 
     /// Enters an object or a list, and says whether something is in it. An empty one is left again.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn open(&mut self, open: u8, close: u8) -> Option<bool> {
         self.word(&[open])?;
         Some(self.word(&[close]).is_none())
     }
 
     /// Behind a field or an element: whether another follows. If not, the object or list is left.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn go_on(&mut self, close: u8) -> Option<bool> {
         let byte = self.peek().filter(|byte| *byte == b',' || *byte == close)?;
         self.rest = &self.rest[1..];
@@ -59,20 +59,20 @@ impl<'a> Scanner<'a> {
     }
 
     /// A field's name, and its colon. Tables let control characters pass in the names of the outermost object.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn name(&mut self, is_outermost: bool) -> Option<Text<'a>> {
         let name = self.quoted(is_outermost)?;
         self.word(b":").map(|()| name)
     }
 
     /// A text.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn text(&mut self) -> Option<Text<'a>> {
         self.quoted(false)
     }
 
     /// A number.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn number(&mut self) -> Option<Number<'a>> {
         self.peek()?;
         let number = Number::first(self.rest)?;
@@ -81,7 +81,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// `true` or `false`.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn bool(&mut self) -> Option<bool> {
         match self.word(b"true") {
             Some(()) => Some(true),
@@ -89,9 +89,25 @@ impl<'a> Scanner<'a> {
         }
     }
 
+    /// Takes so many bytes if the next sixteen, the first lowest, have these bits under this mask. It skips no space.
+    #[inline(always)]
+    pub(super) fn bits(&mut self, bits: u128, mask: u128, length: usize) -> Option<()> {
+        let next = u128::from_le_bytes(*self.rest.first_chunk()?);
+        (next & mask == bits).then(|| self.rest = &self.rest[length..])
+    }
+
     /// Any value, however deep, as it is written.
+    #[inline(always)]
     pub(crate) fn value(&mut self) -> Option<&'a [u8]> {
-        self.peek()?;
+        let (first, begin) = (self.peek()?, self.clone());
+        match first {
+            b'"' => self.text().map(|_| self.since(&begin)),
+            b'-' | b'0'..=b'9' => self.number().map(|number| number.text),
+            _ => self.any_value(),
+        }
+    }
+
+    fn any_value(&mut self) -> Option<&'a [u8]> {
         let begin = self.clone();
         let mut open = Open::default();
         loop {
@@ -117,11 +133,12 @@ impl<'a> Scanner<'a> {
     }
 
     /// What was read since it stood there.
+    #[inline]
     pub(crate) fn since(&self, earlier: &Self) -> &'a [u8] {
         &earlier.rest[..earlier.rest.len() - self.rest.len()]
     }
 
-    #[inline]
+    #[inline(always)]
     fn quoted(&mut self, takes_controls: bool) -> Option<Text<'a>> {
         self.word(b"\"")?;
         let (bytes, mut at, mut is_plain) = (self.rest, 0, true);
@@ -143,7 +160,7 @@ impl<'a> Scanner<'a> {
 }
 
 /// Where the next quote, backslash or control character stands, or the end. Eight bytes are looked at in one step.
-#[inline]
+#[inline(always)]
 pub(super) fn next_special(bytes: &[u8], mut at: usize) -> usize {
     let below = |word: u64, byte: u8| word.wrapping_sub(ONES * u64::from(byte)) & !word;
     let equal = |word: u64, byte: u8| below(word ^ (ONES * u64::from(byte)), 1);

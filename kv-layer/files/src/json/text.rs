@@ -47,12 +47,18 @@ impl<'a> Text<'a> {
         String::from_utf8(bytes).ok().map(Cow::Owned)
     }
 
+    /// Whether it stands as it is said.
+    pub(crate) fn is_plain(&self) -> bool {
+        self.is_plain
+    }
+
     /// Whether it may begin with `_`.
     pub(crate) fn may_be_own(&self) -> bool {
         matches!(self.written, [b'_' | b'\\', ..])
     }
 
     /// Writes it in its quotes.
+    #[inline]
     pub(super) fn push_to(&self, out: &mut Vec<u8>) {
         out.push(b'"');
         match self.is_plain {

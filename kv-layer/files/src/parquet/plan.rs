@@ -182,6 +182,7 @@ impl Node {
         Ok((node, Arc::new(schema)))
     }
 
+    #[inline]
     fn take(&mut self, scanner: &mut Scanner<'_>, repetition: i16, group: &mut Group) -> Option<()> {
         if scanner.peek()? == b'n' {
             group.loses_null |= !self.keeps_null;

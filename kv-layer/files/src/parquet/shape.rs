@@ -1,7 +1,7 @@
 //! The narrowest types that all rows fit. Where there is none, a field's column has its JSON.
 
 use crate::columns;
-use crate::json::{Named, Names, Number, Scanner, Text};
+use crate::json::{self, Named, Names, Number, Scanner, Text};
 
 /// Objects and lists that lie deeper stay JSON.
 const DEEPEST: usize = 8;
@@ -76,7 +76,7 @@ pub(super) struct Met {
 impl Survey {
     /// Widens the types for a row. Nothing where it is none: a part of it has been noted then.
     pub(super) fn note(&mut self, row: &[u8]) -> Option<()> {
-        str::from_utf8(row).ok()?;
+        json::is_utf_8(row).then_some(())?;
         let mut scanner = Scanner::new(row);
         self.root.note(&mut scanner, 0, &mut self.met)?;
         scanner.end()

@@ -16,7 +16,7 @@ use super::plan::{Group, Struct, Within, without_twins};
 use super::shape::Survey;
 use super::{ORIGIN, SPELLING};
 use crate::columns::{EXPIRES, KEY, REST, VALUE};
-use crate::json::{Number, Object, Scanner};
+use crate::json::{Number, Object, Scanner, is_utf_8};
 use crate::{Error, Layout, Origin, Result, Row, Rows};
 
 /// A group of rows is written when it has so many, or so many bytes.
@@ -79,12 +79,12 @@ impl Seen {
     fn note(&mut self, row: Row<'_>, layout: &Layout) -> Option<()> {
         match layout.has_numbers() {
             true => self.has_other_keys_than_ints |= int(row.key).is_none(),
-            false => self.has_binary_keys |= !row.key.is_ascii() && str::from_utf8(row.key).is_err(),
+            false => self.has_binary_keys |= !is_utf_8(row.key),
         }
         self.has_ends |= row.expires.is_some();
         match layout.values {
             Values::Json => self.survey.note(row.value)?,
-            Values::Bytes => self.has_binary_values |= str::from_utf8(row.value).is_err(),
+            Values::Bytes => self.has_binary_values |= !is_utf_8(row.value),
         }
         Some(())
     }

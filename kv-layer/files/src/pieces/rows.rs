@@ -103,3 +103,27 @@ impl Rows {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rows_and_their_lines_are_the_same_in_pieces_of_any_size() {
+        let text = b"a,b\r\n\r\n\"c\r\n\"\"\",\nd\n\ne,f";
+        let expected = [
+            (1, vec!["a", "b"]),
+            (3, vec!["c\r\n\"", ""]),
+            (5, vec!["d"]),
+            (7, vec!["e", "f"]),
+        ];
+        let expected = expected.map(|(line, cells)| (line, cells.into_iter().map(Bytes::from).collect::<Vec<_>>()));
+        for size in 1..=text.len() {
+            let (mut rows, mut found) = (Rows::new(b',', "the text"), Vec::new());
+            for piece in text.chunks(size).chain([&[][..]]) {
+                rows.push(piece, &mut found).unwrap();
+            }
+            assert_eq!(found, expected, "in pieces of {size}");
+        }
+    }
+}

@@ -55,6 +55,15 @@ fn what_may_be_read_in_two_ways_stays_text_and_is_told() {
         notes.contains("\"n\" is text") && notes.contains("line 2 has \"1,500\""),
         "{notes}"
     );
+    let notes = lines(
+        "id,a,b,c,d\n1,\"1,234.5\",(7),31.01.2024,007\nTotal,,,,\n",
+        &reading(&["id"]),
+    )
+    .unwrap()
+    .1;
+    let told =
+        ["\"a\"", "\"b\"", "\"c\"", "\"d\"", "line 3 looks like a line of sums"].map(|part| notes.contains(part));
+    assert_eq!(told, [true, true, false, false, true], "{notes}");
     let as_text = Reading {
         texts: vec!["id".to_owned()],
         ..reading(&["id"])

@@ -61,6 +61,8 @@ fn name() -> impl Strategy<Value = &'static str> {
         "a,\\\"b",
         "\\n",
         "A",
+        "thirteen_long",
+        "fourteen_long_",
     ];
     prop_oneof![8 => select(vec!["a", "b", "c"]), 1 => select(odd)]
 }
