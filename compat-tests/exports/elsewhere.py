@@ -1,38 +1,12 @@
-"""The same with an object store, on three nodes, and behind TLS, logins and rules."""
+"""The same on three nodes, and behind TLS, logins and rules."""
 
 import os
 import signal
 from pathlib import Path
 
-import pyarrow.fs  # type: ignore[import-untyped]
-import pyarrow.parquet  # type: ignore[import-untyped]
-
 from tool import call, has, make, produce, rows, said, same
 
 SOME = {f"k{number}": {"number": number} for number in range(200)}
-
-
-def s3() -> str:
-    """To moto and back; pyarrow reads the object there."""
-    make("stored")
-    produce("stored", SOME)
-    call("kv", "export", "stored", "s3://tables/out/stored.parquet")
-    store = pyarrow.fs.S3FileSystem(access_key=os.environ["AWS_ACCESS_KEY_ID"], secret_key=os.environ["AWS_SECRET_ACCESS_KEY"],
-                                    region=os.environ["AWS_REGION"], endpoint_override=os.environ["AWS_ENDPOINT_URL"])
-    same(pyarrow.parquet.read_table("tables/out/stored.parquet", filesystem=store).column("number").to_pylist(), list(range(200)))
-    call("kv", "import", "stored-back", "s3://tables/out/stored.parquet")
-    same(rows("stored-back"), SOME)
-    taken = [call("kv", "snapshot", "stored", "s3://tables/kept/", "--keep", "2").stdout.decode().strip() for _ in range(3)]
-    same(sorted(f"s3://{file.path}" for file in store.get_file_info(pyarrow.fs.FileSelector("tables/kept"))), taken[1:])
-    produce("stored", {"k0": None, "new": {}})
-    call("kv", "restore", "s3://tables/kept", "stored-again")
-    same(rows("stored-again"), rows("stored"))
-    make("stored-empty")
-    call("kv", "export", "stored-empty", "s3://tables/empty.jsonl")
-    has(said("kv", "import", "stored-empty", "s3://tables/empty.jsonl"), "imported 0 rows")
-    has(said("kv", "import", "x", "s3://tables/missing.csv", status=1), "no such object")
-    has(said("kv", "export", "stored", "s3://missing/x.csv", status=1), "cannot write s3://missing/x.csv")
-    return "export, import, 3 snapshots, restore"
 
 
 def cluster() -> str:

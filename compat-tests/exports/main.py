@@ -11,22 +11,25 @@ import traceback
 import elsewhere
 import formats
 import moments
-import others
 import shell
 import tool
 
-GROUPS: dict[str, list[tool.Check]] = {
-    "alone": [*formats.CHECKS, *others.CHECKS, *moments.CHECKS, *shell.CHECKS, elsewhere.s3],
-    "cluster": [elsewhere.cluster],
-    "secured": [elsewhere.secured],
-}
+
+def checks(group: str) -> list[tool.Check]:
+    """Those of a group."""
+    if group != "alone":
+        return [{"cluster": elsewhere.cluster, "secured": elsewhere.secured}[group]]
+    # Its libraries take seconds to load.
+    import others
+
+    return [*formats.CHECKS, *others.CHECKS, *moments.CHECKS, *shell.CHECKS]
 
 
 def main() -> None:
     """Runs the checks, and tells of them as `harness/programs.py` wants it."""
     tool.BINARY, folder, group, *texts = sys.argv[1:]
     os.chdir(folder)
-    named = {f"exports.{check.__name__}": check for check in GROUPS[group]}
+    named = {f"exports.{check.__name__}": check for check in checks(group)}
     chosen = {name: check for name, check in named.items() if not texts or any(text in name for text in texts)}
     for name in chosen:
         print(f"PLAN\t{name}", flush=True)

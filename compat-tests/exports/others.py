@@ -1,6 +1,7 @@
-"""DuckDB, pyarrow and pandas read what Weir writes, and write what it reads."""
+"""DuckDB, pyarrow and pandas read what Weir writes, and write what it reads; moto stores it."""
 
 import json
+import os
 from datetime import UTC, date, datetime
 from decimal import Decimal
 from typing import Any
@@ -8,6 +9,7 @@ from typing import Any
 import duckdb
 import pandas  # type: ignore[import-untyped]
 import pyarrow  # type: ignore[import-untyped]
+import pyarrow.fs  # type: ignore[import-untyped]
 import pyarrow.parquet  # type: ignore[import-untyped]
 
 import tool
@@ -105,4 +107,28 @@ def written_by_pyarrow() -> str:
     return f"{len(ways)} ways of pyarrow, 3 of pandas"
 
 
-CHECKS: list[tool.Check] = [read_by_others, written_by_duckdb, written_by_pyarrow]
+def s3() -> str:
+    """To moto and back; pyarrow reads the object there."""
+    some = {f"k{number}": {"number": number} for number in range(200)}
+    make("stored")
+    produce("stored", some)
+    call("kv", "export", "stored", "s3://tables/out/stored.parquet")
+    store = pyarrow.fs.S3FileSystem(access_key=os.environ["AWS_ACCESS_KEY_ID"], secret_key=os.environ["AWS_SECRET_ACCESS_KEY"],
+                                    region=os.environ["AWS_REGION"], endpoint_override=os.environ["AWS_ENDPOINT_URL"])
+    same(pyarrow.parquet.read_table("tables/out/stored.parquet", filesystem=store).column("number").to_pylist(), list(range(200)))
+    call("kv", "import", "stored-back", "s3://tables/out/stored.parquet")
+    same(rows("stored-back"), some)
+    taken = [call("kv", "snapshot", "stored", "s3://tables/kept/", "--keep", "2").stdout.decode().strip() for _ in range(3)]
+    same(sorted(f"s3://{file.path}" for file in store.get_file_info(pyarrow.fs.FileSelector("tables/kept"))), taken[1:])
+    produce("stored", {"k0": None, "new": {}})
+    call("kv", "restore", "s3://tables/kept", "stored-again")
+    same(rows("stored-again"), rows("stored"))
+    make("stored-empty")
+    call("kv", "export", "stored-empty", "s3://tables/empty.jsonl")
+    has(said("kv", "import", "stored-empty", "s3://tables/empty.jsonl"), "imported 0 rows")
+    has(said("kv", "import", "x", "s3://tables/missing.csv", status=1), "no such object")
+    has(said("kv", "export", "stored", "s3://missing/x.csv", status=1), "cannot write s3://missing/x.csv")
+    return "export, import, 3 snapshots, restore"
+
+
+CHECKS: list[tool.Check] = [read_by_others, written_by_duckdb, written_by_pyarrow, s3]
