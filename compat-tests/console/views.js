@@ -196,6 +196,18 @@ export const checks = {
       await sees('has no record at offset 6')
       await open('topics/values?partition=3')
       await sees('There is no partition 3: the topic has 1')
+
+      const fields = [{ name: 'item', type: 'string' }]
+      const registered = await fetch(`${broker.origin}/subjects/framed-value/versions`, {
+        method: 'POST',
+        headers: { 'content-type': 'application/json' },
+        body: JSON.stringify({ schema: JSON.stringify({ type: 'record', name: 'Sale', fields }) }),
+      })
+      assert.deepEqual(await registered.json(), { id: 1 })
+      await broker.weir(['topic', 'create', 'framed'])
+      await broker.produce('framed', [{ value: '\0\0\0\0\x01\x06tea' }])
+      await open('topics/framed?from=oldest')
+      await lists('summary > :last-child', ['schema 1{"item":"tea"}'])
     })
   },
 

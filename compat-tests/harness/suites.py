@@ -8,8 +8,8 @@ import shutil
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
-from . import (backup, brokers, cluster, compaction, console, engines, files, go, install, java, javascript, keys, logins, mirror, paths,
-               process, programs, redis_clients, schemas, secured, sql, tables)
+from . import (backup, brokers, cluster, compaction, console, engines, exports, files, go, install, java, javascript, keys, logins,
+               mirror, paths, process, programs, redis_clients, schemas, secured, sql, tables)
 from .control import Control
 from .suite import RESTART, Run, Suite
 
@@ -142,6 +142,7 @@ SUITES = {suite.name: suite for suite in [
     *schemas.SUITES,
     *console.SUITES,
     *sql.SUITES,
+    *exports.SUITES,
     *cluster.SUITES,
     *backup.SUITES,
     Suite("tools", "Kafka's command-line tools", install.kafka_version, install.classes, body=_tools,

@@ -25,8 +25,8 @@ use crate::connection::stream::Stream;
 use crate::console;
 use crate::doors::Rights;
 use crate::doors::http::Login;
-use crate::registry;
 use crate::entrance::{Entrance, Guest, Port, TurnedAway};
+use crate::registry;
 
 /// What everybody may ask.
 const PROBES: [&str; 2] = ["/livez", "/readyz"];

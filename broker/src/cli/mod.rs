@@ -41,6 +41,7 @@ mod progress;
 mod quota;
 mod record_json;
 mod serve;
+mod shell;
 mod signals;
 mod sql;
 mod time;
@@ -87,6 +88,7 @@ pub use produce::ProduceArgs;
 pub use profile::ProfileArgs;
 pub use quota::QuotaArgs;
 pub use serve::{LoadError, LogFormat, ServeArgs, host_name};
+pub use shell::ShellArgs;
 pub use sql::SqlArgs;
 pub use topic::TopicArgs;
 pub use transaction::TransactionArgs;
@@ -133,6 +135,9 @@ pub enum Command {
     /// Ask tables and topics a question in SQL
     #[command(after_help = EXIT_STATUS)]
     Sql(SqlArgs),
+    /// Work with tables line by line, with history and completion; also in SQL
+    #[command(after_help = EXIT_STATUS)]
+    Shell(ShellArgs),
     /// List, print and change settings of topics, brokers and groups
     #[command(after_help = EXIT_STATUS)]
     Config(ConfigArgs),
@@ -229,6 +234,7 @@ pub fn run(command: &Command) -> Result<(), ToolError> {
         Command::Consume(args) => consume::run(args),
         Command::Kv(args) => kv::run(args),
         Command::Sql(args) => sql::run(args),
+        Command::Shell(args) => shell::run(args),
         Command::Config(args) => config::run(args),
         Command::Acl(args) => acl::run(args),
         Command::Quota(args) => quota::run(args),

@@ -28,7 +28,7 @@ pub struct SqlArgs {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum RowFormat {
+pub(super) enum RowFormat {
     /// Columns, for people
     Table,
     /// One document, with "columns" and "rows"
@@ -59,16 +59,21 @@ pub(super) fn run(args: &SqlArgs) -> Result<(), ToolError> {
         query => Ok(query.to_owned()),
     };
     let query = query.map_err(|problem| ToolError::Failed(format!("the query cannot be read: {problem}")))?;
+    block_on(async { ask(&Door::new(&args.cluster)?, query, args.output).await })
+}
+
+/// Asks, and prints the answer.
+pub(super) async fn ask(door: &Door, query: String, output: RowFormat) -> Result<(), ToolError> {
     let asked = Asked {
         method: Method::POST,
         path: "/sql".to_owned(),
         body: query.into(),
         ..Asked::default()
     };
-    let body = block_on(async { Door::new(&args.cluster)?.ask(asked).await })?.body;
+    let body = door.ask(asked).await?.body;
     let unreadable = |problem| ToolError::Failed(format!("the answer cannot be read: {problem}"));
     let answer = || serde_json::from_slice::<Answer<'_>>(&body).map_err(unreadable);
-    match args.output {
+    match output {
         RowFormat::Table => OutputArgs::of(Format::Table).show(&answer()?),
         RowFormat::Json => io::stdout().write_all(&body).map_err(ToolError::from_output),
         RowFormat::Csv => answer()?.write_csv().map_err(ToolError::from_output),

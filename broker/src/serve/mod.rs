@@ -338,7 +338,13 @@ async fn serve(
     let of_registry = crate::registry::router(registry.clone(), listen::guard(&config, &listeners), is_open);
     let names = listen::guard(&config, &listeners);
     let console = Console::new(&config, context.clone(), inside.clone(), names, admin.address);
-    let sql = Arc::new(Sql::new(&config.doors, tables.clone(), rights.clone(), inside.clone(), registry.clone()));
+    let sql = Arc::new(Sql::new(
+        &config.doors,
+        tables.clone(),
+        rights.clone(),
+        inside.clone(),
+        registry.clone(),
+    ));
     if config.doors.postgres {
         server.open_postgres(Arc::new(Postgres(sql.clone())));
     }

@@ -25,13 +25,24 @@ pub struct Sql {
 
 impl Sql {
     /// Over these tables, and the topics of all nodes. Nothing is started before the first query.
-    pub fn new(config: &DoorsConfig, tables: Arc<Tables>, rights: Arc<Rights>, inside: Arc<Inside>, registry: Arc<Registry>) -> Self {
+    pub fn new(
+        config: &DoorsConfig,
+        tables: Arc<Tables>,
+        rights: Arc<Rights>,
+        inside: Arc<Inside>,
+        registry: Arc<Registry>,
+    ) -> Self {
         let engine = Engine::new(Limits {
             queries: config.sql_max_queries,
             memory_bytes: config.sql_memory_bytes,
             time: Duration::from_millis(config.sql_timeout_ms),
         });
-        let topics = Topics { tables, rights, inside, registry };
+        let topics = Topics {
+            tables,
+            rights,
+            inside,
+            registry,
+        };
         Sql { engine, topics }
     }
 

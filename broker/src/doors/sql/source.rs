@@ -175,7 +175,12 @@ impl Source for Seen {
     }
 
     async fn read(&self, topic: &Topic, wanted: Wanted) -> Result<Chunks> {
-        let (Topics { tables, rights, inside, .. }, name) = (self.all.clone(), topic.name.clone());
+        let (
+            Topics {
+                tables, rights, inside, ..
+            },
+            name,
+        ) = (self.all.clone(), topic.name.clone());
         let chunks = match wanted {
             Wanted::Records(offsets) => self.records(&name, offsets).await?,
             Wanted::Rows(find) => match tables.read_at(&name) {
