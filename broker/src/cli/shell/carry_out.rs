@@ -151,6 +151,6 @@ fn help() -> Result<(), ToolError> {
     print("Capitals do not count. A key with spaces stands in quotes. Tab completes commands, tables and keys.")
 }
 
-pub(super) fn read<T: DeserializeOwned>(json: &[u8]) -> Result<T, ToolError> {
+fn read<T: DeserializeOwned>(json: &[u8]) -> Result<T, ToolError> {
     serde_json::from_slice(json).map_err(|problem| ToolError::Failed(format!("the answer cannot be read: {problem}")))
 }
