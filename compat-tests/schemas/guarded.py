@@ -51,6 +51,8 @@ def secured(directory: Path) -> str:
         assert status == 403 and "weir.admin.listener.name" in told["message"], told
         weir(broker, "acl", "allow", "writer", "write", "topic:orders")
         weir(broker, "acl", "allow", "reader", "read", "topic:orders")
+        # Without Read it gives nothing here.
+        weir(broker, "acl", "allow", "stranger", "write", "topic:_schemas")
     with _Listening(directory, settings | {"weir.admin.listener.name": "SASL_SSL"}) as broker:
         url, tls = registry(broker).url.replace("http:", "https:"), ssl.create_default_context(cafile=certificate)
         sites = {user: Site(url, basic(user, PASSWORD), tls) for user in USERS}

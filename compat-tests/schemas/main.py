@@ -22,7 +22,7 @@ def main() -> None:
     with Weir(directory / "shared", COMMON) as broker:
         shared = (clients.avro, clients.json_schema, clients.protobuf, clients.go, clients.java, alone.validation, alone.doors, alone.pages)
         checks: dict[str, Callable[[], str]] = {f"schemas.{check.__name__}": partial(check, broker) for check in shared}
-        for own in (alone.topic, alone.compaction, together.cluster, guarded.secured):
+        for own in (alone.topic, alone.compaction, together.cluster, together.growth, guarded.secured):
             checks[f"schemas.{own.__name__}"] = partial(own, directory / own.__name__)
         checks = {name: check for name, check in checks.items() if any(text in name for text in wanted)}
         for name in checks:

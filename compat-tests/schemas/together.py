@@ -6,6 +6,7 @@ import re
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from harness.brokers import Weir
 from harness.cluster import NODES, SETTINGS, Cluster
 from rig import Sender, checked_topic, framed, record, registry, until, weir
 
@@ -56,6 +57,22 @@ def cluster(directory: Path) -> str:
             schema = sites[NODES[turn % len(NODES)]].register("checked-value", record(f"c{turn}"))
             assert sender.takes("checked", framed(schema, b"\2")) and not sender.takes("checked", framed(schema + 1, b"\2"))
     return f"{len(given)} ids by {WRITERS} writers, {KILLS} leaders killed"
+
+
+def growth(directory: Path) -> str:
+    """The topic that a broker has made alone gets its replicas when that becomes one of three."""
+    with Weir(directory / "1", SETTINGS | {"node.id": "1"}) as first:
+        schema = registry(first).register("early", record())
+    with Cluster("weir", directory, SETTINGS) as three:
+
+        def is_everywhere() -> bool:
+            [described] = json.loads(weir(three.brokers[1], "topic", "describe", "_schemas", "--output", "json"))
+            return len(described["partitions"][0]["isr"]) == len(NODES)
+
+        until("all have the topic", is_everywhere)
+        site = registry(three.brokers[2])
+        assert (site.register("early", record()), site.register("late", record("a"))) == (schema, schema + 1)
+    return f"from 1 replica to {len(NODES)}"
 
 
 def _leader(three: Cluster) -> int:

@@ -49,6 +49,8 @@ impl Registry {
             self.runtime.spawn(async move {
                 if let Err(refusal) = this.fresh().await {
                     tracing::warn!(%refusal, "values are checked by the schemas that were known before");
+                    // Else each batch would ask again, and have a line in the log.
+                    sleep(LONGEST_PAUSE).await;
                 }
                 this.is_renewing.store(false, Relaxed);
             });

@@ -34,7 +34,7 @@ use topic::{Topic, Trouble};
 
 pub use http::router;
 pub use schemas::registry::is_path;
-pub(crate) use topic::{AT_END, TOPIC};
+pub(crate) use topic::{AT_END, TOPIC, grow};
 pub use values::NotTaken;
 
 /// So long a request is tried while the topic has no leader, or others write first.

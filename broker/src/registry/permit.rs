@@ -57,8 +57,9 @@ impl Rights for Permit {
             Need::Delete => (Operation::Delete, "delete"),
             Need::Configure => (Operation::AlterConfigs, "alter the settings of"),
         };
-        // Who may write the registry's topic can do anything there.
-        let Some(visitor) = self.visitor.as_ref().filter(|_| !self.may(Operation::Write, TOPIC)) else {
+        // Who may read and write the registry's topic can do anything there.
+        let has_topic = self.may(Operation::Read, TOPIC) && self.may(Operation::Write, TOPIC);
+        let Some(visitor) = self.visitor.as_ref().filter(|_| !has_topic) else {
             return Ok(());
         };
         let (kind, name, resource) = match subject.map(topic_of) {

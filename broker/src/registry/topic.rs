@@ -16,7 +16,7 @@ use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{CreateTopicsRequest, ProduceRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use node::Node;
-use node::metadata::image::ResourceType;
+use node::metadata::image::{Image, ResourceType};
 use schemas::registry::{Code, Record, Refusal};
 use storage::compression::Codec;
 use storage::record_batch::BatchBuilder;
@@ -149,10 +149,10 @@ impl Topic {
     async fn check_ours(&self) -> Result<(), Trouble> {
         self.hear_all().await?;
         let image = self.node.image();
-        match image.overrides(ResourceType::Topic, TOPIC).get(OURS) {
-            Some(said) if said.trim().eq_ignore_ascii_case("true") => Ok(()),
-            _ if image.topic(TOPIC).is_none() => Err(Trouble::Moved),
-            _ => Err(Trouble::Lasting(Code::NotPermitted.because(format!(
+        match image.topic(TOPIC) {
+            None => Err(Trouble::Moved),
+            Some(_) if is_ours(&image) => Ok(()),
+            Some(_) => Err(Trouble::Lasting(Code::NotPermitted.because(format!(
                 "The topic {TOPIC} is another registry's, and is only read here. Stop what writes to it, then hand it over: weir config \
                  set cleanup.policy=compact {OURS}=true --topic {TOPIC}"
             )))),
@@ -253,6 +253,20 @@ impl Topic {
         let connect = || self.inside.kafka("weir-registry", ANSWERED_WITHIN);
         self.client.get_or_try_init(connect).await
     }
+}
+
+/// Gives the topic its replicas once there are brokers for them, as the internal topics get theirs. Another registry's stays as it is.
+pub(crate) fn grow(node: &Node, replicas: i16) {
+    if is_ours(&node.image()) {
+        node.grow_internal_topics(&[TOPIC], replicas);
+    }
+}
+
+fn is_ours(image: &Image) -> bool {
+    let overrides = image.overrides(ResourceType::Topic, TOPIC);
+    overrides
+        .get(OURS)
+        .is_some_and(|said| said.trim().eq_ignore_ascii_case("true"))
 }
 
 fn name() -> TopicName {

@@ -402,6 +402,7 @@ async fn serve(
             node.grow_internal_topics(&[CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC], replicas);
             node.grow_internal_topics(&[TRANSACTION_STATE_TOPIC], of_transactions);
             node.grow_internal_topics(&[SHARE_GROUP_STATE_TOPIC], of_shares);
+            crate::registry::grow(node, replicas);
         };
         tokio::spawn(now_and_then(node.clone(), GROWTH_INTERVAL, ending.subscribe(), grow));
     }
