@@ -67,9 +67,8 @@ pub(super) async fn get(visit: &Visit, asked: &Asked) -> Result<Value, Refusal> 
         return Err(Refusal::missing(format!("there is no group '{name}'")));
     }
     let mut group = client.group(name).await?;
-    for member in &mut group.members {
-        member.partitions.retain(|(topic, _)| visit.sees_topic(topic));
-    }
+    let is_seen = |it: &GroupMember| it.partitions.iter().all(|(topic, _)| visit.sees_topic(topic));
+    group.members.retain(is_seen);
     let reached = Reached::ask(client, name, group.kind).await?;
     let assigned = group.members.iter().flat_map(|it| &it.partitions);
     let there = lag::existing(console, reached.partitions().chain(assigned));

@@ -29,7 +29,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, Version, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
 use parking_lot::Mutex;
@@ -142,9 +142,7 @@ impl Console {
         let visitor = self
             .visitor(&request)
             .ok_or_else(|| Refusal::forbidden("nobody knows who asks"))?;
-        let closed = self
-            .exposure
-            .check(visitor.has_logged_in(), is_by_proxy(&request.headers));
+        let closed = self.exposure.check(visitor.has_logged_in(), is_by_proxy(&request));
         let access = &self.context.access;
         let session = json!({
             "node": self.node_id,
@@ -209,8 +207,12 @@ fn check_origin(headers: &HeaderMap) -> Result<(), Refusal> {
     }
 }
 
-/// Whether a request shows that it has come from elsewhere, by way of a program on this machine.
-fn is_by_proxy(headers: &HeaderMap) -> bool {
+/// Whether a request shows that it has come from elsewhere, by way of a program on this machine. No browser speaks HTTP/1.0; nginx does
+/// so where nothing is set, and then also names this machine and adds no header.
+fn is_by_proxy(request: &Parts) -> bool {
+    let headers = &request.headers;
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
-    !host.is_some_and(exposure::names_this_machine) || OF_PROXIES.iter().any(|name| headers.contains_key(*name))
+    request.version < Version::HTTP_11
+        || !host.is_some_and(exposure::names_this_machine)
+        || OF_PROXIES.iter().any(|name| headers.contains_key(*name))
 }

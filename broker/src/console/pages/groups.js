@@ -5,7 +5,7 @@ import { ask } from './api.js'
 import { chart, sketch, trend } from './chart.js'
 import { h, update } from './dom.js'
 import { UNKNOWN, number } from './format.js'
-import { empty, fact, filtered, live, opens, paged, pager, state, table, tiles, title } from './parts.js'
+import { empty, fact, filtered, inCommand, live, opens, paged, pager, state, table, tiles, title } from './parts.js'
 
 /** @typedef {import('./parts.js').Column} Column */
 
@@ -46,7 +46,7 @@ const none = (name = 'TOPIC') =>
   empty(
     'No groups',
     'A group appears when its first consumer joins, if you may see it. This is one:',
-    `weir consume ${name} --group readers`,
+    `weir consume ${inCommand(name)} --group readers`,
   )
 
 /**

@@ -26,13 +26,20 @@ export function title(name, list) {
 }
 
 /**
- * A sentence of the broker, in which commands stand between backticks.
+ * A sentence of the broker, in which commands stand between backticks. It may repeat words of the address, which anybody can have
+ * written: where those have backticks, nothing is shown as a command.
  * @param {string} text
  */
-export const said = (text) =>
-  sentence(text)
-    .split('`')
-    .map((part, place) => (place % 2 ? h('code', {}, part) : part))
+export function said(text) {
+  const parts = JSON.stringify(here()).includes('`') ? [sentence(text)] : sentence(text).split('`')
+  return parts.map((part, place) => (place % 2 ? h('code', {}, part) : part))
+}
+
+/**
+ * A topic's name for a command that is there to be copied, unless a shell or the tool would take it for more than that.
+ * @param {string} name
+ */
+export const inCommand = (name) => (/^[\w.][\w.-]*$/.test(name) ? name : 'TOPIC')
 
 /** @param {unknown} problem */
 export const failure = (problem) =>

@@ -4,7 +4,7 @@ import { go, here, to } from './address.js'
 import { Refusal, ask, pause, repeat } from './api.js'
 import { fill, h, update } from './dom.js'
 import { counted, number, time } from './format.js'
-import { empty, failure } from './parts.js'
+import { empty, failure, inCommand } from './parts.js'
 import { heads, row } from './record.js'
 
 /** Records that are looked for at a time. */
@@ -146,7 +146,7 @@ export function view(name, signal) {
     return empty(
       'No records',
       'Nothing is written yet, or retention has taken it. Press Live to wait for records, or write one:',
-      `echo hello | weir produce ${name}`,
+      `echo hello | weir produce ${inCommand(name)}`,
     )
   }
   const turnPage = async () => {

@@ -5,7 +5,7 @@ import { Refusal, ask } from './api.js'
 import { fill, h } from './dom.js'
 import { bytes, counted, number, time } from './format.js'
 import { fields } from './json.js'
-import { empty, fact, failure, said, title } from './parts.js'
+import { empty, fact, failure, inCommand, said, title } from './parts.js'
 import { json, line, whole } from './value.js'
 
 /** @typedef {{ key: import('./value.js').Shown, value: import('./value.js').Shown, revision: string, expires: number | null }} Row */
@@ -100,7 +100,7 @@ async function result(name, signal) {
   if (rows.length === 0 && !after) {
     return where
       ? empty('No row meets this condition', "Text is compared exactly, and 18 is not the same as '18'.")
-      : empty('No rows', 'This writes one:', `weir kv put ${name} ada '{"city":"London"}'`)
+      : empty('No rows', 'This writes one:', `weir kv put ${inCommand(name)} ada '{"city":"London"}'`)
   }
   const total = h('span', { role: 'status' })
   const count = async () => {
