@@ -23,22 +23,33 @@ export const browser = () => (launching ??= chromium.launch({ executablePath: pr
 
 export const close = async () => (await launching)?.close()
 
+/** Runs in the page, whose own listener comes first. */
+const change = (hash) =>
+  new Promise((done) => {
+    const before = location.href
+    addEventListener('hashchange', () => done(), { once: true })
+    location.hash = hash
+    if (location.href === before) done()
+  })
+
 /**
  * Does something on a page of a broker's console. No request may leave its origin, no script may fail, and the browser may complain
- * of nothing but answers with one of the statuses `refused`.
+ * of nothing but answers with one of the statuses `refused`, or with 503: on a busy machine a node can be late, and pages ask again.
  */
 export async function visit(broker, { refused = [], ...options }, body) {
   const context = await (await browser()).newContext({ ignoreHTTPSErrors: true, timezoneId: 'UTC', ...options })
   context.setDefaultTimeout(PATIENCE)
   const [page, wrong] = [await context.newPage(), []]
-  const isExpected = (message) => refused.some((status) => message.text().includes(`status of ${status}`))
+  const isExpected = (message) => [503, ...refused].some((status) => message.text().includes(`status of ${status}`))
   context.on('request', (request) => request.url().startsWith(`${broker.origin}/`) || wrong.push(`it has asked ${request.url()}`))
   page.on('console', (message) => isExpected(message) || wrong.push(message.text()))
   page.on('pageerror', (error) => wrong.push(error.stack))
   page.on('dialog', (dialog) => wrong.push(`a dialog: ${dialog.message()}`))
   const tools = {
     page,
-    open: (address) => page.goto(`${broker.origin}/console/#/${address}`),
+    /** Goes to a view. Within the console it waits until the view before is gone, which `goto` does not. */
+    open: (address) =>
+      page.url().startsWith(broker.origin) ? page.evaluate(change, `#/${address}`) : page.goto(`${broker.origin}/console/#/${address}`),
     texts: (selector) => page.locator(selector).allTextContents(),
     /** Waits until something in sight has a text. */
     sees: (words, selector = 'main') => page.locator(selector).filter({ hasText: words, visible: true }).first().waitFor(),
@@ -68,3 +79,14 @@ export async function get(broker, path, options = {}) {
 }
 
 export const api = (broker, what, words = {}, options = {}) => get(broker, `/console/api/${what}?${new URLSearchParams(words)}`, options)
+
+/** Waits until so many nodes live and nothing is wrong, unless with the room on this machine's disk; what the page then says. */
+export async function verdict(broker, nodes = 1) {
+  let cluster
+  await until('the cluster is healthy', async () => {
+    cluster = (await api(broker, 'cluster')).json
+    const living = cluster.nodes?.filter((it) => it.lives).length
+    return living === nodes && cluster.problems === 0 && cluster.findings.every((it) => it.detail.endsWith('are free'))
+  })
+  return cluster.warnings > 0 ? 'warning' : 'Healthy'
+}

@@ -1,9 +1,12 @@
 // What the console does not do: run users' data, answer other pages, show data where it should not.
 
 import assert from 'node:assert/strict'
+import { spawn } from 'node:child_process'
 import { writeFileSync, mkdirSync, readFileSync } from 'node:fs'
+import { connect } from 'node:net'
 import { join } from 'node:path'
-import { Broker, DIRECTORY, run, until, using } from './brokers.js'
+import { text } from 'node:stream/consumers'
+import { Broker, DIRECTORY, WEIR, run, until, using } from './brokers.js'
 import { api, get, visit } from './browser.js'
 import { KEYS, ROW, range, shared } from './views.js'
 
@@ -107,6 +110,11 @@ export const checks = {
         await sees(/./, '.problem, .empty')
         await isText()
       }
+      // A link does not put words into a command, or pass its own for one.
+      await open(`topics/${encodeURIComponent('x; echo y')}/groups`)
+      await lists('pre', ['weir consume TOPIC --group readers'])
+      await open(`groups/${encodeURIComponent('x `echo y`')}`)
+      await lists('.problem', ["There is no group 'x `echo y`'."])
     })
   },
 
@@ -129,6 +137,11 @@ export const checks = {
     ]) {
       await assertRefused(broker, 403, { headers })
     }
+    // As nginx asks where nothing is set.
+    const { hostname, port, host } = new URL(broker.origin)
+    const socket = connect(port, hostname)
+    socket.write(`GET /console/api/topics HTTP/1.0\r\nHost: ${host}\r\nConnection: close\r\n\r\n`)
+    assert.match(await text(socket), /^HTTP\S+ 403.*by a proxy/s)
     await assertRefused(broker, 405, { method: 'POST' })
     assert.equal((await get(broker, '/metrics', { headers: { host: 'any.example' } })).status, 200)
     assert.equal((await api(broker, 'records', { name: '__cluster_metadata' })).status, 404)
@@ -172,7 +185,7 @@ export const checks = {
           range(7, (number) => ({ key: `spy-${number}`, value: '{}' })),
         ),
         broker.produce('open', [{ key: 'one', value: 'x' }]),
-        broker.weir(['acl', 'allow', 'alice', 'read', 'topic:open', 'group:both']),
+        broker.weir(['acl', 'allow', 'alice', 'read', 'topic:open', 'group:both', 'group:watched']),
         broker.weir(['acl', 'allow', 'scraper', 'describe', 'cluster']),
       ])
       for (const [group, topic] of [
@@ -220,6 +233,15 @@ export const checks = {
           await lists(KEYS, ['one'])
         },
       )
+
+      const member = spawn(WEIR, ['consume', 'secret', '--group', 'watched', '-b', broker.kafka, ...broker.login], { stdio: 'ignore' })
+      try {
+        const members = async (who) => (await api(broker, 'group', { name: 'watched' }, who)).json.members
+        await until('the member reads', async () => (await members({ auth: 'admin:admins-password' }))?.[0]?.partitions > 0)
+        assert.deepEqual(await members(alice), [])
+      } finally {
+        member.kill()
+      }
 
       await broker.weir(['topic', 'create', 'large'])
       await Promise.all([

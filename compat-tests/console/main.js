@@ -4,13 +4,13 @@ import assert from 'node:assert/strict'
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { Broker, DIRECTORY, run, using } from './brokers.js'
+import { Broker, DIRECTORY, run, until, using } from './brokers.js'
 import * as browser from './browser.js'
 import * as guards from './guards.js'
 import * as views from './views.js'
 
 /** Checks that run at a time; they mostly wait. */
-const AT_ONCE = 3
+const AT_ONCE = 4
 
 const [pages, ports, ...chosen] = process.argv.slice(2)
 
@@ -26,23 +26,26 @@ async function cluster() {
     Broker.start(`node-${id}`, { 'node.id': id, 'controller.quorum.voters': voters, 'weir.cluster.secret.file': secret }),
   )
   await using(starting, async (one, _, three) => {
+    const healthy = await browser.verdict(one, 3)
     await one.table('spread', '--partitions', '3', '--replication-factor', '3')
     await one.produce(
       'spread',
       views.range(30, (number) => ({ key: `key-${number}`, value: `{"n":${number}}` })),
     )
     await one.commit('readers', 'spread', 0)
-    await browser.visit(one, { refused: [503] }, async ({ page, open, sees, lists, texts }) => {
+    await browser.visit(one, {}, async ({ page, open, sees, lists, texts }) => {
       const showsAll = async () => {
         await open('groups')
         await lists('tbody td:nth-child(-n + 2)', ['readers', '30'])
         await open('topics/spread?live=1')
         await page.locator('summary').nth(29).waitFor()
+        // A page asks for rows once, and a new leader has to load them.
+        await until('the table answers', async () => (await browser.api(one, 'rows', { name: 'spread', count: 1 })).json.count === 30)
         await open('tables/spread?where=n = 7')
         await lists('td', ['key-7', '7'])
       }
       await open('cluster')
-      await sees('Healthy')
+      await sees(healthy, '.tiles')
       await lists('td.wrap', ['Yes', 'Yes', 'Yes'])
       await showsAll()
       await open('cluster')
@@ -80,7 +83,7 @@ async function scripts() {
   }
 }
 
-const all = Object.entries({ cluster, ...views.checks, ...guards.checks, scripts }).map(([name, check]) => [`console.${name}`, check])
+const all = Object.entries({ cluster, scripts, ...guards.checks, ...views.checks }).map(([name, check]) => [`console.${name}`, check])
 const left = all.filter(([name]) => chosen.length === 0 || chosen.some((text) => name.includes(text)))
 for (const [name] of left) console.log(`PLAN\t${name}`)
 

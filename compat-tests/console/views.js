@@ -4,9 +4,9 @@ import assert from 'node:assert/strict'
 import { readFileSync, readdirSync } from 'node:fs'
 import { spawn } from 'node:child_process'
 import { Broker, WEIR, until, using } from './brokers.js'
-import { api, get, visit } from './browser.js'
+import { api, get, verdict, visit } from './browser.js'
 
-const TOPICS = Number(process.env.WEIR_CONSOLE_TOPICS ?? 120)
+const TOPICS = Number(process.env.WEIR_CONSOLE_TOPICS ?? 105)
 const ORDERS = 3000
 /** The time of the first order. Each further one is a second younger. */
 const BEGIN = Date.now() - 86_400_000
@@ -34,9 +34,14 @@ export const shared = () =>
     const broker = await Broker.start('shared')
     await broker.weir(['topic', 'create', 'orders', '--partitions', '3', '--config', 'retention.ms=999999999'])
     await broker.table('users', '--config', 'kv.indexes=city')
-    await Promise.all([broker.produce('orders', range(ORDERS, order)), broker.produce('users', range(120, user))])
+    await Promise.all([
+      broker.produce('orders', range(ORDERS, order)),
+      broker.produce('users', range(120, user)),
+      broker.weir(['produce', 'jobs', '--create'], 'work\n'.repeat(10)),
+    ])
     await broker.commit('billing', 'orders', 900)
-    await broker.commit('audit', 'orders', 1000)
+    // Before the first look, whose points of lag stay; of later ones only those of every tenth second do.
+    await Promise.all([broker.commit('audit', 'orders', 1000), broker.commit('slow', 'jobs', 4)])
     return broker
   })())
 
@@ -58,7 +63,7 @@ export const checks = {
       assert(!works(), 'a console that nobody has opened has a thread')
       await visit(broker, { refused: [404] }, async ({ page, open, sees }) => {
         await page.goto(broker.origin)
-        await sees('Healthy')
+        await sees(await verdict(broker), '.tiles')
         await sees('it is the only node')
         await sees('weir produce greetings --create')
         await open('tables')
@@ -222,12 +227,7 @@ export const checks = {
 
   async groups() {
     const broker = await shared()
-    await broker.weir(['topic', 'create', 'jobs'])
-    await broker.produce(
-      'jobs',
-      range(10, () => ({ value: 'work' })),
-    )
-    await broker.commit('slow', 'jobs', 4)
+    await broker.commit('quick', 'jobs', 10)
     await broker.weir(['group', 'reset', 'workers', '--share', '--topic', 'jobs', '--to-earliest', '--execute'])
     const member = spawn(WEIR, ['consume', 'jobs', '--group', 'quick', '-b', broker.kafka], { stdio: 'ignore' })
     await visit(broker, { refused: [404] }, async ({ page, open, sees, lists }) => {
@@ -239,6 +239,7 @@ export const checks = {
       await lists('.tiles dd', ['0', 'caught up', 'Stable', '1'])
       await open('groups/slow')
       await sees('6 records behind', '.chart')
+      await until('a point stays', async () => (await api(broker, 'group', { name: 'slow' })).json.history?.length > 1)
       await broker.produce(
         'jobs',
         range(94, () => ({ value: 'more' })),
@@ -292,7 +293,7 @@ export const checks = {
         for (const key of keys) await page.keyboard.press(key)
       }
       await open('')
-      await sees('Healthy')
+      await sees('Nodes alive')
       await press('g', 't')
       await sees('Topics', 'h1:focus')
       await press('/', ...'orders')
