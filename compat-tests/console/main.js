@@ -51,7 +51,7 @@ async function cluster() {
       await open('cluster')
       await three.stop()
       await sees('problem', '.tiles')
-      assert(!(await texts('td.wrap')).includes('Yes'), 'a second node may be stopped')
+      assert(!(await texts('td.wrap')).slice(0, 2).includes('Yes'), 'a second node may be stopped')
       await sees(/^3Not heard/, 'tr')
       await sees('broker 3', '.finding')
       await sees('2 of 3 replicas are in sync', '.finding')

@@ -26,16 +26,18 @@ function named({ names, count }) {
 }
 
 /**
+ * Leaders tell whom they need some seconds after another node has gone, so none is spared while another has a problem.
  * @param {any} node
- * @param {any[]} all
+ * @param {{ nodes: any[], findings: any[] }} cluster
  */
-function mayStop({ lives, is_silent, needed_by, not_spread }, all) {
+function mayStop({ id, lives, is_silent, needed_by, not_spread }, { nodes: all, findings }) {
   const why = (/** @type {string} */ text) => h('span', { class: 'dim' }, text)
-  const silent = all.find((it) => it.is_silent)
+  const hasProblem = (/** @type {number} */ id) => findings.some((it) => it.severity === 'problem' && it.subject === `broker ${id}`)
+  const unwell = all.find((it) => it.id !== id && (!it.lives || it.is_silent || hasProblem(it.id)))
   if (all.length === 1) return [state('warn', 'No'), why(': it is the only node')]
   if (!lives || is_silent) return why(UNKNOWN)
   if (needed_by.count > 0) return [state('bad', 'No'), why(`: it is needed by ${named(needed_by)}`)]
-  if (silent) return [state('bad', 'No'), why(`: node ${silent.id} does not answer`)]
+  if (unwell) return [state('bad', 'No'), why(`: see to node ${unwell.id} first`)]
   if (not_spread.count > 0) return [state('warn', 'Yes'), why(`, but for ${named(not_spread)}, with too few replicas`)]
   return state('good', 'Yes')
 }
@@ -53,19 +55,19 @@ function room(disk) {
   return [svg('svg', { class: 'meter', 'aria-hidden': 'true' }, used), `${bytes(disk.free)} free`]
 }
 
-/** @param {any[]} all */
-function nodes(all) {
+/** @param {any} cluster */
+function nodes(cluster) {
   /** @type {import('./parts.js').Column[]} */
   const columns = [
     { title: 'Node', cell: (it) => [h('b', {}, it.id), it.is_controller && h('span', { class: 'tag minor' }, 'controller')] },
     { title: 'State', cell: standing },
-    { title: 'May be stopped', class: 'wrap', cell: (it) => mayStop(it, all), hint: 'One node at a time' },
+    { title: 'May be stopped', class: 'wrap', cell: (it) => mayStop(it, cluster), hint: 'One node at a time' },
     { title: 'Address', class: 'minor', cell: (it) => [it.address ?? UNKNOWN, it.rack && h('span', { class: 'tag' }, it.rack)] },
     { title: 'Leads', class: 'right minor', cell: (it) => number(it.leads) },
     { title: 'Replicas', class: 'right minor', cell: (it) => number(it.replicas) },
     { title: 'Disk', class: 'minor', cell: (it) => room(it.disk) },
   ]
-  return table(columns, all)
+  return table(columns, cluster.nodes)
 }
 
 /**
@@ -110,7 +112,7 @@ function draw(cluster) {
         h('p', { class: 'note' }, `And ${number(cluster.untold)} more, too many to list or of topics that you may not see.`),
     ),
     h('h2', {}, 'Nodes'),
-    nodes(cluster.nodes),
+    nodes(cluster),
     cluster.nodes.length > 1 &&
       h('p', { class: 'note' }, h('span', {}, said('Stop one node at a time. In scripts ask `weir cluster status --spare ID --wait 60`'))),
   ]
