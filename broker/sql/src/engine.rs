@@ -122,12 +122,14 @@ impl Engine {
         let end = Instant::now() + time;
         // An answer of one piece fits, so that its place is free whenever it is read.
         let (sender, pieces) = mpsc::channel(3);
+        let awaited = Arc::new(());
         let job = Job {
             shared: shared.clone(),
             source,
             settings,
             query,
             form,
+            awaited: Arc::downgrade(&awaited),
         };
         let work = async move {
             let _place = job.shared.places.acquire().await;
@@ -140,6 +142,7 @@ impl Engine {
             task,
             end,
             late,
+            _awaited: awaited,
         })
     }
 
@@ -182,6 +185,7 @@ pub(crate) struct Running {
     task: AbortHandle,
     end: Instant,
     late: Error,
+    _awaited: Arc<()>,
 }
 
 impl Running {

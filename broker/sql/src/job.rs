@@ -3,7 +3,7 @@
 //! Its first rows are held back. Until they leave, a value that makes a column wider has it begin anew, unnoticed.
 
 use std::mem;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use datafusion::arrow::array::timezone::Tz;
 use datafusion::arrow::array::{ArrayRef, RecordBatch, StringArray};
@@ -39,6 +39,8 @@ pub(crate) struct Job {
     pub(crate) query: Query,
     /// Without one it is not run, and only its head is told.
     pub(crate) form: Option<Form>,
+    /// It is gone when nobody waits for the answer.
+    pub(crate) awaited: Weak<()>,
 }
 
 /// What a job tells, in this order.
@@ -107,7 +109,7 @@ impl Job {
 
     async fn begin(&self) -> Result<(Head, BoxStream<'static, Result<RecordBatch>>)> {
         let plan = Plan::of(&self.query, self).await?;
-        let steps = plan.steps().await?;
+        let steps = plan.steps(&self.awaited).await?;
         let head = Head::of(&steps.schema())?;
         let run = || execute_stream(steps.clone(), plan.state.task_ctx());
         let texts = match self.query.wants {

@@ -1,6 +1,6 @@
 //! From a query's tokens to its plan. Each query has a context of its own, in which there is nothing but what it names.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use datafusion::catalog::{MemorySchemaProvider, TableProvider};
 use datafusion::common::TableReference;
@@ -16,7 +16,7 @@ use crate::catalog::{Catalog, functions};
 use crate::job::Job;
 use crate::read::{Relation, columns};
 use crate::statement::Query;
-use crate::{Fault, Result, Source, Topic, dialect, push};
+use crate::{Fault, Result, Source, Topic, dialect, joins, memory, push};
 
 const DATABASE: &str = "weir";
 const INFORMATION_SCHEMA: &str = "information_schema";
@@ -78,11 +78,13 @@ impl Plan {
         Ok(Plan { state, logical })
     }
 
-    /// The steps that answer it.
-    pub(crate) async fn steps(&self) -> Result<Arc<dyn ExecutionPlan>> {
+    /// The steps that answer it, as long as `awaited` is there.
+    pub(crate) async fn steps(&self, awaited: &Weak<()>) -> Result<Arc<dyn ExecutionPlan>> {
         let optimized = push::mark_tops(self.state.optimize(&self.logical)?)?;
+        let optimized = joins::watch(optimized, awaited)?;
         let planner = self.state.query_planner();
-        Ok(planner.create_physical_plan(&optimized, &self.state).await?)
+        let steps = planner.create_physical_plan(&optimized, &self.state).await?;
+        Ok(memory::windows::count(joins::pause(steps)?)?)
     }
 }
 
@@ -100,6 +102,7 @@ fn context(job: &Job, catalog: &Arc<Catalog>) -> Result<SessionContext> {
     functions::all(catalog)
         .into_iter()
         .for_each(|it| context.register_udf(it));
+    memory::texts::count(&context);
     Ok(context)
 }
 

@@ -5,14 +5,16 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
     AccessExpr, BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList,
-    FunctionArguments, Ident, ObjectName, Subscript, UnaryOperator, Value, VisitorMut,
+    FunctionArguments, Ident, ObjectName, Query, SetExpr, SetOperator, SetQuantifier, Subscript, TableFactor,
+    UnaryOperator, Value, VisitorMut,
 };
 
 use super::{GO_ON, Visited, last, meant, null, string};
 use crate::catalog::arrays;
+use crate::memory::texts::JOINED;
 use crate::{Error, Fault};
 
-/// Characters that a function may be told to make: the memory of single values is not counted.
+/// Characters that a function may be told to make.
 const LONGEST_MADE: usize = 10_000;
 
 pub(super) struct Forms;
@@ -20,8 +22,42 @@ pub(super) struct Forms;
 impl VisitorMut for Forms {
     type Break = Error;
 
+    fn pre_visit_query(&mut self, query: &mut Query) -> Visited {
+        let mut bodies = vec![&*query.body];
+        while let Some(body) = bodies.pop() {
+            if let SetExpr::SetOperation {
+                op,
+                set_quantifier,
+                left,
+                right,
+            } = body
+            {
+                // DataFusion does not count how often a row is on each side.
+                if *op != SetOperator::Union && *set_quantifier == SetQuantifier::All {
+                    return unsupported(format!("there is no {op} ALL: leave out ALL, or write it with EXISTS"));
+                }
+                bodies.extend([&**left, &**right]);
+            }
+        }
+        GO_ON
+    }
+
+    fn pre_visit_table_factor(&mut self, relation: &mut TableFactor) -> Visited {
+        match relation {
+            // DataFusion would pass it over.
+            TableFactor::Table { sample: Some(_), .. } | TableFactor::Derived { sample: Some(_), .. } => {
+                unsupported("there is no TABLESAMPLE: write WHERE random() < 0.1")
+            }
+            _ => GO_ON,
+        }
+    }
+
     fn post_visit_expr(&mut self, expression: &mut Expr) -> Visited {
         let written = match expression {
+            Expr::BinaryOp {
+                op: BinaryOperator::StringConcat,
+                ..
+            } => Some(call(JOINED, vec![take(expression)])),
             Expr::BinaryOp { left, op, right } if compares(op) => return by_seconds([&mut **left, &mut **right]),
             Expr::Between { expr, low, high, .. } => return by_seconds([&mut **expr, &mut **low, &mut **high]),
             Expr::Identifier(name) if meant(name) == "current_schema" && name.quote_style.is_none() => {
@@ -54,6 +90,10 @@ impl VisitorMut for Forms {
         }
         GO_ON
     }
+}
+
+fn unsupported(problem: impl Into<String>) -> Visited {
+    ControlFlow::Break(Fault::Unsupported.because(problem))
 }
 
 fn compares(operator: &BinaryOperator) -> bool {
@@ -135,6 +175,10 @@ fn cast(value: &mut Expr, to: &mut DataType) -> Option<Expr> {
 
 fn adapt(function: &mut Function) -> Visited {
     let name = last(&function.name);
+    // Each row would get a copy of all before it, in memory that is not counted.
+    if function.over.is_some() && matches!(name.as_str(), "string_agg" | "array_agg") {
+        return unsupported(format!("there is no {name} over a window: use GROUP BY"));
+    }
     let FunctionArguments::List(list) = &mut function.args else {
         return GO_ON;
     };
@@ -152,6 +196,10 @@ fn adapt(function: &mut Function) -> Visited {
     match (name.as_str(), &mut arguments[..]) {
         // DataFusion's sum of whole numbers wraps around.
         ("sum", [value]) => **value = call("exact", vec![take(value)]),
+        // DataFusion would answer with the pattern itself.
+        ("to_char", [_, pattern]) if text(pattern).is_some_and(|pattern| !pattern.contains('%')) => {
+            return unsupported("to_char takes the patterns of strftime, such as '%Y-%m-%d %H:%M:%S'");
+        }
         ("lpad" | "rpad", [_, count, ..]) if is_short(count) => {}
         ("repeat", [part, count]) if is_short(count) && text(part).is_some_and(|part| part.len() <= 10) => {}
         ("lpad" | "rpad" | "repeat", _) => {

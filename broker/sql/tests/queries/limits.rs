@@ -77,3 +77,112 @@ async fn a_query_that_ends_badly_gives_back_its_place_and_its_memory() {
     let late = ask(&Engine::new(Limits { time, ..LIMITS }), &source, ENDLESS).await;
     assert_eq!(late.unwrap_err().fault, Fault::Late);
 }
+
+#[tokio::test]
+async fn texts_that_functions_make_and_the_rows_of_windows_count_as_memory() {
+    let memory_bytes = 4 << 20;
+    let engine = Engine::new(Limits { memory_bytes, ..LIMITS });
+    let source = Arc::new(Memory::default().table("t", "", [r#"{"s":"aaaaaaaa"}"#]));
+    // Each step doubles the text, up to 32 MiB.
+    let doubled = |step: &str, first: &str| {
+        let steps = (0..22).fold(first.to_owned(), |inner, _| {
+            format!("select {step} as s from ({inner}) q")
+        });
+        format!("select length(s) from ({steps}) q")
+    };
+    for step in ["s || s", "concat(s, s)", "concat_ws(s, s, '')", "replace(s, 'a', 'aa')"] {
+        let refused = ask(&engine, &source, &doubled(step, "select s from t")).await;
+        assert_eq!(refused.unwrap_err().fault, Fault::Memory, "{step}");
+    }
+    for (query, fault) in [
+        (
+            "select length(replace(repeat('a', 2000), 'a', repeat('a', 1000)))",
+            Fault::TooLarge,
+        ),
+        (
+            "select length(regexp_replace(repeat('a', 9000), 'a', repeat('a', 9000), 'g'))",
+            Fault::Memory,
+        ),
+        (
+            "select max(length(lpad(value::text, 10000))) from generate_series(1, 9000)",
+            Fault::Memory,
+        ),
+        (
+            "select levenshtein(repeat('a', 9000), repeat('b', 9000))",
+            Fault::Memory,
+        ),
+        (
+            "select max(n) from (select count(*) over () as n from generate_series(1, 9000000)) q",
+            Fault::Memory,
+        ),
+        (
+            "select max(n) from (select lag(value, 8000000) over () as n from generate_series(1, 9000000)) q",
+            Fault::Memory,
+        ),
+        ("select string_agg(s, '') over () from t", Fault::Unsupported),
+    ] {
+        assert_eq!(ask(&engine, &source, query).await.unwrap_err().fault, fault, "{query}");
+    }
+    // What is no longer kept no longer counts.
+    let many = "select max(length(value::text || 'aaaaaaaaaaaaaaaa')) from generate_series(1, 400000)";
+    assert_eq!(rows(&engine, &source, many).await, json!([[22]]));
+    let usual = "select s || 1, s || null, concat(s, null, true), concat_ws('-', 1, null, 2), concat_ws(null, s), \
+                 replace(s, 'aaaa', 'b'), regexp_replace(s, 'a+', 'c'), lpad('7', 3, '0'), to_char(date '2024-03-05', '%d'), \
+                 quote_ident('A'), row_number() over (order by s), count(*) over () from t where s like 'a' || '%' group by s";
+    assert_eq!(
+        rows(&engine, &source, usual).await,
+        json!([[
+            "aaaaaaaa1",
+            null,
+            "aaaaaaaatrue",
+            "1-2",
+            null,
+            "bb",
+            "c",
+            "007",
+            "05",
+            "\"A\"",
+            1,
+            1
+        ]])
+    );
+}
+
+#[tokio::test]
+async fn what_would_be_answered_wrongly_is_refused() {
+    let (engine, source) = (Engine::new(LIMITS), Arc::new(Memory::default().table("t", "", ["{}"])));
+    for query in [
+        "select 1 union all select 1 except all select 1 union select 2",
+        "select * from (select 1 intersect all select 1) q",
+        "select * from t tablesample bernoulli(0)",
+        "select to_char(now(), 'YYYY-MM-DD')",
+    ] {
+        assert_eq!(
+            ask(&engine, &source, query).await.unwrap_err().fault,
+            Fault::Unsupported,
+            "{query}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_long_join_gives_back_its_place_when_its_client_goes() {
+    let (engine, source) = (
+        Engine::new(Limits { queries: 1, ..LIMITS }),
+        Arc::new(Memory::default()),
+    );
+    let join = |rows: u64, rest: &str| {
+        format!(
+            "select max(a.value % 7 + b.value % 7) from generate_series(1, {rows}) a, generate_series(1, {rows}) b {rest}"
+        )
+    };
+    for rest in ["", "where a.value + b.value < 0"] {
+        let long = join(900_000, rest);
+        let left = tokio::time::timeout(Duration::from_secs(1), ask(&engine, &source, &long));
+        assert!(left.await.is_err());
+        assert_eq!(
+            rows(&engine, &source, &join(5, "where a.value + b.value < 8")).await,
+            json!([[7]])
+        );
+    }
+}

@@ -1,0 +1,12 @@
+//! Counts as the memory of queries what DataFusion does not: the [`texts`] that functions make, and the rows of [`windows`].
+
+pub(crate) mod texts;
+pub(crate) mod windows;
+
+use datafusion::arrow::array::ArrayRef;
+
+/// The bytes of a column, without those of others that it shares its buffers with.
+fn size(column: &ArrayRef) -> usize {
+    let own = column.to_data().get_slice_memory_size();
+    own.unwrap_or_else(|_| column.get_array_memory_size())
+}
