@@ -52,6 +52,7 @@ fn endings_are_asked_for_by_words() {
         ("users?group=home", "has no single value at home"),
         ("users?sum=", "expected a field"),
         ("users?sum=age&sum=home", "say 'sum' once"),
+        ("users?select=age&select=city", "say 'select' once"),
         ("users?sum=age&all", "ends in one way"),
         ("users?sum=age&sample=1", "ends in one way"),
         ("users?sample=few", "is a number of rows"),

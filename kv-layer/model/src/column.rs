@@ -6,7 +6,7 @@ use std::fmt;
 use serde_json::value::RawValue;
 
 use crate::condition::Scanner;
-use crate::{Error, FieldPath, Result, Value};
+use crate::{Error, FieldPath, KvRow, Result, Value};
 
 /// The most fields of one list.
 const MOST_COLUMNS: usize = 64;
@@ -73,6 +73,31 @@ impl fmt::Display for Column {
             Value::Number(number) => write!(f, "{} or {number}", self.field),
             Value::Text(text) => write!(f, "{} or '{}'", self.field, text.replace('\'', "''")),
         }
+    }
+}
+
+/// The only fields that are wanted of rows. As text `id, address.zip`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Select(pub Vec<FieldPath>);
+
+impl Select {
+    /// The row with these alone.
+    pub fn of(&self, mut row: KvRow) -> Result<KvRow> {
+        row.value = RawFields::of(&row.value)?.only(&self.0).into();
+        Ok(row)
+    }
+
+    /// Names them in the explanation of a search, behind the table's name.
+    pub fn explain(&self, search: &str) -> String {
+        let (table, rest) = search.split_at(search.find(char::is_whitespace).unwrap_or(search.len()));
+        format!("{table}  select {self}{rest}")
+    }
+}
+
+impl fmt::Display for Select {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let fields: Vec<_> = self.0.iter().map(FieldPath::to_string).collect();
+        f.write_str(&fields.join(", "))
     }
 }
 

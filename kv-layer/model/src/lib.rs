@@ -23,7 +23,7 @@ mod sieve;
 mod summary;
 mod watch;
 
-pub use column::{Column, RawFields};
+pub use column::{Column, RawFields, Select};
 pub use condition::{Condition, FieldPath, Filter, Found, Number, Picker, Test, Value};
 pub use cursor::Cursor;
 pub use error::{Error, Result};

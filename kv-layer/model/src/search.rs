@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::{Condition, Cursor, Error, FieldPath, Filter, KeyFields, KeyFormat, KvRow, Order, Result, Revision};
+use crate::{Condition, Cursor, Error, Filter, KeyFields, KeyFormat, KvRow, Order, Result, Revision, Select};
 
 /// What a search is for.
 #[derive(Debug, Clone)]
@@ -27,8 +27,6 @@ pub struct Find {
     pub scan: bool,
     /// Rows that do not have their shape are left out instead of reported.
     pub skip_invalid: bool,
-    /// If there are any, only these fields are read: a broker need not send the others.
-    pub select: Vec<FieldPath>,
 }
 
 impl Find {
@@ -45,7 +43,6 @@ impl Find {
             after: None,
             scan: false,
             skip_invalid: false,
-            select: Vec::new(),
         }
     }
 
@@ -72,20 +69,6 @@ impl Find {
             find.order.clear();
         }
         find
-    }
-
-    /// A row that was found, with the fields that are wanted of it.
-    pub fn selected(&self, mut row: KvRow) -> Result<KvRow> {
-        if !self.select.is_empty() {
-            row.value = crate::RawFields::of(&row.value)?.only(&self.select).into();
-        }
-        Ok(row)
-    }
-
-    /// The fields that are wanted, as a list in a text.
-    pub fn select_text(&self) -> String {
-        let fields: Vec<_> = self.select.iter().map(FieldPath::to_string).collect();
-        fields.join(", ")
     }
 
     /// Reads a row that was found; nothing if it does not have its shape, and such rows are left out.
@@ -151,6 +134,11 @@ pub trait Shape {
     /// The order, and what decides between rows that are equal in it.
     fn whole_order(&self, order: &[Order]) -> Vec<Order> {
         order.to_vec()
+    }
+
+    /// The fields that [`Shape::read`] looks at, if not at all: a broker need not send the others.
+    fn select(&self) -> Option<&Select> {
+        None
     }
 }
 

@@ -193,9 +193,6 @@ fn state(topic: &Topic, index: &Index) -> String {
 pub(super) async fn explain(find: &Find, topic: &Topic, is_page: bool) -> Result<String> {
     let rows = topic.len().await?;
     let mut text = topic.name().to_owned();
-    if !find.select.is_empty() {
-        let _ = write!(text, "  select {}", find.select_text());
-    }
     if find.condition != Condition::All {
         let _ = write!(text, "  where {}", find.condition);
     }

@@ -15,7 +15,7 @@ use axum::http::{HeaderValue, header};
 use axum::response::Response;
 use bytes::Bytes;
 use hyper::body::{Body as HttpBody, Frame};
-use model::{AsStored, Find, Matcher, Result, Values};
+use model::{AsStored, Find, Matcher, Result, Select, Values};
 use serde_json::Value;
 use tables::{Matches, Topic, block_on};
 use tokio::sync::mpsc;
@@ -24,6 +24,7 @@ use super::TIME_ALLOWED;
 use super::answer::Refusal;
 use super::memory::{Client, Room};
 use super::search::{Places, write};
+use super::summary::cut;
 
 /// Bytes of a piece, unless one row has more.
 const PIECE_BYTES: usize = 256 << 10;
@@ -35,13 +36,13 @@ struct Rows {
     matches: Matches<Arc<Matcher<AsStored>>>,
     values: Values,
     left: usize,
-    /// It says which fields are wanted.
-    find: Find,
+    select: Option<Select>,
 }
 
 pub(super) async fn run(
     topic: &Topic,
     find: &Find,
+    select: Option<Select>,
     shape: AsStored,
     client: Client,
     places: Arc<Places>,
@@ -51,7 +52,7 @@ pub(super) async fn run(
         matches: topic.matches(find, matcher).await?,
         values: topic.values(),
         left: find.limit.unwrap_or(usize::MAX),
-        find: find.clone(),
+        select,
     };
     let (send, pieces) = mpsc::channel(1);
     tokio::spawn(tell(rows, client, places, send));
@@ -116,7 +117,7 @@ impl Rows {
                     row
                 }
             };
-            match row.and_then(|row| row.map(|row| self.find.selected(row)).transpose()) {
+            match row.and_then(|row| row.map(|row| cut(self.select.as_ref(), row)).transpose()) {
                 Ok(Some(row)) => {
                     self.left -= 1;
                     let begin = text.len();

@@ -9,7 +9,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use model::{AsStored, Condition, Error, Find, KvRow, Order, Page, Result, Sample, Summary, Values};
+use model::{AsStored, Condition, Error, Find, KvRow, Order, Page, Result, Sample, Select, Summary, Values};
 use serde_json::{Map, Value, json};
 use tables::Topic;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -35,6 +35,8 @@ const PAGE_BYTES: usize = 4 << 20;
 pub(super) struct Asked {
     find: Find,
     what: What,
+    /// The fields that are wanted, if not all are.
+    select: Option<Select>,
     /// What is computed, if that is what is wanted.
     summary: Summary,
     /// Only how it would be done.
@@ -100,7 +102,7 @@ impl Asked {
         let (mut find, mut what, mut limit) = (Find::all(Condition::All), What::Page, None);
         find.prefix = prefix.unwrap_or_default();
         let (mut explain, mut seen) = (false, false);
-        let (mut summary, mut sample) = (Summary::default(), None);
+        let (mut summary, mut sample, mut select) = (Summary::default(), None, None);
         for (name, value) in words {
             let is_set = || match value.as_str() {
                 "" | "true" | "1" => Ok(true),
@@ -131,7 +133,10 @@ impl Asked {
                 "seen" => seen = is_set()?,
                 "stats" if is_set()? => what = What::Stats,
                 "all" | "count" | "stats" => {}
-                "select" => find.select = summary::selected(&value)?,
+                "select" if select.is_some() => {
+                    return Err(Error::invalid("say 'select' once, with commas between its fields"));
+                }
+                "select" => select = Some(summary::selected(&value)?),
                 "sample" => {
                     let wrong = |_| Error::invalid(format!("'sample' is a number of rows, not '{value}'"));
                     sample = Some(value.parse().map_err(wrong)?);
@@ -154,7 +159,7 @@ impl Asked {
         let what = match (what, summary::is_asked(&summary), sample) {
             (what, false, None) => what,
             (What::Page, false, Some(rows)) if !seen => What::Sample(rows),
-            (What::Page | What::Count, true, None) if !seen && find.select.is_empty() => What::Summary,
+            (What::Page | What::Count, true, None) if !seen && select.is_none() => What::Summary,
             _ => {
                 return Err(Error::invalid(
                     "a search ends in one way: in rows, in a sample of them, or in groups and sums; the last two go without all, \
@@ -163,8 +168,9 @@ impl Asked {
             }
         };
         let is_computed = matches!(what, What::Summary | What::Sample(_));
+        let is_sorted = !find.order.is_empty() && (limit.is_some() || find.after.is_some());
         // Of all rows of a table that takes as long as any search without an index.
-        find.scan |= is_computed && keyed.condition == Condition::All && find.order.is_empty();
+        find.scan |= is_computed && keyed.condition == Condition::All && !is_sorted;
         let is_whole = is_whole || is_computed;
         if !is_whole && limit.is_some_and(|limit| limit > MOST_ROWS) {
             return Err(Error::invalid(format!("'limit' is a number from 1 to {MOST_ROWS}")));
@@ -178,7 +184,6 @@ impl Asked {
             order: find.order,
             after: find.after,
             scan: find.scan,
-            select: find.select,
             limit: if is_whole { limit } else { limit.or(Some(ROWS)) },
             most_bytes: PAGE_BYTES,
             skip_invalid: true,
@@ -187,6 +192,7 @@ impl Asked {
         Ok(Asked {
             find,
             what,
+            select,
             summary,
             explain,
             seen,
@@ -268,7 +274,7 @@ pub(super) async fn run(
     let topic = topic.as_of_now().await?;
     let (find, values) = (asked.find, topic.values());
     let shape = AsStored::new(values, find.in_key.clone());
-    if asked.what == What::Summary || !find.select.is_empty() {
+    if asked.what == What::Summary || asked.select.is_some() {
         summary::check_fields(values)?;
     }
     if asked.explain {
@@ -281,6 +287,7 @@ pub(super) async fn run(
             ),
             what => topic.explain(&find, what == What::Page).await?,
         };
+        let said = asked.select.map(|select| select.explain(&said)).unwrap_or(said);
         return Ok(answer::json(StatusCode::OK, &json!({ "explain": said })));
     }
     let (page, seen) = match asked.what {
@@ -289,7 +296,7 @@ pub(super) async fn run(
             (page, Some(seen))
         }
         What::Page => (topic.page(&find, shape).await?, None),
-        What::All => return all::run(&topic, &find, shape, client, places).await,
+        What::All => return all::run(&topic, &find, asked.select, shape, client, places).await,
         What::Sample(rows) => (Page::new(topic.sample(&find, shape, rows).await?, None), None),
         What::Summary => {
             let text = summary::run(&topic, &find, shape, &asked.summary).await?;
@@ -324,7 +331,7 @@ pub(super) async fn run(
         if place > 0 {
             text.push(b',');
         }
-        write(&mut text, &find.selected(row)?, None, values);
+        write(&mut text, &summary::cut(asked.select.as_ref(), row)?, None, values);
     }
     text.extend_from_slice(b"],\"next\":");
     let next = page.next.map(|next| next.to_string());

@@ -1,7 +1,7 @@
 //! Searches that end in a few numbers: `/kv/users?where=age >= 18&group=city&sum=age`.
 
 use bytes::Bytes;
-use model::{AsStored, Column, Error, FieldPath, Find, Measure, Result, Summary, Values};
+use model::{AsStored, Column, Error, Find, KvRow, Measure, Result, Select, Summary, Values};
 use serde_json::json;
 use tables::Topic;
 
@@ -27,14 +27,23 @@ pub(super) fn is_asked(summary: &Summary) -> bool {
 }
 
 /// The fields that `select` names.
-pub(super) fn selected(value: &str) -> Result<Vec<FieldPath>> {
+pub(super) fn selected(value: &str) -> Result<Select> {
     let field = |column: Column| match column.missing {
         model::Value::Null => Ok(column.field),
         _ => Err(Error::invalid(
             "'select' gives fields as they are stored: leave out 'or'",
         )),
     };
-    Column::parse(value)?.into_iter().map(field).collect()
+    let fields: Result<_> = Column::parse(value)?.into_iter().map(field).collect();
+    fields.map(Select)
+}
+
+/// A row with the fields that are wanted of it.
+pub(super) fn cut(select: Option<&Select>, row: KvRow) -> Result<KvRow> {
+    match select {
+        Some(select) => select.of(row),
+        None => Ok(row),
+    }
 }
 
 /// Refuses to look for fields in values that have none.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use twox_hash::XxHash64;
+use twox_hash::XxHash3_128;
 
 use super::MOST_BYTES;
 use crate::{Error, KvRow, Result};
@@ -16,7 +16,7 @@ const MOST_ROWS: usize = 10_000;
 pub struct Sample {
     wanted: usize,
     seed: u64,
-    rows: BTreeMap<(u64, Bytes), KvRow>,
+    rows: BTreeMap<(u128, Bytes), KvRow>,
     bytes: usize,
 }
 
@@ -42,7 +42,7 @@ impl Sample {
     /// Lets a row draw.
     pub fn add(&mut self, row: &KvRow) -> Result<()> {
         let size = |row: &KvRow| row.key.len() + row.value.len();
-        let lot = XxHash64::oneshot(self.seed, &row.key);
+        let lot = XxHash3_128::oneshot_with_seed(self.seed, &row.key);
         if self.rows.len() == self.wanted && self.rows.last_key_value().is_none_or(|((last, _), _)| lot > *last) {
             return Ok(());
         }

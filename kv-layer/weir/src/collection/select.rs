@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::hash::{BuildHasher, RandomState};
 use std::marker::PhantomData;
 
-use model::{AsStored, KvRow, Order, RawFields, Result, Sample, Shape};
+use model::{AsStored, KvRow, Order, RawFields, Result, Sample, Select, Shape};
 use serde::de::DeserializeOwned;
 
 use super::query::Source;
@@ -24,16 +24,20 @@ impl<T: Row> Query<T> {
         // A transaction rests on whole rows.
         let wanted = chosen.columns.iter().map(|column| column.field.clone());
         let wanted = wanted.chain(version::column::<T>().map(|column| column.field));
-        let wanted = wanted.filter(|_| matches!(self.of, Source::Table(_))).collect();
-        let query = self.with(|find| find.select = wanted);
+        let select = matches!(self.of, Source::Table(_)).then(|| Select(wanted.collect()));
+        let query = self.clone();
         let shape = Selected::<T, O> {
             stored: as_stored::<T>(),
             chosen,
+            select: select.clone(),
             types: PhantomData,
         };
         Answers {
-            explain: Box::pin(query.clone().explain()),
-            run: Box::new(move |is_page| Box::pin(query.fetch(shape, is_page))),
+            explain: Box::pin(async move {
+                let search = query.explain().await?;
+                Ok(select.map(|select| select.explain(&search)).unwrap_or(search))
+            }),
+            run: Box::new(move |is_page| Box::pin(self.fetch(shape, is_page))),
         }
     }
 
@@ -62,6 +66,7 @@ impl<T: Row> Query<T> {
 struct Selected<T, O> {
     stored: AsStored,
     chosen: Chosen,
+    select: Option<Select>,
     types: PhantomData<fn(&T) -> O>,
 }
 
@@ -91,5 +96,9 @@ impl<T: Row, O: DeserializeOwned> Shape for Selected<T, O> {
 
     fn whole_order(&self, order: &[Order]) -> Vec<Order> {
         self.stored.whole_order(order)
+    }
+
+    fn select(&self) -> Option<&Select> {
+        self.select.as_ref()
     }
 }

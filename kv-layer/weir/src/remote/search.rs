@@ -38,7 +38,6 @@ pub(super) fn words(find: &Find, more: &[(&str, Value)]) -> Result<Map<String, V
         ("order", json!(Order::text(&find.order)), !find.order.is_empty()),
         ("prefix", prefix, !find.prefix.is_empty()),
         ("key", json!(find.in_key.to_string()), !find.in_key.paths().is_empty()),
-        ("select", json!(find.select_text()), !find.select.is_empty()),
         ("scan", json!(true), find.scan),
     ];
     let given = given.into_iter().filter(|(.., is_given)| *is_given);
@@ -64,6 +63,10 @@ pub(super) fn limited(find: &Find) -> Option<(&'static str, Value)> {
     find.limit.map(|limit| ("limit", json!(limit)))
 }
 
+fn selected(shape: &impl Shape) -> Option<(&'static str, Value)> {
+    shape.select().map(|select| ("select", json!(select.to_string())))
+}
+
 impl Table {
     pub(super) async fn search(&self, words: Map<String, Value>) -> Result<Option<Bytes>> {
         let find = Some(words);
@@ -76,8 +79,8 @@ impl Table {
     }
 
     /// All that is found, as it comes.
-    async fn all(&self, find: &Find, limit: Option<(&str, Value)>) -> Result<Rows> {
-        let more: Vec<_> = limit.into_iter().chain([("all", json!(true))]).collect();
+    async fn all(&self, find: &Find, mut more: Vec<(&str, Value)>) -> Result<Rows> {
+        more.push(("all", json!(true)));
         let find = Some(words(find, &more)?);
         let question = self.question(Asked {
             find,
@@ -99,7 +102,8 @@ impl Table {
         }
         // Where some may be left out here, it is not known how many are needed.
         let limit = limited(find).filter(|_| !find.skip_invalid);
-        let mut rows = self.all(find, limit).await?;
+        let more = limit.into_iter().chain(selected(&shape)).collect();
+        let mut rows = self.all(find, more).await?;
         while found.len() < most
             && let Some(row) = rows.next().await?
         {
@@ -133,6 +137,7 @@ impl Table {
         while found.len() < most {
             let mut more = vec![("limit", json!((most - found.len()).min(MOST_ROWS)))];
             more.extend(after.map(|after| ("after", json!(after.to_string()))));
+            more.extend(selected(&shape));
             more.extend((asks && seen.is_none()).then_some(("seen", json!(true))));
             let Some(text) = self.search(words(find, &more)?).await? else {
                 return Ok((Page::new(found, None), seen));
@@ -191,7 +196,7 @@ impl Table {
     }
 
     pub(crate) async fn scan(&self) -> Result<Rows> {
-        self.all(&Find::all(model::Condition::All), None).await
+        self.all(&Find::all(model::Condition::All), Vec::new()).await
     }
 
     /// In the order of the keys, which pages have.
@@ -224,7 +229,7 @@ impl Table {
 
     pub(crate) async fn matches<M>(&self, find: &Find, matcher: M) -> Result<Matches<M>> {
         Ok(Matches {
-            rows: self.all(find, None).await?,
+            rows: self.all(find, Vec::new()).await?,
             _matcher: matcher,
         })
     }
