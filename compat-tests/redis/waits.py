@@ -1,7 +1,9 @@
 """What no script of commands can say: typed lines, limits, and what takes connections to three addresses at the same time."""
 
+import os
 import uuid
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from typing import Any
 
 from common.checks import equal, true
@@ -74,6 +76,7 @@ def elements(addresses: list[str]) -> str:
             pushed = [_ask(other, f"EVALSHA {digest} 1 {key} {job}") for job in range(JOBS)]
             _ask(other, f"LPUSH {key}" + " end" * len(addresses))
             equal(list(range(JOBS)), sorted(job for jobs in taken for job in jobs), f"jobs, after {pushed}")
+    beside_a_script(addresses[0])
     return f"{JOBS} jobs, each taken once"
 
 
@@ -93,6 +96,19 @@ def channels(addresses: list[str]) -> str:
             equal([b"pmessage", name + b"*", name, text], other.answer(), "a message")
         equal([[b"unsubscribe", name, 0], b"v"], one.ask_all([[b"UNSUBSCRIBE"], [b"GET", name]]), "answers")
     return "by name and by pattern"
+
+
+def beside_a_script(address: str) -> None:
+    """A script that ends only once all other connections were answered does end. One of them shares its thread."""
+    key = uuid.uuid4().hex
+    with ExitStack() as stack:
+        one, *others = (stack.enter_context(Connection(address, database=DATABASE)) for _ in range(2 * (os.cpu_count() or 1) + 1))
+        _ask(one, f"SET {key} 0")
+        script = b"repeat until redis.call('get', KEYS[1]) == '1' return 'ended'"
+        one.send(encode([b"EVAL", script, b"1", key.encode()]))
+        equal(["PONG"] * len(others), [_ask(other, "PING") for other in others], "answers")
+        _ask(others[0], f"SET {key} 1")
+        equal(b"ended", one.answer(), "the script's answer")
 
 
 def watching(addresses: list[str]) -> None:

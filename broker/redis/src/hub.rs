@@ -18,6 +18,10 @@ const MOST_NAMES: usize = 4 << 20;
 const LONGEST_NAME: usize = tables::MAX_KEY_BYTES;
 /// What a message or a name takes beside its bytes.
 const FRAME: usize = 128;
+/// Each message's channel is matched with all patterns, in as many steps as both are long, multiplied. So these are the bytes of a
+/// channel, and a byte of a pattern counts so many times.
+pub(crate) const LONGEST_CHANNEL: usize = 1 << 10;
+const PATTERN_WEIGHS: usize = 16;
 
 /// What is listened to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,6 +32,13 @@ pub enum Source {
     Pattern,
     /// A collection, by the key of its head.
     Head,
+}
+
+impl Source {
+    /// What a name counts for.
+    fn weight(self, name: &[u8]) -> usize {
+        FRAME + name.len() * if self == Source::Pattern { PATTERN_WEIGHS } else { 1 }
+    }
 }
 
 /// What is published.
@@ -156,12 +167,12 @@ impl Listener {
 
     /// Listens to one more.
     pub fn add(&mut self, source: Source, name: &[u8]) -> Done {
-        if name.len() > LONGEST_NAME || self.bytes + name.len() + FRAME > MOST_NAMES {
-            return Err("ERR a connection waits for names of 16 KiB each and 4 MiB together at most".into());
+        if name.len() > LONGEST_NAME || self.bytes + source.weight(name) > MOST_NAMES {
+            return Err("ERR a connection waits for names of 16 KiB each and 4 MiB together at most, or for 256 KiB of patterns".into());
         }
         let named = (source, Bytes::copy_from_slice(name));
         if self.names.insert(named.clone()) {
-            self.bytes += name.len() + FRAME;
+            self.bytes += source.weight(name);
             let mut tables = self.hub.0.write();
             let inboxes = tables.entry(self.table.clone()).or_default().entry(named).or_default();
             inboxes.insert(Arc::as_ptr(&self.inbox).addr(), self.inbox.clone());
@@ -175,7 +186,7 @@ impl Listener {
         if !self.names.remove(&named) {
             return;
         }
-        self.bytes -= name.len() + FRAME;
+        self.bytes -= source.weight(name);
         let mut tables = self.hub.0.write();
         let Some(table) = tables.get_mut(&self.table) else {
             return;

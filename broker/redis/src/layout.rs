@@ -9,11 +9,12 @@ use bytes::Bytes;
 pub type Id = [u8; 16];
 
 /// The key of a record that is there once a table has had a collection.
-pub const MARK: Bytes = Bytes::from_static(b"\0m");
+pub const MARK: Bytes = Bytes::from_static(b"\0m:weir:");
 /// Stands behind the key of a collection in that of its head.
 const HEAD: &[u8] = b"\0k";
-/// Stands before the id in the keys of all other records of a collection.
-const PART: &[u8] = b"\0c";
+/// Stands before the id in the keys of all other records of a collection. What has it may be swept away, and producers write any
+/// bytes for keys: so it is too long to be the beginning of a number or a digest by chance.
+const PART: &[u8] = b"\0c:weir:";
 /// An element with a longer name is found by the digest of that.
 const LONGEST_NAME: usize = 256;
 
@@ -98,5 +99,13 @@ mod tests {
         assert_eq!(shown(element(&[7; 16], HEAD), true), None);
         assert_eq!(shown(MARK, true), None);
         assert_eq!(shown(key.clone(), false), Some(key));
+    }
+
+    #[test]
+    fn a_number_that_a_producer_has_for_a_key_is_no_part() {
+        let key = [&99_u16.to_be_bytes()[..], &[7; 16], b"east"].concat();
+        assert_eq!(part_of(&key), None);
+        assert_ne!(MARK, &109_u16.to_be_bytes()[..]);
+        assert_eq!(part_of(&element(&[7; 16], b"ast")), Some([7; 16]));
     }
 }

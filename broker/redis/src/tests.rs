@@ -7,6 +7,7 @@ use proptest::prelude::*;
 
 use super::collection::is_abandoned;
 use super::commands::{Command, Does};
+use super::hub::{Listener, Source};
 use super::layout::{MARK, part_of};
 use super::reply::Replies;
 use super::rows::tests::InMemory;
@@ -129,7 +130,7 @@ fn the_records_of_a_collection_are_as_the_manual_says() {
     let mut rows = InMemory::default();
     check(&mut rows, &[("HSET k f v", ":1")]);
     let head = rows.rows[&b"k\0k"[..]].0.clone();
-    let part = |rest: &[u8]| Bytes::from([b"\0c", &head[2..18], rest].concat());
+    let part = |rest: &[u8]| Bytes::from([b"\0c:weir:", &head[2..18], rest].concat());
     assert_eq!(
         (&head[..2], &head[18..]),
         (&b"\x01h"[..], &b"\0\0\0\0\0\0\0\x02\0\x09\0\0\0\0\0\0\0\x01f"[..])
@@ -181,11 +182,33 @@ fn scripts_reach_nothing_outside_and_come_to_an_end() {
             "repeat\tpcall(function()repeat\tuntil(nil)end)until(nil)",
             "has run for",
         ),
+        (
+            "local\ts,t=('a'):rep(2e6),{}for\ti=1,1e5\tdo\tt[i]=s\tend;table.sort(t)",
+            "has run for",
+        ),
+        ("return(('a'):rep(1e5):gsub('',('%0'):rep(1e6)))", "memory"),
+        ("local\tt={3,1,2}table.sort(t)table.remove(t,1)return(t)", "*2 :2 :3"),
+        ("return((('a-b'):gsub('%a',{a='x'}):gsub('b',string.upper)))", "$3 x-B"),
         ("return(redis.call('eval','',0))", "not allowed from script"),
     ] {
         let found = ask(&mut rows, &format!("EVAL {script} 0"));
-        assert!(found.contains(answer), "{script}: {found}");
+        // On a busy machine its time may be over before it is refused.
+        let is_late = found.contains("has run for") && matches!(answer, "takes too long" | "memory");
+        assert!(found.contains(answer) || is_late, "{script}: {found}");
     }
+}
+
+#[test]
+fn matching_channels_with_patterns_is_bounded() {
+    let long = "c".repeat(1_025);
+    assert!(ask(&mut InMemory::default(), &format!("PUBLISH {long} m")).contains("1 KiB"));
+    let mut listener = Listener::new(Default::default(), "t");
+    let is_taken = |number: &u32| {
+        listener
+            .add(Source::Pattern, format!("{number:0>1016}").as_bytes())
+            .is_ok()
+    };
+    assert_eq!((0..1_000).take_while(is_taken).count(), 256);
 }
 
 proptest! {

@@ -24,7 +24,7 @@ use crate::{score, talk};
 pub use known::Scripts;
 pub(crate) use known::script;
 
-/// So long the scripts of one turn may take. Their thread serves nobody else meanwhile.
+/// So long the scripts of one turn may take.
 const TIME_ALLOWED: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 5 });
 const TOO_SLOW: &str = "ERR the script has run for 5 seconds, and nothing of it was done";
 /// The clock is looked at after so many instructions.

@@ -4,7 +4,8 @@ local call, check, probe = host.call, host.check, host.probe
 local error, type, select, tonumber, tostring, raw_pcall, raw_unpack = error, type, select, tonumber, tostring, pcall, unpack
 local find, rep, insert, floor = string.find, string.rep, table.insert, math.floor
 
-dofile, loadfile, load, loadstring, print, newproxy, coroutine, getfenv, setfenv, collectgarbage, string.dump, string.gfind = nil
+dofile, loadfile, load, loadstring, print, newproxy, coroutine, getfenv, setfenv, collectgarbage = nil
+string.dump, string.gfind, table.foreach, table.foreachi = nil
 
 -- A script that has to end cannot catch that.
 local function caught(ok, first, ...)
@@ -28,13 +29,24 @@ function xpcall(work, handler) return handled(handler, trimmed(raw_pcall(work)))
 
 local function near(index)
   index = tonumber(index)
-  if not (index and index > -1e6 and index < 1e8) then error("index out of range", 3) end
+  if not (index and index > -1e6 and index < 1e7) then error("index out of range", 3) end
   return index
 end
 function unpack(list, from, to) return raw_unpack(list, near(from or 1), near(to or #list)) end
+-- A table with a few entries can have a length of billions.
 function table.insert(list, ...)
-  if select("#", ...) > 1 then near((...)) end
+  if select("#", ...) > 1 then near((...)) near(#list) end
   return insert(list, ...)
+end
+local remove, sort = table.remove, table.sort
+function table.remove(list, ...)
+  near(#list)
+  return remove(list, ...)
+end
+-- The clock is looked at only while Lua's instructions run: so what C calls again and again is a function of Lua.
+function table.sort(list, is_before)
+  near(#list)
+  return sort(list, is_before and function(one, other) return is_before(one, other) end or function(one, other) return one < other end)
 end
 function string.rep(text, count)
   local bytes = #rep(text, 1) * count
@@ -59,10 +71,20 @@ local function left(ok, first, ...)
   if not ok then error(first, 0) end
   return first, ...
 end
-function string.gsub(...)
+local function bounded(text, pattern, with, most)
+  if type(with) == "table" then return function(name) return with[name] end end
+  if type(with) == "function" then return function(...) return with(...) end end
+  -- It is gone through for each match, and takes no memory where it names empty captures.
+  if type(with) == "string" and #with > 16 and #with * select(2, gsub(text, pattern, "", most)) > 2 * host.most_memory then
+    error("not enough memory", 3)
+  end
+  return with
+end
+function string.gsub(text, pattern, with, most)
+  with = bounded(text, pattern, with, most)
   if depth == 16 then error("gsub within gsub goes 16 deep at most", 2) end
   depth = depth + 1
-  return left(raw_pcall(gsub, ...))
+  return left(raw_pcall(gsub, text, pattern, with, most))
 end
 -- Those of C have one state for the whole process.
 local seed = 1

@@ -43,8 +43,8 @@ impl Runner {
                 true => in_time(topic.moment(keys)).await?,
                 false => Moment::default(),
             };
-            let mut turn = in_time(topic.turn_apart(moment)).await?;
-            let (_, pause, effects) = self.fill(&mut turn, asked, 1, out);
+            let turn = in_time(topic.turn_apart(moment)).await?;
+            let (turn, (_, pause, effects)) = self.fill(turn, asked, 1, out).await;
             match pause {
                 None => match in_time(turn.decide()).await {
                     Ok(Some(_)) => {

@@ -5,6 +5,7 @@
 //! that has to do it, and [`others`] passes it on. [`sweep`] deletes what collections have left behind.
 
 mod apart;
+mod aside;
 mod channels;
 mod flow;
 mod gate;
@@ -30,6 +31,7 @@ use redis_commands::hub::Hub;
 use redis_commands::lua::Scripts;
 use redis_commands::{commands, number, reply, rows, talk};
 use tables::{Tables, Topic, Values};
+use tokio::sync::Semaphore;
 
 use crate::connection::Control;
 use crate::connection::handover::{Door, HandedOver};
@@ -55,6 +57,8 @@ struct Inner {
     node: Arc<Node>,
     hub: Arc<Hub>,
     scripts: Scripts,
+    /// For scripts that run.
+    places: Arc<Semaphore>,
     sweeper: sweep::Sweeper,
     began: Instant,
     connections: AtomicUsize,
@@ -78,6 +82,7 @@ impl Redis {
             node,
             hub: Arc::default(),
             scripts: Scripts::default(),
+            places: aside::places(),
             sweeper: sweep::Sweeper::default(),
             began: Instant::now(),
             connections: AtomicUsize::new(0),

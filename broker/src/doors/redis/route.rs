@@ -10,6 +10,7 @@ use model::{Error, Values};
 use redis_commands::layout::stored;
 use tables::ServedAt;
 
+use super::aside::has_lua;
 use super::commands::{Command, Does};
 use super::number;
 use super::others::{AT, Answered, ELSEWHERE, OFFSET, elements};
@@ -130,7 +131,7 @@ impl Runner {
                     match answered.answers.last() {
                         // It is for the client alone: the others say that each command was taken.
                         Some(answer) if answered.answers.len() == commands.len() => {
-                            return self.answer_exec(queue, answer, out);
+                            return self.answer_exec(queue, answer, out).await;
                         }
                         _ if answered.is_in_doubt => return out.error(IN_DOUBT),
                         _ => {}
@@ -146,7 +147,7 @@ impl Runner {
     }
 
     /// Gives another node's answer to a transaction. If that was done, so is here what it says about this connection.
-    fn answer_exec(&mut self, queue: &Queue, answer: &[u8], out: &mut Replies) {
+    async fn answer_exec(&mut self, queue: &Queue, answer: &[u8], out: &mut Replies) {
         let Some(answers) = elements(answer, queue.commands.len()) else {
             return out.append(answer);
         };
@@ -155,6 +156,11 @@ impl Runner {
         for ((command, words), answer) in queue.commands.iter().zip(answers) {
             match command.does {
                 Does::Talk(_) if out.len() - begin > MOST_BYTES => out.error("ERR the answers have more than 32 MiB"),
+                Does::Talk(does) if has_lua(command) => {
+                    if let Err(Halt::Error(error)) = Box::pin(self.talk_aside(does, words, out)).await {
+                        out.error(&error);
+                    }
+                }
                 Does::Talk(does) => self.talk(does, words, out),
                 _ => out.append(answer),
             }

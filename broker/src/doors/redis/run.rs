@@ -13,6 +13,7 @@ use redis_commands::blocking::patience;
 use redis_commands::hub::Message;
 use tables::{LedNow, Settling};
 
+use super::aside::has_lua;
 use super::channels::Published;
 use super::commands::{Command, Does, Flow, Talk};
 use super::others::Others;
@@ -160,6 +161,7 @@ impl Runner {
             return usize::from(Box::pin(self.try_waiting(command, words, patience, out)).await);
         }
         let done = match (command.does, &mut self.session.queue) {
+            (Does::Talk(does), None) if has_lua(command) => Box::pin(self.talk_aside(does, words, out)).await,
             // It is about this connection, or about no rows at all: no other node is asked, and no table is needed.
             (Does::Talk(does), None) if self.others.is_some() => {
                 self.talk(does, words, out);

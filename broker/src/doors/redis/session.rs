@@ -31,7 +31,7 @@ pub(super) struct Session {
 }
 
 /// Commands that wait for `EXEC`.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Queue {
     pub(super) commands: Vec<(&'static Command, Vec<Bytes>)>,
     pub(super) bytes: usize,
@@ -54,7 +54,7 @@ impl Queue {
 }
 
 /// Keys that a transaction depends on.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Watched {
     /// Each with its database, and the offset of its row, if there was one.
     pub(super) keys: Vec<(Topic, Bytes, Option<i64>)>,

@@ -1,6 +1,6 @@
 //! One turn: commands are put into it, and it is taken again until nobody else has changed what they have seen.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use model::{Error, Result};
@@ -8,23 +8,26 @@ use redis_commands::layout::{self, stored};
 use redis_commands::of_turn::{Effects, OfTurn};
 use tables::{Topic, Turn, TurnPause, breathe};
 
+use super::aside::has_lua;
 use super::commands::{Command, Does};
+use super::parse::Commands;
 use super::reply::{MOST_BYTES, Replies};
 use super::rows::{Halt, Rows, told};
 use super::run::{Asked, CONTENDED, MUCH, Part, Runner, TIME_ALLOWED, TOO_MUCH, in_doubt, in_time};
 use super::session::{Queue, Watched};
-use super::sweep;
-use super::talk::Talker;
+use super::talk::{Client, Talker};
+use super::{Inner, sweep};
 use crate::audit::Ending;
 use crate::doors::rights::{CREATE_TABLE, Need, TOO_MANY_MADE};
 
 /// So many keys are read in at once that are not in memory, by so many threads.
 const READ_IN: usize = 256;
 const READERS: usize = 8;
-/// A turn that has taken so long takes no further script.
-const LONG: Duration = Duration::from_millis(2);
 
 const LOADING: &str = "LOADING the table is being read from its log, which goes on: try again soon";
+
+/// How many commands a turn has taken, why it was not one more, and what comes of them.
+type Filled = (usize, Option<TurnPause>, Effects);
 
 impl Runner {
     /// Does what can be done together, of so many commands; how many that were. None: another node is to be asked.
@@ -40,14 +43,14 @@ impl Runner {
                 Some(_) => in_time(self.session.topic.led_now()).await.ok(),
                 None => None,
             };
-            let mut turn = match in_time(self.session.topic.turn(sees_all, may_wait)).await {
+            let turn = match in_time(self.session.topic.turn(sees_all, may_wait)).await {
                 Ok(turn) if is_wide => turn.wide(),
                 Ok(turn) => turn,
                 Err(Error::Elsewhere(_)) => break (0, None),
                 Err(Error::Timeout) => break (1, Some(Error::Timeout).map(|_| LOADING.to_owned())),
                 Err(error) => break (1, Some(told(&error))),
             };
-            let (done, pause, effects) = self.fill(&mut turn, asked, most, out);
+            let (turn, (done, pause, effects)) = self.fill(turn, asked, most, out).await;
             self.saw_all |= sees_all && done > 0;
             if let Some(led) = led.filter(|_| done > 0 && turn.has_told()) {
                 self.led.get_or_insert_default().add(led);
@@ -117,38 +120,36 @@ impl Runner {
         done
     }
 
-    /// Puts commands into a turn, and their answers behind the others. Tells how many, why it was not one more, and what comes of them.
-    pub(super) fn fill(
+    /// Puts commands into a turn, and their answers behind the others. A script has a turn of its own, on another thread.
+    pub(super) async fn fill(
         &mut self,
-        turn: &mut Turn,
+        mut turn: Turn,
         asked: &Asked<'_>,
         most: usize,
         out: &mut Replies,
-    ) -> (usize, Option<TurnPause>, Effects) {
-        let (inner, session) = (&self.inner, &mut self.session);
-        let mut talker = inner.talker(&mut session.client);
-        let mut rows = OfTurn::new(turn, session.topic.name(), &inner.hub, &inner.scripts);
-        let (commands, first) = match asked {
-            Asked::Commands(commands, first) => (commands, *first),
-            Asked::Exec(queue, watched) => {
-                let pause = exec(&mut rows, queue, watched, &mut talker, out).err();
-                return (usize::from(pause.is_none()), pause, rows.effects);
-            }
-        };
-        let (begin, mut done) = (out.len(), 0);
-        while first + done < commands.len() && done < most && out.len() - begin < MUCH && rows.turn.bytes() < MUCH {
-            let words = commands.get(first + done);
-            let Ok(command) = Command::of(words) else { break };
-            let begins_anew = || command.blocks() || command.is_script() && rows.began().elapsed() > LONG;
-            if !matches!(command.does, Does::Rows(_) | Does::Talk(_)) || done > 0 && begins_anew() {
-                break;
-            }
-            if let Err(pause) = one(&mut rows, command, words, &mut talker, out) {
-                return (done, Some(pause), rows.effects);
-            }
-            done += 1;
+    ) -> (Turn, Filled) {
+        if !asked.has_lua() {
+            let (table, client) = (self.session.topic.name(), &mut self.session.client);
+            let filled = fill(&self.inner, (table, client), &mut turn, asked, most, out);
+            return (turn, filled);
         }
-        (done, None, rows.effects)
+        let table = self.session.topic.name().to_owned();
+        let (command, transaction) = match asked {
+            Asked::Commands(commands, first) => (Commands::one(commands.get(*first).to_vec()), None),
+            Asked::Exec(queue, watched) => (
+                Commands::default(),
+                Some((Queue::clone(queue), Watched::clone(watched))),
+            ),
+        };
+        Box::pin(self.aside(out, move |inner, client, out| {
+            let asked = match &transaction {
+                Some((queue, watched)) => Asked::Exec(queue, watched),
+                None => Asked::Commands(&command, 0),
+            };
+            let filled = fill(inner, (table.as_str(), client), &mut turn, &asked, 1, out);
+            (turn, filled)
+        }))
+        .await
     }
 
     /// A turn is decided on, whose answers begin there: others hear of it.
@@ -193,6 +194,40 @@ impl Runner {
         }
         made
     }
+}
+
+/// Has commands done in a turn of a client's table, so many at most.
+fn fill(
+    inner: &Inner,
+    (table, client): (&str, &mut Client),
+    turn: &mut Turn,
+    asked: &Asked<'_>,
+    most: usize,
+    out: &mut Replies,
+) -> Filled {
+    let mut talker = inner.talker(client);
+    let mut rows = OfTurn::new(turn, table, &inner.hub, &inner.scripts);
+    let (commands, first) = match asked {
+        Asked::Commands(commands, first) => (commands, *first),
+        Asked::Exec(queue, watched) => {
+            let pause = exec(&mut rows, queue, watched, &mut talker, out).err();
+            return (usize::from(pause.is_none()), pause, rows.effects);
+        }
+    };
+    let (begin, mut done) = (out.len(), 0);
+    while first + done < commands.len() && done < most && out.len() - begin < MUCH && rows.turn.bytes() < MUCH {
+        let words = commands.get(first + done);
+        let Ok(command) = Command::of(words) else { break };
+        let begins_anew = || command.blocks() || has_lua(command);
+        if !matches!(command.does, Does::Rows(_) | Does::Talk(_)) || done > 0 && begins_anew() {
+            break;
+        }
+        if let Err(pause) = one(&mut rows, command, words, &mut talker, out) {
+            return (done, Some(pause), rows.effects);
+        }
+        done += 1;
+    }
+    (done, None, rows.effects)
 }
 
 /// Has one command done, unless it is for another turn. Of one that fails nothing stays but what its failure rests on.
