@@ -4,15 +4,16 @@
 //! stays, and none of its own files is in the list; one that ends meanwhile is in the second list. Manifests go before their files.
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::num::NonZeroUsize;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::manifest::new_id;
-use crate::store::{manifest_path, running_path, writer_of};
+use crate::store::{is_of_batches, manifest_path, running_path, writer_of};
 use crate::{Error, SIDE_BY_SIDE, Store};
 
 /// A backup that has not said for so long that it is being taken was killed.
@@ -31,7 +32,7 @@ pub struct Pruned {
     pub waits_for: Option<String>,
 }
 
-/// Keeps so many of the newest backups.
+/// Keeps so many of the newest backups; and all, where the newest lacks a file.
 pub async fn prune(store: &Store, keep: NonZeroUsize) -> Result<Pruned, Error> {
     let mut unnamed = store.sizes().await?.0;
     let mut old = store.ids().await?;
@@ -45,11 +46,17 @@ pub async fn prune(store: &Store, keep: NonZeroUsize) -> Result<Pruned, Error> {
             ..Pruned::default()
         });
     }
-    let (ids, mut needed) = (store.ids().await?, BTreeSet::new());
-    for id in ids.iter().filter(|id| old.binary_search(id).is_err()) {
-        for (path, piece) in store.manifest(id).await?.files() {
-            unnamed.remove(&path);
-            needed.insert(piece.by.clone());
+    let mut kept = store.ids().await?;
+    kept.retain(|id| old.binary_search(id).is_err());
+    for (place, id) in kept.iter().rev().enumerate() {
+        let (manifest, mut seems_whole) = (store.manifest(id).await?, true);
+        for (path, piece) in manifest.files() {
+            seems_whole &= unnamed.remove(&path) == Some(piece.bytes);
+        }
+        // The newest may have ended after the files were listed.
+        if place == 0 && !seems_whole && !old.is_empty() {
+            let sizes = store.sizes().await?;
+            (manifest.files()).try_for_each(|(path, piece)| store.check_size(&path, piece, sizes.of(&path)))?;
         }
     }
     for id in &old {
@@ -58,7 +65,7 @@ pub async fn prune(store: &Store, keep: NonZeroUsize) -> Result<Pruned, Error> {
     let deleting = stream::iter(unnamed.keys()).map(|path| store.delete(path));
     deleting.buffer_unordered(SIDE_BY_SIDE).try_collect::<()>().await?;
     if let Some(folder) = &store.place.local {
-        tidy(folder, unnamed.keys(), &needed);
+        tidy(folder, unnamed.keys());
     }
     Ok(Pruned {
         backups: old,
@@ -89,13 +96,27 @@ async fn at_work(store: &Store) -> Result<Option<String>, Error> {
     Ok(None)
 }
 
-/// Removes the folders of these files where they are empty, or have only what a write left that was cut off. What stays does no harm.
-fn tidy<'a>(folder: &Path, removed: impl Iterator<Item = &'a String>, needed: &BTreeSet<String>) {
-    let parents: BTreeSet<&str> = removed.filter_map(|path| Some(path.rsplit_once('/')?.0)).collect();
-    for parent in parents {
-        _ = match writer_of(parent).filter(|id| !needed.contains(*id)) {
-            Some(id) => std::fs::remove_dir_all(folder.join("segments").join(id)),
-            None => std::fs::remove_dir(folder.join(parent)),
-        };
+/// Of the backups that have written these files, removes what writes have left that were cut off, and the folders that are empty then.
+/// What stays does no harm, and may be somebody else's.
+fn tidy<'a>(folder: &Path, removed: impl Iterator<Item = &'a String>) {
+    let is_cut_off = |file: &PathBuf| {
+        let parts = file.file_name().and_then(|name| name.to_str()?.split_once('#'));
+        parts.is_some_and(|(name, attempt)| is_of_batches(name) && attempt.parse::<u64>().is_ok())
+    };
+    for id in removed.filter_map(|path| writer_of(path)).collect::<BTreeSet<_>>() {
+        let own = folder.join("segments").join(id);
+        for partition in entries(&own) {
+            for file in entries(&partition).filter(is_cut_off) {
+                _ = fs::remove_file(file);
+            }
+            _ = fs::remove_dir(partition);
+        }
+        _ = fs::remove_dir(own);
     }
+}
+
+/// What a folder has, as far as it can be read.
+fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    let entries = fs::read_dir(folder).into_iter().flatten();
+    entries.map_while(|entry| Some(entry.ok()?.path()))
 }

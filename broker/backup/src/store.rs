@@ -173,6 +173,13 @@ pub(crate) fn running_path(id: &str) -> String {
 
 /// The backup that has written a file of batches; `None` for any other file.
 pub(crate) fn writer_of(path: &str) -> Option<&str> {
-    let (id, _) = path.strip_prefix("segments/")?.split_once('/')?;
-    is_id(id).then_some(id)
+    let (id, rest) = path.strip_prefix("segments/")?.split_once('/')?;
+    let (_, name) = rest.split_once('/')?;
+    (is_id(id) && is_of_batches(name)).then_some(id)
+}
+
+/// Whether a file of batches can have this name.
+pub(crate) fn is_of_batches(name: &str) -> bool {
+    let offset = name.strip_suffix(".log").unwrap_or_default();
+    offset.len() == 20 && offset.bytes().all(|byte| byte.is_ascii_digit())
 }

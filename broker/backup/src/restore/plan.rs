@@ -202,6 +202,8 @@ impl Around {
                 return Ok(Some((CUT_BACK, stretch.name())));
             }
             let what = match stretch.go_on(store, chain, self.until_ms).await? {
+                // No earlier backup has what lay before its start.
+                None if index >= had.len() && chain.start > 0 && !is_internal_topic(&stretch.topic) => Some(EARLIER),
                 None => None,
                 Some(_) if !is_compacted => Some(EARLIER),
                 // A group that is set back reads some records again, and loses none. What is left of its offsets is better than none.

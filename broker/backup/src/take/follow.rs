@@ -39,8 +39,9 @@ impl<S: Source> Taking<'_, S> {
         cut: &Cut,
         copied: &mut Copied,
     ) -> Result<bool, Error> {
+        // It is gone, or a broker did not know it yet.
         let Some(bounds) = cut.bounds(&at.0.name, at.1) else {
-            return Ok(true);
+            return Ok(false);
         };
         if !copied.is_checked || bounds.end != copied.chain.end {
             self.check(at, described, bounds, &mut copied.chain).await?;

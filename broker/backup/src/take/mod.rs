@@ -102,6 +102,11 @@ impl<S: Source> Taking<'_, S> {
             if !restless.is_empty() {
                 continue;
             }
+            for topic in earlier.into_values() {
+                let what =
+                    "in the last backup and not in this one: deleted since, or this user may describe it no more";
+                self.note(what, topic.name);
+            }
             let manifest = Manifest {
                 id: self.id.to_owned(),
                 cluster_id,
@@ -123,8 +128,8 @@ impl<S: Source> Taking<'_, S> {
         Err(Error::Restless(some_of(&restless)))
     }
 
-    /// The partitions of the newest backup, by their topics' ids, as far as they can be built on.
-    async fn earlier(&self, cluster_id: &str, is_full: bool) -> Result<BTreeMap<Uuid, Vec<Chain>>, Error> {
+    /// The topics of the newest backup by their ids, as far as they can be built on.
+    async fn earlier(&self, cluster_id: &str, is_full: bool) -> Result<BTreeMap<Uuid, Topic>, Error> {
         let Some(id) = self.store.ids().await?.pop() else {
             return Ok(BTreeMap::new());
         };
@@ -159,7 +164,7 @@ impl<S: Source> Taking<'_, S> {
                 }
             }
         }
-        Ok(manifest.topics.into_iter().map(|it| (it.id, it.partitions)).collect())
+        Ok(manifest.topics.into_iter().map(|it| (it.id, it)).collect())
     }
 
     /// Copies all partitions up to a cut. Answers those that call for another round.
@@ -167,7 +172,7 @@ impl<S: Source> Taking<'_, S> {
         &self,
         cut: &Cut,
         followed: &mut BTreeMap<Uuid, Followed>,
-        earlier: &mut BTreeMap<Uuid, Vec<Chain>>,
+        earlier: &mut BTreeMap<Uuid, Topic>,
     ) -> Result<Vec<String>, Error> {
         let listed: BTreeMap<Uuid, &Listed> = cut.topics.iter().map(|topic| (topic.id, topic)).collect();
         let described = stream::iter(&cut.topics)
@@ -177,7 +182,7 @@ impl<S: Source> Taking<'_, S> {
         let mut before = std::mem::take(followed);
         for (topic, described) in described {
             let Some(described) = described else { continue };
-            let chains = earlier.remove(&topic.id).unwrap_or_default().into_iter();
+            let chains = earlier.remove(&topic.id).into_iter().flat_map(|it| it.partitions);
             let inherited = chains.map(|chain| Copied {
                 chain,
                 ..Copied::default()

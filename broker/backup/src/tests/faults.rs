@@ -3,12 +3,13 @@
 use std::num::NonZeroUsize;
 
 use object_store::ObjectStoreExt;
+use objects::Place;
 
 use super::rig::{Rig, record, rows};
 use super::world::{Step, TOMBSTONE_MS};
 use crate::manifest::new_id;
 use crate::store::{manifest_path, running_path};
-use crate::{Error, Wanted, prune, verify};
+use crate::{Error, Store, Wanted, prune, take, verify};
 
 impl Rig {
     fn write(&self, topic: usize, values: std::ops::Range<u8>) {
@@ -188,4 +189,89 @@ fn a_directory_with_anything_in_it_is_left_alone() {
         Err(Error::NotEmpty(_))
     ));
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
+}
+
+#[test]
+fn pruning_leaves_what_is_not_its_own() {
+    let (mut rig, dir) = (Rig::new(), tempfile::tempdir().unwrap());
+    rig.store = Store::at(Place::named_with(dir.path().to_str().unwrap(), []).unwrap());
+    let folders = [0, 1].map(|turn| {
+        rig.write(0, 10 * turn..10 * turn + 10);
+        dir.path().join("segments").join(rig.take().unwrap().summary.id)
+    });
+    rig.world.0.borrow_mut().logs[0].start = 20;
+    rig.take().unwrap();
+    let others = ["notes", "a-0/00000000000000000000.log.bak", "a-0/mine.log"].map(|name| folders[0].join(name));
+    let cut_off = folders[1].join("a-0/00000000000000000020.log#1");
+    for file in others.iter().chain([&cut_off]) {
+        std::fs::write(file, "mine").unwrap();
+    }
+    assert_eq!(rig.run(prune(&rig.store, NonZeroUsize::MIN)).unwrap().files, 4);
+    assert!(others.iter().all(|file| file.exists()) && !folders[1].exists());
+}
+
+#[test]
+fn no_backup_is_pruned_for_one_that_lacks_a_file() {
+    let rig = Rig::new();
+    rig.write(0, 0..10);
+    rig.take().unwrap();
+    rig.run(take(&rig.world, &rig.store, true, &|_, _| ())).unwrap();
+    rig.run(rig.store.delete(&rig.files()[3])).unwrap();
+    let pruned = rig.run(prune(&rig.store, NonZeroUsize::MIN));
+    assert!(matches!(pruned, Err(Error::Missing(_))), "{pruned:?}");
+    assert_eq!((rig.run(rig.store.ids()).unwrap().len(), rig.files().len()), (2, 3));
+    rig.take().unwrap();
+    assert_eq!(rig.run(prune(&rig.store, NonZeroUsize::MIN)).unwrap().backups.len(), 2);
+    assert_eq!(rig.values(Wanted::default()), Vec::from_iter(0..10));
+}
+
+#[test]
+fn a_topic_that_a_broker_did_not_know_is_not_taken_for_empty() {
+    let rig = Rig::new();
+    rig.write(0, 0..3);
+    rig.world.0.borrow_mut().lagging = 3;
+    rig.take().unwrap();
+    assert_eq!(rig.values(Wanted::default()), [0, 1, 2]);
+}
+
+#[test]
+fn a_topic_that_is_seen_no_more_is_named() {
+    let rig = Rig::new();
+    assert_eq!(rig.take().unwrap().notes, Vec::<String>::new());
+    rig.world.0.borrow_mut().hides = true;
+    assert!(rig.take().unwrap().notes[0].starts_with("a: in the last backup and not in this one"));
+}
+
+#[test]
+fn a_moment_tells_of_records_that_were_deleted_before_the_first_backup() {
+    let (rig, dir) = (Rig::new(), tempfile::tempdir().unwrap());
+    rig.write(0, 0..10);
+    let before_ms = rig.steps(&[]);
+    rig.world.0.borrow_mut().logs[0].start = 7;
+    rig.take().unwrap();
+    let notes = rig.restore_into(dir.path(), until(before_ms)).unwrap().notes;
+    assert!(
+        notes[0].starts_with("a-0: records from before the moment may be missing"),
+        "{notes:?}"
+    );
+}
+
+#[test]
+fn no_name_in_a_manifest_leads_out_of_its_folder() {
+    let rig = Rig::new();
+    rig.write(0, 0..3);
+    let id = rig.take().unwrap().summary.id;
+    let sound = rig.run(rig.store.manifest(&id)).unwrap();
+    for name in ["..", "../a", "/a", "a/b", ""] {
+        let (mut of_topic, mut of_writer) = (sound.clone(), sound.clone());
+        of_topic.topics[0].name = name.to_owned();
+        of_writer.topics[0].partitions[0].pieces[0].by = name.to_owned();
+        for manifest in [of_topic, of_writer] {
+            rig.run(rig.store.put(&manifest_path(&id), manifest.encode())).unwrap();
+            assert!(
+                matches!(rig.restore(Wanted::default()), Err(Error::Damaged { .. })),
+                "{name}"
+            );
+        }
+    }
 }

@@ -12,7 +12,7 @@ use storage::record_batch::{Marker, Record, Records};
 
 use super::world::{TOMBSTONE_MS, TOPICS, World};
 use crate::batches::{Batch, split};
-use crate::{Error, Restore, Store, Taken, Wanted, restore, take};
+use crate::{Error, Restore, Restored, Store, Taken, Wanted, restore, take};
 
 pub(super) struct Rig {
     pub(super) world: World,
@@ -47,7 +47,7 @@ impl Rig {
         self.run(take(&self.world, &self.store, false, &|_, _| ()))
     }
 
-    pub(super) fn restore_into(&self, data_dir: &Path, wanted: Wanted) -> Result<(), Error> {
+    pub(super) fn restore_into(&self, data_dir: &Path, wanted: Wanted) -> Result<Restored, Error> {
         let how = Restore {
             wanted,
             data_dir,
@@ -55,7 +55,7 @@ impl Rig {
             disk: &|_| Ok(Arc::new(RealDisk::without_syncs(64)) as Arc<dyn Disk>),
             progress: &|_, _| (),
         };
-        self.run(restore(&self.store, how)).map(drop)
+        self.run(restore(&self.store, how))
     }
 
     pub(super) fn restore(&self, wanted: Wanted) -> Result<Logs, Error> {

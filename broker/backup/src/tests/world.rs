@@ -58,6 +58,10 @@ pub(super) struct State {
     pub(super) meanwhile: VecDeque<Vec<Step>>,
     /// So many questions are answered; then the backup ends as if it were killed.
     pub(super) patience: Option<usize>,
+    /// So often a broker that does not know the first topic is asked for offsets.
+    pub(super) lagging: usize,
+    /// The first topic may not be described.
+    pub(super) hides: bool,
     epoch: i32,
     produced: u64,
     /// When each of the producer's transactions was decided.
@@ -239,7 +243,7 @@ impl Source for World {
             replicas: 1,
             leader_epochs: vec![epoch],
         });
-        Ok(listed.collect())
+        Ok(listed.skip(self.0.borrow().hides.into()).collect())
     }
 
     async fn describe(&self, topic: &Listed) -> Result<Option<Described>, Error> {
@@ -254,7 +258,11 @@ impl Source for World {
     async fn offsets(&self, topics: &[Listed], which: OffsetSpec) -> Result<Offsets, Error> {
         let mut offsets = Offsets::new();
         for topic in topics {
-            let state = self.ask()?;
+            let mut state = self.ask()?;
+            if place_of(topic) == 0 && state.lagging > 0 {
+                state.lagging -= 1;
+                continue;
+            }
             let offset = match which {
                 OffsetSpec::Earliest => state.logs[place_of(topic)].start,
                 _ => state.end(place_of(topic)),
