@@ -29,6 +29,8 @@ const MOST_ROUNDS: usize = 12;
 /// How often a backup says that it runs.
 const SIGN_EACH: Duration = Duration::from_secs(60);
 
+const DELETED: &str = "deleted while the backup ran, and not in it";
+
 /// A backup that was taken.
 #[derive(Debug, Serialize)]
 pub struct Taken {
@@ -52,6 +54,7 @@ struct Taking<'a, S> {
 
 /// A topic in a backup under way.
 struct Followed {
+    name: String,
     described: Described,
     partitions: Vec<Copied>,
 }
@@ -193,15 +196,34 @@ impl<S: Source> Taking<'_, S> {
             for copied in &mut partitions {
                 self.producers.borrow_mut().settle(copied.doubts.drain(..));
             }
-            followed.insert(topic.id, Followed { described, partitions });
+            let name = topic.name.clone();
+            followed.insert(
+                topic.id,
+                Followed {
+                    name,
+                    described,
+                    partitions,
+                },
+            );
         }
-        let all = followed
-            .iter_mut()
-            .flat_map(|(id, Followed { described, partitions })| {
+        for gone in before
+            .into_values()
+            .filter(|it| cut.topics.iter().all(|topic| topic.name != it.name))
+        {
+            self.note(DELETED, gone.name);
+        }
+        let all = followed.iter_mut().flat_map(
+            |(
+                id,
+                Followed {
+                    described, partitions, ..
+                },
+            )| {
                 let (topic, described) = (listed[id], &*described);
                 let indexed = partitions.iter_mut().zip(0..);
                 indexed.map(move |(copied, index)| (topic, index, described, copied))
-            });
+            },
+        );
         let following = stream::iter(all).map(|(topic, index, described, copied)| async move {
             let is_settled = self.follow((topic, index), described, cut, copied).await?;
             Ok::<_, Error>((!is_settled).then(|| format!("{}-{index}", topic.name)))
@@ -215,10 +237,11 @@ impl<S: Source> Taking<'_, S> {
         let there: BTreeSet<Uuid> = self.source.topics().await?.iter().map(|topic| topic.id).collect();
         let (mut topics, producers) = (Vec::new(), self.producers.borrow());
         for listed in &cut.topics {
-            let Some(Followed { described, partitions }) =
-                followed.remove(&listed.id).filter(|_| there.contains(&listed.id))
+            let Some(Followed {
+                described, partitions, ..
+            }) = followed.remove(&listed.id).filter(|_| there.contains(&listed.id))
             else {
-                self.note("deleted while the backup ran, and not in it", listed.name.clone());
+                self.note(DELETED, listed.name.clone());
                 continue;
             };
             let chains = partitions.into_iter().zip(&listed.leader_epochs);

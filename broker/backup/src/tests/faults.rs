@@ -238,8 +238,18 @@ fn a_topic_that_a_broker_did_not_know_is_not_taken_for_empty() {
 fn a_topic_that_is_seen_no_more_is_named() {
     let rig = Rig::new();
     assert_eq!(rig.take().unwrap().notes, Vec::<String>::new());
-    rig.world.0.borrow_mut().hides = true;
+    rig.steps(&[Step::Hide]);
     assert!(rig.take().unwrap().notes[0].starts_with("a: in the last backup and not in this one"));
+
+    // After the first round has listed it, and before that has its end.
+    let rig = Rig::new();
+    let meanwhile = std::iter::repeat_n(Vec::new(), 12).chain([vec![Step::Hide]]);
+    rig.world.0.borrow_mut().meanwhile = meanwhile.collect();
+    rig.world.0.borrow_mut().lagging = 3;
+    assert_eq!(
+        rig.take().unwrap().notes,
+        ["a: deleted while the backup ran, and not in it"]
+    );
 }
 
 #[test]

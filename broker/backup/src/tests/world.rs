@@ -39,6 +39,8 @@ pub(super) enum Step {
     Note(usize),
     Clean(usize),
     Elect,
+    /// The first topic is listed no more.
+    Hide,
 }
 
 #[derive(Default)]
@@ -60,8 +62,7 @@ pub(super) struct State {
     pub(super) patience: Option<usize>,
     /// So often a broker that does not know the first topic is asked for offsets.
     pub(super) lagging: usize,
-    /// The first topic may not be described.
-    pub(super) hides: bool,
+    hides: bool,
     epoch: i32,
     produced: u64,
     /// When each of the producer's transactions was decided.
@@ -90,6 +91,7 @@ impl State {
             Step::Transact => self.transact(),
             Step::Clean(table) => self.clean(TABLES[table]),
             Step::Elect => self.epoch += 1,
+            Step::Hide => self.hides = true,
         }
     }
 
