@@ -29,6 +29,8 @@ const MOST_ROUNDS: usize = 12;
 /// How often a backup says that it runs.
 const SIGN_EACH: Duration = Duration::from_secs(60);
 
+const DELETED: &str = "deleted while the backup ran, and not in it";
+
 /// A backup that was taken.
 #[derive(Debug, Serialize)]
 pub struct Taken {
@@ -52,6 +54,7 @@ struct Taking<'a, S> {
 
 /// A topic in a backup under way.
 struct Followed {
+    name: String,
     described: Described,
     partitions: Vec<Copied>,
 }
@@ -102,6 +105,11 @@ impl<S: Source> Taking<'_, S> {
             if !restless.is_empty() {
                 continue;
             }
+            for topic in earlier.into_values() {
+                let what =
+                    "in the last backup and not in this one: deleted since, or this user may describe it no more";
+                self.note(what, topic.name);
+            }
             let manifest = Manifest {
                 id: self.id.to_owned(),
                 cluster_id,
@@ -123,8 +131,8 @@ impl<S: Source> Taking<'_, S> {
         Err(Error::Restless(some_of(&restless)))
     }
 
-    /// The partitions of the newest backup, by their topics' ids, as far as they can be built on.
-    async fn earlier(&self, cluster_id: &str, is_full: bool) -> Result<BTreeMap<Uuid, Vec<Chain>>, Error> {
+    /// The topics of the newest backup by their ids, as far as they can be built on.
+    async fn earlier(&self, cluster_id: &str, is_full: bool) -> Result<BTreeMap<Uuid, Topic>, Error> {
         let Some(id) = self.store.ids().await?.pop() else {
             return Ok(BTreeMap::new());
         };
@@ -159,7 +167,7 @@ impl<S: Source> Taking<'_, S> {
                 }
             }
         }
-        Ok(manifest.topics.into_iter().map(|it| (it.id, it.partitions)).collect())
+        Ok(manifest.topics.into_iter().map(|it| (it.id, it)).collect())
     }
 
     /// Copies all partitions up to a cut. Answers those that call for another round.
@@ -167,7 +175,7 @@ impl<S: Source> Taking<'_, S> {
         &self,
         cut: &Cut,
         followed: &mut BTreeMap<Uuid, Followed>,
-        earlier: &mut BTreeMap<Uuid, Vec<Chain>>,
+        earlier: &mut BTreeMap<Uuid, Topic>,
     ) -> Result<Vec<String>, Error> {
         let listed: BTreeMap<Uuid, &Listed> = cut.topics.iter().map(|topic| (topic.id, topic)).collect();
         let described = stream::iter(&cut.topics)
@@ -177,7 +185,7 @@ impl<S: Source> Taking<'_, S> {
         let mut before = std::mem::take(followed);
         for (topic, described) in described {
             let Some(described) = described else { continue };
-            let chains = earlier.remove(&topic.id).unwrap_or_default().into_iter();
+            let chains = earlier.remove(&topic.id).into_iter().flat_map(|it| it.partitions);
             let inherited = chains.map(|chain| Copied {
                 chain,
                 ..Copied::default()
@@ -188,15 +196,34 @@ impl<S: Source> Taking<'_, S> {
             for copied in &mut partitions {
                 self.producers.borrow_mut().settle(copied.doubts.drain(..));
             }
-            followed.insert(topic.id, Followed { described, partitions });
+            let name = topic.name.clone();
+            followed.insert(
+                topic.id,
+                Followed {
+                    name,
+                    described,
+                    partitions,
+                },
+            );
         }
-        let all = followed
-            .iter_mut()
-            .flat_map(|(id, Followed { described, partitions })| {
+        for gone in before
+            .into_values()
+            .filter(|it| cut.topics.iter().all(|topic| topic.name != it.name))
+        {
+            self.note(DELETED, gone.name);
+        }
+        let all = followed.iter_mut().flat_map(
+            |(
+                id,
+                Followed {
+                    described, partitions, ..
+                },
+            )| {
                 let (topic, described) = (listed[id], &*described);
                 let indexed = partitions.iter_mut().zip(0..);
                 indexed.map(move |(copied, index)| (topic, index, described, copied))
-            });
+            },
+        );
         let following = stream::iter(all).map(|(topic, index, described, copied)| async move {
             let is_settled = self.follow((topic, index), described, cut, copied).await?;
             Ok::<_, Error>((!is_settled).then(|| format!("{}-{index}", topic.name)))
@@ -210,10 +237,11 @@ impl<S: Source> Taking<'_, S> {
         let there: BTreeSet<Uuid> = self.source.topics().await?.iter().map(|topic| topic.id).collect();
         let (mut topics, producers) = (Vec::new(), self.producers.borrow());
         for listed in &cut.topics {
-            let Some(Followed { described, partitions }) =
-                followed.remove(&listed.id).filter(|_| there.contains(&listed.id))
+            let Some(Followed {
+                described, partitions, ..
+            }) = followed.remove(&listed.id).filter(|_| there.contains(&listed.id))
             else {
-                self.note("deleted while the backup ran, and not in it", listed.name.clone());
+                self.note(DELETED, listed.name.clone());
                 continue;
             };
             let chains = partitions.into_iter().zip(&listed.leader_epochs);
