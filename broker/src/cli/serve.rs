@@ -46,7 +46,7 @@ pub struct ServeArgs {
     /// Where clients are told to connect to [default: where it listens]
     #[arg(long, value_name = "HOST:PORT", value_parser = address)]
     pub advertise: Option<HostPort>,
-    /// Where to listen for /livez, /readyz and /metrics [default: 127.0.0.1:9644]
+    /// Where to listen for /livez, /readyz, /metrics, the console and the schema registry [default: 127.0.0.1:9644]
     #[arg(long, value_name = "HOST:PORT", value_parser = address)]
     pub admin_listen: Option<HostPort>,
     /// This node's number in its cluster [default: 1]

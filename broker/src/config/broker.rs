@@ -120,6 +120,8 @@ pub struct DoorsConfig {
     pub http: bool,
     /// `weir.doors` has `redis`.
     pub redis: bool,
+    /// `weir.schema.registry.open`.
+    pub is_registry_open: bool,
     /// `weir.console`.
     pub console: String,
     /// `weir.doors` has `postgres`.
@@ -263,6 +265,7 @@ impl BrokerConfig {
             doors: DoorsConfig {
                 http: settings.list("weir.doors").iter().any(|door| door == "http"),
                 redis: settings.list("weir.doors").iter().any(|door| door == "redis"),
+                is_registry_open: settings.bool("weir.schema.registry.open"),
                 console: settings.text("weir.console").unwrap_or_default(),
                 postgres: settings.list("weir.doors").iter().any(|door| door == "postgres"),
                 sql_max_queries: settings.count("weir.sql.max.queries"),

@@ -76,8 +76,8 @@ impl Door {
         let visitor = head.extensions.remove::<Visitor>();
         if visitor.is_none() && !self.is_open {
             return Err(Code::Denied.because(
-                "This port asks nobody who he is, and the broker's listeners do: give it the login and the rules of one with \
-                 weir.admin.listener.name",
+                "This port asks nobody who he is: give it the login and the rules of a listener with weir.admin.listener.name. \
+                 On a broker without logins and rules, weir.schema.registry.open=true lets in all who reach the port",
             ));
         }
         let most = body

@@ -76,9 +76,10 @@ pub(super) fn guard(config: &BrokerConfig, listeners: &[Bound]) -> Guard {
     }
 }
 
-/// Whether who reaches the admin listener at this address also comes in at one of these, without a login.
-pub(super) fn are_as_open(listeners: &[Bound], admin: SocketAddr) -> bool {
-    let is_reached = |listener: &Bound| admin.ip().is_loopback() || !listener.address.ip().is_loopback();
+/// Whether who reaches the admin listener at this address may use the schema registry without a login: he comes in so at one of
+/// these listeners, too. Beyond loopback that has to be wished, for a port of metrics is often open to more than the clients' are.
+pub(super) fn is_registry_open(listeners: &[Bound], admin: SocketAddr, is_wished: bool) -> bool {
+    let is_reached = |listener: &Bound| admin.ip().is_loopback() || is_wished && !listener.address.ip().is_loopback();
     listeners
         .iter()
         .any(|listener| listener.protocol == Protocol::Plaintext && is_reached(listener))

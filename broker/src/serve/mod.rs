@@ -334,7 +334,8 @@ async fn serve(
     let registry = Registry::new(&context, inside.clone());
     let _ = context.registry.set(registry.clone());
     tables.set_value_check(registry.clone());
-    let is_open = !context.access.is_on() && listen::are_as_open(&listeners, admin.address);
+    let is_open =
+        !context.access.is_on() && listen::is_registry_open(&listeners, admin.address, config.doors.is_registry_open);
     let of_registry = crate::registry::router(registry.clone(), listen::guard(&config, &listeners), is_open);
     let names = listen::guard(&config, &listeners);
     let console = Console::new(&config, context.clone(), inside.clone(), names, admin.address);
