@@ -21,11 +21,11 @@ ODD: dict[str, Any] = {
 }
 
 
-def _back_again(table: str, *settings: str) -> None:
+def _back_again(table: str, *settings: str, formats: tuple[str, ...] = FORMATS) -> None:
     """Each format gives the same rows. Only Parquet has the settings; the others are told them."""
     expected = entries(table)
     assert expected
-    for kind in FORMATS:
+    for kind in formats:
         call("kv", "export", table, f"{table}.{kind}")
         told = [f"--config={one}" for one in settings if kind != "parquet"]
         call("kv", "import", f"{table}-{kind}", f"{table}.{kind}", *told)
@@ -44,9 +44,12 @@ def round_trip() -> str:
     has(said("kv", "export", "people", "-"), f"exported {ROWS + 3} rows", "offsets 0:", " 2:", "left out: 1 key")
     same([setting("people-parquet", name) for name in ("kv.indexes", "kv.partitioner")], ["city", "crc32"])
     has(said("kv", "export", "people-parquet", "-"), " 2:")
+    expected = entries("people")
     for kind in FORMATS:
         call("kv", "import", f"piped-{kind}", "-", given=call("kv", "export", "people", "-", "--format", kind).stdout)
-        same(entries(f"piped-{kind}"), entries("people"))
+        same(entries(f"piped-{kind}"), expected)
+    changed = Path("people.parquet").read_bytes().replace(b"unknown", b"unknowN")
+    has(said("kv", "import", "changed", "-", given=changed, status=1), "damaged", "nothing was written")
     with open("people.csv", newline="") as file:
         cells = [cell for row in csv.reader(file) for cell in row]
     same([cell for cell in cells if "1+1" in cell], ["'" + ODD["text/ü"]["city"]])
@@ -63,11 +66,16 @@ def keys() -> str:
         make(table, f"kv.key={kind}", partitions=2)
         for key in some:
             call("kv", "put", table, key, '{"a":1}')
-        _back_again(table, f"kv.key={kind}")
+        # CSV and JSON lines write every key as a text: one kind that is stored so and one that is not show it.
+        _back_again(table, f"kv.key={kind}", formats=FORMATS if kind in ("string", "long") else ("parquet",))
         same(setting(f"{table}-parquet", "kv.key"), kind)
     make("raw", "kv.value=bytes")
     call("produce", "raw", "-K", ":", "-D", "|", given=b"\xff\x00:\x80\n\x00|plain:=text|none:|")
     _back_again("raw")
+    # As the records of Redis' collections, where all happen to be UTF-8.
+    make("zeros", "kv.value=bytes")
+    call("produce", "zeros", "-K", ":", "-D", "|", given=b"a\0k:\1h\0\r\n|\0m:\1|\0c\0\0e :\0\0 |")
+    _back_again("zeros")
     return f"{len(kinds) + 1} kinds of keys"
 
 

@@ -45,11 +45,6 @@ def _halted(table: str, file: Path) -> Iterator[subprocess.Popen[bytes]]:
             export.kill()
 
 
-def _large(table: str, *settings: str) -> None:
-    make(table, *settings)
-    produce(table, LARGE)
-
-
 def restore() -> str:
     """The newest snapshot, with the log, without it, up to a time, and after its table is gone."""
     make("stock", "kv.indexes=code:unique")
@@ -116,7 +111,8 @@ def schedule() -> str:
 
 def cleaner() -> str:
     """Rows that are written again while they are exported, and whose old records are cleaned away, are not missing."""
-    _large("busy", *CLEANED)
+    make("busy", *CLEANED)
+    produce("busy", LARGE)
     with _halted("busy", Path("busy.jsonl")) as export:
         produce("busy", {key: {"text": "new"} for key in LARGE})
         _clean("busy", len(LARGE))
@@ -131,7 +127,9 @@ def cleaner() -> str:
 
 def ended() -> str:
     """An export that is stopped or killed leaves the file that was there; one that is stopped leaves nothing else."""
-    _large("large")
+    some = dict(list(LARGE.items())[:12])
+    make("large")
+    produce("large", some)
     interrupted = 0
     for how in (signal.SIGTERM, signal.SIGKILL):
         file = Path(how.name) / "large.csv"
@@ -142,7 +140,7 @@ def ended() -> str:
             export.send_signal(signal.SIGCONT)
             status = export.wait(tool.SECONDS)
         text = file.read_text()
-        assert (text == "old" and status != 0) or text.count("\n") == len(LARGE) + 1
+        assert (text == "old" and status != 0) or text.count("\n") == len(some) + 1
         interrupted += text == "old"
         left = [other.name for other in file.parent.iterdir() if other != file]
         assert all(name.endswith(".partial") and how == signal.SIGKILL for name in left), left

@@ -44,6 +44,9 @@ def read_by_others() -> str:
     same(table.column("_expires").to_pylist()[2], datetime(2100, 1, 1, tzinfo=UTC))
     same(json.loads(pyarrow.parquet.read_metadata("shop.parquet").metadata[b"weir"])["offsets"], [3])
     same(pandas.read_parquet("shop.parquet")["score"].sum(), 3.5)
+    # It keeps the metadata, and not the checksum.
+    pyarrow.parquet.write_table(table.slice(0, 2), "fewer.parquet")
+    has(said("kv", "import", "shop", "fewer.parquet", "--dry-run"), "would import 2 rows")
     _ask("copy (select _key, age + 1 as age, _expires from 'shop.parquet' where city = 'Rome') to 'older.parquet'")
     call("kv", "import", "shop", "older.parquet")
     same(entries("shop")["3"], ({"age": 8}, 4102444800000))
@@ -72,6 +75,8 @@ def written_by_duckdb() -> str:
     _ask("copy (select range as id, range(range % 4) as list from range(4200)) to 'many.parquet' (row_group_size 2048, parquet_version v2)")
     call("kv", "import", "duck-many", "many.parquet", "--key", "id")
     same(rows("duck-many"), {str(number): {"id": number, "list": list(range(number % 4))} for number in range(4200)})
+    _ask("copy (select 1 as id where false) to 'none.parquet'")
+    has(said("kv", "import", "duck-many", "none.parquet", "--key", "id"), "imported 0 rows")
     _ask("copy (select 1 as id) to 'brotli.parquet' (compression brotli)")
     has(said("kv", "import", "brotli", "brotli.parquet", "--key", "id", status=1), "Brotli", "zstd")
     return f"{len(columns)} types, {len(codecs)} codecs"

@@ -90,14 +90,14 @@ pub(super) fn sound(bytes: &Bytes, offset: i64, end: i64) -> Sound {
 
 /// The records from `offset` on, below `end`, in pieces: a batch at most is decompressed beyond those that `take` has, which
 /// says whether more is wanted. `aborted` are transactions by producer and first offset, of which nothing is to be seen. What
-/// lies before a broken batch is handed on first.
+/// lies before a broken batch is handed on first. Says how many of these offsets are those of markers, or were aborted.
 pub(super) fn decode(
     bytes: &Bytes,
     offset: i64,
     end: i64,
     aborted: &[(i64, i64)],
     mut take: impl FnMut(Decoded) -> bool,
-) -> Result<(), Broken> {
+) -> Result<u64, Broken> {
     let mut piece = Decoded::default();
     let ended = decode_pieces(bytes, offset, end, aborted, &mut piece, &mut take);
     if !piece.records.is_empty() {
@@ -114,11 +114,11 @@ fn decode_pieces(
     aborted: &[(i64, i64)],
     piece: &mut Decoded,
     take: &mut impl FnMut(Decoded) -> bool,
-) -> Result<(), Broken> {
+) -> Result<u64, Broken> {
     let mut aborted = aborted.to_vec();
     aborted.sort_unstable_by_key(|(_, first)| std::cmp::Reverse(*first));
     let mut aborting = BTreeSet::new();
-    let mut piece_bytes = 0;
+    let (mut piece_bytes, mut unseen) = (0, 0);
     let mut rest = bytes.clone();
     while rest.len() >= HEADER_LEN {
         let header = BatchHeader::parse(&rest).map_err(Broken::at(offset))?;
@@ -132,6 +132,11 @@ fn decode_pieces(
             aborting.insert(producer);
         }
         let attributes = header.attributes;
+        let wanted = header
+            .next_offset()
+            .min(end)
+            .saturating_sub(header.base_offset.max(offset));
+        let wanted = u64::try_from(wanted).unwrap_or(0);
         if attributes.is_control() {
             let mut marker = Records::new(&batch, MAX_DECOMPRESSED_BYTES).map_err(&broken)?;
             let key = marker
@@ -142,9 +147,11 @@ fn decode_pieces(
             if key.as_ref().and_then(|key| key.get(2..4)) == Some(&ABORT) {
                 aborting.remove(&header.producer_id);
             }
+            unseen += wanted;
             continue;
         }
         if attributes.is_transactional() && aborting.contains(&header.producer_id) {
+            unseen += wanted;
             continue;
         }
         for record in Records::new(&batch, MAX_DECOMPRESSED_BYTES).map_err(&broken)? {
@@ -157,12 +164,12 @@ fn decode_pieces(
             if piece_bytes >= PIECE_BYTES {
                 piece_bytes = 0;
                 if !take(std::mem::take(piece)) {
-                    return Ok(());
+                    return Ok(unseen);
                 }
             }
         }
     }
-    Ok(())
+    Ok(unseen)
 }
 
 /// The memory that a record takes, about.
@@ -237,6 +244,8 @@ mod tests {
         let all: Bytes = all.concat().into();
         assert_eq!(values(&all, 0, i64::MAX, &[(1, 0)]), ["stays", "plain", "later"]);
         assert_eq!(values(&all, 0, i64::MAX, &[]).len(), 4);
+        let unseen = |offset, end| decode(&all, offset, end, &[(1, 0)], |_| true).unwrap();
+        assert_eq!([unseen(0, 5), unseen(1, 5), unseen(0, 3), unseen(1, 3)], [2, 1, 1, 0]);
     }
 
     #[test]

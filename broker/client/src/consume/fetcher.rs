@@ -64,6 +64,7 @@ pub struct Consumer {
     left: Arc<Left>,
     /// Whether the others are read to their ends where a partition cannot be read on.
     finish_others: bool,
+    unseen: u64,
 }
 
 /// Partitions that cannot be read on, while the others are.
@@ -103,7 +104,7 @@ struct Fetched {
 struct Decoding {
     partition: TopicPartition,
     pieces: mpsc::Receiver<Decoded>,
-    work: JoinHandle<Result<(), Broken>>,
+    work: JoinHandle<Result<u64, Broken>>,
 }
 
 impl Drop for Consumer {
@@ -132,7 +133,14 @@ impl Consumer {
             work,
             left,
             finish_others,
+            unseen: 0,
         }
+    }
+
+    /// How many offsets so far were those of transactions' markers, or of records that were aborted. Others that gave no record have
+    /// left the log.
+    pub fn unseen(&self) -> u64 {
+        self.unseen
     }
 
     /// What came next; `None` when every partition has come to its end. Nothing is lost when the wait is broken off.
@@ -157,7 +165,8 @@ impl Consumer {
                 let partition = first.partition.clone();
                 return Ok(Some(Chunk { partition, decoded }));
             }
-            let ended = joined((&mut first.work).await).unwrap_or(Ok(()));
+            let ended = joined((&mut first.work).await).unwrap_or(Ok(0));
+            self.unseen += ended.as_ref().unwrap_or(&0);
             if let Err(problem) = ended {
                 let problem = unreadable(&first.partition, problem);
                 if !self.finish_others {

@@ -66,8 +66,8 @@ impl Leaf {
         }
     }
 
-    /// How many of the fields that lead to the next value are there.
-    pub(super) fn definition(&mut self) -> Result<i16, String> {
+    /// Reads the next batch if this one is used up.
+    fn fill(&mut self) -> Result<(), String> {
         if self.level == self.levels {
             self.definitions.clear();
             self.repetitions.clear();
@@ -75,10 +75,22 @@ impl Leaf {
             self.levels = read.map_err(|problem| format!("{problem}: the file is damaged, write it anew"))?;
             (self.level, self.value) = (0, 0);
         }
+        Ok(())
+    }
+
+    /// How many of the fields that lead to the next value are there.
+    pub(super) fn definition(&mut self) -> Result<i16, String> {
+        self.fill()?;
         match self.levels {
             0 => Err(DAMAGED.to_owned()),
             _ => Ok(self.definitions.get(self.level).copied().unwrap_or(0)),
         }
+    }
+
+    /// Fails if it has more than the rows that were read.
+    pub(super) fn end(&mut self) -> Result<(), String> {
+        self.fill()?;
+        (self.levels == 0).then_some(()).ok_or_else(|| DAMAGED.to_owned())
     }
 
     /// At which list the next value goes on; 0 for the next row. A batch ends with a row.

@@ -2,13 +2,16 @@
 //!
 //! Out: [`shape`] finds the types that all rows fit, [`plan`] gives them columns and takes rows apart, [`column`] holds what is not
 //! written yet. In: [`assemble`] puts rows together again, of values that [`leaf`] reads and [`meaning`] writes as JSON.
+//! [`seal`] and [`pages`] refuse what is damaged.
 
 mod assemble;
 mod column;
 mod leaf;
 mod meaning;
+mod pages;
 mod plan;
 mod read;
+mod seal;
 mod shape;
 mod write;
 

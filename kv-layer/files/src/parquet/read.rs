@@ -4,12 +4,14 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 
 use parquet::basic::Compression;
+use parquet::column::reader::get_column_reader;
 use parquet::file::reader::{FileReader, SerializedFileReader};
 use serde::de::DeserializeOwned;
 
 use super::assemble::Node;
 use super::leaf::Leaf;
-use super::{ORIGIN, SPELLING};
+use super::pages::Pages;
+use super::{ORIGIN, SPELLING, seal};
 use crate::{At, Error, Origin, Result};
 
 /// The most columns and groups of a schema, and so the most that lie within each other.
@@ -27,7 +29,10 @@ impl Reader {
             Some(count) if count > MOST_ELEMENTS => Err(Error::File(format!(
                 "it has more than {MOST_ELEMENTS} columns: write it anew with those that you need"
             ))),
-            Some(_) => Ok(Reader(SerializedFileReader::new(file)?)),
+            Some(_) => {
+                seal::check(&file)?;
+                Ok(Reader(SerializedFileReader::new(file)?))
+            }
         }
     }
 
@@ -49,8 +54,9 @@ impl Reader {
                 return Err(Error::File(problem.to_owned()));
             }
             let leaves = (0..group.num_columns()).map(|column| {
-                let described = group.metadata().column(column).column_descr();
-                Ok(Leaf::new(group.get_column_reader(column)?, described))
+                let described = group.metadata().column(column).column_descr_ptr();
+                let pages = Box::new(Pages(group.get_column_page_reader(column)?));
+                Ok(Leaf::new(get_column_reader(described.clone(), pages), &described))
             });
             let mut leaves = leaves.collect::<Result<Vec<_>>>()?;
             for _ in 0..group.metadata().num_rows() {
@@ -60,8 +66,18 @@ impl Reader {
                     .map_err(|problem| At::Row(row).wrong(problem))?;
                 take(At::Row(row), &object)?;
             }
+            // The pages of a group without rows may lie nowhere.
+            if group.metadata().num_rows() != 0 {
+                leaves.iter_mut().try_for_each(Leaf::end).map_err(Error::File)?;
+            }
         }
-        Ok(())
+        match self.0.metadata().file_metadata().num_rows() {
+            // Some old writers say 0.
+            said if said > row as i64 => Err(Error::File(format!(
+                "it says that it has {said} rows, and has {row}: the file is damaged, write it anew"
+            ))),
+            _ => Ok(()),
+        }
     }
 
     fn said<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>> {

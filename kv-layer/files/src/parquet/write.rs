@@ -13,6 +13,7 @@ use parquet::schema::types::{ColumnPath, Type, TypePtr};
 
 use super::column::{Column, Leaf};
 use super::plan::{Group, Struct, Within, without_twins};
+use super::seal::{Sealing, WRITER};
 use super::shape::Survey;
 use super::{ORIGIN, SPELLING};
 use crate::columns::{EXPIRES, KEY, REST, VALUE};
@@ -31,6 +32,7 @@ pub(crate) fn write(rows: &mut Rows, layout: &Layout, origin: &Origin, out: impl
     let (mut table, schema) = Table::plan(&Seen::of(rows, layout)?, layout)?;
     let json = |key: &str, value: serde_json::Result<String>| KeyValue::new(key.to_owned(), value.ok());
     let properties = WriterProperties::builder()
+        .set_created_by(WRITER.to_owned())
         .set_compression(Compression::SNAPPY)
         .set_statistics_enabled(EnabledStatistics::Chunk)
         .set_dictionary_page_size_limit(DICTIONARY_BYTES)
@@ -39,7 +41,7 @@ pub(crate) fn write(rows: &mut Rows, layout: &Layout, origin: &Origin, out: impl
             json(ORIGIN, serde_json::to_string(origin)),
             json(SPELLING, serde_json::to_string(&table.group.spelling)),
         ]));
-    let mut file = SerializedFileWriter::new(out, schema, Arc::new(properties.build()))?;
+    let mut file = SerializedFileWriter::new(Sealing::new(out), schema, Arc::new(properties.build()))?;
     rows.each(|row| {
         let misfit = || Error::File("a row does not fit the types that were found of all rows".to_owned());
         table.take(row).ok_or_else(misfit)?;
@@ -51,7 +53,8 @@ pub(crate) fn write(rows: &mut Rows, layout: &Layout, origin: &Origin, out: impl
     if table.rows > 0 {
         table.write(&mut file)?;
     }
-    Ok(file.into_inner()?.flush()?)
+    file.inner_mut().hold();
+    file.into_inner()?.finish()
 }
 
 /// What all rows have.

@@ -210,12 +210,63 @@ proptest! {
 
     #[test]
     fn a_damaged_parquet_file_is_read_or_refused(values in prop::collection::vec(typed(), 1..4), at in any::<prop::sample::Index>(), byte in any::<u8>()) {
-        let mut file = exported(&numbered(values), Settings::new(), Format::Parquet);
+        let mut file = unsealed(&numbered(values));
         *at.get_mut(&mut file) = byte;
         if let Ok(read) = imported(&file, &reading(&[])) {
             prop_assert!(rows_of(read.spool).iter().all(|(_, value, _)| crate::json::is_object(value)));
         }
     }
+}
+
+#[test]
+fn no_changed_byte_of_an_export_changes_a_row() {
+    let rows = numbered([r#"{"city":"Oslo","age":31}"#, r#"{"city":"Rome"}"#].map(str::to_owned));
+    let file = exported(&rows, Settings::new(), Format::Parquet);
+    for at in 0..file.len() {
+        let mut file = file.clone();
+        file[at] ^= 2;
+        if let Ok(read) = imported(&file, &reading(&[])) {
+            assert_eq!(rows_of(read.spool), rows, "byte {at}");
+        }
+    }
+}
+
+/// An export as if another program had written it: without a checksum.
+fn unsealed(rows: &[Owned]) -> Vec<u8> {
+    let mut file = exported(rows, Settings::new(), Format::Parquet);
+    let at = file.windows(12).rposition(|some| some == b"weir version").unwrap();
+    file[at] = b'W';
+    file
+}
+
+#[test]
+fn no_wrong_count_in_a_file_of_others_loses_a_row() {
+    let file = unsealed(&numbered((0..37).map(|_| "{}".to_owned())));
+    let footer = u32::from_le_bytes(file[file.len() - 8..][..4].try_into().unwrap()) as usize;
+    // Thrift writes 37 as 74, and -1 as 1.
+    let counts = (file.len() - 8 - footer..file.len()).filter(|at| file[*at] == 74);
+    for (at, less) in counts.flat_map(|at| [(at, 72), (at, 0), (at, 1)]) {
+        let mut file = file.clone();
+        file[at] = less;
+        if let Ok(read) = imported(&file, &reading(&[])) {
+            assert_eq!(read.count, 37, "byte {at}");
+        }
+    }
+}
+
+#[test]
+fn a_dictionary_gets_no_memory_for_values_that_it_cannot_have() {
+    let mut file = unsealed(&numbered([r#"{"a":"x"}"#.to_owned()]));
+    // Its header in Thrift: one value, plain, not sorted. It becomes that of an empty page with the largest count.
+    let at = file
+        .windows(8)
+        .position(|some| some == [0x4c, 0x15, 2, 0x15, 0, 0x12, 0, 0])
+        .unwrap();
+    file[at - 3] = 0;
+    file[at - 1] = 0;
+    file[at..at + 11].copy_from_slice(&[0x4c, 0x15, 0xfe, 0xff, 0xff, 0xff, 0x0f, 0x15, 0, 0, 0]);
+    let problem = imported(&file, &reading(&[])).unwrap_err().to_string();
+    assert!(problem.contains("claims 2147483647 values"), "{problem}");
 }
 
 #[test]

@@ -14,8 +14,8 @@ use crate::cli::progress::Progress;
 
 /// The header that says when a row ends.
 pub(super) const EXPIRES: &str = "expires";
-/// So often reading goes on with what was written meanwhile. The markers of transactions leave gaps too, which never end.
-const MOST_ROUNDS: usize = 4;
+/// So often reading goes on with what was written meanwhile; then the cleaner is taken to be faster.
+const MOST_ROUNDS: usize = 20;
 
 /// The topic of a table.
 pub(in crate::cli::kv) struct Log {
@@ -33,7 +33,7 @@ pub(in crate::cli::kv) struct Reached {
     pub(in crate::cli::kv) offsets: Vec<i64>,
     pub(in crate::cli::kv) taken_ms: i64,
     pub(in crate::cli::kv) records: u64,
-    /// Whether any offset had no record.
+    /// Whether any record had left the log.
     pub(in crate::cli::kv) has_gaps: bool,
 }
 
@@ -94,27 +94,33 @@ impl Log {
     /// Reads from these offsets to the end.
     ///
     /// The cleaner may take a record away before it is read, for a newer one that lies behind the end which was asked for: its row would
-    /// be missing. So after offsets without records, reading goes on to the end that the log has by then.
+    /// be missing. So after a round with gaps, reading goes on to the end that the log has by then. Only a round without any is the last.
     pub(in crate::cli::kv) async fn read_to_end(
         &self,
         from: Vec<i64>,
         spool: &mut Spool,
     ) -> Result<Reached, ToolError> {
         let mut reached = self.read(from, OffsetSpec::Latest, spool).await?;
-        let mut has_gaps = reached.has_gaps;
-        for _ in 1..MOST_ROUNDS {
-            if !has_gaps {
-                break;
-            }
+        if !reached.has_gaps {
+            return Ok(reached);
+        }
+        for _ in 0..MOST_ROUNDS {
             let more = self.read(reached.offsets, OffsetSpec::Latest, spool).await?;
-            has_gaps = more.has_gaps;
+            let is_whole = !more.has_gaps;
             reached = Reached {
                 records: reached.records + more.records,
                 has_gaps: true,
                 ..more
             };
+            if is_whole {
+                return Ok(reached);
+            }
         }
-        Ok(reached)
+        let name = &self.topic.name;
+        Err(ToolError::Failed(format!(
+            "{name} is written and compacted faster than it is read, so rows could be missing\n  try again, or hold the cleaner back \
+             with `weir topic alter {name} --set min.compaction.lag.ms=3600000`"
+        )))
     }
 
     /// Reads from these offsets to those.
@@ -165,7 +171,7 @@ impl Log {
             offsets,
             taken_ms,
             records,
-            has_gaps: records < expected,
+            has_gaps: records + consumer.unseen() < expected,
         })
     }
 
