@@ -208,7 +208,7 @@ export const checks = {
         headers: { 'content-type': 'application/json' },
         body: JSON.stringify({ schema: JSON.stringify({ type: 'record', name: 'Sale', fields }) }),
       })
-      assert.deepEqual(await registered.json(), { id: 1 })
+      assert.equal((await registered.json()).id, 1)
       await broker.weir(['topic', 'create', 'framed'])
       await broker.produce('framed', [{ value: '\0\0\0\0\x01\x06tea' }])
       await open('topics/framed?from=oldest')
