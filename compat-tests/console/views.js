@@ -212,7 +212,7 @@ export const checks = {
       await broker.weir(['topic', 'create', 'framed'])
       await broker.produce('framed', [{ value: '\0\0\0\0\x01\x06tea' }])
       await open('topics/framed?from=oldest')
-      await lists('summary > :last-child', ['schema 1{"item":"tea"}'])
+      await lists('summary > :last-child', ['schema 1{"item": "tea"}'])
     })
   },
 
