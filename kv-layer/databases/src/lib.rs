@@ -1,0 +1,1 @@
+//! Rows in SQL databases: SQLite, PostgreSQL and MySQL.

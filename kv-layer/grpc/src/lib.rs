@@ -1,0 +1,1 @@
+//! The tables' requests in gRPC.

@@ -1,0 +1,1 @@
+//! A topic's records as an Apache Iceberg table.
