@@ -21,6 +21,7 @@ const FEW = { initialRetryTime: 50, retries: 3 }
 // LEADER_NOT_AVAILABLE, NOT_LEADER_OR_FOLLOWER, the three errors of a coordinator that moves, the two of a leader's epoch,
 // OFFSET_NOT_AVAILABLE.
 const LEAD_MOVES = [5, 6, 14, 15, 16, 74, 75, 78]
+const BROKERS_DIE = WITH_KILLS || 'WEIR_COMPAT_CONTROL' in process.env
 
 // A client; its own log is left out, as what must fail would fill it.
 export function connect(bootstrap, clientId = 'weir-compat') {
@@ -38,10 +39,15 @@ function afresh(kafka, options) {
 
 // Whether a dead leader explains an error: the broker is gone, or the lead is on its way to another.
 function isOfKill(problem) {
-  return /^KafkaJSConnection/.test(problem.name) || LEAD_MOVES.includes(code(problem)) ||
+  return /^KafkaJSConnection/.test(problem.name) || LEAD_MOVES.includes(code(problem)) || isSearchCutOff(problem) ||
     // So deleteTopicRecords stumbles over an error of its connection.
     problem.message.includes("(reading 'some')") ||
     Boolean(problem.cause && isOfKill(problem.cause))
+}
+
+// What kafkajs makes of a connection that breaks while it asks for a group's coordinator: an error that it never retries.
+function isSearchCutOff(problem) {
+  return problem.message === 'Failed to find group coordinator'
 }
 
 function withAdmin(kafka, options, use) {
@@ -250,6 +256,17 @@ export async function disconnect(consumer) {
   await consumer.disconnect()
 }
 
+// Runs a consumer, and tells `ended` if it stops for good. Where brokers die, one that gave up its search for the coordinator is run again.
+export function run(consumer, config, ended) {
+  consumer.on(consumer.events.CRASH, ({ payload: { error, restart } }) => {
+    if (restart) return
+    if (!BROKERS_DIE || !isSearchCutOff(error)) return ended(error)
+    console.error(`again after ${error}`)
+    consumer.run(config).catch(ended)
+  })
+  return consumer.run(config)
+}
+
 let readers = 0
 
 // All that a consumer of one topic reads.
@@ -262,9 +279,6 @@ export class Reader {
     this.fromBeginning = fromBeginning
     this.consumer = cluster.kafka.consumer({ groupId: cluster.name(`reader-${readers++}`), maxWaitTimeInMs: 100,
       heartbeatInterval: 500, ...options })
-    this.consumer.on(this.consumer.events.CRASH, ({ payload }) => {
-      if (!payload.restart) this.#failure = payload.error
-    })
   }
 
   // Resolves when the consumer has its partitions.
@@ -272,7 +286,7 @@ export class Reader {
     const joined = new Promise(resolve => this.consumer.on(this.consumer.events.GROUP_JOIN, resolve))
     await this.consumer.connect()
     await this.consumer.subscribe({ topic: this.topic, fromBeginning: this.fromBeginning })
-    await this.consumer.run({ autoCommit: false, eachBatchAutoResolve: false, eachBatch: async context => {
+    await run(this.consumer, { autoCommit: false, eachBatchAutoResolve: false, eachBatch: async context => {
       for (const message of context.batch.messages) {
         // After a seek the rest of a batch is old.
         if (context.isStale() || !context.isRunning()) return
@@ -280,7 +294,7 @@ export class Reader {
         context.resolveOffset(message.offset)
       }
       await context.heartbeat()
-    } })
+    } }, problem => { this.#failure = problem })
     await joined
   }
 

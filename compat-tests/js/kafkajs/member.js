@@ -7,7 +7,7 @@ import kafkajs from 'kafkajs'
 
 import { sleep } from '../common/checks.js'
 import { line } from '../common/lines.js'
-import { connect, disconnect, fromLibrary } from './cluster.js'
+import { connect, disconnect, fromLibrary, run } from './cluster.js'
 
 const { PartitionAssigners } = kafkajs
 
@@ -28,10 +28,7 @@ export class LocalMember {
     const { GROUP_JOIN, REBALANCING, CRASH } = this.consumer.events
     this.consumer.on(GROUP_JOIN, ({ payload }) => { this.#assign(payload.memberAssignment[topic] ?? []) })
     this.consumer.on(REBALANCING, () => { this.#assign([]) })
-    this.consumer.on(CRASH, ({ payload }) => {
-      this.#assign([])
-      if (!payload.restart) this.#failure = payload.error
-    })
+    this.consumer.on(CRASH, () => { this.#assign([]) })
   }
 
   // Eager: at each change everything is given up.
@@ -43,7 +40,7 @@ export class LocalMember {
   async open() {
     await this.consumer.connect()
     await this.consumer.subscribe({ topic: this.topic, fromBeginning: this.fromBeginning })
-    await this.consumer.run({ autoCommit: true, eachBatch: async ({ batch, resolveOffset, commitOffsetsIfNecessary,
+    await run(this.consumer, { autoCommit: true, eachBatch: async ({ batch, resolveOffset, commitOffsetsIfNecessary,
       uncommittedOffsets, isRunning, isStale }) => {
       for (const message of batch.messages) {
         if (!isRunning() || isStale()) return
@@ -51,7 +48,7 @@ export class LocalMember {
         resolveOffset(message.offset)
       }
       await commitOffsetsIfNecessary(uncommittedOffsets())
-    } })
+    } }, problem => { this.#failure = problem })
     return this
   }
 
