@@ -38,10 +38,10 @@ class Control:
         self._since = 0.0
         self.actions: list[str] = []
 
-    def serve(self, alive: Callable[[], int]) -> None:
-        """Answers until no program is alive."""
+    def serve(self, alive: Callable[[int], int]) -> None:
+        """Answers until no program is alive or still to come: `alive` counts them, and is told how many wait."""
         try:
-            while (count := alive()) > 0:
+            while (count := alive(len(self._waiting))) > 0:
                 for key, _ in self._selector.select(timeout=0.1):
                     self._accept() if key.fileobj is self._listener else self._read(key.fileobj)
                 if self._waiting and (len(self._waiting) >= count

@@ -6,7 +6,7 @@ Restart checks of all suites share one more broker.
 
 import shutil
 import sys
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 
 from . import (backup, brokers, cluster, compaction, console, engines, exports, files, go, install, java, javascript, keys, logins,
                mirror, paths, process, programs, redis_clients, schemas, secured, sql, tables)
@@ -210,12 +210,21 @@ def run_restarts(members: list[Suite], run: Run, broker: brokers.Broker) -> None
 
 
 def _restart_once(members: list[Suite], run: Run, broker: brokers.Broker) -> None:
+    """Starts a few programs at a time, the whole applications first: a client that waits for the restart goes on producing, and
+    would take the cores from those that it waits for."""
     control = Control(broker)
+    coming = sorted(members, key=lambda suite: suite.profile is not None)
+    futures: list[Future[None]] = []
+
+    def alive(waiting: int) -> int:
+        while coming and sum(not future.done() for future in futures) - waiting < run.options.jobs:
+            suite = coming.pop(0)
+            futures.append(pool.submit(run.restart_program, suite.name, suite.command(broker.bootstrap), control.address))
+        return len(coming) + sum(not future.done() for future in futures)
+
     with ThreadPoolExecutor(len(members)) as pool:
         try:
-            futures = [pool.submit(run.restart_program, suite.name, suite.command(broker.bootstrap), control.address)
-                       for suite in members]
-            control.serve(lambda: sum(not future.done() for future in futures))
+            control.serve(alive)
             for future in futures:
                 future.result()
         except BaseException:
