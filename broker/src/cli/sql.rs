@@ -119,11 +119,7 @@ fn text(value: &RawValue) -> Option<String> {
 
 /// A text in CSV. One that a spreadsheet would take for a formula gets `'` before it.
 fn field(text: &str) -> String {
-    let guard = if text.starts_with(['=', '+', '-', '@', '\t', '\r']) {
-        "'"
-    } else {
-        ""
-    };
+    let guard = if files::needs_guard(text.as_bytes()) { "'" } else { "" };
     match text.is_empty() || text.contains([',', '"', '\n', '\r']) {
         true => format!("\"{guard}{}\"", text.replace('"', "\"\"")),
         false => format!("{guard}{text}"),

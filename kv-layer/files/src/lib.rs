@@ -29,6 +29,7 @@ mod tests;
 
 use std::io::Write;
 
+pub use csv::needs_guard;
 pub use error::{At, Error, Result};
 pub use format::Format;
 pub use import::{Destination, Read, Reading, read};

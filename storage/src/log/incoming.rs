@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::batch_reader::Place;
+use super::beside::name_beside;
 use super::error::LogError;
 use super::files::{LEADER_EPOCH_CHECKPOINT, LOG, LogFiles, SNAPSHOT, TXN_INDEX, parse_name};
 use super::segment::create_or_empty;
@@ -107,7 +108,7 @@ struct Current {
 
 /// Where a partition's log is written that comes from another replica.
 pub fn install_dir(dir: &Path) -> PathBuf {
-    PathBuf::from(format!("{}.{INSTALL}", dir.display()))
+    name_beside(dir, &format!(".{INSTALL}"))
 }
 
 impl IncomingLog {

@@ -17,6 +17,7 @@ mod aborted;
 mod aborts;
 mod append;
 mod batch_reader;
+mod beside;
 mod bookmarks;
 mod config;
 mod damage_note;
@@ -54,6 +55,7 @@ use parking_lot::RwLock;
 
 pub use append::Appended;
 pub(crate) use batch_reader::{BatchReader, Met};
+pub use beside::name_beside;
 pub use config::LogConfig;
 pub use error::{Damage, LogError};
 pub(crate) use files::is_weirs;

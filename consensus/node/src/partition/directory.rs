@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use storage::disk::{Disk, move_dir, read_file};
-use storage::log::{LOG, PARTITION_METADATA, is_own_name, parse_name};
+use storage::log::{LOG, PARTITION_METADATA, is_own_name, name_beside, parse_name};
 use uuid::Uuid;
 
 use crate::{say, topic_id};
@@ -46,7 +46,7 @@ pub(crate) fn move_aside(disk: &dyn Disk, dir: &Path, id: Option<Uuid>, is_delet
 
 /// What a partition's directory is called once it is out of use.
 pub(crate) fn name_aside(dir: &Path, topic_id: Uuid, suffix: &str) -> PathBuf {
-    PathBuf::from(format!("{}.{}{suffix}", dir.display(), topic_id.simple()))
+    name_beside(dir, &format!(".{}{suffix}", topic_id.simple()))
 }
 
 /// Keeps a log, if it is there, for the operator: the partition whose directory is `dir` was founded anew without it.

@@ -1,9 +1,10 @@
 //! What a start does with directories that the metadata does not name.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use storage::journal::{GroupId, Record, RecoveredJournal};
-use storage::log::INSTALL;
+use storage::log::{INSTALL, install_dir};
 use uuid::Uuid;
 
 use super::StartError;
@@ -41,12 +42,12 @@ pub(super) fn remove(
         .iter()
         .filter(|entry| entry.is_dir && !expected.contains(&entry.name))
     {
-        if let Some(partition) = entry.name.strip_suffix(INSTALL).and_then(|name| name.strip_suffix('.')) {
+        if entry.name.strip_suffix(INSTALL).is_some_and(|name| name.ends_with('.')) {
             // One that has decided is put in its place when its partition is opened.
             let is_wanted = recovered.groups.iter().any(|(group, state)| {
                 let topic = image.topic_by_id(group.topic_id);
-                state.is_installing
-                    && topic.is_some_and(|topic| format!("{}-{}", topic.name, group.partition) == partition)
+                let dir = topic.map(|topic| format!("{}-{}", topic.name, group.partition));
+                state.is_installing && dir.is_some_and(|dir| install_dir(Path::new(&dir)) == Path::new(&entry.name))
             });
             if !is_wanted && let Err(error) = ground.disk.remove_dir_all(&ground.data_dir.join(&entry.name)) {
                 say::warn!(dir = entry.name, %error, "cannot remove what was sent for a replica");

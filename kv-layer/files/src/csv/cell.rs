@@ -98,7 +98,7 @@ pub(super) fn is_amount(cell: &str) -> bool {
 
 /// Whether a text is written behind an apostrophe, so that no sheet takes it for a formula. Those that only look as if they were are
 /// among them, so that one apostrophe can be taken off again.
-pub(super) fn needs_guard(text: &[u8]) -> bool {
+pub fn needs_guard(text: &[u8]) -> bool {
     let first = text.iter().find(|byte| !matches!(byte, b'\'' | b' '));
     matches!(first, Some(b'=' | b'+' | b'-' | b'@' | b'\t' | b'\r' | b'\n'))
 }

@@ -8,6 +8,7 @@ mod head;
 mod read;
 mod write;
 
+pub use cell::needs_guard;
 pub(crate) use read::Sheet;
 pub(crate) use write::write;
 
