@@ -23,8 +23,10 @@ impl Table {
         let Some(place) = self.keydir.find(hash) else {
             return true;
         };
-        // Else the log has to look for it.
-        let Some(place) = place.bytes else { return false };
+        // Else the log has to look for it, or its schema may have to be waited for.
+        let Some(place) = place.bytes.filter(|_| !self.layout.by_schema) else {
+            return false;
+        };
         let piece = place.position >> PIECE_BITS;
         let time = self.node.clock().monotonic_ms() / KEPT_MS + 1;
         let table = std::ptr::from_ref(self).addr() as u64;

@@ -6,6 +6,8 @@ use model::{KeyFormat, Partitioner, Picker, Values};
 use node::metadata::decide::{Refusal, RefusalKind, says_table};
 use node::metadata::image::{Image, Overrides, ResourceType};
 
+use crate::by_schema::is_framed;
+
 /// The setting that says what the keys are.
 pub(crate) const KEYS: &str = "kv.key";
 /// The setting that says what the values are.
@@ -20,6 +22,8 @@ pub struct Layout {
     pub keys: KeyFormat,
     /// What the values are.
     pub values: Values,
+    /// Whether the log has them as serializers write them: they are JSON for who asks the table.
+    pub by_schema: bool,
     /// How the partition of a key is found.
     partitioner: Partitioner,
     pub(crate) partitions: i32,
@@ -43,6 +47,7 @@ impl Layout {
         Layout {
             keys: keys.unwrap_or_default(),
             values: values.unwrap_or_default(),
+            by_schema: says_schema(overrides),
             partitioner: partitioner.unwrap_or_default(),
             partitions: 1,
         }
@@ -68,9 +73,17 @@ impl Layout {
 
     /// Whether a record with this key and value is a row in this partition. If not, its key has none there.
     pub(crate) fn is_row(&self, partition: i32, key: &[u8], value: &[u8]) -> bool {
-        let is_value = || self.values == Values::Bytes || Picker::new([]).pick(value).is_ok();
+        let is_value = || match self.by_schema {
+            true => is_framed(value),
+            false => self.values == Values::Bytes || Picker::new([]).pick(value).is_ok(),
+        };
         self.has_key(partition, key) && is_value()
     }
+}
+
+/// Whether the values of a topic with these settings have schemas.
+pub(crate) fn says_schema(overrides: &Overrides) -> bool {
+    overrides.get(VALUES).is_some_and(|values| values.trim() == "schema")
 }
 
 /// What is kept beside a log holds for one layout, which it names so.
@@ -79,9 +92,11 @@ impl fmt::Display for Layout {
         let Layout {
             keys,
             values,
+            by_schema,
             partitioner,
             partitions,
         } = self;
+        let values: &dyn fmt::Display = if *by_schema { &"schema" } else { values };
         write!(f, "{keys} {values} {partitioner} {partitions}")
     }
 }
@@ -118,7 +133,7 @@ mod tests {
         let refused = check_change(&table, &other).unwrap_err();
         assert!(refused.message.contains("kv.enable=false"), "{}", refused.message);
         assert!(check_change(&other, &table).is_err());
-        for (name, value) in [(KEYS, "int"), (VALUES, "bytes")] {
+        for (name, value) in [(KEYS, "int"), (VALUES, "bytes"), (VALUES, "schema")] {
             let typed = overrides(&[("kv.enable", "true"), (name, value)]);
             assert!(check_change(&table, &typed).is_err() && check_change(&typed, &table).is_err());
         }

@@ -63,6 +63,7 @@ impl Table {
         let over = Over::fields(over);
         self.build_index(&over).await?;
         self.apply_to(self.reader.high_watermark().offset)?;
+        self.place_late(&over).await?;
         Ok(Search {
             table: self.clone(),
             over,

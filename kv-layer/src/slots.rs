@@ -60,7 +60,8 @@ pub(crate) fn page(tables: &[Arc<Table>], cursor: u64, count: usize) -> Result<K
             .in_order(shard, u64::BITS - HASH_BITS, from, wanted, LEAST_SHARE);
         for hash in hashes {
             // It may have been deleted since.
-            keys.extend(table.latest(hash)?.map(|row| table.shown(row).key));
+            let row = table.stored(hash)?.filter(|row| !table.has_ended(row.ends_ms));
+            keys.extend(row.map(|row| table.shown(row).key));
         }
         (number, shard, from) = match next {
             Some(next) => (number, shard, next),

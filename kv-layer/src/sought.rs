@@ -15,6 +15,7 @@ use storage::record_batch::Records;
 
 use crate::Table;
 use crate::breathe::breathe;
+use crate::by_schema::BySchema;
 use crate::commit::Put;
 use crate::table::unavailable;
 
@@ -33,6 +34,7 @@ pub(crate) struct Searches {
     looked_to: AtomicI64,
     /// When there was too much to look at for the first time.
     late: OnceLock<Instant>,
+    by_schema: Option<BySchema>,
 }
 
 /// A search, in one partition.
@@ -70,6 +72,7 @@ impl Searches {
             true => from,
             false => from.min(*looked_to),
         };
+        self.by_schema = table.by_schema();
         let found = searched.found.iter().filter(of_partition);
         self.list.push(Sought {
             matcher,
@@ -91,6 +94,8 @@ impl Searches {
 
     /// Whether one of them would find the row that a record at this offset writes, and has not.
     fn find(&self, offset: i64, key: &Bytes, value: &[u8]) -> bool {
+        let json = self.by_schema.as_ref().map(|it| it.row_at_once(value));
+        let value = json.as_ref().map_or(Some(value), |json| json.as_deref());
         self.list.iter().any(|sought| sought.finds(offset, key, value))
     }
 
@@ -101,7 +106,8 @@ impl Searches {
 }
 
 impl Sought {
-    fn finds(&self, offset: i64, key: &Bytes, value: &[u8]) -> bool {
+    /// No value: its schema is not at hand, so it may be found.
+    fn finds(&self, offset: i64, key: &Bytes, value: Option<&[u8]>) -> bool {
         if offset < self.from || self.found.contains(&offset) {
             return false;
         }
@@ -109,6 +115,7 @@ impl Sought {
         if !key.starts_with(&self.prefix) {
             return false;
         }
+        let Some(value) = value else { return true };
         let is_asked_for = |value: &[u8]| {
             let rank = self.ranking.rank(&key, value)?;
             let is_behind = |behind| self.ranking.compare(&rank, behind).is_gt();

@@ -23,8 +23,10 @@ use uuid::Uuid;
 
 use crate::across::{Commits, Open as OpenCommits};
 use crate::block_on::block_on;
+use crate::by_schema::BySchema;
 use crate::define::{Definer, Definition, Made, checks_producers, indexes_of, no_table, own_topic};
 use crate::index::Over;
+use crate::layout::says_schema;
 use crate::spread::{DECISIONS, Post, Spread, on_own_thread};
 use crate::unique::Shut;
 use crate::worker::Worker;
@@ -143,6 +145,14 @@ impl Tables {
     /// From now on tables take values that have to fit a schema.
     pub fn set_value_check(&self, check: Arc<dyn ValueCheck>) {
         let _ = self.value_check.set(check);
+    }
+
+    /// The schemas of a topic, if its values have any.
+    pub(crate) fn by_schema(&self, topic: &str) -> Option<BySchema> {
+        says_schema(self.node.image().overrides(ResourceType::Topic, topic)).then(|| BySchema {
+            topic: topic.into(),
+            known: self.value_check.clone(),
+        })
     }
 
     /// The memory that they take.

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use model::{Error, Result};
 
-use crate::{Table, Write};
+use crate::{Schemas, Table, Write};
 
 /// Knows the schemas: the broker.
-pub trait ValueCheck: fmt::Debug + Send + Sync {
+pub trait ValueCheck: Schemas + fmt::Debug + Send + Sync {
     /// An error where a value is none that this topic takes, or that cannot be told now.
     fn check_values<'w>(
         self: Arc<Self>,
@@ -20,6 +20,7 @@ pub trait ValueCheck: fmt::Debug + Send + Sync {
 
 impl Table {
     pub(crate) async fn check_values(&self, writes: &[Write]) -> Result<()> {
+        self.check_encoded(writes)?;
         if !self.partition.settings().checks_schemas {
             return Ok(());
         }

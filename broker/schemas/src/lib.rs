@@ -3,12 +3,13 @@
 //! Invariant: whatever a schema or a value has, looking at it ends within an [`Effort`] and a named depth, and nothing is fetched
 //! that a schema names. So values are read by code of this crate, which counts its steps.
 //!
-//! A [`Schema`] checks values, shows them as JSON, and says what it cannot read of another. [`registry`] has subjects, versions and ids.
+//! A [`Schema`] checks values, shows them as JSON, makes them of JSON, and says what it cannot read of another. [`registry`] has subjects, versions and ids.
 
 #![forbid(unsafe_code)]
 
 mod avro;
 mod effort;
+mod given;
 mod json;
 mod misfit;
 mod proto;

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::avro::Avro;
+use crate::given::Given;
 use crate::json::Json;
 use crate::proto::Proto;
 use crate::shown::Shown;
@@ -131,7 +132,40 @@ impl Schema {
 
     /// A payload as JSON on one line. One that is JSON already is not checked beyond that.
     pub fn to_json(&self, payload: &[u8], effort: &mut Effort) -> Result<String, Misfit> {
-        let mut shown = Shown::text();
+        self.show(payload, effort, Shown::text())
+    }
+
+    /// The same as a row of a table: an object, whose moments sort as text.
+    pub fn to_row(&self, payload: &[u8], effort: &mut Effort) -> Result<String, Misfit> {
+        let row = Some(self.show(payload, effort, Shown::row())?).filter(|json| json.starts_with('{'));
+        row.ok_or_else(|| Misfit::wrong("it has no fields: a row is a record, a message or an object"))
+    }
+
+    /// The payload that [`Schema::to_row`] shows so. `before`: one that this is a change of, with its schema.
+    pub fn payload_of(
+        &self,
+        row: &[u8],
+        before: Option<(&Schema, &[u8])>,
+        effort: &mut Effort,
+    ) -> Result<Vec<u8>, Misfit> {
+        let payload = match &self.inner {
+            Inner::Avro(avro) => avro.write(Given::of(row, effort)?, effort)?,
+            Inner::Json(_) => Json::show(row, effort)?.into_bytes(),
+            Inner::Protobuf(proto) => {
+                let before = before.and_then(|(schema, payload)| match &schema.inner {
+                    Inner::Protobuf(proto) => Some((proto, payload)),
+                    Inner::Avro(_) | Inner::Json(_) => None,
+                });
+                proto.write(Given::of(row, effort)?, before, effort)?
+            }
+        };
+        // Nothing is given out that a reader would refuse.
+        self.check(&payload, effort)?;
+        self.to_row(&payload, effort)?;
+        Ok(payload)
+    }
+
+    fn show(&self, payload: &[u8], effort: &mut Effort, mut shown: Shown) -> Result<String, Misfit> {
         match &self.inner {
             Inner::Avro(avro) => avro.read(payload, effort, &mut shown)?,
             Inner::Json(_) => return Json::show(payload, effort),

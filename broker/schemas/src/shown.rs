@@ -11,15 +11,30 @@ use crate::Misfit;
 const MAX_SHOWN_BYTES: usize = 64 << 20;
 
 /// The text so far; none for who only wants to know whether the value can be read.
-pub(crate) struct Shown(Option<String>);
+/// Then: whether moments have always as many digits.
+pub(crate) struct Shown(Option<String>, bool);
 
 impl Shown {
     pub(crate) fn text() -> Self {
-        Shown(Some(String::new()))
+        Shown(Some(String::new()), false)
     }
 
     pub(crate) fn nothing() -> Self {
-        Shown(None)
+        Shown(None, false)
+    }
+
+    /// For a table, which compares and sorts moments as text.
+    pub(crate) fn row() -> Self {
+        Shown(Some(String::new()), true)
+    }
+
+    /// A moment whose unit has so many nanoseconds.
+    pub(crate) fn time(&self, at: jiff::Timestamp, unit: i128) -> String {
+        let digits = 9 - unit.ilog10() as usize;
+        match self.1 {
+            true => format!("{at:.digits$}"),
+            false => at.to_string(),
+        }
     }
 
     pub(crate) fn is_wanted(&self) -> bool {

@@ -39,6 +39,20 @@ pub(crate) fn unzigzag(number: u64) -> i64 {
     (number >> 1) as i64 ^ -((number & 1) as i64)
 }
 
+/// Writes what [`varint`] takes.
+pub(crate) fn put_varint(mut number: u64, out: &mut Vec<u8>) {
+    while number >= 0x80 {
+        out.push(number as u8 | 0x80);
+        number >>= 7;
+    }
+    out.push(number as u8);
+}
+
+/// A number with its sign in the lowest bit.
+pub(crate) fn zigzag(number: i64) -> u64 {
+    ((number << 1) ^ (number >> 63)) as u64
+}
+
 /// These bytes as text.
 pub(crate) fn utf8(bytes: &[u8]) -> Result<&str, Misfit> {
     str::from_utf8(bytes).map_err(|_| Misfit::wrong("the text is no UTF-8"))

@@ -34,7 +34,7 @@ use super::{Context, leader_hints};
 use crate::connection::{ConnectionInfo, Outcome, Request};
 use crate::error_codes as errors;
 use crate::metrics::Limit;
-use crate::registry::AT_END;
+use crate::registry::{AT_END, Demand};
 use crate::wire::produce::{self, ProducePartition, ProduceTopic};
 use crate::wire::{ApiSpec, RequestHeader, Response};
 use node::metadata::topic_name::is_internal_topic;
@@ -476,7 +476,11 @@ impl Work {
             Layout::of(&node.image(), &partition.topic)
         })?;
         if settings.checks_schemas {
-            values::check(&self.context, partition, &batch, now_ms, place)?;
+            let demand = Demand::OfTopic(&partition.topic);
+            values::check(&self.context, partition, &batch, now_ms, place, demand)?;
+        }
+        if settings.row_check == node::RowCheck::Schema {
+            values::check(&self.context, partition, &batch, now_ms, place, Demand::Rows)?;
         }
         let append = || match self.acks {
             ALL => node.append_awaited(partition, &batch),

@@ -1,5 +1,5 @@
 //! The schema registry's shell: its [`topic`], what this node [knows](known) of that, its paths ([`http`], [`permit`]), and the
-//! [`values`] that are checked and shown by it. What is decided, `schemas::registry` decides.
+//! [`values`] that are checked and shown by it, also as [`rows`] of tables. What is decided, `schemas::registry` decides.
 //!
 //! Invariant: no node leads the registry. Each answers by all that was committed when it was asked, and a change is appended only right
 //! behind the records that it was decided on: the topic's leader sees to that (`api/produce/at_end`). So no id is given twice.
@@ -9,6 +9,7 @@
 mod http;
 mod known;
 mod permit;
+mod rows;
 mod topic;
 mod values;
 
@@ -35,7 +36,7 @@ use topic::{Topic, Trouble};
 pub use http::router;
 pub use schemas::registry::is_path;
 pub(crate) use topic::{AT_END, TOPIC, grow};
-pub use values::NotTaken;
+pub use values::{Demand, NotTaken};
 
 /// So long a request is tried while the topic has no leader, or others write first.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -61,6 +62,8 @@ pub struct Registry {
     is_failing: AtomicBool,
     /// Somebody reads it whom nobody waits for.
     is_renewing: AtomicBool,
+    /// The last one who has waited for the schema of a row has given up.
+    was_awaited_in_vain: AtomicBool,
     /// One changes it at a time here: the others would only find that its end has moved.
     writing: Mutex<()>,
     deciding: Arc<Semaphore>,
@@ -82,6 +85,7 @@ impl Registry {
             reading: Mutex::default(),
             is_failing: AtomicBool::new(false),
             is_renewing: AtomicBool::new(false),
+            was_awaited_in_vain: AtomicBool::new(false),
             writing: Mutex::default(),
             deciding: Arc::new(Semaphore::new(DECIDING)),
             looking: Arc::new(Semaphore::new(LOOKING)),

@@ -36,6 +36,24 @@ pub enum NotTaken {
     NotYet(String),
 }
 
+/// What values have to be.
+#[derive(Debug, Clone, Copy)]
+pub enum Demand<'t> {
+    /// Of the subject of this topic.
+    OfTopic(&'t str),
+    /// Rows of a table, by any schema.
+    Rows,
+}
+
+impl Demand<'_> {
+    fn check(self, by: Values<'_>, values: impl Iterator<Item = Option<Bytes>>) -> Result<(), (usize, Unfit)> {
+        match self {
+            Demand::OfTopic(topic) => by.check_all(&subject(topic), values),
+            Demand::Rows => by.check_rows(values),
+        }
+    }
+}
+
 /// Ids that were asked for in vain, and since when.
 #[derive(Default)]
 pub(super) struct Missed(HashSet<i32>, Option<Instant>);
@@ -84,22 +102,27 @@ impl Registry {
     }
 
     /// Whether it is plain at once that a topic takes these values. `bytes`: those that were sent for them.
-    pub(crate) fn takes_at_once<I>(self: &Arc<Self>, topic: &str, bytes: usize, values: impl FnOnce() -> I) -> bool
+    pub(crate) fn takes_at_once<I>(
+        self: &Arc<Self>,
+        demand: Demand<'_>,
+        bytes: usize,
+        values: impl FnOnce() -> I,
+    ) -> bool
     where
         I: Iterator<Item = Option<Bytes>>,
     {
         let known = self.known.load();
-        let checked = || Values::in_passing(&known.state, &self.parsed, bytes).check_all(&subject(topic), values());
+        let checked = || demand.check(Values::in_passing(&known.state, &self.parsed, bytes), values());
         bytes <= PASSING_BYTES && self.is_current(&known) && checked().is_ok()
     }
 
     /// Whether it takes them. For a thread that may wait.
-    pub(crate) fn check<I>(self: &Arc<Self>, topic: &str, values: impl Fn() -> I) -> Result<(), NotTaken>
+    pub(crate) fn check<I>(self: &Arc<Self>, demand: Demand<'_>, values: impl Fn() -> I) -> Result<(), NotTaken>
     where
         I: Iterator<Item = Option<Bytes>>,
     {
-        let (subject, bytes) = (subject(topic), values().flatten().map(|value| value.len()).sum());
-        let by = |known: &Known| Values::new(&known.state, &self.parsed, bytes).check_all(&subject, values());
+        let bytes = values().flatten().map(|value| value.len()).sum();
+        let by = |known: &Known| demand.check(Values::new(&known.state, &self.parsed, bytes), values());
         let lacks_schema = |checked: &Result<(), _>| matches!(checked, Err((_, Unfit::Unknown { .. })));
         let known = self.known.load_full();
         let at_hand = self.is_current(&known).then(|| by(&known));
@@ -117,7 +140,7 @@ impl Registry {
     }
 
     /// Whether what is known is young enough to go by, or the best that is to be had.
-    fn is_current(self: &Arc<Self>, known: &Known) -> bool {
+    pub(super) fn is_current(self: &Arc<Self>, known: &Known) -> bool {
         let age = known.as_of.map_or(Duration::MAX, |as_of| as_of.elapsed());
         if age > RENEWED_AFTER {
             self.renew();
@@ -144,11 +167,11 @@ impl Registry {
     async fn check_rows(self: Arc<Self>, topic: Arc<str>, writes: &[Write]) -> model::Result<()> {
         let values: Vec<_> = writes.iter().map(|write| write.value.clone()).collect();
         let bytes = values.iter().flatten().map(Bytes::len).sum();
-        if self.takes_at_once(&topic, bytes, || values.iter().cloned()) {
+        if self.takes_at_once(Demand::OfTopic(&topic), bytes, || values.iter().cloned()) {
             return Ok(());
         }
         let (this, name) = (self.clone(), topic.clone());
-        let check = move || this.check(&name, || values.iter().cloned());
+        let check = move || this.check(Demand::OfTopic(&name), || values.iter().cloned());
         match self.on_thread(&self.looking, check).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(NotTaken::Unfit(place, unfit))) => Err(model::Error::invalid(format!(
@@ -171,6 +194,6 @@ impl ValueCheck for Registry {
     }
 }
 
-fn subject(topic: &str) -> String {
+pub(super) fn subject(topic: &str) -> String {
     format!("{topic}-value")
 }

@@ -54,7 +54,10 @@ impl Layout {
                 _ => Numbers::No,
             },
             keys,
-            values: setting(settings, VALUES)?.unwrap_or_default(),
+            values: match has_schemas(settings) {
+                true => Values::Bytes,
+                false => setting(settings, VALUES)?.unwrap_or_default(),
+            },
             most_bytes: setting(settings, "max.message.bytes")?.unwrap_or(MOST_BYTES),
             partitioner: setting(settings, "kv.partitioner")?.unwrap_or_default(),
             partitions,
@@ -96,6 +99,11 @@ impl Layout {
     pub(crate) fn has_numbers(&self) -> bool {
         self.numbers != Numbers::No
     }
+}
+
+/// Whether the values of a table have schemas. Its log has bytes then, and only a broker makes JSON of them.
+pub fn has_schemas(settings: &Settings) -> bool {
+    settings.get(VALUES).is_some_and(|values| values.trim() == "schema")
 }
 
 /// The usual key of `kv.key=int`, which is told without the cost of [`KeyFormat::fits`].

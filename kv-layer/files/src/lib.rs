@@ -32,7 +32,7 @@ use std::io::Write;
 pub use error::{At, Error, Result};
 pub use format::Format;
 pub use import::{Destination, Read, Reading, read};
-pub use layout::{Layout, Settings};
+pub use layout::{Layout, Settings, has_schemas};
 pub use origin::Origin;
 pub use spool::{Row, Rows, Spool};
 

@@ -45,13 +45,13 @@ impl<S: Shape, M: Deref<Target = Matcher<S>>> Matches<M> {
             if self.read.is_multiple_of(ROWS_AT_ONCE) {
                 breathe().await;
             }
-            let Some(row) = self.rows.next().transpose()? else {
+            let Some(row) = self.rows.next() else {
                 return Ok(None);
             };
-            if !row.key.starts_with(&self.prefix) {
+            if row.as_ref().is_ok_and(|row| !row.key.starts_with(&self.prefix)) {
                 continue;
             }
-            match self.matcher.complete(row) {
+            match row.and_then(|row| self.matcher.complete(row)) {
                 Ok(None) => {}
                 Err(error @ Error::Decode { .. }) if self.skip_invalid => {
                     self.left_out.get_or_insert(error);

@@ -43,7 +43,11 @@ impl Topic {
             let part = (way.lookup.known, part.clone());
             let mut search = table.search_in_order(&way.index, part, way.descending).await?;
             let mut read = 0_usize;
-            while let Some(row) = search.next().transpose()? {
+            while let Some(row) = search.next() {
+                let row = match row {
+                    Err(Error::Decode { .. }) if find.skip_invalid => continue,
+                    row => row?,
+                };
                 read += 1;
                 if read.is_multiple_of(ROWS_AT_ONCE) {
                     breathe().await;

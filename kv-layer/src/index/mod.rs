@@ -5,6 +5,7 @@
 //! entry comes in the same moment as the row's new place (both under the lock of the indexes).
 
 mod blocks;
+mod late;
 mod same;
 mod saved;
 
@@ -22,6 +23,7 @@ use storage::planted::{Bug, is_planted};
 use storage::record_batch::Records;
 use tokio::sync::watch;
 
+use crate::by_schema::BySchema;
 use crate::define::indexes_of;
 use crate::keydir::{HASH_LEN, KeyHash, Keydir};
 use crate::table::unavailable;
@@ -93,6 +95,7 @@ struct Definition {
     picker: Picker,
     /// Rows of its filling that it has by now.
     filled: AtomicUsize,
+    by_schema: Option<BySchema>,
 }
 
 impl Definition {
@@ -104,6 +107,7 @@ impl Definition {
                 Over::Fields(index) => index.picker(),
             },
             filled: AtomicUsize::new(0),
+            by_schema: None,
         }
     }
 
@@ -112,7 +116,9 @@ impl Definition {
         let mut entries = match &self.over {
             Over::Keys => vec![encode::key(&keys.place(&keys.shown(key.clone())))],
             Over::Fields(index) => {
-                let found = self.picker.pick(value).unwrap_or_default();
+                // Without its schema no fields are found in it: see [`late`].
+                let json = self.by_schema.as_ref().and_then(|it| it.row_at_once(value));
+                let found = self.picker.pick(json.as_deref().unwrap_or(value)).unwrap_or_default();
                 let mut fields = index.entries(&found).filter(|_| !found.is_empty());
                 let lists = (0..).zip(&found).filter(|(_, found)| matches!(found, Found::List(_)));
                 if let Some(fields) = &mut fields {
@@ -363,7 +369,10 @@ impl Table {
             return Err(taken_away(over));
         }
         let (tell, built) = watch::channel(None);
-        let definition = Arc::new(Definition::new(over));
+        let definition = Arc::new(Definition {
+            by_schema: self.by_schema().filter(|_| *over != Over::Keys),
+            ..Definition::new(over)
+        });
         list.push(Index {
             definition: definition.clone(),
             blocks: Blocks::default(),
@@ -388,6 +397,9 @@ impl Table {
 
     /// Adds the rows that there are.
     fn fill_index(self: &Arc<Self>, definition: &Arc<Definition>) -> Result<()> {
+        if let Some(by_schema) = &definition.by_schema {
+            by_schema.know_all();
+        }
         let mut rows = self.missing_rows(definition)?;
         while self.fill_some(definition, &mut *rows)? {}
         Ok(())

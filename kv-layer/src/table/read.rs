@@ -61,8 +61,13 @@ impl Table {
                 return Ok(None);
             };
             let record = self.record_at(place.offset)?;
-            if record.is_some() {
-                return Ok(record.filter(|record| !self.has_ended(self.ends_of(record))));
+            if let Some(mut record) = record {
+                if self.has_ended(self.ends_of(&record)) {
+                    return Ok(None);
+                }
+                let shown = self.layout.keys.shown(record.key.clone().unwrap_or_default());
+                record.value = record.value.map(|value| self.json_of(&shown, &value)).transpose()?;
+                return Ok(Some(record));
             }
             self.go_after(hash, place.offset)?;
         }
@@ -106,7 +111,7 @@ impl Table {
             offset: pending.offset,
             ends_ms: pending.ends_ms,
         });
-        Ok(row.filter(|row| !self.has_ended(row.ends_ms)))
+        self.decoded(row.filter(|row| !self.has_ended(row.ends_ms)))
     }
 
     /// Brings the table so far that it has what is committed of these keys.
@@ -134,10 +139,10 @@ impl Table {
     /// The same for who may know the key: that is told from others at less cost than its hash.
     pub(crate) fn latest_of(&self, hash: KeyHash, key: Option<&[u8]>) -> Result<Option<Row>> {
         let stored = self.stored_of(hash, key)?;
-        Ok(stored.filter(|row| !self.has_ended(row.ends_ms)))
+        self.decoded(stored.filter(|row| !self.has_ended(row.ends_ms)))
     }
 
-    /// The row that the keydir has.
+    /// The row that the keydir has, with its value as it stands in the log.
     pub(crate) fn stored(&self, hash: KeyHash) -> Result<Option<Row>> {
         self.stored_of(hash, None)
     }

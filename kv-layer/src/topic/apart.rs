@@ -121,7 +121,7 @@ impl Topic {
             share_of(&mut shares, id).reads.push((key, only_if));
         }
         for write in commit.writes {
-            self.check(&write.key, write.value.as_deref())?;
+            self.check_planned(&write)?;
             let (id, key, only_if) = note(write.key, write.only_if, false)?;
             let (value, end) = (write.value.map(Blob), write.end);
             share_of(&mut shares, id).writes.push(Written {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use model::{Commit, Error, Precondition, Result, Revision};
 
+use super::by_schema::encoded;
 use super::{Topic, apart, of_key, stored, write};
 use crate::across::Part;
 use crate::commit::MOST_TOGETHER;
@@ -63,7 +64,7 @@ impl Topic {
             part.reads.push((key, asked_of(only_if, partition)));
         }
         for write in commit.writes {
-            self.check(&write.key, write.value.as_deref())?;
+            self.check_planned(&write)?;
             let (partition, table, key) = part_of(&write.key, write.only_if, false)?;
             let part = parts.entry(partition).or_insert_with(|| Part::of(table));
             part.writes.push(Write {
@@ -131,6 +132,7 @@ pub async fn commit_all(
                 .try_for_each(|(key, only_if)| only_if.check(key, None))?;
         }
     }
+    let commits = encoded(commits).await?;
     let Some(tables) = commits.first().map(|(topic, _)| topic.tables.clone()) else {
         return Ok(revisions);
     };

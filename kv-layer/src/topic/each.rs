@@ -35,13 +35,16 @@ impl Topic {
                 answers[place] = Err(row.only_if.refusal(&row.key, current));
                 continue;
             };
-            let write = Write {
+            let mut write = Write {
                 key,
                 value: row.value.clone(),
                 only_if,
                 ends_ms: row.end.ms(table.now_ms()),
             };
-            let fits = self.check(&row.key, row.value.as_deref());
+            let mut fits = self.check(&row.key, row.value.as_deref());
+            if fits.is_ok() {
+                fits = table.encode(&mut write).await;
+            }
             match fits.and_then(|()| table.check_size(&write)) {
                 Ok(()) => {
                     let (places, writes) = &mut asked[partition as usize];

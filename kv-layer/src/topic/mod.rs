@@ -1,6 +1,7 @@
 //! The rows of a topic, in whichever partition they lie: what embedded programs and the doors of a broker ask for.
 
 mod apart;
+mod by_schema;
 mod commit;
 mod each;
 mod given;

@@ -358,7 +358,14 @@ impl Turn {
 
     /// Appends what it has written, if all still holds that this rests on. `None`: something does not, and the turn is to be
     /// taken again.
-    pub async fn decide(self) -> Result<Option<Settling>> {
+    pub async fn decide(mut self) -> Result<Option<Settling>> {
+        let first = self.tables.as_ref().and_then(|tables| tables.first());
+        if let Some(table) = first.filter(|table| table.layout.by_schema) {
+            for write in &mut self.writes {
+                table.encode(write).await?;
+                table.check_size(write)?;
+            }
+        }
         if self.is_wide {
             return self.decide_all().await;
         }

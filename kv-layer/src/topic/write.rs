@@ -65,12 +65,13 @@ impl Topic {
             let current = self.entry(key).await?.map(|entry| entry.revision);
             return Err(only_if.refusal(key, current));
         };
-        let write = Write {
+        let mut write = Write {
             key: Bytes::copy_from_slice(&at),
             value,
             only_if: asked,
             ends_ms: end.ms(table.now_ms()),
         };
+        table.encode(&mut write).await?;
         let revision = |offset| Revision { partition, offset };
         match table.write(write).await? {
             Outcome::Written(offset) => Ok(Some(revision(offset))),
@@ -156,12 +157,17 @@ impl Topic {
                     return Err(error);
                 }
             };
-            let write = Write {
+            let mut write = Write {
                 key: at.clone(),
                 value: Some(value.clone()),
-                only_if: newest.map_or(OnlyIf::Absent, |row| OnlyIf::At(row.revision.offset)),
+                only_if: newest
+                    .as_ref()
+                    .map_or(OnlyIf::Absent, |row| OnlyIf::At(row.revision.offset)),
                 ends_ms,
             };
+            table
+                .encode_change(&mut write, newest.as_ref().map(|row| &*row.value))
+                .await?;
             let decided = table.decide(write).await?;
             if matches!(decided.outcome, Outcome::Refused(_)) {
                 continue;

@@ -3,6 +3,7 @@
 //! Invariant: who applies the changes in their order has the table. Where a deletion may have left the log since the place at which
 //! a watcher goes on, he is told to begin anew ([`Change::Restart`]), and gets all rows.
 
+mod by_schema;
 mod place;
 
 use std::collections::VecDeque;
@@ -308,6 +309,8 @@ impl Watched {
             }
             (at, self.next) = (end, header.next_offset());
         }
+        // What cannot be told now is read again.
+        by_schema::decode(table, &mut changes).inspect_err(|_| self.next = from)?;
         Ok(changes)
     }
 

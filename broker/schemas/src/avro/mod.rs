@@ -1,9 +1,12 @@
-//! Avro: its schemas ([`parse`], [`form`]), its binary encoding ([`read`]), and its rules of resolution ([`compare`]).
+//! Avro: its schemas ([`parse`], [`form`]), its binary encoding ([`read`], [`write`]), and its rules of resolution ([`compare`]).
 
 mod compare;
 mod form;
 mod parse;
 mod read;
+mod write;
+
+use std::collections::HashMap;
 
 /// The place of a type among those of its schema.
 type Id = usize;
@@ -12,6 +15,7 @@ type Id = usize;
 pub(crate) struct Avro {
     types: Vec<Type>,
     root: Id,
+    limits: HashMap<Id, Limit>,
 }
 
 enum Type {
@@ -46,6 +50,16 @@ enum Meaning {
     Decimal(usize),
 }
 
+/// What a logical type allows of the type that carries it. Readers that know it fail at more.
+#[derive(Clone, Copy)]
+enum Limit {
+    Uuid,
+    /// With the units of a day.
+    TimeOfDay(i64),
+    /// With the digits of a decimal.
+    Precision(u64),
+}
+
 #[derive(Clone)]
 struct Name {
     full: String,
@@ -57,6 +71,8 @@ struct Field {
     aliases: Vec<String>,
     of: Id,
     has_default: bool,
+    /// As JSON, if it has one.
+    default: Option<String>,
 }
 
 impl Type {

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use serde_json::{Map, Value};
 
-use super::{Avro, Field, Id, Meaning, Name, Type, form, qualified, split};
+use super::{Avro, Field, Id, Limit, Meaning, Name, Type, form, qualified, split};
 use crate::misfit::clipped;
 use crate::schema::Forms;
 use crate::{Invalid, Source};
@@ -20,6 +20,7 @@ type Object = Map<String, Value>;
 struct Parser {
     types: Vec<Type>,
     named: HashMap<String, Id>,
+    limits: HashMap<Id, Limit>,
     /// The first type of the text that is being read. It may define anew what an earlier text has.
     first: Id,
 }
@@ -38,8 +39,8 @@ impl Avro {
             normal: text.clone(),
             text,
         };
-        let types = parser.types;
-        Ok((Avro { types, root }, forms))
+        let Parser { types, limits, .. } = parser;
+        Ok((Avro { types, root, limits }, forms))
     }
 }
 
@@ -54,7 +55,11 @@ impl Parser {
         match json {
             Value::String(name) => self.called(name, namespace, Meaning::None),
             Value::Array(branches) => self.union(branches, namespace),
-            Value::Object(object) => self.object(object, namespace),
+            Value::Object(object) => {
+                let id = self.object(object, namespace)?;
+                self.limits.extend(limit(object).map(|limit| (id, limit)));
+                Ok(id)
+            }
             _ => Err(format!("a type is a name, a list or an object, not {json}")),
         }
     }
@@ -118,11 +123,13 @@ impl Parser {
         let name = identifier(text(object, "name")?)?.to_owned();
         let of = member(object, "type").and_then(|json| self.of(json, namespace));
         let of = of.map_err(|problem| format!("field {name}: {problem}"))?;
+        let default = object.get("default").filter(|value| self.is_default(of, value));
         Ok(Field {
             name,
             aliases: texts(object, "aliases")?,
             of,
-            has_default: object.get("default").is_some_and(|value| self.is_default(of, value)),
+            has_default: default.is_some(),
+            default: default.map(Value::to_string),
         })
     }
 
@@ -192,6 +199,16 @@ fn meaning(object: &Object) -> Meaning {
         Some("timestamp-nanos") => Meaning::Timestamp(1),
         Some("decimal") if scale <= MAX_SCALE => Meaning::Decimal(scale as usize),
         _ => Meaning::None,
+    }
+}
+
+fn limit(object: &Object) -> Option<Limit> {
+    match object.get("logicalType")?.as_str()? {
+        "uuid" => Some(Limit::Uuid),
+        "time-millis" => Some(Limit::TimeOfDay(86_400_000)),
+        "time-micros" => Some(Limit::TimeOfDay(86_400_000_000)),
+        "decimal" => object.get("precision")?.as_u64().map(Limit::Precision),
+        _ => None,
     }
 }
 

@@ -8,7 +8,7 @@ use crate::shown::{Shown, moment};
 use crate::wire::{fixed, take, unzigzag, utf8, varint};
 use crate::{Effort, Misfit};
 
-const DAY_NANOSECONDS: i128 = 86_400_000_000_000;
+pub(super) const DAY_NANOSECONDS: i128 = 86_400_000_000_000;
 
 struct Reader<'r> {
     types: &'r [Type],
@@ -151,7 +151,7 @@ fn show_number(number: i64, meaning: Meaning, shown: &mut Shown) {
     let text = match meaning {
         _ if !shown.is_wanted() => return,
         Meaning::Date => at(DAY_NANOSECONDS).map(|at| jiff::tz::Offset::UTC.to_datetime(at).date().to_string()),
-        Meaning::Timestamp(unit) => at(unit).map(|at| at.to_string()),
+        Meaning::Timestamp(unit) => at(unit).map(|at| shown.time(at, unit)),
         Meaning::None | Meaning::Decimal(_) => None,
     };
     match text {

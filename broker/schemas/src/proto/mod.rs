@@ -1,6 +1,6 @@
 //! Protobuf, `proto2` and `proto3`: a schema is a `.proto` file, or its descriptor in base64, of which [`print`] makes one.
 //!
-//! A payload begins with the place of its message in the file. [`check`] and [`show`] read it, [`compare`] looks at two files.
+//! A payload begins with the place of its message in the file. [`check`] and [`show`] read it, [`write`] makes it, [`compare`] looks at two files.
 
 mod check;
 mod compare;
@@ -10,6 +10,7 @@ mod known;
 mod options;
 mod print;
 mod show;
+mod write;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;

@@ -48,7 +48,7 @@ impl Writer<'_> {
         if known == "Timestamp"
             && let Some(at) = moment(i128::from(bits(1) as i64) * 1_000_000_000 + i128::from(bits(2) as i32))
         {
-            self.shown.string(&at.to_string());
+            self.shown.string(&self.shown.time(at, 1));
             return Ok(());
         }
         let wrapped = match known {

@@ -31,6 +31,12 @@ pub enum Unfit {
     /// It is no value of its schema.
     #[error("its value does not fit the schema {0}: {1}")]
     Misfit(i32, Misfit),
+    /// There is no schema to write it with.
+    #[error("the subject {0} has no schema to write it with")]
+    NoVersion(String),
+    /// Its readers would undo what was not done to it, such as the encryption of fields.
+    #[error("the schema {0} has rules, which only serializers carry out")]
+    HasRules(i32),
     /// It takes more than can be done in passing.
     #[error("it takes longer")]
     TakesLonger,
@@ -69,6 +75,14 @@ impl<'v> Values<'v> {
         }
     }
 
+    /// The same where what takes more than a moment is done without. A schema is parsed for it.
+    pub fn briefly(state: &'v State, parsed: &'v Parsed) -> Self {
+        Values {
+            effort: Effort::little(usize::MAX),
+            ..Values::new(state, parsed, 0)
+        }
+    }
+
     /// Whether each is a value of a version of this subject that is not deleted. An error has the place of the first that is none.
     pub fn check_all<B: AsRef<[u8]>>(
         mut self,
@@ -86,6 +100,40 @@ impl<'v> Values<'v> {
     /// A value as JSON, whichever subject has its schema.
     pub fn json_of(mut self, value: &[u8]) -> Result<String, Unfit> {
         self.with(value, None, Schema::to_json)
+    }
+
+    /// A value as a row of a table, whichever subject has its schema.
+    pub fn row_of(&mut self, value: &[u8]) -> Result<String, Unfit> {
+        self.with(value, None, Schema::to_row)
+    }
+
+    /// Whether each is one. An error has the place of the first that is none.
+    pub fn check_rows<B: AsRef<[u8]>>(mut self, values: impl Iterator<Item = Option<B>>) -> Result<(), (usize, Unfit)> {
+        for (place, value) in values.enumerate() {
+            let Some(value) = value else { continue };
+            self.row_of(value.as_ref()).map_err(|unfit| (place, unfit))?;
+        }
+        Ok(())
+    }
+
+    /// A row as a value of the latest version of a subject. `before`: the value that it is a change of.
+    pub fn value_of(mut self, subject: &str, row: &[u8], before: Option<&[u8]>) -> Result<Vec<u8>, Unfit> {
+        let latest = self.state.versions(subject, false).next_back();
+        let (_, latest) = latest.ok_or_else(|| Unfit::NoVersion(subject.to_owned()))?;
+        let (id, rules) = (latest.id, latest.kept.definition.rule_set.as_ref());
+        let has = |kind: &str| rules.is_some_and(|rules| rules[kind].get(0).is_some());
+        if has("domainRules") || has("encodingRules") {
+            return Err(Unfit::HasRules(id));
+        }
+        let schema = self.schema(id, None)?;
+        let before = match before.and_then(framed) {
+            Some((id, payload)) => Some((self.schema(id, None)?, payload)),
+            None => None,
+        };
+        let before = before.as_ref().map(|(schema, payload)| (&**schema, *payload));
+        let payload = schema.payload_of(row, before, &mut self.effort);
+        let payload = payload.map_err(|misfit| self.told(id, misfit))?;
+        Ok([&[0][..], &id.to_be_bytes(), &payload].concat())
     }
 
     fn with<T>(

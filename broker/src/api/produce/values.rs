@@ -1,4 +1,5 @@
-//! Records of topics with `weir.schema.validation=true`: each value has to fit a schema of the topic's subject.
+//! Records of topics with `weir.schema.validation=true`: each value has to fit a schema of the topic's subject. Of tables
+//! with `kv.value=schema`: it has to be a row by the schema that it names.
 
 use consensus::AppendError;
 use kafka_protocol::error::ResponseError;
@@ -8,7 +9,7 @@ use node::Partition;
 use storage::record_batch::{ProducedBatch, Records};
 
 use super::{Context, Place, Refusal, Stop, heavy};
-use crate::registry::NotTaken;
+use crate::registry::{Demand, NotTaken};
 
 /// Refuses a batch for its first record that does not fit, unless the log has the batch already. What is not plain at once is for the pool.
 pub(super) fn check(
@@ -17,6 +18,7 @@ pub(super) fn check(
     batch: &ProducedBatch,
     now_ms: i64,
     place: Place,
+    demand: Demand<'_>,
 ) -> Result<(), Stop> {
     // As a table does that is not ready: clients try again by themselves.
     let not_yet = |why| Refusal {
@@ -37,9 +39,9 @@ pub(super) fn check(
             .map(|record| record.value)
     };
     let (index, unfit) = match place {
-        Place::Connection if registry.takes_at_once(topic, batch.bytes.len(), values) => return Ok(()),
+        Place::Connection if registry.takes_at_once(demand, batch.bytes.len(), values) => return Ok(()),
         Place::Connection => return Err(Stop::TooHeavy(heavy::weight_of(batch, most))),
-        Place::Pool => match registry.check(topic, values) {
+        Place::Pool => match registry.check(demand, values) {
             Ok(()) => return Ok(()),
             Err(NotTaken::NotYet(why)) => return Err(not_yet(why).into()),
             Err(NotTaken::Unfit(index, unfit)) => (index as i32, unfit),
@@ -51,9 +53,15 @@ pub(super) fn check(
     ) {
         return Ok(());
     }
-    let message = format!(
-        "{topic} takes only records that fit a schema (weir.schema.validation), and record {index} of the batch does not: {unfit}"
-    );
+    let message = match demand {
+        Demand::OfTopic(_) => format!(
+            "{topic} takes only records that fit a schema (weir.schema.validation), and record {index} of the batch does not: {unfit}"
+        ),
+        Demand::Rows => format!(
+            "{topic} is a table whose values have schemas (kv.value=schema), and record {index} of the batch is no row of it: {unfit}. \
+             Write it with a serializer; with kv.invalid=skip on the topic such records are taken"
+        ),
+    };
     let named = BatchIndexAndErrorMessage::default().with_batch_index(index);
     Err(Stop::Refused(Refusal {
         records: vec![named.with_batch_index_error_message(Some(StrBytes::from_string(message.clone())))],

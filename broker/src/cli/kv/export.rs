@@ -8,13 +8,14 @@ use std::sync::Arc;
 use clap::{Args, ValueHint};
 use client::Cluster;
 use client::admin::OffsetSpec;
-use files::{Format, Origin, Spool};
+use files::{Format, Origin, Spool, has_schemas};
 
 use super::TableArgs;
 use super::carry::log::{self, Log};
 use super::carry::target::Target;
-use super::carry::{self, FormatName, STANDARD, counted, now_ms};
+use super::carry::{self, FormatName, STANDARD, by_schema, counted, now_ms};
 use crate::cli::cluster_args::ClusterArgs;
+use crate::cli::door::Door;
 use crate::cli::error::{ToolError, did_you_mean};
 use crate::cli::output::human_bytes;
 use crate::cli::signals;
@@ -57,14 +58,27 @@ pub(super) async fn run(args: &ExportArgs) -> Result<(), ToolError> {
         None => Target::standard_output(),
     };
     let is_stream = target.is_stream();
-    let export = async { Taken::of(&log, &target.folder()).await?.write(format, target).await };
+    let export = async {
+        Taken::of_rows(&log, &args.cluster, &target.folder())
+            .await?
+            .write(format, target)
+            .await
+    };
     let exported = tokio::select! {
         biased;
         // Who waits for a stream's reader hears no signal: there it ends the process, as ever.
         () = signals::stopped(), if !is_stream => return Err(ToolError::Failed(format!("stopped: {} was not written", args.file))),
         exported = export => exported?,
     };
-    eprintln!("exported {exported}");
+    match has_schemas(&log.settings) {
+        true => eprintln!(
+            "exported {} of {} ({}), by their schemas",
+            counted(exported.rows, "row"),
+            log.topic.name,
+            human_bytes(exported.bytes)
+        ),
+        false => eprintln!("exported {exported}"),
+    }
     Ok(())
 }
 
@@ -115,6 +129,26 @@ impl Taken {
             offsets: reached.offsets,
             settings: log.settings.clone(),
         };
+        Ok(Taken { spool, origin })
+    }
+
+    /// The same with values that have schemas as JSON. Those are read one after the other, and are of a table of JSON then.
+    pub(super) async fn of_rows(log: &Log, cluster: &ClusterArgs, folder: &Path) -> Result<Self, ToolError> {
+        if !has_schemas(&log.settings) {
+            return Taken::of(log, folder).await;
+        }
+        let mut origin = Origin {
+            table: log.topic.name.clone(),
+            topic_id: log.topic.id.to_string(),
+            taken_ms: now_ms(),
+            offsets: log.offsets(OffsetSpec::Latest).await?,
+            settings: log.settings.clone(),
+        };
+        origin
+            .settings
+            .retain(|name, _| !["kv.value", "weir.schema.validation"].contains(&name.as_str()));
+        let mut spool = Spool::new(folder, origin.taken_ms)?;
+        by_schema::read(&Door::new(cluster)?, &origin.table, &mut spool).await?;
         Ok(Taken { spool, origin })
     }
 

@@ -1,12 +1,13 @@
 //! `weir kv import`: a file is read and checked to its end, then its rows are written.
 
 use clap::{Args, ValueHint};
-use files::{Destination, Format, Origin, Reading};
+use files::{Destination, Format, Origin, Reading, has_schemas};
 
 use super::TableArgs;
 use super::carry::log::Log;
-use super::carry::{self, FormatName, STANDARD, and, beside, counted, now_ms, source, table};
+use super::carry::{self, FormatName, STANDARD, and, beside, by_schema, counted, now_ms, source, table};
 use crate::cli::cluster_args::ClusterArgs;
+use crate::cli::door::Door;
 use crate::cli::error::ToolError;
 
 #[derive(Debug, Args)]
@@ -51,6 +52,7 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
         Some(place) => (source::open(place).await?, args.file.as_str()),
         None => (source::standard_input()?, "standard input"),
     };
+    let (Destination::Existing(wanted) | Destination::New(wanted)) = reading.destination.clone();
     let unread = |problem: files::Error| ToolError::Failed(format!("{called}: {problem}\n  nothing was written"));
     let read = beside(move || files::read(file, &reading)).await.map_err(unread)?;
     let rows = read.spool.finish().map_err(unread)?;
@@ -68,15 +70,21 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
         eprintln!("would import {} into {name}", counted(rows.count(), "row"));
         return Ok(());
     }
+    let is_encoded_there = has_schemas(&wanted) && !has_schemas(&read.settings);
     let topic = match existing {
         Some(log) => log.topic,
         None => {
             let partitions = args.partitions.or(read.origin.as_ref().map(Origin::partitions));
-            let made = table::make(&cluster, name, &read.settings, partitions.unwrap_or(1)).await;
+            let mut settings = read.settings.clone();
+            settings.extend(wanted);
+            let made = table::make(&cluster, name, &settings, partitions.unwrap_or(1)).await;
             made.map_err(|problem| and(problem, "no row was written"))?
         }
     };
-    let written = table::fill(cluster, &topic, &read.settings, rows).await;
+    let written = match is_encoded_there {
+        true => by_schema::fill(&Door::new(&args.cluster)?, name, rows).await,
+        false => table::fill(cluster, &topic, &read.settings, rows).await,
+    };
     let written = written.map_err(|problem| {
         and(
             problem,

@@ -144,6 +144,7 @@ fn settings_of(node: &NodeConfig, topic: &TopicConfig, kind: TopicKind, producer
         rules: rules(node, topic),
         row_check: match (topic.kv_enable && topic.kv_invalid, topic.kv_value) {
             (false, _) => RowCheck::None,
+            (true, false) if topic.kv_by_schema => RowCheck::Schema,
             (true, false) => RowCheck::Keys,
             (true, true) => RowCheck::Json,
         },

@@ -167,6 +167,8 @@ pub struct TopicConfig {
     pub kv_isolation: bool,
     /// Whether it is `json`.
     pub kv_value: bool,
+    /// Whether that is `schema`.
+    pub kv_by_schema: bool,
     pub max_compaction_lag_ms: i64,
     pub max_message_bytes: i32,
     pub message_timestamp_after_max_ms: i64,
@@ -239,6 +241,7 @@ impl TopicConfig {
             kv_invalid: values.text("kv.invalid") == "reject",
             kv_isolation: values.text("kv.isolation") == "strict",
             kv_value: values.text("kv.value") == "json",
+            kv_by_schema: values.text("kv.value") == "schema",
             max_compaction_lag_ms: values.long("max.compaction.lag.ms"),
             max_message_bytes: values.int("max.message.bytes"),
             message_timestamp_after_max_ms: values.long("message.timestamp.after.max.ms"),

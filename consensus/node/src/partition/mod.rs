@@ -109,6 +109,8 @@ pub enum RowCheck {
     Keys,
     /// That, and that its value is a JSON object.
     Json,
+    /// That, and that its value is an object of the schema that it names.
+    Schema,
 }
 
 /// Every append to a partition passes here, where one is set.

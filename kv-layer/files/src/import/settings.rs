@@ -1,6 +1,6 @@
 //! The settings of the table that a file's rows are for.
 
-use crate::layout::{KEYS, VALUES};
+use crate::layout::{KEYS, VALUES, has_schemas};
 use crate::{Destination, Origin, Reading, Settings};
 
 /// What a broker gives a table that is made by a write to it.
@@ -17,8 +17,17 @@ const OF_THE_CLUSTER: [&str; 3] = [
     "follower.replication.throttled.replicas",
 ];
 
-/// `is_bytes`: the file has the columns of a table of bytes.
+/// `is_bytes`: the file has the columns of a table of bytes. Rows for a table with schemas are JSON, which a broker has to encode, unless
+/// they are of a snapshot of such a table.
 pub(super) fn of_table(reading: &Reading, origin: Option<&Origin>, is_bytes: bool) -> Settings {
+    let mut settings = as_given(reading, origin, is_bytes);
+    if has_schemas(&settings) && !origin.is_some_and(|origin| has_schemas(&origin.settings)) {
+        settings.remove(VALUES);
+    }
+    settings
+}
+
+fn as_given(reading: &Reading, origin: Option<&Origin>, is_bytes: bool) -> Settings {
     let given = match &reading.destination {
         Destination::Existing(settings) => return settings.clone(),
         Destination::New(given) => given,

@@ -2,6 +2,7 @@
 //!
 //! They go by Kafka's protocol. A log has offsets that say which moment was read, and a broker sends it without looking at it.
 
+pub(super) mod by_schema;
 pub(super) mod log;
 pub(super) mod source;
 pub(super) mod table;

@@ -188,6 +188,12 @@ impl Record {
         )
     }
 
+    /// Whether it makes a table of which a release without `weir.version` would take no record for a row.
+    pub fn is_of_schemas(&self) -> bool {
+        let is_schema = |value: &str| value.trim() == "schema";
+        matches!(self, Record::Config(it) if it.name == "kv.value" && it.value.as_deref().is_some_and(is_schema))
+    }
+
     /// The value of the log record. An error means that a string is too long, which the decisions refuse beforehand.
     pub fn encode(&self) -> Result<Bytes, RecordError> {
         let mut out = Writer::default();
