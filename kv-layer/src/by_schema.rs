@@ -151,10 +151,15 @@ impl Table {
         };
         let key = self.layout.keys.shown(write.key.clone());
         let is_same = |before: &Bytes| was == Some(&row[..]) && self.json_of(&key, before).is_ok_and(|it| it == row);
-        write.value = Some(match before {
-            Some(before) if is_same(&before) => before,
-            before => Box::pin(by_schema.value(&key, row, before)).await?,
-        });
+        let value = match before {
+            Some(before) if is_same(&before) => Ok(before),
+            before => Box::pin(by_schema.value(&key, row, before)).await,
+        };
+        if value.is_err() {
+            // It may rest on what can still be lost.
+            Box::pin(self.settle_all()).await?;
+        }
+        write.value = Some(value?);
         Ok(())
     }
 

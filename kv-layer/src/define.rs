@@ -343,11 +343,9 @@ pub fn check_settings(overrides: &Overrides) -> Result<(), Refusal> {
         Ok(indexes) if !indexes.is_empty() && Layout::said(overrides).values == Values::Bytes => Err(refused(format!(
             "the values are bytes ({VALUES}), which have no fields"
         ))),
-        Ok(indexes) if indexes.iter().any(Index::is_unique) && Layout::said(overrides).by_schema => {
-            Err(refused(format!(
-                "a table with {VALUES}=schema has no unique indexes, for a write cannot wait for the schemas of other rows: leave out :unique"
-            )))
-        }
+        Ok(indexes) if Layout::said(overrides).by_schema && !indexes.iter().all(is_simple) => Err(refused(format!(
+            "a table with {VALUES}=schema has no unique indexes, nor any of another kind: name the fields alone"
+        ))),
         Ok(indexes) => match indexes.iter().find(|index| index.is_unique()) {
             Some(index) if overrides.get(INVALID).is_some_and(|invalid| invalid != "reject") => Err(refused(format!(
                 "{index} needs {INVALID}=reject: else a record could come in that has no values to compare"
@@ -355,6 +353,11 @@ pub fn check_settings(overrides: &Overrides) -> Result<(), Refusal> {
             _ => Ok(()),
         },
     }
+}
+
+/// Whether an index is nothing but its fields: only such a one can do without a schema for a while.
+fn is_simple(index: &Index) -> bool {
+    *index == Index::over(index.fields().iter().cloned())
 }
 
 /// Checks them against the number of the topic's partitions.

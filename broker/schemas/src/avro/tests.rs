@@ -182,3 +182,85 @@ proptest! {
         }
     }
 }
+
+/// What a field of this type is after it was written and read, or why it is refused.
+fn written(of: &Value, json: &str) -> String {
+    let (schema, effort) = (
+        avro(record(json!([{"name": "a", "type": of}]))),
+        &mut Effort::for_bytes(0),
+    );
+    match schema.payload_of(format!(r#"{{"a":{json}}}"#).as_bytes(), None, effort) {
+        Ok(payload) => schema.to_row(&payload, effort).unwrap(),
+        Err(misfit) => misfit.to_string(),
+    }
+}
+
+#[test]
+fn rows_are_written_whole_or_refused() {
+    let meaning =
+        |kind: &str, meaning: &str| json!({"type": kind, "logicalType": meaning, "precision": 22, "scale": 2});
+    let (decimal, millis) = (meaning("bytes", "decimal"), meaning("long", "timestamp-millis"));
+    let money = json!({"type": "fixed", "name": "M", "size": 2, "logicalType": "decimal", "precision": 4, "scale": 1});
+    let defaults = json!({"type": "record", "name": "D", "fields": [
+        {"name": "b", "type": "bytes", "default": "\u{ff}"},
+        {"name": "c", "type": ["string", "null"]},
+        {"name": "d", "type": decimal, "default": "\u{1}"},
+        {"name": "e", "type": "int", "aliases": ["old"]},
+    ]});
+    for (of, json, told) in [
+        (&json!("long"), "-9223372036854775808", ":-9223372036854775808}"),
+        (&json!("long"), "1.20e2", ":120}"),
+        (&json!("long"), "1.5", "at a: 1.5 is not a whole number"),
+        (&json!("long"), "true", "at a: true is not a whole number"),
+        (&json!("long"), "1e2000000000", "is not a whole number"),
+        (&json!("int"), "2147483648", "fits an int"),
+        (&json!("float"), "1e39", "fits a float"),
+        (&json!("float"), r#""-Infinity""#, r#":"-Infinity"}"#),
+        (&json!(["null", "int", "double"]), "0.5", ":0.5}"),
+        (&json!(["null", "int"]), r#""7""#, "is not a whole number"),
+        (&decimal, "12345678901234567890.12", ":12345678901234567890.12}"),
+        (&decimal, r#""-1.28""#, ":-1.28}"),
+        (&decimal, "1.28", ":1.28}"),
+        (&decimal, "0.001", "up to 2 digits behind the point"),
+        (&decimal, "1e20", "up to 22 digits"),
+        (&money, "-0.1", ":-0.1}"),
+        (
+            &millis,
+            r#""1970-01-01T01:00:01+01:00""#,
+            r#":"1970-01-01T00:00:01.000Z"}"#,
+        ),
+        (&millis, r#""1970-01-01T00:00:00.0001Z""#, "whole units"),
+        (&meaning("int", "date"), r#""1969-12-31""#, r#":"1969-12-31"}"#),
+        (&meaning("int", "time-millis"), "86400000", "within a day"),
+        (&meaning("string", "uuid"), r#""7""#, "is not a UUID"),
+        (&defaults, r#"{"old":1}"#, r#"{"b":"/w==","c":null,"d":0.01,"e":1}"#),
+        (&defaults, "{}", "at a.e: it is missing"),
+        (&defaults, r#"{"e":1,"f":2}"#, "at a.f: the schema has no such field"),
+        (
+            &json!(["null", "R"]),
+            &format!("{}null{}", r#"{"a":"#.repeat(300), "}".repeat(300)),
+            "too deeply",
+        ),
+    ] {
+        let written = written(of, json);
+        assert!(written.contains(told), "{of} of {json}: {written}");
+    }
+}
+
+proptest! {
+    /// Apache's library reads what is written here, and it is shown as it was given.
+    #[test]
+    fn what_is_written_is_read_by_others(a: Option<String>, b: Vec<i64>, c: std::collections::BTreeMap<String, bool>) {
+        let json = record(json!([
+            {"name": "a", "type": ["null", "string"]},
+            {"name": "b", "type": {"type": "array", "items": "long"}},
+            {"name": "c", "type": {"type": "map", "values": "boolean"}},
+        ]));
+        let (ours, theirs) = (avro(json.clone()), apache_avro::Schema::parse(json).unwrap());
+        let (row, effort) = (json!({"a": a, "b": b, "c": c}), &mut Effort::for_bytes(0));
+        let payload = ours.payload_of(row.to_string().as_bytes(), None, effort).unwrap();
+        let reader = apache_avro::reader::datum::GenericDatumReader::builder(&theirs).build().unwrap();
+        prop_assert_eq!(&Value::try_from(reader.read_value(&mut &payload[..]).unwrap()).unwrap(), &row);
+        prop_assert_eq!(serde_json::from_str::<Value>(&ours.to_row(&payload, effort).unwrap()).unwrap(), row);
+    }
+}

@@ -226,3 +226,58 @@ fn bytes_are_judged_as_by_another_library() {
         }
     });
 }
+
+#[test]
+fn rows_are_written_whole_or_refused() {
+    let (wide, old) = (proto(WIDE), proto(OLD));
+    let free = proto(
+        r#"syntax = "proto3"; import "google/protobuf/struct.proto"; message A { google.protobuf.Struct s = 1; }"#,
+    );
+    let (two, part) = (
+        proto("message A {} message B { optional int32 b = 1; }"),
+        proto("message A {} message B { optional A a = 1; }"),
+    );
+    let write = |schema: &Schema, json: &str, before: Option<&[u8]>| {
+        let effort = &mut Effort::for_bytes(0);
+        let payload = schema.payload_of(json.as_bytes(), before.map(|it| (schema, it)), effort);
+        payload.map_or_else(
+            |misfit| misfit.to_string(),
+            |payload| schema.to_row(&payload, effort).unwrap(),
+        )
+    };
+    for (schema, json) in [
+        (
+            &wide,
+            r#"{"id":-7,"lines":{"-1":{"count":-2}},"marks":[1,4294967295],"state":"LOST","is_gift":false,"at":"1969-12-31T23:59:59.500000000Z","name":""}"#,
+        ),
+        (&old, r#"{"name":"é","raw":"AP8=","part":[{"size":"-Infinity"},{}]}"#),
+        (&free, r#"{"s":{"a":[1.5,null,"x",true,{}],"b":null}}"#),
+        (&part, r#"{"a":{}}"#),
+    ] {
+        assert_eq!(write(schema, json, None), json);
+    }
+    for (schema, json, told) in [
+        (&wide, r#"{"ID":1,"card":null}"#, r#"{"id":1,"lines":{},"marks":[]}"#),
+        (&wide, r#"{"@type":"shop.Order.Note","text":"x"}"#, r#"{"text":"x"}"#),
+        (
+            &wide,
+            r#"{"@type":"google.protobuf.Timestamp"}"#,
+            "no message with the full name",
+        ),
+        (
+            &wide,
+            r#"{"card":"c","state":"NEW"}"#,
+            "at state: it cannot stand beside card",
+        ),
+        (&wide, r#"{"ID":1,"id":2}"#, "cannot stand beside"),
+        (&wide, r#"{"next":{"marks":[-1]}}"#, "at next.marks.0: -1 is not"),
+        (&wide, r#"{"lines":{"x":{}}}"#, "at lines.x: "),
+        (&wide, r#"{"size":1}"#, "at size: the schema has no such field"),
+        (&old, "{}", "at name: it is required"),
+        (&two, r#"{"b":1}"#, "several messages"),
+    ] {
+        let written = write(schema, json, None);
+        assert!(written.contains(told), "{json}: {written}");
+    }
+    assert_eq!(write(&two, r#"{"b":1}"#, Some(b"\x02\x02")), r#"{"b":1}"#);
+}

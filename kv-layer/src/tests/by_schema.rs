@@ -1,0 +1,165 @@
+//! A table whose schemas are known late, or not at all for a while, over starts with saved indexes: a search by an index has all rows
+//! or ends with an error, and after it no row stands where every search looks.
+
+use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU8};
+
+use bytes::Bytes;
+use model::{Condition, Error, FieldPath, Index, Result};
+use node::config::Settings;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use storage::disk::SimulatedDisk;
+
+use super::life::{Ground, Life, TestClock, wait};
+use super::run_some;
+use crate::define::{Definer, Definition};
+use crate::index::{Over, wild};
+use crate::{Made, Memory, OnlyIf, Schemas, Unread, ValueCheck, Values, Write};
+
+const TOPIC: &str = "typed";
+const STEPS: usize = 80;
+const KEYS: u8 = 12;
+const CITIES: u8 = 3;
+
+/// A value is a zero, an id, and the number of a city.
+#[derive(Debug, Default)]
+struct Registry {
+    registered: AtomicU8,
+    known: AtomicU8,
+    is_away: AtomicBool,
+}
+
+impl Schemas for Registry {
+    fn row_at_once(self: Arc<Self>, value: &[u8]) -> Option<Bytes> {
+        let [0, 0, 0, 0, id, city] = *value else { return None };
+        (id <= self.known.load(Relaxed)).then(|| format!("{{\"city\":{city}}}").into())
+    }
+
+    fn row(self: Arc<Self>, value: &[u8]) -> Result<Bytes, Unread> {
+        if self.clone().row_at_once(value).is_none() {
+            self.clone().know_all();
+        }
+        self.row_at_once(value).ok_or(Unread::NoSchema("away".to_owned()))
+    }
+
+    fn know_all(self: Arc<Self>) {
+        if !self.is_away.load(Relaxed) {
+            self.known.store(self.registered.load(Relaxed), Relaxed);
+        }
+    }
+
+    fn value(
+        self: Arc<Self>,
+        _: Arc<str>,
+        _: Bytes,
+        _: Option<Bytes>,
+    ) -> Pin<Box<dyn Future<Output = Result<Bytes>> + Send>> {
+        Box::pin(async { Err(Error::invalid("only serializers write here")) })
+    }
+}
+
+impl ValueCheck for Registry {
+    fn check_values<'w>(
+        self: Arc<Self>,
+        _: Arc<str>,
+        _: &'w [Write],
+    ) -> Pin<Box<dyn Future<Output = Result<()>> + Send + 'w>> {
+        Box::pin(async { Ok(()) })
+    }
+}
+
+fn start(disk: &SimulatedDisk, clock: &Arc<TestClock>, registry: &Arc<Registry>) -> Life {
+    let ground = Ground::start(disk, clock);
+    if ground.node.image().topic(TOPIC).is_none() {
+        let set = |name: &str, value: &str| Definition::Alter(vec![(name.to_owned(), value.to_owned())]);
+        let made = Definition::Define(Made::of(Values::Json));
+        let definer = Definer::new(1, Settings::default());
+        for change in [
+            made,
+            set("kv.enable", "false"),
+            set("kv.value", "schema"),
+            set("kv.enable", "true"),
+        ] {
+            wait(&ground.node, definer.change(&ground.node, TOPIC, &change)).unwrap();
+        }
+    }
+    let table = ground.table(TOPIC, &Arc::new(Memory::new(Some(usize::MAX)))).unwrap();
+    registry.known.store(0, Relaxed);
+    table.value_check.set(registry.clone()).unwrap();
+    let node = ground.node;
+    Life { node, table }
+}
+
+fn write(life: &Life, key: u8, value: Option<Vec<u8>>) -> Result<()> {
+    let write = Write {
+        key: vec![key].into(),
+        value: value.map(Bytes::from),
+        only_if: OnlyIf::Always,
+        ends_ms: None,
+    };
+    let decided = wait(&life.node, life.table.decide(write))?;
+    wait(&life.node, life.table.settled(decided)).map(drop)
+}
+
+/// Answers how many rows were given their places late.
+fn run(seed: u64, _: bool) -> u64 {
+    let (disk, clock, registry) = (SimulatedDisk::new(seed), Arc::default(), Arc::<Registry>::default());
+    let (mut random, mut rows, mut late) = (StdRng::seed_from_u64(seed), BTreeMap::new(), 0);
+    let index = Index::over([FieldPath::named("city")]);
+    let over = Over::fields(&index);
+    let mut life = start(&disk, &clock, &registry);
+    assert!(write(&life, 0, Some(br#"{"city":1}"#.to_vec())).is_err());
+    for _ in 0..STEPS {
+        let (key, city) = (random.random_range(0..KEYS), random.random_range(0..CITIES));
+        match random.random_range(0..100) {
+            0..45 => {
+                let id = registry.registered.load(Relaxed);
+                write(&life, key, Some(vec![0, 0, 0, 0, id, city])).unwrap();
+                rows.insert(key, city);
+            }
+            45..50 => {
+                write(&life, key, None).unwrap();
+                rows.remove(&key);
+            }
+            50..65 => _ = registry.registered.fetch_add(1, Relaxed),
+            65..75 => registry.is_away.store(random.random_bool(0.4), Relaxed),
+            75..80 => {
+                while life.table.save_some(true) {}
+                let Life { node, table } = life;
+                drop(table);
+                node.stop();
+                drop(node);
+                life = start(&disk, &clock, &registry);
+            }
+            _ => {
+                life.table.build_index_here(&over, || ()).unwrap();
+                let unplaced = || life.table.look_up(&over, &mut Some(wild()), false).unwrap().len() as u64;
+                let before = unplaced();
+                let lookup = index
+                    .lookup(&format!("city = {city}").parse::<Condition>().unwrap())
+                    .unwrap();
+                let found = wait(&life.node, life.table.search(&index, &lookup));
+                let found = found.and_then(|found| found.map(|row| Ok(row?.key[0])).collect::<Result<Vec<_>>>());
+                let Ok(mut found) = found else {
+                    assert!(registry.is_away.load(Relaxed), "{found:?}");
+                    continue;
+                };
+                found.sort_unstable();
+                let there = rows.iter().filter(|(_, of)| **of == city).map(|(key, _)| *key);
+                assert_eq!((found, unplaced()), (there.collect(), 0));
+                late += before;
+            }
+        }
+    }
+    late
+}
+
+#[test]
+fn an_index_lacks_no_row_whose_schema_came_late() {
+    let (runs, late) = run_some(30, run);
+    assert!(runs == 1 || late >= runs, "only {late} rows came before their schemas");
+}
