@@ -142,7 +142,7 @@ def other_tables(broker: Broker) -> str:
     assert sorted(json.loads(line)["n"] for line in exported.splitlines()) == [1, 2], exported
     folder = broker.directory / "snapshots"
     weir(broker, "kv", "snapshot", "t-json", str(folder))
-    weir(broker, "kv", "restore", "t-back", str(folder))
+    weir(broker, "kv", "restore", str(folder), "t-back", "--of=t-json")
     assert Table(broker, "t-back").consumed("a") == first and Table(broker, "t-back").row("GET", "a") == {"n": 1}
     weir(broker, "kv", "import", "t-json", "-", given=exported.replace('"n":2', '"n":3'))
     assert JSONDeserializer(schema)(notes.consumed("b"), of) == {"n": 3}
