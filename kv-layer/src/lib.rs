@@ -28,6 +28,7 @@ mod many;
 mod memory;
 mod office;
 mod own;
+mod past;
 mod scan;
 mod search;
 mod secret;

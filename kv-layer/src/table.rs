@@ -34,6 +34,7 @@ use crate::lists::Lists;
 use crate::memory::{Memory, Share};
 use crate::office;
 use crate::own::Own;
+use crate::past::Past;
 use crate::spread::Post;
 use crate::spread::planted::Mistake;
 use crate::unique::Uniques;
@@ -98,6 +99,7 @@ pub struct Table {
     pub(crate) applying: Mutex<()>,
     /// Batches that are at hand when they are committed.
     pub(crate) own: Own,
+    pub(crate) past: Past,
     /// What the next start does not have to read.
     pub(crate) lists: Mutex<Lists>,
     /// Segments that the cleaner has put in the place of others, and the keydir does not know yet.
@@ -159,6 +161,7 @@ impl Table {
             applied: AtomicI64::new(reader.start_offset()),
             applying: Mutex::default(),
             own: Own::default(),
+            past: Past::new(&setup.memory),
             lists: Mutex::default(),
             cleaned: Mutex::default(),
             watched_from: AtomicI64::new(0),

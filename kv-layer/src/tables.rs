@@ -3,6 +3,7 @@
 mod commits;
 mod controller;
 mod served;
+mod unled;
 
 use std::collections::HashMap;
 use std::sync::atomic::AtomicBool;
@@ -18,7 +19,7 @@ use node::metadata::topic_name::{TABLE_COMMITS_TOPIC, is_internal_topic};
 use node::{Node, Partition, TopicObserver};
 use parking_lot::Mutex;
 use storage::journal::GroupId;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use uuid::Uuid;
 
 use crate::across::{Commits, Open as OpenCommits};
@@ -86,6 +87,8 @@ pub(crate) struct Opened {
     /// Those that the topic has. Who changes them tells the table, if it is open, before he lets go of them.
     indexes: Arc<Mutex<Vec<Index>>>,
     pub(crate) begun: Instant,
+    /// Tells who opens it not to wait for one.
+    needs_no_leader: Arc<Notify>,
     pub(crate) table: Opening,
 }
 
@@ -250,6 +253,7 @@ impl Tables {
         for table in self.open_tables() {
             // Who waits for a Kafka transaction looks at the clock.
             table.transactions.wake();
+            table.forget_past();
             let begun = Instant::now();
             while !table.end_rows().is_empty() && begun.elapsed() < ENDING_TIME {}
         }
@@ -379,7 +383,9 @@ impl Tables {
             indexes: Arc::new(Mutex::new(setup.indexes.clone())),
             table: table.clone(),
             begun: Instant::now(),
+            needs_no_leader: Arc::default(),
         };
+        let needs_no_leader = known.needs_no_leader.clone();
         let indexes = known.indexes.clone();
         let is_checked = checks_producers(image, &partition.topic);
         // Nobody gets past before the table is there to check him, nor where it cannot be opened.
@@ -394,7 +400,7 @@ impl Tables {
         shut();
         let open = async move {
             setup.secret = *secret.get_or_init(|| secret::of(&node));
-            let opened = open(&node, &partition, setup, post).await;
+            let opened = open(&node, &partition, setup, post, &needs_no_leader).await;
             {
                 let indexes = indexes.lock();
                 match &opened {
@@ -530,8 +536,9 @@ async fn open(
     partition: &Arc<Partition>,
     setup: Setup,
     post: Option<Arc<Post>>,
+    needs_no_leader: &Notify,
 ) -> Result<Arc<Table>> {
-    if partition.writable().await.is_err() {
+    if !unled::is_due(partition, needs_no_leader).await {
         let reason = partition.out_of_service().unwrap_or_else(|| "it is gone".to_owned());
         return Err(Error::Unavailable(format!("{partition}: {reason}")));
     }

@@ -117,7 +117,8 @@ impl Way {
             return Ok(());
         }
         let rows = topic.len().await?;
-        let helpful = helpful_index(&find.condition, find.in_key.paths());
+        let mut helpful = helpful_index(&find.condition, find.in_key.paths());
+        helpful.retain(|_| topic.past().is_none());
         if rows > MOST_ROWS && !find.scan {
             return Err(Error::NeedsIndex {
                 topic: topic.name().to_owned(),

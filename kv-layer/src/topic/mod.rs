@@ -4,6 +4,8 @@ mod apart;
 mod commit;
 mod each;
 mod given;
+mod place;
+mod reading;
 mod rows;
 mod stats;
 mod turn;
@@ -49,6 +51,8 @@ pub struct Topic {
     is_fresh: bool,
     /// See [`Topic::apart`].
     is_apart: bool,
+    /// See [`Topic::reading`].
+    reading: model::Reading,
     found: Arc<Mutex<Option<Partitions>>>,
 }
 
@@ -66,6 +70,7 @@ impl Topic {
             only_json: false,
             is_fresh: false,
             is_apart: false,
+            reading: model::Reading::Newest,
             found: Arc::default(),
         }
     }
@@ -120,6 +125,9 @@ impl Topic {
 
     /// The row of a key.
     pub async fn get(&self, key: &[u8]) -> Result<Option<KvRow>> {
+        if let Some(as_of) = self.past() {
+            return Box::pin(self.past_get(as_of, key)).await;
+        }
         breathe_at_times().await;
         let Some(tables) = self.tables().await? else {
             return Ok(None);
@@ -148,6 +156,9 @@ impl Topic {
 
     /// Whether there is a row of this key.
     pub async fn has(&self, key: &[u8]) -> Result<bool> {
+        if let Some(as_of) = self.past() {
+            return Ok(Box::pin(self.past_get(as_of, key)).await?.is_some());
+        }
         breathe_at_times().await;
         let Some(tables) = self.tables().await? else {
             return Ok(false);
@@ -162,6 +173,10 @@ impl Topic {
     pub async fn get_many<K: AsRef<[u8]>>(&self, keys: impl IntoIterator<Item = K>) -> Result<Vec<Option<KvRow>>> {
         breathe().await;
         let keys: Vec<K> = keys.into_iter().collect();
+        if let Some(as_of) = self.past() {
+            let keys = keys.iter().map(|key| key.as_ref().to_vec()).collect();
+            return Box::pin(self.past_get_many(as_of, keys)).await;
+        }
         let Some(tables) = self.tables_released().await? else {
             return Ok(keys.iter().map(|_| None).collect());
         };
@@ -188,6 +203,9 @@ impl Topic {
 
     /// The row of a key with the time of its writing. It costs more than [`Topic::get`].
     pub async fn entry(&self, key: &[u8]) -> Result<Option<Entry>> {
+        if let Some(as_of) = self.past() {
+            return Box::pin(self.past_entry(as_of, key)).await;
+        }
         breathe_at_times().await;
         let Some(tables) = self.tables().await? else {
             return Ok(None);
@@ -216,6 +234,9 @@ impl Topic {
 
     /// How many rows there are.
     pub async fn len(&self) -> Result<u64> {
+        if let Some(as_of) = self.past() {
+            return Box::pin(self.past_len(as_of)).await;
+        }
         let tables = self.tables_released().await?;
         let each = tables.iter().flat_map(|tables| tables.iter());
         each.map(|table| Ok(table.len()? as u64)).sum()
@@ -228,6 +249,9 @@ impl Topic {
 
     /// All rows, in no particular order: a key that stays is seen exactly once.
     pub async fn scan(&self) -> Result<Rows> {
+        if let Some(as_of) = self.past() {
+            return Box::pin(self.past_walk(as_of, b"", None)).await;
+        }
         let mut partitions: Vec<(i32, Box<_>)> = Vec::new();
         for (number, table) in (0..).zip(self.tables_released().await?.iter().flat_map(|tables| tables.iter())) {
             partitions.push((number, Box::new(table.all_shown(table.scan()?))));
@@ -240,6 +264,9 @@ impl Topic {
 
     /// The rows whose keys begin with `prefix`, in the order of their keys, from the one behind `behind` on.
     pub async fn walk(&self, prefix: &[u8], behind: Option<&[u8]>) -> Result<Rows> {
+        if let Some(as_of) = self.past() {
+            return Box::pin(self.past_walk(as_of, prefix, behind)).await;
+        }
         let (mut partitions, mut keys): (Vec<(i32, Box<_>)>, _) = (Vec::new(), KeyFormat::default());
         for (number, table) in (0..).zip(self.tables_released().await?.iter().flat_map(|tables| tables.iter())) {
             keys.clone_from(&table.layout.keys);
@@ -258,6 +285,9 @@ impl Topic {
 
     /// The row of a key, if there is one.
     pub(crate) async fn lone(&self, key: &[u8]) -> Result<Rows> {
+        if let Some(as_of) = self.past() {
+            return Box::pin(self.past_lone(as_of, key)).await;
+        }
         let Some(tables) = self.tables().await? else {
             return Ok(Rows::new(std::iter::empty(), false));
         };
@@ -312,8 +342,11 @@ impl Topic {
         self.tables.drop_index(&self.name, index).await
     }
 
-    /// Its indexes.
+    /// Its indexes. The past has none.
     pub fn indexes(&self) -> Vec<Index> {
+        if self.past().is_some() {
+            return Vec::new();
+        }
         self.tables.indexes(&self.name)
     }
 
@@ -349,7 +382,7 @@ impl Topic {
         if let Some(found) = self.known() {
             return Ok(Some(found));
         }
-        let Some(tables) = self.tables.find(&self.name).await? else {
+        let Some(tables) = self.find_tables().await? else {
             return Ok(None);
         };
         if !self.wanted.indexes.is_empty() && !self.is_given() {
@@ -360,7 +393,11 @@ impl Topic {
 
     /// The same for who reads many rows: no commit is about to write any that it had begun with before.
     pub(crate) async fn tables_released(&self) -> Result<Option<Partitions>> {
+        self.check_present()?;
         let tables = self.tables().await?;
+        if self.reading == model::Reading::Follower {
+            return Ok(tables);
+        }
         self.all_fresh(tables.as_deref().unwrap_or_default()).await?;
         for table in tables.iter().flat_map(|tables| tables.iter()) {
             table.all_released().await?;
@@ -373,7 +410,10 @@ impl Topic {
     pub async fn as_of_now(mut self) -> Result<Self> {
         self.tables().await?;
         if self.has_company() {
-            self.tables_released().await?;
+            match self.past() {
+                Some(_) => drop(self.caught_up().await?),
+                None => drop(self.tables_released().await?),
+            }
             self.is_fresh = true;
         }
         Ok(self)
@@ -396,6 +436,10 @@ impl Topic {
     }
 
     async fn readable(&self, table: &Table, key: &[u8]) -> Result<()> {
+        self.check_present()?;
+        if self.reading == model::Reading::Follower {
+            return Ok(());
+        }
         self.fresh(table, key).await?;
         table.released(key).await
     }

@@ -17,6 +17,7 @@ use tokio::sync::Notify;
 use crate::Table;
 use crate::ends::EXPIRED;
 use crate::table::unavailable;
+pub(crate) use place::place_at;
 
 /// Bytes of the log that are read at once, unless one batch has more.
 const READ_BYTES: u64 = 64 << 10;

@@ -43,3 +43,18 @@ pub(super) fn behind(revision: Revision, tables: &[Arc<Table>]) -> Result<(Vec<i
     };
     Ok((vec![revision.offset + 1], record.map(|record| record.timestamp)))
 }
+
+/// The place at offsets that come without a time. A deletion behind it stays in the log for its time from its writing on, so the oldest of
+/// the next records says how old the place is; one that is gone makes it as old as any.
+pub(crate) fn place_at(tables: &[Arc<Table>], offset_of: impl Fn(i32) -> Option<i64>) -> Result<WatchPlace> {
+    let (mut read, mut at_ms) = (Vec::new(), super::now_ms(tables));
+    for (number, table) in (0..).zip(tables) {
+        let start = table.reader.start_offset();
+        let offset = offset_of(number).unwrap_or(start);
+        if (start..table.stable().offset).contains(&offset) {
+            at_ms = at_ms.min(table.record_at(offset)?.map_or(0, |record| record.timestamp.max(0)));
+        }
+        read.push((table, offset));
+    }
+    Ok(reached(read.into_iter(), at_ms))
+}

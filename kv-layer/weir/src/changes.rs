@@ -53,6 +53,10 @@ pub struct KvChanges {
     key: Option<Bytes>,
     watch: Option<Watch>,
     has_failed: bool,
+    /// The name under which its place is remembered.
+    pub(crate) group: Option<String>,
+    /// Changes that were given since the last confirmation.
+    pub(crate) unconfirmed: u64,
 }
 
 impl KvChanges {
@@ -65,6 +69,8 @@ impl KvChanges {
             key: None,
             watch: None,
             has_failed: false,
+            group: None,
+            unconfirmed: 0,
         }
     }
 
@@ -78,6 +84,13 @@ impl KvChanges {
     /// First gives the rows that there are.
     pub fn with_current(mut self) -> Self {
         self.from = From::Current;
+        self
+    }
+
+    /// Goes on behind what was last [confirmed](Self::confirm) under this name, by whichever process. Where nothing was, it begins as it
+    /// would without a name. A place that is given by [`from`](Self::from) comes first.
+    pub fn group(mut self, name: impl Into<String>) -> Self {
+        self.group = Some(name.into());
         self
     }
 
@@ -108,13 +121,20 @@ impl KvChanges {
         self.begin().await?;
         let watch = self.watch.as_mut().expect("it was begun");
         loop {
-            let change = watch.next().await?;
+            let Some(change) = watch.next().await? else {
+                if let Some(group) = self.group.as_ref().filter(|_| self.unconfirmed == 0) {
+                    // So a group on a quiet table does not grow old. Where that fails the place before stays.
+                    let _ = self.table.confirm(group, &watch.place()).await;
+                }
+                continue;
+            };
             let key = match &change {
                 KvChange::Put(row) => Some(&row.key),
                 KvChange::Delete { key, .. } => Some(key),
                 KvChange::Restart => None,
             };
             if self.key.is_none() || key.is_none() || self.key.as_ref() == key {
+                self.unconfirmed += 1;
                 return Ok(change);
             }
         }
@@ -123,8 +143,38 @@ impl KvChanges {
     /// Begins to watch: what is written from now on will be told. Without it the first [`next`](Self::next) does.
     pub async fn begin(&mut self) -> Result<()> {
         if self.watch.is_none() {
-            self.watch = Some(self.table.watch(&self.from, &self.prefix, self.only.as_ref()).await?);
+            self.watch = Some(self.open().await?);
         }
+        Ok(())
+    }
+
+    async fn open(&mut self) -> Result<Watch> {
+        let mut from = self.from.clone();
+        if let Some(group) = &self.group {
+            model::check_group(group)?;
+            if matches!(from, From::Now | From::Current) {
+                from = self.table.confirmed(group).await?.map_or(from, From::Place);
+            }
+        }
+        let watch = self.table.watch(&from, &self.prefix, self.only.as_ref()).await?;
+        if let (Some(group), From::Now) = (&self.group, from) {
+            // Else who ends before he has confirmed anything would begin later the next time.
+            self.table.confirm(group, &watch.place()).await?;
+        }
+        Ok(watch)
+    }
+
+    /// Says that all changes so far are dealt with: the [group](Self::group) goes on behind them. It waits for the disk.
+    pub async fn confirm(&mut self) -> Result<()> {
+        let Some(group) = &self.group else {
+            return Err(Error::invalid(
+                "only a watcher with a name is remembered: give it one with group(name)",
+            ));
+        };
+        if let Some(place) = self.watch.as_ref().map(Watch::place) {
+            self.table.confirm(group, &place).await?;
+        }
+        self.unconfirmed = 0;
         Ok(())
     }
 

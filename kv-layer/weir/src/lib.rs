@@ -24,6 +24,14 @@ struct Manual;
 struct Queries;
 
 #[cfg(doctest)]
+#[doc = include_str!("../../../docs/past.md")]
+struct Past;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/watches.md")]
+struct Watches;
+
+#[cfg(doctest)]
 #[doc = include_str!("../../../docs/types.md")]
 struct Types;
 
@@ -35,6 +43,7 @@ mod db;
 mod embedded;
 mod given;
 mod kv;
+mod reader;
 #[cfg(feature = "client")]
 mod remote;
 mod side;
@@ -44,5 +53,7 @@ pub use changes::{KvChanges, Resume, WatchCursor};
 pub use collection::*;
 pub use db::Weir;
 pub use kv::{Kv, Scan};
+pub use model::AsOf;
 pub use model::{Change as KvChange, Cursor, Entry, Error, KvRow, Page, Result, Revision};
+pub use reader::{KvReader, Reader};
 pub use transaction::{CollectionIn, KvIn, Savepoint, Transaction};

@@ -48,6 +48,21 @@ impl Table {
         side!(Table, self, table => table.name())
     }
 
+    /// The same for who only reads, and means this state of it.
+    pub(crate) fn reading(&self, reading: model::Reading) -> Table {
+        side!(self, table => in Table table.clone().reading(reading))
+    }
+
+    /// The place that a group of watchers has confirmed last.
+    pub(crate) async fn confirmed(&self, group: &str) -> Result<Option<WatchPlace>> {
+        side!(Table, self, table => table.confirmed(group).await)
+    }
+
+    /// Has a place remembered for a group of watchers.
+    pub(crate) async fn confirm(&self, group: &str, place: &WatchPlace) -> Result<()> {
+        side!(Table, self, table => table.confirm(group, place).await)
+    }
+
     pub(crate) async fn has(&self, key: &[u8]) -> Result<bool> {
         side!(Table, self, table => table.has(key).await)
     }
@@ -249,9 +264,14 @@ pub(crate) enum Watch {
 }
 
 impl Watch {
-    /// Waits for the next change.
-    pub(crate) async fn next(&mut self) -> Result<Change> {
-        side!(Watch, self, watch => watch.next().await)
+    /// Waits for the next change, or for a broker's word that there is none, which renews the place.
+    pub(crate) async fn next(&mut self) -> Result<Option<Change>> {
+        match self {
+            #[cfg(feature = "embedded")]
+            Watch::Embedded(watch) => watch.next().await.map(Some),
+            #[cfg(feature = "client")]
+            Watch::Remote(watch) => watch.told().await,
+        }
     }
 
     /// The place behind the last change.

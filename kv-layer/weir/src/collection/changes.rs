@@ -71,6 +71,17 @@ impl<T: Row> Changes<T> {
         self.with(KvChanges::with_current)
     }
 
+    /// Goes on behind what was last [confirmed](Self::confirm) under this name, by whichever process. Where nothing was, it begins as it
+    /// would without a name. A place that is given by [`from`](Self::from) comes first.
+    pub fn group(self, name: impl Into<String>) -> Self {
+        self.with(|changes| changes.group(name))
+    }
+
+    /// Says that all changes so far are dealt with: the [group](Self::group) goes on behind them. It waits for the disk.
+    pub async fn confirm(&mut self) -> Result<()> {
+        self.changes.confirm().await
+    }
+
     /// Only the row of this key.
     pub fn key(self, key: T::Key<'_>) -> Result<Self> {
         let key = T::key_of(key).text()?;
@@ -108,7 +119,8 @@ impl<T: Row> Changes<T> {
             };
             match passed {
                 Ok(Some(change)) => break change,
-                Ok(None) => {}
+                // Nobody has to deal with it.
+                Ok(None) => self.changes.unconfirmed -= 1,
                 Err(error) => return Some(Err(error)),
             }
         };
@@ -135,10 +147,10 @@ impl<T: Row> Changes<T> {
     fn prepare(&mut self) -> Result<()> {
         let condition = self.condition.as_ref().map_err(Clone::clone)?;
         if self.sieve.is_none() && *condition != Condition::All {
-            // Who has begun already may have rows, wherever that was.
-            let from = match self.changes.cursor() {
-                Some(_) => &model::From::Now,
-                None => &self.changes.from,
+            // Who has begun already, or in an earlier life, may have rows, wherever that was.
+            let from = match self.changes.cursor().is_some() || self.changes.group.is_some() {
+                true => &model::From::Now,
+                false => &self.changes.from,
             };
             self.sieve = Some(Sieve::new(condition, Typed::converted(condition), from));
             self.changes.only = Some(Find::keyed(version::or_older::<T>(condition), key_fields::<T>()));

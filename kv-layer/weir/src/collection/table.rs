@@ -54,6 +54,10 @@ impl<T> Collection<T> {
         Collection { kv, rows: PhantomData }
     }
 
+    pub(crate) fn kv(&self) -> &Kv {
+        &self.kv
+    }
+
     pub(crate) fn into_kv(self) -> Kv {
         self.kv
     }

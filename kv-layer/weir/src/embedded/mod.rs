@@ -1,6 +1,7 @@
 //! The side that has the rows in this process: a node without sockets, and its tables.
 
 mod database;
+mod group;
 mod left_alone;
 mod upkeep;
 mod watch;
@@ -34,6 +35,12 @@ impl Table {
             },
             db: db.clone(),
         }
+    }
+
+    /// The same for who only reads, and means this state of it.
+    pub(crate) fn reading(mut self, reading: model::Reading) -> Self {
+        self.topic = self.topic.reading(reading);
+        self
     }
 
     /// The topic itself.

@@ -30,6 +30,14 @@ pub(super) struct Asked<'a> {
     pub(super) get: Option<Vec<Key<'a>>>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) written: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) follower: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) as_of: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) group: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) confirm: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) writes: Option<Vec<Write<'a>>>,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -5,6 +5,7 @@
 mod address;
 mod client;
 mod form;
+mod group;
 mod pool;
 mod rows;
 mod search;
@@ -39,6 +40,7 @@ pub(crate) struct Table {
     indexes: Arc<str>,
     /// Which topic has had them from here.
     given: Arc<GivenTo>,
+    reading: model::Reading,
 }
 
 impl Table {
@@ -51,7 +53,14 @@ impl Table {
             values,
             keys: keys.to_string().into(),
             indexes: indexes.into(),
+            reading: model::Reading::Newest,
         }
+    }
+
+    /// The same for who only reads, and means this state of it. He gives the topic no indexes: that would need a leader.
+    pub(crate) fn reading(mut self, reading: model::Reading) -> Self {
+        (self.reading, self.indexes, self.given) = (reading, "".into(), Arc::default());
+        self
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -74,6 +83,11 @@ impl Table {
             keys: &self.keys,
             indexes: &self.indexes,
             given: self.given.id(),
+            follower: self.reading == model::Reading::Follower,
+            as_of: match self.reading {
+                model::Reading::AsOf(as_of) => Some(as_of.to_string()),
+                model::Reading::Newest | model::Reading::Follower => None,
+            },
             ..asked
         };
         let body = serde_json::to_vec(&asked).map_err(|error| Error::invalid(error.to_string()))?;

@@ -83,20 +83,12 @@ fn words(find: &Find) -> Option<String> {
 }
 
 impl Watch {
-    async fn told(&mut self) -> Result<Option<Change>> {
+    /// Waits for the next change, or for the word that there is none.
+    pub(crate) async fn told(&mut self) -> Result<Option<Change>> {
         let gone = || Error::Unavailable("the connection was closed here".to_owned());
         let told = self.told.recv().await.unwrap_or_else(|| Err(gone()))?;
         self.place = told.place;
         Ok(told.change)
-    }
-
-    /// Waits for the next change.
-    pub(crate) async fn next(&mut self) -> Result<Change> {
-        loop {
-            if let Some(change) = self.told().await? {
-                return Ok(change);
-            }
-        }
     }
 
     /// The place behind the last change.

@@ -14,6 +14,7 @@ pub(crate) mod endings;
 pub(crate) mod indexes;
 pub(crate) mod keys;
 pub(crate) mod many;
+pub(crate) mod past;
 pub(crate) mod queries;
 pub(crate) mod rows;
 pub(crate) mod savepoints;
@@ -55,6 +56,11 @@ macro_rules! run_all {
             many {
                 many_rows_are_changed_by_a_condition,
                 a_row_that_does_not_fit_keeps_no_other_from_being_changed,
+            }
+            past {
+                rows_are_read_as_they_were,
+                the_past_has_its_keys_in_their_order,
+                a_group_goes_on_behind_what_it_has_confirmed,
             }
             queries {
                 fields_that_a_row_lacks_have_their_default_in_conditions,

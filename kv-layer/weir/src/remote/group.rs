@@ -1,0 +1,35 @@
+//! Where groups of watchers have come to, which the broker keeps as the offsets of consumer groups.
+
+use model::{Result, WatchPlace};
+use serde::Deserialize;
+
+use super::Table;
+use super::form::{Asked, read};
+
+#[derive(Deserialize)]
+struct Confirmed {
+    confirmed: Option<String>,
+}
+
+impl Table {
+    pub(crate) async fn confirmed(&self, group: &str) -> Result<Option<WatchPlace>> {
+        let asked = Asked {
+            group: Some(group),
+            ..Asked::default()
+        };
+        let Some(text) = self.ask(asked).await? else {
+            return Ok(None);
+        };
+        let place = read::<Confirmed>(&text)?.confirmed;
+        place.map(|place| place.parse()).transpose()
+    }
+
+    pub(crate) async fn confirm(&self, group: &str, place: &WatchPlace) -> Result<()> {
+        let asked = Asked {
+            group: Some(group),
+            confirm: Some(place.to_string()),
+            ..Asked::default()
+        };
+        self.ask(asked).await?.map(drop).ok_or_else(|| self.no_topic())
+    }
+}
