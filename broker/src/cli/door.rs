@@ -192,6 +192,11 @@ pub(in crate::cli) struct Lines {
 }
 
 impl Lines {
+    /// Whether all was taken that has arrived.
+    pub(in crate::cli) fn is_drained(&self) -> bool {
+        self.read.is_empty()
+    }
+
     /// The next line, when it is there; nothing at the end.
     pub(in crate::cli) async fn next_line(&mut self) -> Result<Option<String>, ToolError> {
         loop {

@@ -96,6 +96,14 @@ impl Rights {
         }
     }
 
+    /// Whether somebody may watch in a group: what a consumer needs to be in it. A refusal is noted.
+    pub(super) fn of_group(&self, visitor: &Visitor, group: &str) -> Result<(), Denied> {
+        match self.decide(visitor, Operation::Read, (ResourceType::Group, group), true) {
+            true => Ok(()),
+            false => Err(denied(visitor, "read", format!("the group '{group}'"))),
+        }
+    }
+
     /// Whether what somebody does with tables beyond their rows is noted.
     pub(super) fn witness(&self, visitor: &Visitor) -> bool {
         self.audit.target().is_some() && !visitor.info().identity().is_node()

@@ -352,7 +352,7 @@ async fn serve(
     if config.doors.http {
         let guard = listen::guard(&config, &listeners);
         let creates = config.topics.auto_create_topics_enable;
-        server.open_http(Arc::new(Http::new(
+        let http = Http::new(
             node.clone(),
             tables.clone(),
             guard,
@@ -361,7 +361,8 @@ async fn serve(
             admin.address,
             cluster.clone(),
             sql,
-        )));
+        );
+        server.open_http(Arc::new(http.remembering(inside.clone())));
     }
     if config.doors.redis {
         let creates = config.topics.auto_create_topics_enable;

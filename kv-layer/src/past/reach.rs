@@ -13,6 +13,7 @@ use storage::record_batch::Records;
 use super::Then;
 use crate::Table;
 use crate::apply::{READ_BYTES, for_each_batch};
+use crate::spread::planted::Mistake;
 use crate::table::unavailable;
 
 const LAG: &str = "min.compaction.lag.ms";
@@ -61,6 +62,7 @@ impl Then {
             )));
         }
         let is_cleaned = table.reader.segments().first().is_some_and(|it| it.cleaned().is_some());
+        let is_cleaned = is_cleaned && !Mistake::EarlierLagsForgotten.is_planted();
         let begin = table.reader.first_uncleaned().max(table.reader.start_offset());
         match self.until < begin || is_cleaned && self.lasted_ms < table.reached_ms()? {
             true => Err(AsOf::refusal(format!(

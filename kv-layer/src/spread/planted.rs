@@ -15,6 +15,8 @@ pub(crate) enum Mistake {
     FollowerReadsHeldRow,
     /// Each replica hides rows by its own clock.
     EndedByOwnClock,
+    /// The past reaches as far as the lag of now says.
+    EarlierLagsForgotten,
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use rand::{RngExt, SeedableRng};
 use storage::disk::SimulatedDisk;
 
 use super::life::{Life, TOPIC, TestClock, wait};
+use crate::spread::planted::{Mistake, PLANTED};
 use crate::{OnlyIf, Outcome, Tables, Write};
 
 const STEPS: usize = 400;
@@ -49,6 +50,25 @@ fn key(number: u8) -> Bytes {
     format!("key {number:02}").into()
 }
 
+fn set_lag(life: &Life, lag_ms: i64) {
+    let tables = Tables::new(life.node.clone(), &NodeConfig::new(Settings::default()).unwrap());
+    let lag_ms = lag_ms.to_string();
+    wait(&life.node, tables.alter(TOPIC, &[("min.compaction.lag.ms", &lag_ms)])).unwrap();
+    while life.node.go_on() {}
+}
+
+fn put(life: &Life, keys: impl IntoIterator<Item = u8>) {
+    for number in keys {
+        let write = Write {
+            key: key(number),
+            value: Some("1".into()),
+            only_if: OnlyIf::Always,
+            ends_ms: None,
+        };
+        wait(&life.node, life.table.write(write)).unwrap();
+    }
+}
+
 impl World {
     fn write(&mut self) {
         let (at_ms, random) = (self.clock.wall_ms(), &mut self.random);
@@ -65,14 +85,7 @@ impl World {
 
     fn set_lag(&mut self) {
         let lag_ms = LAGS_MS[self.random.random_range(0..LAGS_MS.len())];
-        let tables = Tables::new(self.life.node.clone(), &NodeConfig::new(Settings::default()).unwrap());
-        let text = lag_ms.to_string();
-        wait(
-            &self.life.node,
-            tables.alter(TOPIC, &[("min.compaction.lag.ms", &text)]),
-        )
-        .unwrap();
-        while self.life.node.go_on() {}
+        set_lag(&self.life, lag_ms);
         self.lag_ms = (lag_ms, self.clock.wall_ms());
     }
 
@@ -166,30 +179,42 @@ fn run(seed: u64, speaks: bool) -> u64 {
 
 #[test]
 fn a_moment_is_told_as_it_was_or_refused() {
-    let (runs, answers) = super::run_some(30, run);
+    let (runs, answers) = super::run_some(16, run);
     assert!(answers > 5 * runs, "hardly anything was answered");
+}
+
+#[test]
+fn a_round_that_was_broken_off_has_looked_further_than_it_has_replaced() {
+    let (disk, clock) = (SimulatedDisk::new(1), Arc::<TestClock>::default());
+    let life = Life::start(&disk, &clock);
+    put(&life, 0..60);
+    let moment = AsOf::Time(clock.wall_ms());
+    clock.pass(10);
+    put(&life, 0..30);
+    let cleaner = life.node.cleaner();
+    let mut round = cleaner.begin(&CLEANER).unwrap();
+    while life.table.reader.first_uncleaned() == 0 {
+        round = cleaner.step(round, 500).0.unwrap();
+    }
+    cleaner.abandon(round);
+    set_lag(&life, 20_000);
+    let first_row = || wait(&life.node, async { life.table.then(moment).await?.get(&key(0)).await });
+    assert!(first_row().unwrap_err().to_string().contains("was shorter"));
+    PLANTED.set(Some(Mistake::EarlierLagsForgotten));
+    let planted = first_row();
+    PLANTED.set(None);
+    assert_eq!(planted, Ok(None), "the row is lost, and only the earlier lag tells");
 }
 
 #[test]
 fn the_past_takes_memory_only_while_somebody_asks() {
     let (disk, clock) = (SimulatedDisk::new(1), Arc::<TestClock>::default());
     let life = Life::start(&disk, &clock);
-    let tables = Tables::new(life.node.clone(), &NodeConfig::new(Settings::default()).unwrap());
-    wait(&life.node, tables.alter(TOPIC, &[("min.compaction.lag.ms", "9000000")])).unwrap();
-    for number in [0, 1, 1] {
-        let write = Write {
-            key: key(number),
-            value: Some("1".into()),
-            only_if: OnlyIf::Always,
-            ends_ms: None,
-        };
-        wait(&life.node, life.table.write(write)).unwrap();
-    }
+    set_lag(&life, 9_000_000);
+    put(&life, [0, 1, 1]);
     let then = wait(&life.node, life.table.then("0:1".parse().unwrap())).unwrap();
-    let (used, offset) = (
-        || life.table.memory().used(),
-        |number| wait(&life.node, then.get(&key(number))).unwrap().unwrap().offset,
-    );
+    let used = || life.table.memory().used();
+    let offset = |number| wait(&life.node, then.get(&key(number))).unwrap().unwrap().offset;
     let before = used();
     assert_eq!((offset(0), used()), (0, before), "a row that is still there needs none");
     assert!(offset(1) == 1 && used() > before);

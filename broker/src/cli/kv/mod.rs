@@ -4,6 +4,7 @@ mod add_index;
 mod carry;
 mod export;
 mod import;
+mod reading;
 mod restore;
 mod row;
 mod scan;

@@ -20,6 +20,8 @@ pub(super) struct GetArgs {
     #[arg(allow_negative_numbers = true)]
     key: String,
     #[command(flatten)]
+    reading: super::reading::ReadingArgs,
+    #[command(flatten)]
     cluster: ClusterArgs,
 }
 
@@ -63,8 +65,10 @@ pub(super) struct DelArgs {
 }
 
 pub(super) async fn get(args: &GetArgs) -> Result<(), ToolError> {
+    let mut path = door::row(&args.table.table, &args.key)?;
+    path.extend(args.reading.word().map(|word| format!("?{word}")));
     let asked = Asked {
-        path: door::row(&args.table.table, &args.key)?,
+        path,
         ..Asked::default()
     };
     let answer = Door::new(&args.cluster)?.ask(asked).await?;

@@ -42,6 +42,8 @@ pub(super) struct ScanArgs {
     #[arg(long, value_enum, default_value = "text", value_name = "FORMAT")]
     output: RowFormat,
     #[command(flatten)]
+    reading: super::reading::ReadingArgs,
+    #[command(flatten)]
     cluster: ClusterArgs,
 }
 
@@ -109,6 +111,7 @@ impl ScanArgs {
         ];
         let given = given.into_iter().filter(|(_, value)| !value.is_empty());
         words.extend(given.map(|(name, value)| format!("{name}={}", escaped(value))));
+        words.extend(self.reading.word());
         let said = [("scan", self.scan), ("explain", self.explain)];
         words.extend(
             said.into_iter()

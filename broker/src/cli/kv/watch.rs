@@ -2,7 +2,9 @@
 
 use std::io::Write;
 
+use axum::http::Method;
 use clap::Args;
+use serde_json::json;
 
 use super::TableArgs;
 use crate::cli::cluster_args::ClusterArgs;
@@ -22,6 +24,9 @@ pub(super) struct WatchArgs {
     /// Go on behind a revision, or behind the id of an event
     #[arg(long, value_name = "PLACE", conflicts_with = "current")]
     from: Option<String>,
+    /// Go on behind what was printed last under this name, which the broker remembers as a consumer group
+    #[arg(long, short = 'g', value_name = "NAME")]
+    group: Option<String>,
     /// End after so many changes
     #[arg(long, short = 'n', value_name = "N")]
     limit: Option<u64>,
@@ -39,11 +44,13 @@ pub(super) async fn run(args: &WatchArgs) -> Result<(), ToolError> {
         path += "&current";
     }
     path.extend(args.from.iter().map(|from| format!("&from={}", escaped(from))));
+    path.extend(args.group.iter().map(|group| format!("&group={}", escaped(group))));
     let asked = Asked {
         path,
         ..Asked::default()
     };
-    let mut events = Door::new(&args.cluster)?.listen(asked).await?;
+    let door = Door::new(&args.cluster)?;
+    let (mut events, mut ended) = (door.listen(asked).await?, 0_u64);
     let (mut left, mut event, mut id) = (args.limit.unwrap_or(u64::MAX), String::new(), String::new());
     while left > 0
         && let Some(line) = events.next_line().await?
@@ -58,9 +65,16 @@ pub(super) async fn run(args: &WatchArgs) -> Result<(), ToolError> {
                 .and_then(|()| stdout.flush())
                 .map_err(ToolError::from_output)?;
             left -= 1;
+        } else if line.is_empty() {
+            ended += 1;
+            // The first event only says where the watch begins. Those that come together are confirmed together.
+            if ended > 1 && events.is_drained() {
+                confirm(args, &door, &id).await?;
+            }
         }
     }
     match left {
+        0 if args.group.is_some() => confirm(args, &door, &id).await,
         0 => {
             eprintln!("to go on: --from {id}");
             Ok(())
@@ -69,4 +83,18 @@ pub(super) async fn run(args: &WatchArgs) -> Result<(), ToolError> {
             "the broker has ended the watch: it may have stopped".to_owned(),
         )),
     }
+}
+
+/// Has the group, if there is one, go on behind the event with this id.
+async fn confirm(args: &WatchArgs, door: &Door, id: &str) -> Result<(), ToolError> {
+    let Some(group) = args.group.as_ref().filter(|_| !id.is_empty()) else {
+        return Ok(());
+    };
+    let asked = Asked {
+        method: Method::POST,
+        path: door::table(&args.table.table),
+        body: json!({ "group": group, "confirm": id }).to_string().into(),
+        ..Asked::default()
+    };
+    door.ask(asked).await.map(drop)
 }

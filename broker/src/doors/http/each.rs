@@ -58,6 +58,15 @@ pub(super) struct Asked {
     #[serde(default, deserialize_with = "few")]
     writes: Option<Vec<Write>>,
     find: Option<Box<RawValue>>,
+    /// Rows are read as this node has them.
+    #[serde(default)]
+    follower: bool,
+    /// Or as they were at this moment.
+    as_of: Option<Box<RawValue>>,
+    /// A group of watchers, whose place is asked for.
+    pub(super) group: Option<String>,
+    /// The place that it is to have.
+    confirm: Option<String>,
 }
 
 /// A list of [`MOST_ROWS`] at most: behind them it is not read on.
@@ -97,6 +106,8 @@ pub(super) enum Work {
     /// It gives its topic other settings.
     Alter(BTreeMap<String, String>),
     DropIndex(Index),
+    /// It asks for the place of a group of watchers, or gives it one.
+    Group(String, Option<model::WatchPlace>),
     Get {
         keys: Vec<Bytes>,
         written: bool,
@@ -136,7 +147,7 @@ impl Asked {
         match (&self.writes, &self.find) {
             (Some(writes), _) if !writes.is_empty() => Touched::Written(writes.iter().map(Write::key).collect()),
             (_, Some(words)) if !words.get().contains("\"stats\"") => Touched::Read,
-            _ if self.get.is_some() => Touched::Read,
+            _ if self.get.is_some() || self.group.is_some() => Touched::Read,
             _ if self.settings.is_some() => Touched::Nothing,
             _ => Touched::Whole,
         }
@@ -144,7 +155,7 @@ impl Asked {
 
     /// What it needs, but for the indexes that it names.
     pub(super) fn needs(&self) -> &'static [Need] {
-        let reads = self.get.is_some() || self.find.is_some();
+        let reads = self.get.is_some() || self.find.is_some() || self.group.is_some();
         match &self.writes {
             _ if self.settings.is_some() || self.drop_index.is_some() => &[Need::Configure],
             Some(writes) if !reads && writes.iter().all(Write::is_blind) => TO_PUT,
@@ -183,8 +194,26 @@ impl Asked {
         Index::list(&self.indexes)
     }
 
+    /// Which state of the table is read.
+    pub(super) fn reading(&self) -> Result<model::Reading> {
+        // A number, or a text.
+        let as_of = self.as_of.as_ref().map(|moment| moment.get().trim_matches('"'));
+        match super::reading::of(self.follower, as_of)? {
+            reading if reading == model::Reading::Newest || self.get.is_some() || self.find.is_some() => Ok(reading),
+            _ => Err(Error::invalid("follower and as_of stand beside get or find")),
+        }
+    }
+
     pub(super) fn work(self) -> Result<Work> {
         let is_asked = self.get.is_some() || self.writes.is_some() || self.find.is_some();
+        let reading = self.reading()?;
+        match (self.group, self.confirm) {
+            (None, None) => {}
+            (Some(group), place) if !is_asked && self.settings.is_none() && self.drop_index.is_none() => {
+                return Ok(Work::Group(group, place.map(|place| place.parse()).transpose()?));
+            }
+            _ => return Err(Error::invalid("group stands in a request of its own, or with confirm")),
+        }
         match (self.settings, self.drop_index) {
             (None, None) => {}
             (Some(settings), None) if !is_asked => return Ok(Work::Alter(settings)),
@@ -209,7 +238,8 @@ impl Asked {
             (None, None, Some(words)) => {
                 let words = serde_json::from_str(words.get());
                 let words = words.map_err(|_| Error::invalid("'find' has the words of a search, such as \"where\""))?;
-                search::Asked::of_json(words).map(Box::new).map(Work::Find)
+                let asked = search::Asked::of_json(words)?;
+                asked.check_reading(reading).map(|()| Work::Find(Box::new(asked)))
             }
             _ => Err(Error::invalid("a request has one of get, writes and find")),
         }

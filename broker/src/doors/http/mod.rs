@@ -10,11 +10,13 @@ mod answer;
 mod cluster;
 mod deeds;
 mod each;
+mod groups;
 pub(crate) mod guard;
 mod login;
 mod memory;
 mod others;
 mod permit;
+mod reading;
 mod request;
 mod route;
 mod row;
@@ -87,6 +89,7 @@ struct Inner {
     creates: bool,
     admin: SocketAddr,
     searches: Arc<search::Places>,
+    groups: Arc<groups::Groups>,
     /// Those of the cluster, if there are any.
     others: Option<Others>,
     sql: Arc<Sql>,
@@ -114,6 +117,7 @@ impl Http {
             creates,
             admin,
             searches: Arc::default(),
+            groups: Arc::default(),
             others: cluster.map(Others::new),
             sql,
         };
@@ -261,18 +265,22 @@ impl Inner {
             )),
             (Path::Table(topic), &Method::GET | &Method::HEAD) => {
                 let topic = self.topic(&topic, Values::Json);
-                if let Some(asked) = watch::Asked::read(request.uri().query(), request.headers())? {
+                if let Some(mut asked) = watch::Asked::read(request.uri().query(), request.headers())? {
+                    in_time(self.groups.resume(&topic, &mut asked)).await?;
                     return in_time(watch::run(topic, asked, client, self.searches.clone())).await;
                 }
-                let asked = search::Asked::read(request.uri().query())?;
-                self.search(topic, asked, client).await
+                let (reading, words) = reading::take(request.uri().query())?;
+                let asked = search::Asked::read(Some(&words))?;
+                asked.check_reading(reading)?;
+                self.search(topic.reading(reading), asked, client).await
             }
             (Path::Table(name), &Method::POST) => {
+                reading::check_unsaid(request.uri().query())?;
                 let (body, held) = client.body(request, each::MOST_BYTES).await?;
                 let asked = parsed(body, each::Asked::read).await?;
                 let topic = Topic::new(self.tables.clone(), &name, asked.values()?, asked.indexes()?);
                 let given = asked.given();
-                let mut topic = topic.with_given(given.clone());
+                let mut topic = topic.with_given(given.clone()).reading(asked.reading()?);
                 if let Some(keys) = asked.keys()? {
                     topic = topic.with_keys(keys);
                 }
@@ -282,6 +290,7 @@ impl Inner {
                 }
                 let answer = match work {
                     each::Work::Find(asked) => self.search(topic, *asked, client).await,
+                    each::Work::Group(group, place) => in_time(self.groups.answer(&topic, &group, place)).await,
                     each::Work::Define => in_time(each::define(&topic)).await,
                     each::Work::Alter(settings) => in_time(each::alter(&topic, &settings)).await,
                     each::Work::DropIndex(index) => in_time(each::drop_index(&topic, &index)).await,
@@ -306,9 +315,9 @@ impl Inner {
                 })
             }
             (Path::Row(topic, key), &Method::GET | &Method::HEAD) => {
-                request::no_query(&request)?;
+                let reading = reading::of_row(request.uri().query())?;
                 let headers = request.headers().clone();
-                let topic = self.topic(&topic, Values::Json);
+                let topic = self.topic(&topic, Values::Json).reading(reading);
                 let room = in_time(async { Ok(client.room().await) }).await?;
                 in_time(async { Ok(topic.exists().await?) }).await?;
                 off_thread(async move { row::get(&topic, &key, &headers, room).await }).await

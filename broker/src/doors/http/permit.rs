@@ -39,6 +39,12 @@ impl Inner {
         for (topic, need) in &needs {
             self.rights.of_table(visitor, *need, topic, true).map_err(forbidden)?;
         }
+        // A request that writes rows is about no group.
+        if needs.iter().all(|(_, need)| *need != Need::Write) {
+            for group in super::groups::named(path, whole).await? {
+                self.rights.of_group(visitor, &group).map_err(forbidden)?;
+            }
+        }
         let makes = self.creates && ![Method::DELETE, Method::PATCH].contains(&whole.head.method);
         let (mut missing, mut altered) = (Vec::new(), None);
         for (topic, need) in needs {

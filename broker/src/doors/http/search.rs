@@ -199,6 +199,14 @@ impl Asked {
         })
     }
 
+    /// Refuses what is said of the newest state of a table alone.
+    pub(super) fn check_reading(&self, reading: model::Reading) -> Result<()> {
+        match reading != model::Reading::Newest && (self.seen || self.what == What::Stats) {
+            true => Err(Error::invalid("'seen' and 'stats' go without follower and as_of")),
+            false => Ok(()),
+        }
+    }
+
     /// What is searched for, where a page of it was asked for.
     pub(super) fn into_find(self) -> Result<Find> {
         match self.what == What::Page && !self.explain {

@@ -30,7 +30,9 @@ const HEARTBEAT: Duration = Duration::from_secs(15);
 /// What is to be watched.
 #[derive(Debug)]
 pub(super) struct Asked {
-    from: From,
+    pub(super) from: From,
+    /// The name under which the watcher is remembered.
+    pub(super) group: Option<String>,
     prefix: Vec<u8>,
     /// Rows that do not meet it are told as deleted.
     condition: Condition,
@@ -46,6 +48,7 @@ impl Asked {
         }
         let mut watched = Asked {
             from: From::Now,
+            group: None,
             prefix: Vec::new(),
             condition: Condition::All,
             in_key: KeyFields::default(),
@@ -57,12 +60,13 @@ impl Asked {
                 "prefix" => watched.prefix = value,
                 "current" => watched.from = From::Current,
                 "from" => watched.from = place(&text(value)?)?,
+                "group" => watched.group = Some(text(value)?),
                 "where" => condition = text(value)?,
                 "arg" => arguments.push(argument(&text(value)?)?),
                 "key" => watched.in_key = text(value)?.parse()?,
                 _ => {
                     return Err(Error::invalid(format!(
-                        "'{name}' means nothing beside watch: there are where, arg, key, prefix, current and from"
+                        "'{name}' means nothing beside watch: there are where, arg, key, prefix, group, current and from"
                     )));
                 }
             }
