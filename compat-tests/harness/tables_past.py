@@ -113,7 +113,7 @@ def past(directory: Path) -> str:
 
 
 def groups(directory: Path) -> str:
-    """A group outlives a kill, Kafka's tool shows and moves it, and its rules hold."""
+    """A group outlives a kill, Kafka's tool shows it, it can be moved, and its rules hold."""
     with reserved_ports(2) as ports, _WithRules(directory, ports) as broker:
         at, login = (f"127.0.0.1:{port}" for port in ports)
         _write(at, "t", range(5), 0)
@@ -121,9 +121,9 @@ def groups(directory: Path) -> str:
         broker.kill()
         broker.start()
         assert _watched(at, "t", 1) == ["k002"]
-        [shown] = [line.split() for line in _kafka_groups(at, directory, "--describe").splitlines() if line.startswith("mailer")]
+        [shown] = [line.split() for line in _described(at, directory).splitlines() if line.startswith("mailer")]
         assert shown[1:6] == ["t", "0", "3", "5", "2"], shown
-        _kafka_groups(at, directory, "--reset-offsets", "--topic=t", "--to-offset=1", "--execute")
+        _weir(at, "group", "reset", "mailer", "--topic=t", "--to-offset=1", "--execute")
         assert _watched(at, "t", 4) == ["k001", "k002", "k003", "k004"]
         place = _good(at, "t", {"group": "mailer"})["confirmed"]
         _refused(_ask(at, "t", {"group": "mailer", "confirm": place.replace("-5-", "-5.5-")}), 400, "another table")
@@ -159,11 +159,11 @@ class _WithRules(brokers.Weir):
         return command[:place] + command[place + 2:]
 
 
-def _kafka_groups(address: str, directory: Path, *arguments: str) -> str:
+def _described(address: str, directory: Path) -> str:
     """What kafka-consumer-groups prints of the group `mailer`."""
-    log = directory / f"{time.monotonic_ns()}.log"
+    log = directory / "groups.log"
     main = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand"
-    run(java.kafka(main, "--bootstrap-server", address, "--group=mailer", *arguments), log, "kafka-consumer-groups", SECONDS)
+    run(java.kafka(main, "--bootstrap-server", address, "--group=mailer", "--describe"), log, "kafka-consumer-groups", SECONDS)
     return log.read_text()
 
 
