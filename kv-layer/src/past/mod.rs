@@ -155,7 +155,7 @@ impl Then {
                 version.map(|version| self.read(&history, version)).transpose()?
             }
         };
-        Ok(row.filter(|row| row.ends_ms.is_none_or(|ends_ms| ends_ms > self.at_ms)))
+        table.decoded(row.filter(|row| row.ends_ms.is_none_or(|ends_ms| ends_ms > self.at_ms)))
     }
 
     /// When a row of it was written, in milliseconds since 1970.

@@ -68,7 +68,14 @@ impl Iterator for PastRows {
             };
             match then.read(&self.history, version).map(|row| then.table.shown(row)) {
                 Ok(row) if !row.key.starts_with(&self.prefix) => {}
-                row => return Some(row),
+                Ok(row) => {
+                    return Some(
+                        then.table
+                            .json_of(&row.key, &row.value)
+                            .map(|value| Row { value, ..row }),
+                    );
+                }
+                failed => return Some(failed),
             }
         }
     }
