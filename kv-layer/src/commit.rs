@@ -156,7 +156,8 @@ impl Table {
         while !writes.is_empty() {
             let rest = writes.split_off(fitting(writes.iter().map(Write::size)));
             loop {
-                match self.submit(writes.clone(), None) {
+                let cleared = self.clear(&writes).await.map_err(Put::Aside);
+                match cleared.and_then(|cleared| self.submit_cleared(writes.clone(), None, cleared)) {
                     Ok(more) => break decided.extend(more),
                     Err(put) => {
                         let waited = match self.wait_out(put).await {
@@ -200,7 +201,8 @@ impl Table {
         self.can_check(&writes).await?;
         loop {
             self.look_ahead(&rests_on.searches).await?;
-            match self.submit(writes.clone(), Some(rests_on.clone())) {
+            let cleared = self.clear(&writes).await?;
+            match self.submit_cleared(writes.clone(), Some(rests_on.clone()), cleared) {
                 Ok(decided) => return Ok(decided),
                 Err(put) => self.wait_out(put).await?,
             }

@@ -352,7 +352,7 @@ pub fn check_settings(overrides: &Overrides) -> Result<(), Refusal> {
     }
 }
 
-/// Checks them against the number of the topic's partitions.
+/// Refuses what earlier releases would misread of them, with so many partitions.
 pub fn check_partitions(overrides: &Overrides, partitions: usize) -> Result<(), Refusal> {
     let unique = said_indexes(overrides).into_iter().find(Index::is_unique);
     match unique.filter(|_| partitions > 1 && says_table(overrides)) {
@@ -360,8 +360,8 @@ pub fn check_partitions(overrides: &Overrides, partitions: usize) -> Result<(), 
         Some(index) => Err(Refusal::new(
             RefusalKind::Config,
             format!(
-                "Invalid value for {INDEXES}: {index} needs a table of one partition, and this one has {partitions}: rows are \
-                 compared within a partition"
+                "Invalid value for {INDEXES}: {index} needs a table of one partition while a node of an earlier release may be in \
+                 the cluster, and this one has {partitions}: upgrade all nodes, then run `weir cluster upgrade`"
             ),
         )),
     }

@@ -15,9 +15,9 @@ use std::thread::Builder;
 
 use model::{Error, Result};
 
-use crate::Table;
 use crate::block_on::block_on;
 use crate::commit::Put;
+use crate::{Table, Task};
 
 /// In no epoch.
 pub(crate) const NONE: i64 = -1;
@@ -108,9 +108,20 @@ impl Table {
         };
         if is_taken && self.has_unique() {
             let table = self.clone();
-            let tend = move || block_on(table.tend_unique());
+            let tend = async move { table.tend_unique().await };
             // Else it is done with the next housekeeping.
-            let _ = Builder::new().name("weir-unique".to_owned()).spawn(tend);
+            let _ = self.on_own_thread("weir-unique", Box::pin(tend));
+        }
+    }
+
+    /// Begins work that may read all rows. In a cluster the network says where, which a simulation may be.
+    pub(crate) fn on_own_thread(&self, name: &str, work: Task) -> std::io::Result<()> {
+        match self.post.as_ref().and_then(|post| post.spread().ok()) {
+            Some(spread) => spread.network.spawn_long(work),
+            None => Builder::new()
+                .name(name.to_owned())
+                .spawn(move || block_on(work))
+                .map(drop),
         }
     }
 

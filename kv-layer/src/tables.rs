@@ -52,7 +52,7 @@ pub struct Tables {
     pub(crate) node: Arc<Node>,
     definer: Definer,
     memory: Arc<Memory>,
-    pub(crate) opened: Mutex<HashMap<GroupId, Opened>>,
+    pub(crate) opened: Arc<Mutex<HashMap<GroupId, Opened>>>,
     secret: Arc<OnceLock<[u8; SECRET_LEN]>>,
     /// Those over several partitions, from the first one on.
     commits: tokio::sync::Mutex<Option<Arc<Commits>>>,
@@ -67,7 +67,7 @@ pub struct Tables {
     /// Partitions that take nothing because of that.
     kept: Mutex<Vec<Arc<Partition>>>,
     /// Carries commits to their end.
-    pub(crate) worker: Worker,
+    pub(crate) worker: Arc<Worker>,
     max_decompressed: usize,
 }
 
@@ -84,12 +84,12 @@ pub(crate) struct Opened {
     settings: Overrides,
     layout: Layout,
     /// Those that the topic has. Who changes them tells the table, if it is open, before he lets go of them.
-    indexes: Arc<Mutex<Vec<Index>>>,
+    pub(crate) indexes: Arc<Mutex<Vec<Index>>>,
     pub(crate) begun: Instant,
     pub(crate) table: Opening,
 }
 
-type Opening = watch::Receiver<Option<Result<Arc<Table>>>>;
+pub(crate) type Opening = watch::Receiver<Option<Result<Arc<Table>>>>;
 
 impl Opened {
     /// Whether it is of any use: one that failed, or whose partition has gone out of service, is opened anew; one that found no room
@@ -126,7 +126,7 @@ impl Tables {
             definer: Definer::new(node.meta().node_id, config.settings().clone()),
             node,
             memory: Arc::new(Memory::new(bound.and_then(|bytes| usize::try_from(bytes).ok()))),
-            opened: Mutex::default(),
+            opened: Arc::default(),
             secret: Arc::default(),
             commits: tokio::sync::Mutex::default(),
             open_commits: Arc::default(),
@@ -135,7 +135,7 @@ impl Tables {
             value_check: Arc::default(),
             is_unsure: AtomicBool::new(is_unsure),
             kept: Mutex::default(),
-            worker: Worker::default(),
+            worker: Arc::default(),
             max_decompressed: config.log.max_decompressed_batch_bytes,
         }
     }
@@ -381,6 +381,7 @@ impl Tables {
             begun: Instant::now(),
         };
         let indexes = known.indexes.clone();
+        let (others, worker) = (Arc::downgrade(&self.opened), self.worker.clone());
         let is_checked = checks_producers(image, &partition.topic);
         // Nobody gets past before the table is there to check him, nor where it cannot be opened.
         let shut = {
@@ -400,6 +401,7 @@ impl Tables {
                 match &opened {
                     // Somebody may have shut the partition meanwhile: the table does that itself.
                     Ok(table) => {
+                        table.meet(others, worker);
                         table.guard();
                         table.set_unique(&indexes);
                         table.list_indexes(&indexes);
@@ -512,7 +514,7 @@ fn table_in<'i>(image: &'i Image, topic: &str) -> Result<Option<&'i Topic>> {
     }
 }
 
-async fn when_open(mut opening: Opening, partition: &Partition) -> Result<Arc<Table>> {
+pub(crate) async fn when_open(mut opening: Opening, partition: &Partition) -> Result<Arc<Table>> {
     let table = opening.wait_for(Option::is_some).await;
     let table = table.map_or(None, |table| table.clone());
     let table = table.unwrap_or_else(|| Err(Error::Unavailable(format!("{partition} could not be read"))));

@@ -43,7 +43,8 @@ impl Worker {
         told.await.unwrap_or(Err(broken))
     }
 
-    fn begin(&self, work: Work) -> Result<()> {
+    /// Begins work there that nobody waits for.
+    pub(crate) fn begin(&self, work: Work) -> Result<()> {
         let mut queue = self.0.lock();
         let Some(work) = (match &*queue {
             Some(queue) => queue.send(work).err().map(|refused| refused.0),

@@ -93,23 +93,13 @@ async fn an_index_that_cannot_be_unique_says_why() {
         "{}",
         refused.err
     );
-    let several = |more: &str| {
-        let table = ["-c", "cleanup.policy=compact", "-c", "kv.enable=true"];
-        weir.say(&[&["topic", "create", "several", "-p", "2", "-c", more], &table[..]].concat())
-    };
-    let refused = several("kv.indexes=email:unique");
-    assert!(
-        refused.err.contains("needs a table of one partition"),
-        "{}",
-        refused.err
-    );
-    assert_eq!(several("kv.indexes=email").code, Some(0));
-    let refused = weir.say(&["kv", "add-index", "several", "email:unique"]);
-    assert!(
-        refused.err.contains("needs a table of one partition"),
-        "{}",
-        refused.err
-    );
+
+    // Rows of different partitions are compared, too.
+    let table = ["-c", "cleanup.policy=compact", "-c", "kv.enable=true"];
+    weir.ok(&[&["topic", "create", "several", "-p", "4"], &table[..]].concat(), "");
+    weir.ok(&["kv", "add-index", "several", "email:unique"], "");
+    let put = |key: &str| ask(&weir, &format!("PUT /kv/several/{key}"), &[], r#"{"email":"a@x"}"#).status == 409;
+    assert_eq!(["a", "b", "c", "d", "e"].map(put), [false, true, true, true, true]);
 
     // Taken away, it refuses nothing any more.
     weir.ok(&["config", "set", "kv.indexes=email", "--topic", "users"], "");

@@ -26,6 +26,7 @@ use crate::commit::Put;
 use crate::holds::Hold;
 use crate::sought::Searches;
 use crate::unique::Encoded;
+use crate::unique::wide::Spans;
 use crate::{MOST_BYTES_TOGETHER, OnlyIf, Outcome, Table, Write};
 use decision::Decision;
 pub(crate) use open::{Commits, Open};
@@ -80,7 +81,7 @@ impl Commits {
     /// each part: of its reads, then of its writes.
     ///
     /// It has to be polled to its end, on a thread of the engine: what is decided holds its rows until they are written.
-    pub(crate) async fn commit(self: &Arc<Self>, parts: Vec<Part>) -> Result<Vec<Vec<Outcome>>> {
+    pub(crate) async fn commit(self: &Arc<Self>, mut parts: Vec<Part>) -> Result<Vec<Vec<Outcome>>> {
         if parts
             .iter()
             .flat_map(|part| &part.writes)
@@ -97,15 +98,21 @@ impl Commits {
             writes.iter().try_for_each(|write| table.check_size(write))?;
             table.can_check(writes).await?;
         }
+        let count = parts.len();
+        let spans = Spans::widen(&mut parts).await?;
         let (mut grounds, hold) = loop {
             for part in &parts {
                 part.table.look_ahead(&part.searches).await?;
             }
-            match check(&parts)? {
+            match check(&parts, &spans)? {
                 Checked::Put(place, put) => parts[place].table.wait_out(put).await?,
                 Checked::Refused(grounds) => {
                     settle(&parts, &grounds).await?;
-                    return Ok(grounds.into_iter().map(|grounds| grounds.outcomes).collect());
+                    return Ok(grounds
+                        .into_iter()
+                        .take(count)
+                        .map(|grounds| grounds.outcomes)
+                        .collect());
                 }
                 Checked::Agreed(grounds, hold) => break (grounds, hold),
             }
@@ -123,7 +130,11 @@ impl Commits {
                 return Err(error);
             }
         }
-        Ok(grounds.into_iter().map(|grounds| grounds.outcomes).collect())
+        Ok(grounds
+            .into_iter()
+            .take(count)
+            .map(|grounds| grounds.outcomes)
+            .collect())
     }
 
     async fn carry_out(&self, parts: &[Part], grounds: &mut [Grounds], hold: &Arc<Hold>) -> Result<(), Failure> {
@@ -198,7 +209,7 @@ pub(crate) fn number(outcomes: &mut [Outcome], first: Outcome) -> i64 {
 }
 
 /// Checks a commit in memory alone. Where all holds, its rows are held.
-fn check(parts: &[Part]) -> Result<Checked> {
+fn check(parts: &[Part], spans: &Spans) -> Result<Checked> {
     let mut order: Vec<_> = parts.iter().map(|part| &part.table).collect();
     order.sort_by_key(|table| table.partition.id);
     assert!(
@@ -210,6 +221,7 @@ fn check(parts: &[Part]) -> Result<Checked> {
     // Whoever takes several gates takes them in this order.
     let _gates: Vec<_> = order.iter().map(|table| table.gate.lock()).collect();
     let (mut grounds, mut is_refused) = (Vec::with_capacity(parts.len()), false);
+    let mut shared = spans.twice();
     for (place, (part, unique)) in parts.iter().zip(&mut unique).enumerate() {
         if !part.table.serves() {
             return Err(part.table.out_of_service());
@@ -219,6 +231,11 @@ fn check(parts: &[Part]) -> Result<Checked> {
             .uniques
             .current(unique, Write::values(&part.writes))
             .into_owned();
+        let id = part.table.partition.id;
+        match part.table.check_span(spans.sought(id), unique, &part.writes) {
+            Ok(taken) => shared = shared.or_else(|| spans.refusal(id, &taken)),
+            Err(put) => return Ok(Checked::Put(place, put)),
+        }
         match part.check(unique) {
             Ok((is_refused_here, grounds_here)) => {
                 is_refused |= is_refused_here;
@@ -226,6 +243,10 @@ fn check(parts: &[Part]) -> Result<Checked> {
             }
             Err(put) => return Ok(Checked::Put(place, put)),
         }
+    }
+    if let Some(shared) = shared {
+        shared.tell(&mut grounds[shared.part].outcomes, parts[shared.part].reads.len());
+        is_refused = true;
     }
     if is_refused {
         return Ok(Checked::Refused(grounds));
@@ -297,6 +318,10 @@ async fn settle(parts: &[Part], grounds: &[Grounds]) -> Result<()> {
     for (part, grounds) in parts.iter().zip(grounds) {
         if let Some(end) = grounds.rests_on.filter(|_| !is_planted(Bug::DecidedOnUncommitted)) {
             part.table.wait_for(end).await?;
+        }
+        if part.table.is_wide() && part.table.has_unique() {
+            // With `write.caching` a power cut could give a value back to the row that has let go of it.
+            part.table.synced_to(grounds.from).await?;
         }
     }
     Ok(())

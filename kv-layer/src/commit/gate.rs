@@ -18,6 +18,7 @@ use crate::Table;
 use crate::holds::Hold;
 use crate::keydir::KeyHash;
 use crate::office;
+use crate::unique::wide::Cleared;
 use crate::unique::{Encoded, Taken};
 use crate::window::{Before, Pending};
 
@@ -30,7 +31,7 @@ pub(crate) enum Put {
     Behind(Arc<Hold>),
     /// A Kafka transaction is open, and comes first.
     InTransaction,
-    /// So much has come since its searches that it is to be looked at without the gate first.
+    /// It is to be looked at without the gate first: much has come since its searches, or other partitions are to be asked.
     Late,
     /// One of its searches would find more by now. That can still be lost.
     Changed(Error),
@@ -128,10 +129,24 @@ impl Entering<'_> {
 
 impl Table {
     pub(super) fn submit(&self, writes: Vec<Write>, together: Option<RestsOn>) -> Result<Vec<Decided>, Put> {
-        let queued = Arc::new(Queued::new(self, writes, together));
+        self.submit_cleared(writes, together, None)
+    }
+
+    /// The same with what the other partitions have said of their unique values.
+    pub(super) fn submit_cleared(
+        &self,
+        writes: Vec<Write>,
+        together: Option<RestsOn>,
+        cleared: Option<Arc<Cleared>>,
+    ) -> Result<Vec<Decided>, Put> {
+        let mut queued = Queued::new(self, writes, together);
+        queued.unique.cleared = cleared;
+        let queued = Arc::new(queued);
         self.queue.0.lock().push_back(queued.clone());
         let _gate = self.gate.lock();
         if self.is_retired() {
+            // Each is told so when he gets here, and nobody is to wait for his unique values.
+            self.queue.0.lock().clear();
             let reason = format!(
                 "{} has become another table just now, or none: try again",
                 self.partition
@@ -228,6 +243,9 @@ impl Table {
         let hold = self.holds.of_any(queued.keys().map(|key| self.keydir.hash(key)));
         if let Some(hold) = hold.or_else(|| self.holds_value(unique)) {
             return Err(Put::Behind(hold));
+        }
+        if !self.is_cleared(unique, queued.writes.iter().map(|write| Some(&write.key))) {
+            return Err(Put::Late);
         }
         // What deletes may use the reserve of the disk.
         if let Err(full) = room

@@ -13,7 +13,6 @@ use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::thread::Builder;
 
 use bytes::Bytes;
 use model::{Error, Found, KeyFormat, Picker, Result, encode};
@@ -27,6 +26,7 @@ use crate::keydir::{HASH_LEN, KeyHash, Keydir};
 use crate::table::unavailable;
 use crate::{Row, Table};
 use blocks::Blocks;
+pub(crate) use same::Valued;
 use saved::Saves;
 
 /// Where every search looks: rows whose fields cannot be told, or have too many values. No value begins so.
@@ -262,7 +262,7 @@ impl Table {
         let (mut built, to_build) = self.begin_index(over)?;
         if let Some(definition) = to_build {
             let (table, defined) = (self.clone(), definition.clone());
-            let build = move || {
+            let build = async move {
                 let filled = catch_unwind(AssertUnwindSafe(|| table.fill_index(&defined)));
                 let broke = |_| {
                     Err(Error::Unavailable(format!(
@@ -272,7 +272,7 @@ impl Table {
                 };
                 table.finish_index(&defined, filled.unwrap_or_else(broke));
             };
-            if let Err(error) = Builder::new().name("weir-index".to_owned()).spawn(build) {
+            if let Err(error) = self.on_own_thread("weir-index", Box::pin(build)) {
                 let error = Error::Unavailable(format!("no thread can be started: {error}"));
                 self.finish_index(&definition, Err(error));
             }

@@ -13,7 +13,40 @@ pub(crate) struct SharedEntry {
     pub(crate) rows: [(KeyHash, i64); 2],
 }
 
+/// A row with one of its values in an index.
+pub(crate) struct Valued {
+    pub(crate) value: Vec<u8>,
+    pub(crate) hash: KeyHash,
+    pub(crate) offset: i64,
+}
+
 impl Table {
+    /// The next rows from the value `from` on, in one moment and two of a value at most, and where to go on unless that is all.
+    pub(crate) fn next_valued(&self, over: &Over, from: &[u8]) -> (Vec<Valued>, Option<Vec<u8>>) {
+        let now_ms = self.now_ms();
+        let has_ended = |hash, offset| self.ends.of(hash, offset).is_some_and(|ends_ms| ends_ms <= now_ms);
+        let (mut found, mut next) = (Vec::<Valued>::new(), None);
+        let list = self.indexes.list.read();
+        let Some(index) = list.iter().find(|index| index.definition.over == *over) else {
+            return (found, next);
+        };
+        index.blocks.each(from, &[u8::MAX], |entry, offset| {
+            let Some(hash) = is_live(&self.keydir, entry, offset).filter(|hash| !has_ended(*hash, offset)) else {
+                return true;
+            };
+            let value = entry[..entry.len() - HASH_LEN].to_vec();
+            if found.last().is_some_and(|last| last.value == value) {
+                next = Some(encode::beginning_with(value.clone()).end);
+            } else if found.len() >= KEYS_AT_ONCE {
+                next = Some(value);
+                return false;
+            }
+            found.push(Valued { value, hash, offset });
+            next.is_none()
+        });
+        (found, next)
+    }
+
     /// The entries with exactly this value, each with the offset of its record. Whether they still count is for the caller to see.
     pub(crate) fn entries_of(&self, over: &Over, value: &[u8]) -> Vec<(KeyHash, i64)> {
         let (mut found, range) = (Vec::new(), encode::beginning_with(value.to_vec()));

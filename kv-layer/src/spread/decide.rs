@@ -115,7 +115,8 @@ impl Spread {
     }
 
     async fn collect(self: &Arc<Self>, transaction: &Transaction, mark: Mark) -> Result<Votes> {
-        let shares = &transaction.shares;
+        let (shares, spans) = self.widen(&transaction.shares);
+        let mut shared = spans.twice();
         let untouched = |share: &Share| Done {
             outcomes: vec![Outcome::Unneeded; share.reads.len() + share.writes.len()],
             found: Vec::new(),
@@ -141,6 +142,7 @@ impl Spread {
                 };
                 owed.push((place, Owed { mark, part }));
             }
+            shared = shared.or_else(|| spans.refusal(partition, &vote.taken));
             done[place] = vote.done;
             let outcomes = &done[place].outcomes;
             let has_changed = outcomes.iter().any(|it| matches!(it, Outcome::Refused(_)));
@@ -150,6 +152,11 @@ impl Spread {
                 break;
             }
         }
+        if let Some(shared) = shared {
+            shared.tell(&mut done[shared.part].outcomes, shares[shared.part].reads.len());
+            is_refused = true;
+        }
+        done.truncate(transaction.shares.len());
         if !transaction.missing.is_empty() {
             // That a table is missing, old metadata cannot tell.
             let metadata = self.node.metadata_partition();

@@ -13,6 +13,7 @@ use serde_json::{Map, Value};
 use storage::journal::GroupId;
 use uuid::Uuid;
 
+use crate::unique::wide::{At, Seen, Sought};
 use crate::{OnlyIf, Outcome, Row};
 
 /// Names one try of a transaction. Its rows have it in a header.
@@ -45,6 +46,8 @@ pub(super) enum Question {
     EndRows(Id, Option<Blob>),
     /// Of a leader: a row.
     Get(Id, Blob),
+    /// Of a leader: whether rows have these unique values, or are about to.
+    Values(Id, Sought),
 }
 
 /// What is answered, unless it is an error.
@@ -61,6 +64,7 @@ pub(super) enum Answer {
     At(Option<i64>),
     Epoch(i32),
     Row(Option<Found>),
+    Values(Seen),
 }
 
 /// What is done together.
@@ -81,6 +85,9 @@ pub(crate) struct Share {
     pub(crate) tells: bool,
     pub(super) searches: Vec<Search>,
     pub(crate) writes: Vec<Written>,
+    /// The unique values that the transaction gives to rows of this table, in whichever partition. The decider fills them in.
+    #[serde(default)]
+    pub(super) unique: Sought,
 }
 
 /// A row that is written, or deleted.
@@ -118,6 +125,9 @@ pub(super) struct Vote {
     pub(super) rows: Option<Blob>,
     /// That will lie at or above this offset.
     pub(super) from: i64,
+    /// Those of the share's unique values that other rows have. Then it holds nothing.
+    #[serde(default)]
+    pub(super) taken: Vec<At>,
 }
 
 /// A row whose key is known.
@@ -213,6 +223,7 @@ impl Share {
             tells: false,
             searches: Vec::new(),
             writes: Vec::new(),
+            unique: Sought::default(),
         }
     }
 

@@ -25,6 +25,7 @@ pub(crate) mod planted;
 mod post;
 mod read;
 mod tend;
+mod values;
 mod vote;
 
 use std::collections::BTreeMap;
@@ -157,6 +158,7 @@ impl Spread {
                 Question::Released(id, key) => self.released(id.into(), key.as_deref()).await.map(Answer::Epoch),
                 Question::EndRows(id, key) => self.end_rows(id.into(), key.as_deref()).await.map(Answer::Is),
                 Question::Get(id, key) => self.get_here(id.into(), &key).await.map(Answer::Row),
+                Question::Values(id, sought) => self.look_here(id.into(), &sought).await.map(Answer::Values),
             }
         })
     }

@@ -15,6 +15,12 @@ pub(crate) enum Mistake {
     FollowerReadsHeldRow,
     /// Each replica hides rows by its own clock.
     EndedByOwnClock,
+    /// A partition calls a unique value free for which one of its writers is asking.
+    IntentUnseen,
+    /// It does so though what has freed the value can still be lost.
+    FreedTooEarly,
+    /// A transaction holds a unique value only in the partition of its row.
+    ValueHeldInOnePlace,
 }
 
 #[cfg(test)]

@@ -87,7 +87,7 @@ impl Post {
         post
     }
 
-    pub(super) fn spread(&self) -> Result<Arc<Spread>> {
+    pub(crate) fn spread(&self) -> Result<Arc<Spread>> {
         self.spread.upgrade().ok_or_else(not_running)
     }
 

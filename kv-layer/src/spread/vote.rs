@@ -15,6 +15,7 @@ use super::{Blob, DECISIONS, Post, Share, Spread};
 use crate::across::{Part, marks, rows};
 use crate::commit::Put;
 use crate::holds::Hold;
+use crate::unique::wide::Sought;
 use crate::{Outcome, Table, Write};
 
 /// The most bytes of rows that are read at one moment.
@@ -42,7 +43,7 @@ impl Spread {
                 asked_ms = self.now_ms();
             }
             table.look_ahead(&part.searches).await?;
-            match self.check_and_hold(&post, term, &part, mark) {
+            match self.check_and_hold(&post, term, (&part, &share.unique), mark) {
                 Ok(checked) => break checked,
                 Err(put) => table.wait_out(put).await?,
             }
@@ -59,7 +60,13 @@ impl Spread {
     }
 
     /// In memory alone. Answers the end of what the vote rests on, too.
-    fn check_and_hold(&self, post: &Post, term: Term, part: &Part, mark: Mark) -> Result<(Vote, BatchEnd), Put> {
+    fn check_and_hold(
+        &self,
+        post: &Post,
+        term: Term,
+        (part, sought): (&Part, &Sought),
+        mark: Mark,
+    ) -> Result<(Vote, BatchEnd), Put> {
         let table = &part.table;
         let unique = table.uniques.encode(Write::values(&part.writes));
         let _gate = table.gate.lock();
@@ -69,11 +76,13 @@ impl Spread {
             return Err(Put::Aside(try_again(table.out_of_service())));
         }
         let unique = table.uniques.current(&unique, Write::values(&part.writes));
+        let taken = table.check_span(sought, &unique, &part.writes)?;
         let (is_refused, grounds) = part.check(&unique)?;
         let rows = rows(part, &grounds.outcomes, mark).map_err(Put::Aside)?;
-        if !is_refused {
+        if !is_refused && taken.is_empty() {
             let hold = Hold::new();
             table.hold(&part.writes, &unique, &hold);
+            table.hold_span(sought, &hold);
             let reads = part.reads.iter().filter(|_| !Mistake::ReadsNotHeld.is_planted());
             let has_searched = !part.searches.is_empty() && !Mistake::SearchesNotHeld.is_planted();
             let reads = reads.map(|(key, _)| table.keydir.hash(key));
@@ -95,6 +104,7 @@ impl Spread {
             },
             rows: rows.map(Blob),
             from: grounds.from,
+            taken,
         };
         Ok((vote, table.partition.end()))
     }

@@ -32,10 +32,12 @@ impl Table {
         is_new: bool,
         append: impl FnOnce(Option<i32>) -> Result<Append, AppendError>,
     ) -> Result<Append, AppendError> {
+        let cleared = if is_new { self.fetch_cleared(batch)? } else { None };
         let records =
             Records::new(&batch.bytes, self.max_decompressed).and_then(Iterator::collect::<Result<Vec<_>, _>>);
         let values = || records.iter().flatten().map(|record| record.value.as_ref());
-        let encoded = self.uniques.encode(values());
+        let mut encoded = self.uniques.encode(values());
+        encoded.cleared = cleared;
         // They will lie there or behind.
         let end = self.reader.end_offset();
         let is_row = |record: &Record| {

@@ -14,6 +14,7 @@ pub(crate) mod life;
 mod memory;
 mod turns;
 mod watch;
+mod wide;
 mod world;
 
 use std::panic::catch_unwind;

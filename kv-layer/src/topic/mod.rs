@@ -331,7 +331,8 @@ impl Topic {
         }
         let tables = self.known();
         let tables = tables.iter().flat_map(|tables| tables.iter());
-        tables.flat_map(|table| table.unique_states()).collect()
+        // The first partition speaks for all.
+        tables.take(1).flat_map(|table| table.unique_states()).collect()
     }
 
     /// The index that serves a condition best, and where in it the rows lie.

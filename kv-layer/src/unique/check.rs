@@ -33,9 +33,9 @@ impl Taken {
 }
 
 /// A row that has a value.
-struct Holder {
-    hash: KeyHash,
-    offset: i64,
+pub(super) struct Holder {
+    pub(super) hash: KeyHash,
+    pub(super) offset: i64,
     /// Where it is at hand.
     key: Option<Bytes>,
 }
@@ -65,7 +65,7 @@ impl Table {
                         row: *row,
                         index: rule.name.clone(),
                     };
-                    if !wanted.insert(value) {
+                    if !wanted.insert(value) || encoded.is_taken_elsewhere(rule, value) {
                         return Err(taken());
                     }
                     let others = self.holders(rule, value).into_iter();
@@ -97,7 +97,7 @@ impl Table {
     }
 
     /// The rows that have a value now, with all that is appended.
-    fn holders(&self, rule: &Rule, value: &[u8]) -> Vec<Holder> {
+    pub(super) fn holders(&self, rule: &Rule, value: &[u8]) -> Vec<Holder> {
         let mut holders = Vec::new();
         if !is_planted(Bug::UniqueWithoutWindow) {
             let claims = rule.claims.lock();
@@ -122,7 +122,7 @@ impl Table {
     }
 
     /// The deletion of a row that has ended; `None` if it has not.
-    fn deletion_of(&self, holder: &Holder, ends_now: i64) -> Option<Write> {
+    pub(super) fn deletion_of(&self, holder: &Holder, ends_now: i64) -> Option<Write> {
         let (_, ends_ms) = self.newest_record(holder.hash)?;
         ends_ms.filter(|ends_ms| *ends_ms <= ends_now)?;
         let key = match &holder.key {
@@ -181,6 +181,9 @@ impl Table {
             return Err(hold.keeps_out());
         }
         let hash = |(place, record): (usize, &Record)| Some((place, self.keydir.hash(record.key.as_ref()?)));
+        if !self.is_cleared(encoded, records.iter().map(|record| record.key.as_ref())) {
+            return Err(self.begin_clearing(batch, records));
+        }
         let ended = self.claim(encoded, records.iter().enumerate().filter_map(hash), self.now_ms());
         let ended = ended.map_err(|Taken { row, index }| {
             let key = records[row].key.as_deref().unwrap_or_default();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::wide::Intents;
 use crate::holds::Hold;
 use crate::keydir::KeyHash;
 
@@ -24,6 +25,8 @@ pub(super) struct Claims {
     order: VecDeque<(i64, Vec<u8>)>,
     /// Values that the rows of commits over several partitions are about to have.
     held: HashMap<Vec<u8>, Arc<Hold>>,
+    /// Values for which writers are asking the other partitions.
+    pub(super) intents: Intents,
 }
 
 impl Claims {

@@ -15,11 +15,11 @@ use crate::index::{values, wild};
 use crate::topic::text;
 
 /// So many values are named that rows share.
-const MOST_NAMED: usize = 5;
+pub(super) const MOST_NAMED: usize = 5;
 /// So long it is not tried again what the disk has refused, in milliseconds.
-const PAUSE_MS: u64 = 5_000;
+pub(super) const PAUSE_MS: u64 = 5_000;
 /// The same for what takes a look at all rows.
-const LONG_PAUSE_MS: u64 = 60_000;
+pub(super) const LONG_PAUSE_MS: u64 = 60_000;
 
 /// Who brings a rule into force.
 #[derive(Default)]
@@ -41,9 +41,9 @@ impl Tending {
 
 /// Values that rows share, and who does.
 #[derive(Default)]
-struct Shared {
-    values: Vec<Vec<u8>>,
-    said: Vec<String>,
+pub(super) struct Shared {
+    pub(super) values: Vec<Vec<u8>>,
+    pub(super) said: Vec<String>,
 }
 
 impl Table {
@@ -66,6 +66,7 @@ impl Table {
         {
             // Nobody has to wait for it any more.
             gone.state.send_replace(UniqueState::Failed("it was taken away".into()));
+            gone.survey.end();
         }
         self.uniques.0.store(Arc::new(rules));
     }
@@ -131,6 +132,7 @@ impl Table {
             if indexes.contains(&rule.index) {
                 // It lives as long as its rule.
                 let _ = rule.state.subscribe().wait_for(UniqueState::is_settled).await;
+                self.survey_settled(rule).await;
             }
         }
     }
@@ -139,6 +141,9 @@ impl Table {
     async fn establish(self: &Arc<Self>, rule: &Rule) -> Result<Vec<Vec<u8>>> {
         let office = self.office();
         self.build_index(&rule.over).await?;
+        if !rule.state.borrow().do_writes_wait() {
+            self.build_beside(rule).await;
+        }
         // What was appended before the rule was there has no claims: it has to be in the index.
         self.take_in_all().await?;
         let mut shared = None;
@@ -153,7 +158,11 @@ impl Table {
             Some(shared) => shared,
             None => {
                 self.take_in_all().await?;
-                self.shared_values(rule).await?
+                match self.is_wide() {
+                    // Other partitions rely on this one whatever its rows share: that is for the survey.
+                    true => Shared::default(),
+                    false => self.shared_values(rule).await?,
+                }
             }
         };
         let _gate = self.gate.lock();
@@ -191,9 +200,8 @@ impl Table {
             .is_some_and(|found| found.value == value)
     }
 
-    /// The first values that rows share, and the rows whose values cannot be told.
-    async fn shared_values(&self, rule: &Rule) -> Result<Shared> {
-        let mut shared = Shared::default();
+    /// Names the rows whose values cannot be told.
+    pub(super) async fn name_untold(&self, rule: &Rule, shared: &mut Shared) -> Result<()> {
         let mut rest = Some(wild());
         while rest.is_some() {
             for (hash, _) in self.look_up(&rule.over, &mut rest, false)? {
@@ -205,6 +213,13 @@ impl Table {
             }
             breathe().await;
         }
+        Ok(())
+    }
+
+    /// The first values that rows share, and the rows whose values cannot be told.
+    async fn shared_values(&self, rule: &Rule) -> Result<Shared> {
+        let mut shared = Shared::default();
+        self.name_untold(rule, &mut shared).await?;
         let mut rest = Some(values().start);
         while let Some(from) = rest.take()
             && shared.said.len() < MOST_NAMED

@@ -2,7 +2,7 @@
 //!
 //! The index itself is as any other ([`crate::index`]); here is the rule that it stands for. [`check`] asks before each write
 //! whether somebody has the value, [`claims`] has what is appended and not in the index yet, and [`establish`] brings a rule into
-//! force.
+//! force. Where a table has several partitions, [`wide`] asks the others.
 //!
 //! Invariant: a row has a value if an entry of the index, or a claim, is of its key's newest record. A claim is there before its
 //! record is written, and goes after the index has the entry: who asks the claims first and the index second misses nobody.
@@ -12,9 +12,10 @@ mod claims;
 mod establish;
 mod shut;
 mod tend;
+pub(crate) mod wide;
 
 use std::borrow::Cow;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -28,6 +29,7 @@ use crate::keydir::KeyHash;
 use crate::{Table, Write};
 use claims::Claims;
 use establish::Tending;
+use wide::{Cleared, Kin, Survey};
 
 pub(crate) use check::Taken;
 pub(crate) use shut::Shut;
@@ -51,6 +53,8 @@ pub enum UniqueState {
     Ready,
     /// Rows share values: these. Writes are not checked.
     Failed(Arc<str>),
+    /// The same in a table of several partitions, where writes are checked all the same.
+    Shared(Arc<str>),
 }
 
 impl UniqueState {
@@ -70,7 +74,7 @@ impl UniqueState {
         match self {
             UniqueState::Building { problem, .. } => problem.is_some(),
             UniqueState::Checked => false,
-            UniqueState::Ready | UniqueState::Failed(_) => true,
+            UniqueState::Ready | UniqueState::Failed(_) | UniqueState::Shared(_) => true,
         }
     }
 }
@@ -87,6 +91,10 @@ impl std::fmt::Display for UniqueState {
                 f,
                 "failed, and refuses nothing: {shared}. Change or delete rows until none share a value: then it comes into force"
             ),
+            UniqueState::Shared(shared) => write!(
+                f,
+                "failed, but lets no more rows share a value: {shared}. Change or delete rows until none do: then it is ready"
+            ),
         }
     }
 }
@@ -102,6 +110,7 @@ pub(crate) struct Rule {
     claims: Mutex<Claims>,
     state: watch::Sender<UniqueState>,
     tending: Mutex<Tending>,
+    survey: Survey,
 }
 
 impl Rule {
@@ -114,6 +123,7 @@ impl Rule {
             claims: Mutex::default(),
             state: watch::Sender::new(state),
             tending: Mutex::default(),
+            survey: Survey::new(),
         })
     }
 
@@ -148,14 +158,16 @@ impl Rule {
 
 type Rules = Arc<Vec<Arc<Rule>>>;
 
-/// The rules of a table. They change only under its gate.
-pub(crate) struct Uniques(ArcSwap<Vec<Arc<Rule>>>);
+/// The rules of a table, which change only under its gate, and its way to the other partitions.
+pub(crate) struct Uniques(ArcSwap<Vec<Arc<Rule>>>, OnceLock<Kin>);
 
 /// What rows that are to be written keep from others, by these rules.
 #[derive(Clone)]
 pub(crate) struct Encoded {
     rules: Rules,
     rows: Vec<Wanted>,
+    /// What the other partitions have said of their values.
+    pub(crate) cleared: Option<Arc<Cleared>>,
 }
 
 /// A row that is to be written.
@@ -170,7 +182,7 @@ impl Uniques {
     pub(crate) fn opening(indexes: &[Index]) -> Self {
         let unique = indexes.iter().filter(|index| index.is_unique());
         let rules = unique.map(|index| Rule::new(index, UniqueState::building(true)));
-        Uniques(ArcSwap::from_pointee(rules.collect()))
+        Uniques(ArcSwap::from_pointee(rules.collect()), OnceLock::new())
     }
 
     /// What rows with these values keep from others. It needs no lock, but may be asked again under the gate.
@@ -191,6 +203,7 @@ impl Uniques {
                 false => values.map(of_row).collect(),
             },
             rules,
+            cleared: None,
         }
     }
 
@@ -247,6 +260,7 @@ impl Uniques {
         for rule in self.0.load().iter() {
             *rule.claims.lock() = Claims::default();
             rule.tending.lock().begin_anew();
+            rule.survey.begin_anew();
             rule.state.send_replace(UniqueState::building(true));
         }
     }
@@ -270,7 +284,7 @@ impl Table {
         let rules = self.uniques.0.load();
         rules
             .iter()
-            .map(|rule| (rule.name.clone(), rule.state.borrow().clone()))
+            .map(|rule| (rule.name.clone(), self.state_of(rule)))
             .collect()
     }
 

@@ -1,7 +1,6 @@
 //! The unique indexes of all tables of a node: their tables are open before anybody writes, and they come into force.
 
 use std::sync::Arc;
-use std::thread::Builder;
 use std::time::Duration;
 
 use model::Index;
@@ -9,7 +8,6 @@ use node::Partition;
 use node::metadata::image::{Image, ResourceType};
 
 use crate::Tables;
-use crate::block_on::block_on;
 use crate::define::{checks_producers, indexes_of, says_checked};
 
 /// A table that could not be opened is not tried again before.
@@ -52,7 +50,7 @@ impl Tables {
                 continue;
             }
             match &*known.table.borrow() {
-                Some(Ok(table)) if table.serves() => tables.push(table.clone()),
+                Some(Ok(table)) if table.serves() => tables.push((table.clone(), known.indexes.clone())),
                 // One that is out of service is opened anew by the node.
                 Some(Err(_)) if known.begun.elapsed() > PAUSE && serves(&known.partition) => {
                     closed.push(known.partition.clone());
@@ -64,14 +62,27 @@ impl Tables {
         for partition in closed {
             let _ = self.open(&partition, &image);
         }
+        // In their order, so that simulations replay.
+        tables.sort_by_key(|(table, _)| table.partition.id);
+        for (table, listed) in &tables {
+            // An older image would take away a rule that has come meanwhile.
+            let _nobody_changes_them = listed.lock();
+            table.set_unique(&indexes_of(&self.node.image(), &table.partition().topic));
+        }
+        let mut tables: Vec<_> = tables.into_iter().map(|(table, _)| table).collect();
         for table in &tables {
-            table.set_unique(&indexes_of(&image, &table.partition().topic));
+            table.forget_unfetched();
+            table.survey_if_due();
         }
         tables.retain(|table| table.has_to_tend());
-        if !tables.is_empty() {
-            let tend = move || tables.iter().for_each(|table| block_on(table.tend_unique()));
+        if let Some(first) = tables.first().cloned() {
+            let tend = async move {
+                for table in tables {
+                    table.tend_unique().await;
+                }
+            };
             // Else the next call does it.
-            let _ = Builder::new().name("weir-unique".to_owned()).spawn(tend);
+            let _ = first.on_own_thread("weir-unique", Box::pin(tend));
         }
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use model::{Index, KeyFormat, Result, Values};
 
-use crate::collection::key_format;
+use crate::collection::{key_format, version};
 #[cfg(feature = "embedded")]
 use crate::embedded::{self, Database};
 #[cfg(feature = "client")]
@@ -95,7 +95,7 @@ impl Weir {
             T::TOPIC,
             Values::Json,
             key_format::<T>(),
-            T::indexes(),
+            version::indexes::<T>(),
         )))
     }
 

@@ -66,6 +66,7 @@ impl Partition {
                 self.announce();
                 self.announce_leadership();
                 self.announce_writable();
+                self.waiters.lock().flushed();
             }
             // The files of a deleted topic may be gone before its last flush.
             Err(_) if self.is_closed() => {}

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use consensus::{Append, AppendError};
 use storage::record_batch::ProducedBatch;
+use tokio::sync::oneshot;
 
 use super::{Gate, Partition};
 use crate::flush::Urgency;
@@ -30,5 +31,10 @@ impl Partition {
     /// Has what is written synced at once, whatever `write.caching` says.
     pub fn sync_soon(self: &Arc<Self>) {
         self.flush_queue.push(self, Urgency::Now);
+    }
+
+    /// Resolves, as an error, when a flush has ended, or the lead. Look at both again after this call: that may just have happened.
+    pub fn next_flush(&self) -> oneshot::Receiver<()> {
+        self.waiters.lock().wait_flush()
     }
 }

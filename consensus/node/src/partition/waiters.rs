@@ -28,6 +28,7 @@ pub(crate) struct Waiters {
     produces: BinaryHeap<Waiting>,
     fetches: Vec<Arc<Notify>>,
     writable: Vec<oneshot::Sender<()>>,
+    flushes: Vec<oneshot::Sender<()>>,
 }
 
 struct Waiting {
@@ -67,6 +68,18 @@ impl Waiters {
         }
     }
 
+    /// A receiver whose sender is dropped at the end of the next flush, or when there may be none.
+    pub(crate) fn wait_flush(&mut self) -> oneshot::Receiver<()> {
+        let (tell, told) = oneshot::channel();
+        self.flushes.push(tell);
+        told
+    }
+
+    /// A flush has ended.
+    pub(crate) fn flushed(&mut self) {
+        self.flushes.clear();
+    }
+
     /// Wakes `fetch` at the next change.
     pub(crate) fn watch(&mut self, fetch: Arc<Notify>) {
         self.fetches.push(fetch);
@@ -93,6 +106,7 @@ impl Waiters {
             let _ = waiting.tell.send(Committed::Never);
         }
         self.writable.clear();
+        self.flushes.clear();
         self.wake_fetches();
     }
 
@@ -101,6 +115,7 @@ impl Waiters {
         for waiting in self.produces.drain() {
             let _ = waiting.tell.send(Committed::Unknown);
         }
+        self.flushes.clear();
         self.wake_fetches();
     }
 

@@ -16,6 +16,9 @@ use world::World;
 
 /// Runs of the test, small for CI.
 const SEEDS: u64 = 12;
+/// The same for unique values, and the seeds within which a mistake in those has to be found.
+const UNIQUE_SEEDS: u64 = 3;
+const UNIQUE_SEEDS_TO_CATCH: u64 = 100;
 
 #[test]
 fn transactions_over_several_nodes_happen_one_after_the_other() {
@@ -54,6 +57,33 @@ fn mistakes_in_transactions_over_several_nodes_are_found() {
             .any(|words| why.contains(words));
         assert!(
             is_seen_by_clients,
+            "{mistake:?} fails with seed {seed} for another reason"
+        );
+        println!("{mistake:?} was found with seed {seed}");
+    }
+}
+
+#[test]
+fn no_two_rows_of_several_partitions_share_a_value() {
+    let (runs, rarest) = run_some(UNIQUE_SEEDS, |seed, speaks| World::new(seed, speaks).run_unique());
+    assert!(rarest > 5 * runs, "hardly any value was given, or refused");
+}
+
+#[test]
+fn mistakes_in_unique_values_of_several_partitions_are_found() {
+    for mistake in [
+        Mistake::IntentUnseen,
+        Mistake::FreedTooEarly,
+        Mistake::ValueHeldInOnePlace,
+    ] {
+        PLANTED.set(Some(mistake));
+        let failure = |seed| Some((seed, catch_unwind(|| World::new(seed, false).run_unique()).err()?));
+        let caught = (0..UNIQUE_SEEDS_TO_CATCH).find_map(failure);
+        PLANTED.set(None);
+        let (seed, why) = caught.unwrap_or_else(|| panic!("{mistake:?} was not found"));
+        let why = why.downcast::<String>().unwrap_or_default();
+        assert!(
+            why.contains("share the value"),
             "{mistake:?} fails with seed {seed} for another reason"
         );
         println!("{mistake:?} was found with seed {seed}");

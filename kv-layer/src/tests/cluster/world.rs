@@ -1,5 +1,7 @@
 //! What happens when.
 
+mod unique;
+
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -254,6 +256,9 @@ impl World {
             if self.step.is_multiple_of(5) {
                 process.node.tick();
                 process.node.housekeep();
+            }
+            if let Some(tables) = process.tables().filter(|_| self.step.is_multiple_of(50)) {
+                tables.tend_unique();
             }
             process.poll();
             if self.random.random_bool(0.8) {

@@ -123,11 +123,12 @@ impl<T: Row> Collection<T> {
         at_once: usize,
         write: impl Fn(Bytes) -> F,
     ) -> Result<u64> {
+        let stored = version::among_stored(condition, self.all().scan()).await?;
         let find = Find {
             scan: true,
             skip_invalid: true,
             in_key: key_fields::<T>(),
-            ..Find::all(version::or_older::<T>(condition))
+            ..Find::all(stored)
         };
         let mut matches = self.kv.table().matches(&find, matcher).await?;
         let (mut count, mut keys) = (0, Vec::with_capacity(at_once));

@@ -5,10 +5,10 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use model::{Column, Condition, Error, FieldPath, Measure, RawFields, Result, Summary, Test, Value};
+use model::{Column, Condition, Error, FieldPath, Index, Measure, RawFields, Result, Summary, Test, Value};
 use serde_json::value::RawValue;
 
-use super::{Row, stored};
+use super::{Query, Row, stored};
 
 /// The field of a stored row that has its version.
 const MARK: &str = "_version";
@@ -96,6 +96,29 @@ pub(crate) fn or_older<T: Row>(condition: &Condition) -> Condition {
         Some(older) => condition.clone() | older,
         None => condition.clone(),
     }
+}
+
+/// The indexes of a type. One with several versions also has that which says whether older rows are left.
+pub(crate) fn indexes<T: Row>() -> Vec<Index> {
+    let mut indexes = T::indexes();
+    indexes.extend(column::<T>().map(|column| Index::over([column.field])));
+    indexes
+}
+
+/// As [`or_older`] while there are older rows; then the condition itself, which an index can serve.
+pub(crate) async fn among_stored<T: Row>(condition: &Condition, rows: Query<T>) -> Result<Condition> {
+    let Some(Column { field, .. }) = column::<T>() else {
+        return Ok(condition.clone());
+    };
+    for test in [Test::IsNull, Test::Lt(u64::from(T::STORED_VERSION).into())] {
+        let older = rows
+            .clone()
+            .with(|find| find.condition = Condition::test(field.clone(), test));
+        if older.limit(1).count().await? > 0 {
+            return Ok(or_older::<T>(condition));
+        }
+    }
+    Ok(condition.clone())
 }
 
 /// Whether a stored row is of just this version.

@@ -63,7 +63,8 @@ impl<T: Row> CollectionIn<T> {
 
     /// The rows that meet a condition; of older versions those that do once they are converted.
     async fn meeting(&self, condition: Condition) -> Result<Vec<T>> {
-        let rows = Query::<T>::new(self.rows.clone().into(), Ok(version::or_older::<T>(&condition))).await?;
+        let stored = version::among_stored(&condition, self.all()).await?;
+        let rows = Query::<T>::new(self.rows.clone().into(), Ok(stored)).await?;
         if T::FROM_OLDER.is_none() {
             return Ok(rows);
         }

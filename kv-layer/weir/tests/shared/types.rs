@@ -155,6 +155,17 @@ pub(crate) async fn older_rows_are_converted_when_read_and_upgraded_once(db: Wei
     assert_eq!(items.all().max(|i| i.price).await, Ok(Some(400)));
     assert_eq!(items.find(|i| i.price.eq(200)).select(|i| i.id).await, Ok(vec![2]));
 
+    // With no older row left, the index serves: a row that cannot be looked at, and that it does not name, is not met.
+    assert_eq!(items.indexes().await.unwrap(), ["_version", "price"]);
+    bytes.put("7", r#"{"price":7,"_version":"?"}"#).await.unwrap();
+    assert_eq!(items.update_where(|i| i.price.eq(101), |i| i.price += 1).await, Ok(1));
+    let tx = db.begin();
+    assert_eq!(tx.collection::<Item>().delete_where(|i| i.price.eq(102)).await, Ok(1));
+    // That there was none is part of what the transaction rests on.
+    db.collection().put(&ItemV2 { id: 7, price: 7 }).await.unwrap();
+    assert!(tx.commit().await.is_err());
+    assert_eq!(items.delete_where(|i| i.price.eq(700)).await, Ok(1));
+
     // A row that cannot be converted stays as it is, and keeps no other from its turn.
     bytes
         .put_many([("5", r#"{"euros":-1}"#), ("6", r#"{"euros":6}"#)])

@@ -2,6 +2,7 @@
 
 use super::assignment::check_together;
 use super::{ConfigRoom, Context, Refusal, RefusalKind, says_table};
+use crate::metadata::features::{WEIR_VERSION, finalize, knows_security};
 use crate::metadata::image::{Overrides, ResourceType};
 use crate::metadata::record::{ConfigRecord, MAX_STRING_LEN, Record};
 
@@ -18,9 +19,10 @@ pub fn configure<'a>(
     let current = context.image.overrides(kind, name);
     room.check(kind, name, current, overrides)?;
     context.rules.validate(kind, name, overrides, current)?;
+    let mut level = None;
     if kind == ResourceType::Topic {
         let topic = context.image.topic(name).ok_or_else(|| Refusal::no_topic(name))?;
-        context.rules.validate_partitions(overrides, topic.partitions.len())?;
+        level = level_for(context, overrides, topic.partitions.len())?;
         if says_table(overrides) && !says_table(current) {
             check_together(&topic.partitions)?;
         }
@@ -37,7 +39,24 @@ pub fn configure<'a>(
                 value: overrides.get(property).cloned(),
             })
         })
+        .chain(level)
         .collect())
+}
+
+/// The record that keeps earlier releases out, where they would misread a topic. It is refused while one may be in the cluster.
+pub(super) fn level_for(
+    context: &Context<'_>,
+    overrides: &Overrides,
+    partitions: usize,
+) -> Result<Option<Record>, Refusal> {
+    if context.image.feature_level(WEIR_VERSION) >= 1 {
+        return Ok(None);
+    }
+    match context.rules.validate_partitions(overrides, partitions) {
+        Ok(()) => Ok(None),
+        Err(_) if knows_security(context.image) => Ok(Some(finalize())),
+        Err(refusal) => Err(refusal),
+    }
 }
 
 /// Refuses a property that no metadata record can hold.

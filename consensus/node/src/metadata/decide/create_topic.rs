@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use uuid::Uuid;
 
 use super::assignment::{check_room, check_together, manual, place, together};
+use super::configure::level_for;
 use super::{ConfigRoom, Context, MAX_PARTITIONS_PER_OPERATION, Refusal, RefusalKind, TopicIds, says_table};
 use crate::metadata::image::{Overrides, Partition, ResourceType};
 use crate::metadata::record::{ConfigRecord, Record, TopicRecord};
@@ -60,7 +61,7 @@ pub fn create_topic(
 
     let id = ids.next()?;
     let partitions = partitions_of(context, topic, id)?;
-    context.rules.validate_partitions(overrides, partitions.len())?;
+    let level = level_for(context, overrides, partitions.len())?;
     if says_table(overrides) {
         check_together(&partitions)?;
     }
@@ -82,6 +83,7 @@ pub fn create_topic(
     }));
     let indexed = partitions.iter().zip(0i32..);
     records.extend(indexed.map(|(partition, index)| Record::Partition(partition.record(id, index))));
+    records.extend(level);
     Ok(MadeTopic {
         id,
         records,

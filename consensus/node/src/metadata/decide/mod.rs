@@ -53,7 +53,7 @@ pub trait ConfigRules {
         current: &Overrides,
     ) -> Result<(), Refusal>;
 
-    /// Whether a topic with these overrides may have so many partitions.
+    /// Whether releases without a level of `weir.version` can have a topic with these overrides and so many partitions.
     fn validate_partitions(&self, _overrides: &Overrides, _partitions: usize) -> Result<(), Refusal> {
         Ok(())
     }

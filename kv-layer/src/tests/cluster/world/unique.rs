@@ -1,0 +1,328 @@
+//! A table of three partitions with a unique index. Writers, producers and transactions want the same few values, and let go of them.
+//!
+//! In no step do two committed rows have the same, but while a transaction that moves it has written the one and not yet the other. Once all
+//! is calm every value can be had again.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use consensus::AppendError;
+use model::{Commit, End, Error, Precondition, Result, RowWrite, Values};
+use node::metadata::Decision;
+use node::metadata::image::{Partition as Assignment, ResourceType};
+use node::metadata::record::{ConfigRecord, Record, TopicRecord};
+use rand::RngExt;
+use storage::compression::Codec;
+use storage::journal::GroupId;
+use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch, Records};
+use uuid::Uuid;
+
+use super::{NODES, Parcel, STEP_MS, World};
+use crate::apply::for_each_batch;
+use crate::tests::cluster::clients::Client;
+use crate::{COMMIT_HEADER, Layout, ServedAt, Topic, UniqueState, commit_all};
+
+const USERS: &str = "users";
+const USERS_ID: Uuid = Uuid::from_u128(2_000);
+const PARTITIONS: i32 = 3;
+const KEYS: u8 = 9;
+const EMAILS: u8 = 4;
+/// Steps in which things go wrong.
+const STEPS: u64 = 1_200;
+/// So many clients wait at a node at most.
+const AT_ONCE: usize = 3;
+
+/// What is committed of a row.
+#[derive(Clone, Default)]
+struct Row {
+    value: Option<Bytes>,
+    /// The transaction that has given it that value.
+    given_by: Option<Bytes>,
+    /// It shares its value with rows that have got it from these transactions: so its next record is of one of them.
+    owed_to: Vec<Bytes>,
+}
+
+/// The table as far as anybody has committed it.
+#[derive(Default)]
+struct Committed {
+    ends: [i64; PARTITIONS as usize],
+    rows: BTreeMap<Bytes, Row>,
+    /// How often a row has got a value.
+    given: u64,
+}
+
+impl Committed {
+    fn enter(&mut self, key: Bytes, value: Option<Bytes>, mark: Option<Bytes>) {
+        let row = self.rows.entry(key.clone()).or_default();
+        for owed in row.owed_to.drain(..) {
+            assert!(
+                Some(owed) == mark && value != row.value,
+                "{key:?} and another row share the value {:?}",
+                row.value
+            );
+        }
+        if row.value != value {
+            self.given += u64::from(value.is_some());
+            (row.value, row.given_by) = (value, mark);
+        }
+    }
+
+    /// After a step in which these rows have got their values.
+    fn check(&mut self, new: &[Bytes]) {
+        for key in new {
+            let row = self.rows[key].clone();
+            let others = self.rows.iter_mut().filter(|(other, _)| *other != key);
+            for (other, same) in others.filter(|(_, other)| row.value.is_some() && other.value == row.value) {
+                let mark = row.given_by.clone();
+                let mark = mark.unwrap_or_else(|| panic!("{key:?} and {other:?} share the value {:?}", row.value));
+                same.owed_to.push(mark);
+            }
+        }
+    }
+}
+
+impl World {
+    /// Answers how often a value was given or refused, whichever was rarer.
+    pub(in crate::tests::cluster) fn run_unique(mut self) -> u64 {
+        let mut committed = Committed::default();
+        self.make_users();
+        // At the controller, where the topic for decisions can be made.
+        self.bring_about(&mut committed, Client::delete_users);
+        self.is_faulty = true;
+        let mut muted = (1, 0);
+        for _ in 0..STEPS {
+            let id = self.random.random_range(1..=NODES);
+            if Rc::strong_count(&self.waiting[id as usize - 1]) <= AT_ONCE {
+                self.begin(id, Client::act_on_users);
+            }
+            if self.random.random_bool(0.01) {
+                let group = GroupId {
+                    topic_id: USERS_ID,
+                    partition: self.random.random_range(0..PARTITIONS),
+                };
+                self.processes().for_each(|it| it.node.ask_hand_over(group, id));
+            }
+            if self.random.random_bool(0.02) {
+                muted = (id, self.step + self.random.random_range(5..40));
+            }
+            self.fault();
+            self.go_on();
+            if self.step < muted.1 {
+                // It answers other tables, and what it appends is not committed.
+                let is_lost =
+                    |(from, _, parcel): &(i32, i32, Parcel)| *from == muted.0 && matches!(parcel, Parcel::Frames(_));
+                self.under_way
+                    .values_mut()
+                    .for_each(|parcels| parcels.retain(|it| !is_lost(it)));
+            }
+            self.read_users(&mut committed);
+        }
+        self.is_faulty = false;
+        self.watch_until(&mut committed, "all is calm", |world| {
+            let serve = world.away.is_none() && world.processes().all(|it| it.tables().is_some());
+            serve && world.waiting.iter().all(|it| Rc::strong_count(it) == 1)
+        });
+        self.bring_about(&mut committed, Client::delete_users);
+        self.bring_about(&mut committed, Client::give_all_emails);
+        for (key, row) in &committed.rows {
+            assert!(
+                row.owed_to.is_empty(),
+                "{key:?} and another row share the value {:?}",
+                row.value
+            );
+        }
+        let is_ready = self.begin_at_all(Client::find_ready);
+        self.watch_until(&mut committed, "the index is ready", |_| is_ready());
+        committed.given.min(self.known.refused.borrow().len() as u64)
+    }
+
+    /// Answers who can tell whether one of them has done it.
+    fn begin_at_all<F: Future<Output = Result<()>> + 'static>(
+        &mut self,
+        act: fn(Client) -> F,
+    ) -> Box<dyn Fn() -> bool> {
+        let done: Vec<_> = (1..=NODES).map(|id| self.begin(id, act)).collect();
+        Box::new(move || done.iter().any(|it| it.get() == Some(true)))
+    }
+
+    fn bring_about<F: Future<Output = Result<()>> + 'static>(
+        &mut self,
+        committed: &mut Committed,
+        act: fn(Client) -> F,
+    ) {
+        let is_done = self.begin(1, act);
+        self.watch_until(committed, "a transaction is answered", |_| is_done.get().is_some());
+        assert_eq!(is_done.get(), Some(true), "rows or values stay held");
+    }
+
+    fn watch_until(&mut self, committed: &mut Committed, what: &str, is_so: impl Fn(&World) -> bool) {
+        let last = self.step + super::MOST_STEPS;
+        while !is_so(self) {
+            assert!(self.step < last, "it never comes about that {what}");
+            self.go_on();
+            self.read_users(committed);
+        }
+    }
+
+    /// Notes what is committed, before any cleaner has it.
+    fn read_users(&self, committed: &mut Committed) {
+        let mut new = Vec::new();
+        for index in 0..PARTITIONS {
+            for partition in self
+                .processes()
+                .filter_map(|it| it.node.topics().partition(USERS, index))
+            {
+                let (reader, place) = (partition.reader(), index as usize);
+                let end = reader.high_watermark();
+                while committed.ends[place] < end.offset {
+                    let slice = reader.read(committed.ends[place], end, 1 << 20).unwrap().unwrap();
+                    let read = for_each_batch(&slice.read().unwrap().into(), |_, header, batch| {
+                        for record in Records::new(batch, 1 << 20).unwrap().map(|record| record.unwrap()) {
+                            let mark = record.headers.iter().find(|header| header.key == COMMIT_HEADER);
+                            let (key, mark) = (record.key.unwrap(), mark.and_then(|header| header.value.clone()));
+                            if self.speaks {
+                                println!(
+                                    "step {}: {key:?} in {index} is {:?} by {mark:?}",
+                                    self.step, record.value
+                                );
+                            }
+                            if committed.rows.get(&key).is_none_or(|row| row.value != record.value) {
+                                new.push(key.clone());
+                            }
+                            committed.enter(key, record.value, mark);
+                        }
+                        committed.ends[place] = header.next_offset();
+                        Ok(())
+                    });
+                    read.unwrap();
+                }
+            }
+        }
+        committed.check(&new);
+    }
+
+    fn make_users(&mut self) {
+        let mut records = vec![Record::Topic(TopicRecord {
+            name: USERS.to_owned(),
+            topic_id: USERS_ID,
+        })];
+        for (setting, value) in [
+            ("cleanup.policy", "compact"),
+            ("kv.enable", "true"),
+            ("kv.indexes", "email:unique"),
+        ] {
+            records.push(Record::Config(ConfigRecord {
+                resource_type: ResourceType::Topic.code(),
+                resource_name: USERS.to_owned(),
+                name: setting.to_owned(),
+                value: Some(value.to_owned()),
+            }));
+        }
+        for index in 0..PARTITIONS {
+            let replicas: Vec<_> = (1..=NODES).cycle().skip(index as usize).take(NODES as usize).collect();
+            let assignment = Assignment::created(&replicas, &replicas);
+            records.push(Record::Partition(assignment.record(USERS_ID, index)));
+        }
+        self.node(1).propose(|_| Decision { records, response: () }).unwrap();
+        self.until("all nodes have the table", |world| {
+            world.processes().all(|it| it.node.image().topic(USERS).is_some())
+        });
+    }
+}
+
+fn key(number: u8) -> Bytes {
+    format!("user-{number}").into()
+}
+
+fn email(number: u8) -> Bytes {
+    format!(r#"{{"email":{number}}}"#).into()
+}
+
+fn write(key: Bytes, value: Option<Bytes>) -> RowWrite {
+    RowWrite {
+        key,
+        value,
+        only_if: Precondition::None,
+        end: End::Never,
+    }
+}
+
+impl Client {
+    async fn act_on_users(mut self) -> Result<()> {
+        let number = self.random.random_range(0..KEYS);
+        let other = key((number + self.random.random_range(1..KEYS)) % KEYS);
+        let [one, two] = [(); 2].map(|()| email(self.random.random_range(0..EMAILS)));
+        let (users, key, soon) = (self.users(), key(number), End::After(Duration::from_millis(100)));
+        let done = match self.random.random_range(0..100) {
+            0..4 => self.together(vec![write(key, Some(one)), write(other, None)]).await,
+            4..6 => {
+                self.together(vec![write(key, Some(one)), write(other, Some(two))])
+                    .await
+            }
+            _ if self.tables.written_at(USERS, &key)? != ServedAt::Here => Ok(()),
+            6..16 => users.put(&key, one, Precondition::None).await.map(drop),
+            16..20 => users.put_until(&key, one, Precondition::None, soon).await.map(drop),
+            20..24 => users.update(&key, |row| Ok(row.value.clone())).await.map(drop),
+            24..32 => self.produce_user(&key, &one).await,
+            _ => users.delete(&key, Precondition::None).await.map(drop),
+        };
+        if matches!(done, Err(Error::Exists { .. })) {
+            self.known.refused.borrow_mut().insert(self.known.diary.value());
+        }
+        done
+    }
+
+    /// As the broker does it, which tries again while a batch is held. Some give up.
+    async fn produce_user(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
+        let node = self.tables.node.clone();
+        let index = Layout::of(&node.image(), USERS).partition(key);
+        let Some(partition) = node.topics().partition(USERS, index) else {
+            return Ok(());
+        };
+        let mut batch = BatchBuilder::new(Codec::None);
+        batch.push(node.clock().wall_ms(), Some(key), Some(value), &[]);
+        let bytes = batch.build();
+        let batch = ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes);
+        while matches!(node.append(&partition, &batch), Err(AppendError::Held)) && !self.random.random_bool(0.001) {
+            let pause = self.tables.spread()?.network.pause(STEP_MS);
+            pause.await;
+        }
+        Ok(())
+    }
+
+    async fn delete_users(self) -> Result<()> {
+        self.together((0..KEYS).map(|number| write(key(number), None)).collect())
+            .await
+    }
+
+    async fn give_all_emails(self) -> Result<()> {
+        let writes = (0..EMAILS).map(|number| write(key(number), Some(email(number))));
+        self.together(writes.collect()).await
+    }
+
+    /// Ends where the first partition is led, once no rows were found to share a value.
+    async fn find_ready(self) -> Result<()> {
+        let users = self.users();
+        users.len().await?;
+        let is_ready = || matches!(users.unique_states()[..], [(_, UniqueState::Ready)]);
+        while self.tables.led_at_first(USERS) != ServedAt::Here || !is_ready() {
+            let pause = self.tables.spread()?.network.pause(100);
+            pause.await;
+        }
+        Ok(())
+    }
+
+    async fn together(&self, writes: Vec<RowWrite>) -> Result<()> {
+        let commit = Commit {
+            writes,
+            ..Commit::default()
+        };
+        commit_all(vec![(self.users().apart(), commit)], ()).await.map(drop)
+    }
+
+    fn users(&self) -> Topic {
+        Topic::new(self.tables.clone(), USERS, Values::Json, Vec::new())
+    }
+}

@@ -1,0 +1,78 @@
+//! A unique index over several partitions of one node, whose writes are answered before they are synced.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+
+use bytes::Bytes;
+use model::{Error, Precondition, Values};
+use node::Node;
+use node::config::{NodeConfig, Settings};
+use node::metadata::Decision;
+use node::metadata::image::{Partition, ResourceType};
+use node::metadata::record::{ConfigRecord, Record, TopicRecord};
+use storage::disk::SimulatedDisk;
+use uuid::Uuid;
+
+use super::life::{CACHED, Ground, TestClock};
+use crate::{Tables, Topic};
+
+/// Polls a future while the node goes on, and the threads that open its tables.
+fn finish<T>(node: &Node, future: impl Future<Output = T>) -> T {
+    let mut future = pin!(future);
+    loop {
+        if let Poll::Ready(value) = future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+            return value;
+        }
+        node.go_on();
+        std::thread::yield_now();
+    }
+}
+
+fn make_table(node: &Node) {
+    let (name, topic_id) = (CACHED.to_owned(), Uuid::from_u128(7));
+    let mut records = vec![Record::Topic(TopicRecord { name, topic_id })];
+    for (name, value) in [
+        ("cleanup.policy", "compact"),
+        ("kv.enable", "true"),
+        ("kv.indexes", "email:unique"),
+    ] {
+        records.push(Record::Config(ConfigRecord {
+            resource_type: ResourceType::Topic.code(),
+            resource_name: CACHED.to_owned(),
+            name: name.to_owned(),
+            value: Some(value.to_owned()),
+        }));
+    }
+    for index in 0..6 {
+        records.push(Record::Partition(
+            Partition::created(&[1], &[1]).record(topic_id, index),
+        ));
+    }
+    node.propose(|_| Decision { records, response: () }).unwrap();
+    while node.go_on() {}
+}
+
+#[test]
+fn a_value_is_given_again_only_when_no_power_cut_can_give_it_back() {
+    let (disk, clock) = (SimulatedDisk::new(0), Arc::<TestClock>::default());
+    let node = Ground::start(&disk, &clock).node;
+    make_table(&node);
+    let tables = Tables::new(node.clone(), &NodeConfig::new(Settings::default()).unwrap());
+    let users = Topic::new(Arc::new(tables), CACHED, Values::Json, Vec::new());
+    let put = |key: &[u8]| {
+        finish(
+            &node,
+            users.put(key, Bytes::from_static(br#"{"email":1}"#), Precondition::None),
+        )
+    };
+
+    let first = put(b"ana").unwrap().partition;
+    assert!(matches!(put(b"bo"), Err(Error::Exists { .. })));
+    assert_eq!(finish(&node, users.delete(b"ana", Precondition::None)), Ok(true));
+    let partition = node.topics().partition(CACHED, first).unwrap();
+    let is_synced = || partition.is_synced_to(partition.end().offset);
+    assert!(!is_synced());
+    assert_ne!(put(b"bo").unwrap().partition, first);
+    assert!(is_synced());
+}

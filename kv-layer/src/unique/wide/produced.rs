@@ -1,0 +1,114 @@
+//! A producer's batch whose values the other partitions have to be asked for.
+//!
+//! A gate cannot wait. So the batch is told that it is held, the partitions are asked beside it, and its next try fetches what they have
+//! said. Batches are told apart by their checksums, on which nothing rests: the gate looks whether it was asked for each value.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use consensus::AppendError;
+use model::Result;
+use parking_lot::Mutex;
+use storage::record_batch::{ProducedBatch, Record};
+
+use super::Cleared;
+use crate::{OnlyIf, Table, Write};
+
+/// So long a batch is held, in milliseconds; then its producer is told to try again, and the asking goes on.
+const HELD_MS: u64 = 1_000;
+/// So long an answer waits for its batch, in milliseconds. Others who want its values wait, too.
+const KEPT_MS: u64 = 2_000;
+/// For so many batches of a partition it is asked at once.
+const MOST_BATCHES: usize = 256;
+
+/// The batches that it is asked for, by checksum and size.
+#[derive(Default)]
+pub(super) struct Batches(Mutex<BTreeMap<(u32, usize), Asking>>);
+
+struct Asking {
+    /// When it has begun, or ended, by the monotonic clock.
+    since_ms: u64,
+    answer: Option<Result<Option<Arc<Cleared>>>>,
+}
+
+fn name_of(batch: &ProducedBatch) -> (u32, usize) {
+    (batch.header.crc, batch.bytes.len())
+}
+
+impl Table {
+    /// What the other partitions have said of a batch, if they were asked. An error while they are.
+    pub(crate) fn fetch_cleared(&self, batch: &ProducedBatch) -> Result<Option<Arc<Cleared>>, AppendError> {
+        let Some(kin) = self.uniques.1.get().filter(|_| self.is_wide()) else {
+            return Ok(None);
+        };
+        let mut batches = kin.batches.0.lock();
+        let Some(asking) = batches.get_mut(&name_of(batch)) else {
+            return Ok(None);
+        };
+        let Some(answer) = asking.answer.take() else {
+            return Err(match self.node.clock().monotonic_ms() < asking.since_ms + HELD_MS {
+                true => AppendError::Held,
+                false => self.still_asking(),
+            });
+        };
+        batches.remove(&name_of(batch));
+        answer.map_err(|error| AppendError::NotChecked(error.to_string()))
+    }
+
+    /// Has them asked, and answers what the batch is told meanwhile.
+    pub(in crate::unique) fn begin_clearing(&self, batch: &ProducedBatch, records: &[Record]) -> AppendError {
+        let Some((kin, table)) = self.uniques.1.get().and_then(|kin| Some((kin, kin.own.upgrade()?))) else {
+            return self.still_asking();
+        };
+        let (name, mut batches) = (name_of(batch), kin.batches.0.lock());
+        if batches.contains_key(&name) {
+            return AppendError::Held;
+        }
+        if batches.len() == MOST_BATCHES {
+            return self.still_asking();
+        }
+        let writes: Vec<_> = records.iter().filter_map(as_write).collect();
+        let ask = Box::pin(async move {
+            let answer = Some(table.clear(&writes).await);
+            let since_ms = table.node.clock().monotonic_ms();
+            if let Some(kin) = table.uniques.1.get() {
+                kin.batches.0.lock().insert(name, Asking { since_ms, answer });
+            }
+        });
+        let begun = match &self.post {
+            Some(post) => post.spread().map(|spread| spread.network.spawn(ask)),
+            None => kin.worker.begin(ask),
+        };
+        if let Err(error) = begun {
+            return AppendError::NotChecked(error.to_string());
+        }
+        let since_ms = self.node.clock().monotonic_ms();
+        batches.insert(name, Asking { since_ms, answer: None });
+        AppendError::Held
+    }
+
+    /// Ends the intents of batches that have not come again. To be called now and then.
+    pub(crate) fn forget_unfetched(&self) {
+        if let Some(kin) = self.uniques.1.get() {
+            let now_ms = self.node.clock().monotonic_ms();
+            let mut batches = kin.batches.0.lock();
+            batches.retain(|_, asking| asking.answer.is_none() || now_ms < asking.since_ms + KEPT_MS);
+        }
+    }
+
+    fn still_asking(&self) -> AppendError {
+        AppendError::NotChecked(format!(
+            "{} has a unique index, and not all of its partitions have said which values their rows have: try again soon",
+            self.partition.topic
+        ))
+    }
+}
+
+fn as_write(record: &Record) -> Option<Write> {
+    Some(Write {
+        key: record.key.clone()?,
+        value: record.value.clone(),
+        only_if: OnlyIf::Always,
+        ends_ms: None,
+    })
+}
