@@ -89,19 +89,19 @@ class Races:
     def add_index(self) -> None:
         """Rows that share a value from before are named, no more come, and without them the index is ready."""
         broker, row = self.brokers[-1], {"email": "old"}
-        assert _transaction(broker, "ana", row) and _put(broker, "bo", row)
+        assert _transaction(broker, "ana", row) and _put(broker, "eva", row)
         assert len({it["revision"].split(":")[0] for it in self._rows()}) == 2, "both lie in one partition"
         added = _weir(broker, "kv", "add-index", TABLE, "email:unique")
-        assert added.returncode != 0 and "'ana'" in added.stderr and "'bo'" in added.stderr, added.stderr
+        assert added.returncode != 0 and "'ana'" in added.stderr and "'eva'" in added.stderr, added.stderr
         assert _ask(broker, "PUT", f"/kv/{TABLE}/cy", row)[0] == 409
-        _ask(broker, "DELETE", f"/kv/{TABLE}/bo")
+        _ask(broker, "DELETE", f"/kv/{TABLE}/eva")
         self.await_ready()
-        moved = [{"topic": TABLE, "key": "bo", "put": row}, {"topic": TABLE, "key": "ana", "delete": True}]
+        moved = [{"topic": TABLE, "key": "eva", "put": row}, {"topic": TABLE, "key": "ana", "delete": True}]
         assert _ask(broker, "POST", "/kv", {"writes": moved})[0] == 200
-        twice = [{"topic": TABLE, "key": key, "put": {"email": "new"}} for key in ("ana", "bo")]
+        twice = [{"topic": TABLE, "key": key, "put": {"email": "new"}} for key in ("ana", "eva")]
         assert _ask(broker, "POST", "/kv", {"writes": twice})[0] == 409
-        self.winners["old"] = "bo"
-        grown = _weir(broker, "topic", "alter", TABLE, f"--partitions={PARTITIONS + 1}")
+        self.winners["old"] = "eva"
+        grown = _weir(broker, "topic", "add-partitions", TABLE, "--add=1")
         assert grown.returncode != 0 and "table" in grown.stderr, grown.stderr
 
     def await_ready(self) -> None:

@@ -68,11 +68,11 @@ fn a_value_is_given_again_only_when_no_power_cut_can_give_it_back() {
     };
 
     let first = put(b"ana").unwrap().partition;
-    assert!(matches!(put(b"bo"), Err(Error::Exists { .. })));
+    assert!(matches!(put(b"eva"), Err(Error::Exists { .. })));
     assert_eq!(finish(&node, users.delete(b"ana", Precondition::None)), Ok(true));
     let partition = node.topics().partition(CACHED, first).unwrap();
     let is_synced = || partition.is_synced_to(partition.end().offset);
     assert!(!is_synced());
-    assert_ne!(put(b"bo").unwrap().partition, first);
+    assert_ne!(put(b"eva").unwrap().partition, first);
     assert!(is_synced());
 }
