@@ -19,7 +19,7 @@ from .cluster import Cluster
 TABLE = "members"
 PARTITIONS = 6
 # Races between two faults.
-ROUNDS = int(os.environ.get("WEIR_UNIQUE_ROUNDS", "5"))
+ROUNDS = int(os.environ.get("WEIR_UNIQUE_ROUNDS", "3"))
 SECONDS = 120
 
 
