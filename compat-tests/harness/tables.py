@@ -9,7 +9,7 @@ from typing import Iterator
 from urllib.parse import urlencode
 from urllib.request import urlopen
 
-from . import go, install, java, paths, tables_past
+from . import go, install, java, paths, tables_past, unique
 from .brokers import PROFILES, Broker, Weir
 from .process import await_line, run, start, stop, tail
 from .suite import Run, Suite
@@ -153,6 +153,8 @@ def _run(run: Run, broker: Broker) -> None:
         run.check("tables", "tables.past", lambda: tables_past.past(run.directory / "past"))
         run.check("tables", "tables.groups", lambda: tables_past.groups(run.directory / "groups"))
         run.check("tables", "tables.replicas", lambda: tables_past.replicas(run.directory / "replicas"))
+        run.check("tables", "tables.unique", lambda: unique.on_one_node(run.directory / "unique"))
+        run.check("tables", "tables.unique_cluster", lambda: unique.on_three_nodes(run.directory / "unique-cluster"))
 
 
 def _prepare() -> None:

@@ -16,6 +16,7 @@ mod memory;
 mod past;
 mod turns;
 mod watch;
+mod wide;
 mod world;
 
 use std::panic::catch_unwind;
