@@ -39,7 +39,9 @@ pub trait Schemas {
 /// Why a value is not read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Unread {
-    /// Its schema is not to be had. It may come.
+    /// Nobody can say now whether its schema is registered.
+    Away(String),
+    /// Its schema is not registered. It may come.
     NoSchema(String),
     /// It is no object of its schema.
     Unfit(String),
@@ -60,6 +62,20 @@ pub(crate) fn is_framed(value: &[u8]) -> bool {
 impl BySchema {
     pub(crate) fn row_at_once(&self, value: &[u8]) -> Option<Bytes> {
         self.known.get()?.clone().row_at_once(value)
+    }
+
+    pub(crate) fn row(&self, value: &[u8]) -> Result<Result<Bytes, Unread>> {
+        Ok(self.schemas()?.row(value))
+    }
+
+    /// What is told to who asks for a row that is not read.
+    pub(crate) fn error(&self, key: &[u8], unread: Unread) -> Error {
+        match unread {
+            Unread::Away(why) | Unread::NoSchema(why) => {
+                Error::Unavailable(format!("row '{}' of {} cannot be read: {why}", text(key), self.topic))
+            }
+            Unread::Unfit(reason) => Error::Decode { key: text(key), reason },
+        }
     }
 
     pub(crate) fn know_all(&self) {
@@ -116,14 +132,7 @@ impl Table {
         let Some(by_schema) = self.by_schema() else {
             return Ok(value.clone());
         };
-        by_schema.schemas()?.row(value).map_err(|unread| match unread {
-            Unread::NoSchema(why) => Error::Unavailable(format!(
-                "row '{}' of {} cannot be read: {why}",
-                text(key),
-                by_schema.topic
-            )),
-            Unread::Unfit(reason) => Error::Decode { key: text(key), reason },
-        })
+        by_schema.row(value)?.map_err(|unread| by_schema.error(key, unread))
     }
 
     /// Gives a write the value that the log is to have.

@@ -39,7 +39,7 @@ impl Schemas for Registry {
         // An id keeps its meaning, so an old state serves while it is renewed.
         self.is_current(&known);
         let row = match by(&known) {
-            Err(Unfit::Unknown { .. }) => by(&*self.wait_here().map_err(Unread::NoSchema)?),
+            Err(Unfit::Unknown { .. }) => by(&*self.wait_here().map_err(Unread::Away)?),
             row => row,
         };
         row.map(Bytes::from).map_err(|unfit| match unfit {

@@ -43,7 +43,7 @@ impl Schemas for Registry {
         if self.clone().row_at_once(value).is_none() {
             self.clone().know_all();
         }
-        self.row_at_once(value).ok_or(Unread::NoSchema("away".to_owned()))
+        self.row_at_once(value).ok_or(Unread::Away("away".to_owned()))
     }
 
     fn know_all(self: Arc<Self>) {

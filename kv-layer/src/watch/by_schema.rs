@@ -1,20 +1,24 @@
 //! Changes of a table whose values have schemas.
 
-use model::{Change, Error, KvRow, Result};
+use model::{Change, KvRow, Result};
 
-use crate::Table;
+use crate::{Table, Unread};
 
 /// Makes JSON of their values. One that does not fit its schema is told as a deletion, as any record that is no row.
 pub(super) fn decode(table: &Table, changes: &mut [Change]) -> Result<()> {
-    if !table.layout.by_schema {
+    let Some(by_schema) = table.by_schema() else {
         return Ok(());
-    }
+    };
     for change in changes {
         let Change::Put(row) = change else { continue };
-        match table.json_of(&row.key, &row.value) {
+        match by_schema.row(&row.value)? {
             Ok(json) => row.value = json,
+            // It may be a good row, which nobody has deleted.
+            Err(unread @ Unread::Away(_)) => return Err(by_schema.error(&row.key, unread)),
             // Its schema may come. A later record of its key lets watchers go on without.
-            Err(error) if !matches!(error, Error::Decode { .. }) && is_latest(table, row)? => return Err(error),
+            Err(unread @ Unread::NoSchema(_)) if is_latest(table, row)? => {
+                return Err(by_schema.error(&row.key, unread));
+            }
             Err(_) => {
                 *change = Change::Delete {
                     key: row.key.clone(),

@@ -247,6 +247,32 @@ fn rows_are_written_whole_or_refused() {
     }
 }
 
+#[test]
+fn a_union_keeps_a_value_as_it_is_or_refuses_it() {
+    let at = json!({"name": "at", "type": "int"});
+    let named = |name: &str, fields: Value| json!({"type": "record", "name": name, "fields": fields});
+    let (on, off) = (named("On", json!([at])), named("Off", json!([at])));
+    let more = named("More", json!([at, {"name": "by", "type": "int", "default": 0}]));
+    let text = named("Text", json!([{"name": "at", "type": "string"}]));
+    for (of, json) in [
+        (json!(["float", "double"]), "0.123456789012"),
+        (json!(["double", "long"]), "9007199254740993"),
+        (json!(["float", "long"]), "1000000000000000001"),
+        (json!([more, on]), r#"{"at":1}"#),
+        (json!([on, text]), r#"{"at":1}"#),
+    ] {
+        assert_eq!(written(&of, json), format!(r#"{{"a":{json}}}"#), "{of}");
+    }
+    for (of, json, told) in [
+        (json!(["string", "float"]), "0.123456789012", ":0.12345679}"),
+        (json!([text, more]), r#"{"at":1}"#, r#"{"at":1,"by":0}"#),
+        (json!([on, off]), r#"{"at":1}"#, "at a: it can be both On and Off"),
+    ] {
+        let written = written(&of, json);
+        assert!(written.contains(told), "{of} of {json}: {written}");
+    }
+}
+
 proptest! {
     /// Apache's library reads what is written here, and it is shown as it was given.
     #[test]

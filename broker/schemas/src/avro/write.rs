@@ -1,6 +1,7 @@
 //! From JSON, as [`read`](super::read) shows it, to Avro's binary encoding. What would be lost or cut is refused; only floats are rounded.
 //!
-//! A field that is missing has its default, else `null` if it can. A union has the first branch that fits.
+//! A field that is missing has its default, else `null` if it can. A union has the first branch that keeps a value as it
+//! is, else the first that fits.
 
 use jiff::civil::Date;
 use jiff::tz::Offset;
@@ -8,12 +9,15 @@ use jiff::tz::Offset;
 use super::read::DAY_NANOSECONDS;
 use super::{Avro, Field, Id, Limit, Meaning, Type};
 use crate::given::{Given, no_such_field};
-use crate::misfit::deeper;
+use crate::misfit::{clipped, deeper};
 use crate::wire::{put_varint, zigzag};
 use crate::{Effort, Misfit};
 
 /// What it costs to try a branch of a union in vain.
 const MISFIT_STEPS: u64 = 32;
+
+/// Its place in a union, and its type.
+type Branch = (i64, Id);
 
 struct Writer<'w> {
     schema: &'w Avro,
@@ -68,14 +72,23 @@ impl Writer<'_> {
     }
 
     fn union(&mut self, branches: &[Id], given: Given<'_>, depth: usize) -> Result<(), Misfit> {
-        let (begin, mut why) = (self.out.len(), None);
-        for (index, branch) in (0..).zip(branches) {
-            self.effort.spend(1)?;
-            if matches!(self.schema.types[*branch], Type::Null) != given.is_null() {
-                continue;
+        self.effort.spend(branches.len() as u64)?;
+        let mut possible: Vec<Branch> = (0..).zip(branches.iter().copied()).collect();
+        possible.retain(|(_, of)| matches!(self.schema.types[*of], Type::Null) == given.is_null());
+        let (mut exact, mut loose) = (Vec::new(), Vec::new());
+        for &(index, of) in &possible {
+            match possible.len() == 1 || self.is_default || self.is_exact(of, given)? {
+                true => exact.push((index, of)),
+                false => loose.push((index, of)),
             }
+        }
+        let (begin, mut why) = (self.out.len(), None);
+        for (place, &(index, of)) in exact.iter().chain(&loose).enumerate() {
             self.long(index);
-            match self.value(*branch, given, depth) {
+            match self.value(of, given, depth) {
+                Ok(()) if place < exact.len() && !self.is_default => {
+                    return self.check_alone(of, &exact[place + 1..], given, depth);
+                }
                 Err(wrong @ Misfit::Wrong { .. }) => why = why.or(Some(wrong)),
                 done => return done,
             }
@@ -83,6 +96,45 @@ impl Writer<'_> {
             self.out.truncate(begin);
         }
         Err(why.unwrap_or_else(|| given.is_not("of any branch of the union")))
+    }
+
+    /// Whether a branch that takes this would neither round it nor add fields to it.
+    fn is_exact(&mut self, of: Id, given: Given<'_>) -> Result<bool, Misfit> {
+        let is_shown_as = |digits: String| match given.whole::<i64>() {
+            Ok(whole) => whole.to_string() == digits,
+            Err(_) => given.is_text() || digits.parse::<f64>().ok() == given.double().ok(),
+        };
+        let schema = self.schema;
+        Ok(match &schema.types[of] {
+            Type::Float => given.float().is_ok_and(|it| is_shown_as(it.to_string())),
+            Type::Double => given.double().is_ok_and(|it| is_shown_as(it.to_string())),
+            Type::Record(_, fields) if given.json().starts_with('{') => {
+                let members = given.members(self.effort)?;
+                fields.iter().all(|field| members.contains_key(&field.name))
+            }
+            _ => true,
+        })
+    }
+
+    /// Refuses a record that another branch would take as well: its name may be all that it says, and JSON does not have that.
+    fn check_alone(&mut self, taken: Id, others: &[Branch], given: Given<'_>, depth: usize) -> Result<(), Misfit> {
+        let (schema, end) = (self.schema, self.out.len());
+        for &(_, of) in others {
+            let (Type::Record(one, _), Type::Record(other, _)) = (&schema.types[taken], &schema.types[of]) else {
+                continue;
+            };
+            match self.value(of, given, depth) {
+                Ok(()) => {
+                    let (one, other) = (clipped(&one.full), clipped(&other.full));
+                    let why = format!("it can be both {one} and {other}, which only a serializer tells apart");
+                    return Err(Misfit::wrong(why));
+                }
+                Err(Misfit::Wrong { .. }) => self.effort.spend(MISFIT_STEPS)?,
+                Err(misfit) => return Err(misfit),
+            }
+            self.out.truncate(end);
+        }
+        Ok(())
     }
 
     fn record(&mut self, fields: &[Field], given: Given<'_>, depth: usize) -> Result<(), Misfit> {
