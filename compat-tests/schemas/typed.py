@@ -167,6 +167,13 @@ def late_schema(directory: Path) -> str:
         broker.kill()
         broker.start()
         assert Table(broker, "late").keys(where="a >= 1", order="a desc") == ["other", "early"]
+        Table(broker, "late").produce({"never": framed(99, b"\2")})
+        # Connections take turns at the threads, one of which also serves the registry: none of them may wait for it.
+        for _ in range(8):
+            with socket.create_connection(("127.0.0.1", int(broker.bootstrap.rsplit(":")[1])), SECONDS) as redis, redis.makefile("rb") as lines:
+                redis.sendall(b"*2\r\n$6\r\nSELECT\r\n$4\r\nlate\r\n*2\r\n$3\r\nGET\r\n$5\r\nnever\r\n")
+                assert lines.readline() == b"+OK\r\n"
+                assert b"cannot be read: its schema" in (line := lines.readline()), line
     return "refused until it is registered, found after that"
 
 

@@ -5,6 +5,7 @@
 //! of 9.1, and twice as many came through (two cores, beside other work); what is lost is that one busy thread's connections
 //! cannot move to an idle one.
 
+use std::cell::Cell;
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::thread::JoinHandle;
@@ -21,6 +22,10 @@ use tokio::sync::watch;
 const MAX_BLOCKING_THREADS: usize = 128;
 /// How long the end waits for blocking calls.
 const END_TIMEOUT: Duration = Duration::from_secs(1);
+
+thread_local! {
+    static IS_WORKER: Cell<bool> = const { Cell::new(false) };
+}
 
 /// Threads for connections, in turns.
 pub struct Workers {
@@ -49,6 +54,7 @@ impl Workers {
             let mut end = workers.end.subscribe();
             let thread = std::thread::Builder::new().name(format!("weir-worker-{number}"));
             let spawned = thread.spawn(move || {
+                IS_WORKER.set(true);
                 // An error means that the sender is gone, which ends it as well.
                 let _ = runtime.block_on(end.wait_for(|end| *end));
                 runtime.shutdown_timeout(END_TIMEOUT);
@@ -56,6 +62,11 @@ impl Workers {
             workers.threads.get_mut().push(spawned);
         }
         Ok(workers)
+    }
+
+    /// Whether the caller's thread is one of them. It must not block for an answer of this broker, which it may have to give itself.
+    pub fn is_this_thread() -> bool {
+        IS_WORKER.get()
     }
 
     /// The worker whose turn it is. Each round has another order: clients open several connections after each other, of which

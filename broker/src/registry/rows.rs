@@ -18,9 +18,11 @@ use tokio::time::timeout;
 use super::known::Known;
 use super::values::subject;
 use super::{Registry, TOPIC};
+use crate::front_end::Workers;
 
 /// So long a row waits for the registry's topic, which may be without a leader just after a start.
 const WAITED_FOR: Duration = Duration::from_secs(10);
+const NOT_AT_HAND: &str = "its schema is not known here: try again, or read the row by HTTP, which says more";
 
 impl Schemas for Registry {
     fn row_at_once(self: Arc<Self>, value: &[u8]) -> Option<Bytes> {
@@ -133,8 +135,13 @@ impl Registry {
         fresh
     }
 
-    /// The same on the caller's thread. If that is one of the runtime's, another takes over what it has to do.
+    /// The same on the caller's thread. If that is one of the runtime's, another takes over what it has to do. A thread of
+    /// connections does not wait: the registry's own connection may be among them.
     fn wait_here(self: &Arc<Self>) -> Result<Arc<Known>, String> {
+        if Workers::is_this_thread() {
+            self.renew();
+            return Err(NOT_AT_HAND.to_owned());
+        }
         let (this, (tell, told)) = (self.clone(), mpsc::channel());
         self.runtime.spawn(async move { tell.send(this.wait().await).is_ok() });
         let hear = move || told.recv_timeout(2 * WAITED_FOR).unwrap_or_else(|_| Err(away()));
