@@ -20,11 +20,12 @@ TABLE = ["--config=cleanup.policy=compact", "--config=kv.enable=true"]
 
 
 def _ask(address: str, path: str, body: object = None, method: str | None = None, user: str = "") -> tuple[int, Any]:
-    """The status of an answer, and what it says."""
+    """The status of an answer, and what it says. A path that does not begin with a slash lies below /kv/."""
+    path = path if path.startswith("/") else f"/kv/{path}"
     headers = {"Authorization": "Basic " + base64.b64encode(f"{user}:secret".encode()).decode()} if user else {}
     data = None if body is None else json.dumps(body).encode()
     try:
-        with urlopen(Request(f"http://{address}/kv/{path}", data, headers, method=method), timeout=SECONDS) as answer:
+        with urlopen(Request(f"http://{address}{path}", data, headers, method=method), timeout=SECONDS) as answer:
             return answer.status, json.loads(answer.read() or "null")
     except HTTPError as refusal:
         return refusal.code, json.load(refusal)
@@ -109,6 +110,8 @@ def past(directory: Path) -> str:
             _refused(_ask(at, path), 400, words)
         _refused(_ask(at, "t", {"writes": [{"key": "a", "delete": True}], "as_of": then}), 400, "beside get or find")
         _refused(_ask(at, f"t?as_of={then}", {"get": ["k060"]}), 400, "in the body")
+        for path in ("/sql", "/kv"):
+            _refused(_ask(at, f"{path}?as_of={then}", {}), 400, "neither with SQL")
     return f"{len(rows)} rows as they were"
 
 

@@ -28,6 +28,7 @@ impl<T: Row> Collection<T> {
 
     /// The rows as they were at a `SystemTime`, or right behind the write of a [`Revision`](crate::Revision). The past reaches as far back
     /// as the topic's `min.compaction.lag.ms`: beyond, reads are [`Error::Invalid`](crate::Error::Invalid) with the field `as_of`.
+    /// A time stands for the end of its millisecond: to leave out a write that follows at once, name a revision.
     pub fn as_of(&self, moment: impl Into<AsOf>) -> Reader<T> {
         Reader(Collection::new(self.kv().as_of(moment).0))
     }

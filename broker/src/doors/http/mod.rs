@@ -242,6 +242,7 @@ impl Inner {
             (Path::Cluster, &Method::GET | &Method::HEAD) => Ok(cluster::get(&self.node.standing())),
             (Path::Cluster, _) => Err(Refusal::method("GET")),
             (Path::Tables, &Method::POST) => {
+                reading::check_newest(request.uri().query())?;
                 let (body, held) = client.body(request, transaction::MOST_BYTES).await?;
                 let asked = parsed(body, transaction::Asked::read).await?;
                 let topics = asked.topics()?.into_iter().map(|name| self.topic(&name, Values::Json));

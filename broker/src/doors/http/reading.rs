@@ -52,11 +52,18 @@ pub(super) fn of_row(asked: Option<&str>) -> Result<Reading> {
 
 /// Refuses them where the body has to say them: nobody is given the present who has asked for the past.
 pub(super) fn check_unsaid(asked: Option<&str>) -> Result<()> {
+    refuse(asked, "stands in the body of a POST, beside get or find")
+}
+
+/// Refuses them where there is nothing but the newest state.
+pub(super) fn check_newest(asked: Option<&str>) -> Result<()> {
+    refuse(asked, "goes neither with SQL nor with a transaction: ask /kv/TOPIC")
+}
+
+fn refuse(asked: Option<&str>, reason: &str) -> Result<()> {
     let words = query(asked).unwrap_or_default();
     match words.iter().find(|(name, _)| name == "follower" || name == "as_of") {
-        Some((name, _)) => Err(Error::invalid(format!(
-            "in a POST '{name}' stands in the body, beside get or find"
-        ))),
+        Some((name, _)) => Err(Error::invalid(format!("'{name}' {reason}"))),
         None => Ok(()),
     }
 }

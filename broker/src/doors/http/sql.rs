@@ -18,6 +18,7 @@ impl Inner {
         if request.method() != Method::POST {
             return Err(Refusal::method("POST"));
         }
+        super::reading::check_newest(request.uri().query())?;
         let (body, _held) = client.body(request, MOST_BYTES).await?;
         let query = str::from_utf8(&body).map_err(|_| Error::invalid("the query is no text in UTF-8"))?;
         let room = in_time(async { Ok(client.room().await) }).await?;
