@@ -47,6 +47,10 @@ impl Tables {
         closed.extend(self.checking(&image).into_iter().filter(is_closed));
         for known in opened.values() {
             if !checks_producers(&image, &known.partition.topic) {
+                // Somebody may wait for a batch that wanted a value of an index which is gone since.
+                if let Some(Ok(table)) = &*known.table.borrow() {
+                    table.forget_unfetched();
+                }
                 continue;
             }
             match &*known.table.borrow() {

@@ -18,6 +18,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
+use node::metadata::features::finalize;
 use node::metadata::topic_name::CONSUMER_OFFSETS_TOPIC;
 use node::{Seed, SeedTopic};
 use serde::Serialize;
@@ -133,7 +134,12 @@ async fn write(store: &Store, plan: Plan, directory: &Directory, restore: &Resto
         settings: topic.settings.clone(),
         partitions: topic.stretches.len() as i32,
     });
-    let records = metadata::records(&plan.others, plan.producer_id, restore.node_id);
+    let mut records = metadata::records(&plan.others, plan.producer_id, restore.node_id);
+    // Earlier releases would compare unique values within each partition only.
+    let mut all = plan.topics.iter();
+    if all.any(|topic| tables::check_partitions(&topic.settings, topic.stretches.len()).is_err()) {
+        records.push(finalize());
+    }
     seed.finish(&topics.collect::<Vec<_>>(), records)?;
     let topics = of_users().count();
     Ok(Restored {

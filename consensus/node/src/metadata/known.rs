@@ -107,6 +107,11 @@ impl Metadata {
             self.keep_out_before(WITH_SECURITY, ground)?;
             decision.records.push(finalize());
         }
+        let is_setting = |record: &Record| matches!(record, Record::Config(_));
+        if decision.records.iter().any(is_setting) && decision.records.contains(&finalize()) {
+            // The same for settings that an earlier release would misread.
+            self.keep_out_before(WITH_SECURITY, ground)?;
+        }
         appended.propose(&log, decision, ground.clock.wall_ms())
     }
 

@@ -51,6 +51,22 @@ async fn the_format_is_raised_before_the_record_is_written() {
 }
 
 #[tokio::test]
+async fn the_format_is_raised_before_a_setting_that_finalizes_is_written() {
+    let mut node = TestNode::start();
+    node.create_topic("t", 2, &[]).await;
+    node.stop_threads();
+    let setting = Record::Config(crate::metadata::record::ConfigRecord {
+        resource_type: crate::metadata::image::ResourceType::Topic.code(),
+        resource_name: "t".to_owned(),
+        name: "kv.indexes".to_owned(),
+        value: Some("email:unique".to_owned()),
+    });
+    let records = vec![setting, finalize()];
+    node.node.propose(|_| Decision { records, response: () }).unwrap();
+    assert!(has_format(&node, 4));
+}
+
+#[tokio::test]
 async fn among_several_it_is_refused_until_the_cluster_is_finalized() {
     let mut node = TestNode::start();
     node.create_topic("t", 1, &[]).await;

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use consensus::AppendError;
 use model::Result;
 use parking_lot::Mutex;
-use storage::record_batch::{ProducedBatch, Record};
+use storage::record_batch::{HEADER_LEN, ProducedBatch, Record, TimestampType};
+use twox_hash::XxHash3_128;
 
 use super::Cleared;
 use crate::{OnlyIf, Table, Write};
@@ -32,7 +33,12 @@ struct Asking {
 }
 
 fn name_of(batch: &ProducedBatch) -> (u32, usize) {
-    (batch.header.crc, batch.bytes.len())
+    let checksum = match batch.header.attributes.timestamp_type() {
+        TimestampType::CreateTime => batch.header.crc,
+        // Each try has another time in its header.
+        TimestampType::LogAppendTime => XxHash3_128::oneshot(&batch.bytes[HEADER_LEN..]) as u32,
+    };
+    (checksum, batch.bytes.len())
 }
 
 impl Table {
@@ -41,8 +47,11 @@ impl Table {
         let Some(kin) = self.uniques.1.get().filter(|_| self.is_wide()) else {
             return Ok(None);
         };
-        let mut batches = kin.batches.0.lock();
-        let Some(asking) = batches.get_mut(&name_of(batch)) else {
+        if kin.batches.0.lock().is_empty() {
+            return Ok(None);
+        }
+        let (name, mut batches) = (name_of(batch), kin.batches.0.lock());
+        let Some(asking) = batches.get_mut(&name) else {
             return Ok(None);
         };
         let Some(answer) = asking.answer.take() else {
@@ -51,7 +60,7 @@ impl Table {
                 false => self.still_asking(),
             });
         };
-        batches.remove(&name_of(batch));
+        batches.remove(&name);
         answer.map_err(|error| AppendError::NotChecked(error.to_string()))
     }
 
@@ -111,4 +120,25 @@ fn as_write(record: &Record) -> Option<Write> {
         only_if: OnlyIf::Always,
         ends_ms: None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::compression::Codec;
+    use storage::record_batch::{BatchBuilder, BatchHeader};
+
+    use super::*;
+
+    fn name(now_ms: i64, key: &[u8]) -> (u32, usize) {
+        let mut builder = BatchBuilder::new(Codec::None).log_append_time(now_ms);
+        builder.push(0, Some(key), None, &[]);
+        let bytes = builder.build();
+        name_of(&ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes))
+    }
+
+    #[test]
+    fn a_batch_is_known_again_with_another_time_of_its_append() {
+        assert_eq!(name(1, b"ana"), name(2, b"ana"));
+        assert_ne!(name(1, b"ana"), name(1, b"eva"));
+    }
 }

@@ -123,7 +123,7 @@ impl<T: Row> Collection<T> {
         at_once: usize,
         write: impl Fn(Bytes) -> F,
     ) -> Result<u64> {
-        let stored = version::among_stored(condition, self.all().scan()).await?;
+        let stored = version::among_stored(condition, self.all().scan().skip_invalid()).await?;
         let find = Find {
             scan: true,
             skip_invalid: true,
