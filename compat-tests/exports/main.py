@@ -17,6 +17,10 @@ import tool
 
 def checks(group: str) -> list[tool.Check]:
     """Those of a group."""
+    if group == "iceberg":
+        from iceberg.checks import CHECKS
+
+        return [*CHECKS]
     if group != "alone":
         return [{"cluster": elsewhere.cluster, "secured": elsewhere.secured}[group]]
     # Its libraries take seconds to load.

@@ -8,7 +8,7 @@ import shutil
 import sys
 from pathlib import Path
 
-from . import install, moto, paths
+from . import iceberg, install, moto, paths
 from .brokers import COMMON, Broker, Weir
 from .cluster import Cluster
 from .process import Failure, reserved_ports, run
@@ -60,6 +60,7 @@ def _run(run: Run, _: Broker) -> None:
     folder = run.directory / "exports"
     with Weir(folder / "alone", SETTINGS) as broker, moto.bucket(folder, "tables") as store:
         _program(run, "alone", broker.bootstrap, folder / "alone" / "files", store)
+        _program(run, "iceberg", broker.bootstrap, folder / "alone" / "iceberg", store | iceberg.variables())
     if run.wants("exports.cluster"):
         with Cluster("weir", folder / "cluster") as cluster:
             nodes = ",".join(str(broker.process.pid) for broker in cluster.brokers.values() if broker.process)
@@ -86,6 +87,7 @@ def _prepare() -> None:
         raise Failure("openssl is not installed; install your system's package openssl")
     install.when_changed("exports", [requirements], create)
     moto.prepare()
+    iceberg.prepare(VENV / "bin" / "pip")
 
 
 SUITES = [

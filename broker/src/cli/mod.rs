@@ -28,6 +28,7 @@ mod error;
 mod escapes;
 mod generate;
 mod group;
+mod iceberg;
 mod kafka_options;
 mod kv;
 mod leading;
@@ -69,6 +70,7 @@ pub(crate) use cluster::status::{Node as NodeStatus, Status};
 pub(crate) use group::progress::{Offset as GroupOffset, Reached, lag_of};
 
 pub use self::backup::{BackupArgs, RestoreArgs};
+pub use self::iceberg::IcebergArgs;
 pub use acl::AclArgs;
 #[cfg(target_os = "linux")]
 pub use bench::BenchArgs;
@@ -138,6 +140,9 @@ pub enum Command {
     /// Work with tables line by line, with history and completion; also in SQL
     #[command(after_help = EXIT_STATUS)]
     Shell(ShellArgs),
+    /// Keep a topic's records as an Apache Iceberg table, in a folder or in S3
+    #[command(after_help = EXIT_STATUS)]
+    Iceberg(IcebergArgs),
     /// List, print and change settings of topics, brokers and groups
     #[command(after_help = EXIT_STATUS)]
     Config(ConfigArgs),
@@ -235,6 +240,7 @@ pub fn run(command: &Command) -> Result<(), ToolError> {
         Command::Kv(args) => kv::run(args),
         Command::Sql(args) => sql::run(args),
         Command::Shell(args) => shell::run(args),
+        Command::Iceberg(args) => iceberg::run(args),
         Command::Config(args) => config::run(args),
         Command::Acl(args) => acl::run(args),
         Command::Quota(args) => quota::run(args),

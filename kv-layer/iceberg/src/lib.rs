@@ -1,1 +1,22 @@
-//! A topic's records as an Apache Iceberg table.
+//! A topic's records as an Apache Iceberg table, in version 2 of its format.
+//!
+//! An [`Appender`] reads the topic. `rows` makes a Parquet file of its records, with columns for their fields; `table` commits that.
+//!
+//! Invariant: a snapshot has each committed record before the offsets that it names once, and no other. Both become visible by the
+//! making of one file, which fails where that file is there already.
+
+#![forbid(unsafe_code)]
+
+mod append;
+mod catalog;
+mod error;
+mod reached;
+mod rows;
+mod table;
+mod values;
+
+pub use append::{Appended, Appender, Event, Options};
+pub use catalog::Catalog;
+pub use error::{Error, Result};
+pub use rows::Declared;
+pub use values::Values;

@@ -131,7 +131,7 @@ fn make_folder(path: &std::path::Path) -> std::io::Result<()> {
         .try_for_each(|above| std::fs::File::open(above)?.sync_all())
 }
 
-fn period(text: &str) -> Result<Duration, String> {
+pub(in crate::cli) fn period(text: &str) -> Result<Duration, String> {
     let period = Duration::from_secs(row::seconds(text)?);
     match period.is_zero() || period > LONGEST {
         true => Err("it must be a second at least, and a year at most".to_owned()),

@@ -1,0 +1,88 @@
+//! JSON, a level at a time: values stay the text that they are written as, until a column asks for them.
+
+use std::borrow::Cow;
+use std::fmt;
+
+use serde::Deserialize;
+use serde::de::{Deserializer, MapAccess, Visitor};
+use serde_json::value::RawValue;
+
+/// Up to here a float of 64 bits holds each whole number.
+const EXACT: u64 = 1 << 53;
+/// Milliseconds since 1970 of the years 1 to 9999, which all readers have.
+const TIMES: std::ops::Range<i64> = -62_135_596_800_000..253_402_300_800_000;
+
+/// The names and values of an object, in their order.
+pub(crate) type Members<'j> = Vec<(Cow<'j, str>, &'j str)>;
+
+/// Nothing where the text is no object.
+pub(super) fn members(text: &str) -> Option<Members<'_>> {
+    let mut reader = serde_json::Deserializer::from_str(text.trim_start_matches('\u{feff}'));
+    let members = reader.deserialize_map(Object).ok()?;
+    reader.end().ok().map(|()| members)
+}
+
+/// Nothing where the value is no list.
+pub(super) fn elements(value: &str) -> Option<Vec<&str>> {
+    let elements: Vec<&RawValue> = value.starts_with('[').then(|| serde_json::from_str(value).ok())??;
+    Some(elements.into_iter().map(RawValue::get).collect())
+}
+
+pub(super) fn text(value: &str) -> Option<Cow<'_, str>> {
+    let written = value.strip_prefix('"')?.strip_suffix('"')?;
+    match written.contains('\\') {
+        true => serde_json::from_str(value).ok().map(Cow::Owned),
+        false => Some(Cow::Borrowed(written)),
+    }
+}
+
+/// A whole number has to be exact, another is the nearest.
+pub(super) fn double(value: &str) -> Option<f64> {
+    let is_near_enough = value.contains(['.', 'e', 'E']) || value.parse::<i64>().ok()?.unsigned_abs() <= EXACT;
+    let number: f64 = value.parse().ok()?;
+    (is_near_enough && number.is_finite()).then_some(number)
+}
+
+/// Microseconds since 1970, of a text with a zone or of milliseconds.
+pub(super) fn time(value: &str) -> Option<i64> {
+    let Some(text) = text(value) else {
+        return micros(value.parse().ok()?);
+    };
+    let time: jiff::Timestamp = text.parse().ok()?;
+    TIMES.contains(&time.as_millisecond()).then(|| time.as_microsecond())
+}
+
+pub(super) fn micros(ms: i64) -> Option<i64> {
+    TIMES.contains(&ms).then(|| ms * 1000)
+}
+
+/// Whether a value has nothing but `null` in it, down to a depth.
+pub(super) fn is_hollow(value: &str, depth: usize) -> bool {
+    let within = |value: &str| is_hollow(value, depth - 1);
+    match value.as_bytes().first() {
+        Some(b'{') if depth > 0 => members(value).is_some_and(|all| all.iter().all(|(_, value)| within(value))),
+        Some(b'[') if depth > 0 => elements(value).is_some_and(|all| all.into_iter().all(within)),
+        _ => value == "null",
+    }
+}
+
+struct Object;
+
+#[derive(Deserialize)]
+struct Name<'j>(#[serde(borrow)] Cow<'j, str>);
+
+impl<'j> Visitor<'j> for Object {
+    type Value = Members<'j>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'j>>(self, mut map: A) -> Result<Self::Value, A::Error> {
+        let mut members = Vec::new();
+        while let Some((Name(name), value)) = map.next_entry::<Name<'j>, &'j RawValue>()? {
+            members.push((name, value.get()));
+        }
+        Ok(members)
+    }
+}

@@ -1,0 +1,167 @@
+//! The values of one of a file's columns that are not written yet, and what is known of all that it had.
+
+use bytes::Bytes;
+use parquet::column::writer::ColumnWriter;
+use parquet::data_type::ByteArray;
+use parquet::errors::{ParquetError, Result};
+
+use super::schema::Kind;
+
+/// So many bytes of a text stand in a bound.
+const BOUND_BYTES: usize = 32;
+
+/// Where a value stands: how many of the groups that lead to it are there, and at which list it goes on.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Level {
+    pub(super) definition: i16,
+    pub(super) repetition: i16,
+}
+
+/// What readers choose files by. Bounds are in the format's form for single values.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Statistics {
+    pub(crate) id: i32,
+    pub(crate) nulls: i64,
+    /// Whether it could have NaNs. It has none.
+    pub(crate) is_float: bool,
+    pub(crate) lower: Option<Vec<u8>>,
+    pub(crate) upper: Option<Vec<u8>>,
+}
+
+/// Of its lists of values it uses the one for its type.
+#[derive(Debug, Default)]
+pub(super) struct Leaf {
+    definitions: Vec<i16>,
+    repetitions: Vec<i16>,
+    /// Also `false` and `true`, as 0 and 1.
+    ints: Vec<i64>,
+    floats: Vec<f64>,
+    /// Values of bytes, one behind the other, and where each ends.
+    bytes: Vec<u8>,
+    ends: Vec<usize>,
+    seen: Seen,
+}
+
+#[derive(Debug, Default)]
+struct Seen {
+    nulls: usize,
+    ints: Option<(i64, i64)>,
+    floats: Option<(f64, f64)>,
+    /// With a byte more than a bound has, which says that it is cut.
+    bytes: Option<(Vec<u8>, Vec<u8>)>,
+}
+
+impl Leaf {
+    /// Notes that there is no value, unless one is pushed.
+    pub(super) fn at(&mut self, level: Level) -> &mut Self {
+        self.definitions.push(level.definition);
+        self.repetitions.push(level.repetition);
+        self
+    }
+
+    pub(super) fn push_int(&mut self, int: i64) {
+        self.ints.push(int);
+        let (low, high) = self.seen.ints.unwrap_or((int, int));
+        self.seen.ints = Some((low.min(int), high.max(int)));
+    }
+
+    pub(super) fn push_float(&mut self, float: f64) {
+        self.floats.push(float);
+        let (low, high) = self.seen.floats.unwrap_or((float, float));
+        self.seen.floats = Some((low.min(float), high.max(float)));
+    }
+
+    pub(super) fn push_bytes(&mut self, bytes: &[u8]) {
+        self.bytes.extend_from_slice(bytes);
+        self.ends.push(self.bytes.len());
+        let head = &bytes[..bytes.len().min(BOUND_BYTES + 1)];
+        let (low, high) = self.seen.bytes.get_or_insert_with(|| (head.to_vec(), head.to_vec()));
+        if head < &low[..] {
+            head.clone_into(low);
+        } else if head > &high[..] {
+            head.clone_into(high);
+        }
+    }
+
+    /// Writes what it has, and gives the memory back: the next rows may fill other columns.
+    pub(super) fn write(&mut self, writer: &mut ColumnWriter<'_>) -> Result<()> {
+        let mut all = std::mem::take(self);
+        self.seen = std::mem::take(&mut all.seen);
+        self.seen.nulls += all.definitions.len() - all.ints.len() - all.floats.len() - all.ends.len();
+        let (definitions, repetitions) = (Some(&all.definitions[..]), Some(&all.repetitions[..]));
+        match writer {
+            ColumnWriter::BoolColumnWriter(writer) => {
+                let bools: Vec<_> = all.ints.iter().map(|int| *int != 0).collect();
+                writer.write_batch(&bools, definitions, repetitions)
+            }
+            ColumnWriter::Int32ColumnWriter(writer) => {
+                let ints: Vec<_> = all.ints.iter().map(|int| *int as i32).collect();
+                writer.write_batch(&ints, definitions, repetitions)
+            }
+            ColumnWriter::Int64ColumnWriter(writer) => writer.write_batch(&all.ints, definitions, repetitions),
+            ColumnWriter::DoubleColumnWriter(writer) => writer.write_batch(&all.floats, definitions, repetitions),
+            ColumnWriter::ByteArrayColumnWriter(writer) => {
+                let bytes = Bytes::from(all.bytes);
+                let spans = std::iter::once(&0).chain(&all.ends).zip(&all.ends);
+                let arrays: Vec<_> = spans
+                    .map(|(from, to)| ByteArray::from(bytes.slice(*from..*to)))
+                    .collect();
+                writer.write_batch(&arrays, definitions, repetitions)
+            }
+            _ => Err(ParquetError::General("no column has this type".to_owned())),
+        }
+        .map(drop)
+    }
+
+    /// Of all that was written.
+    pub(super) fn statistics(&self, id: i32, kind: &Kind) -> Statistics {
+        let ints = |bytes: usize| {
+            let form = |int: i64| Some(int.to_le_bytes()[..bytes].to_vec());
+            self.seen.ints.map(|(low, high)| (form(low), form(high)))
+        };
+        // Readers differ on whether the two zeros are equal, so a bound has room for both.
+        let float = |float: f64, zero: f64| Some(if float == 0.0 { zero } else { float }.to_le_bytes().to_vec());
+        let bytes = self.seen.bytes.as_ref();
+        let bounds = match kind {
+            Kind::Boolean => ints(1),
+            Kind::Int => ints(4),
+            Kind::Long | Kind::Time => ints(8),
+            Kind::Double => self.seen.floats.map(|(low, high)| (float(low, -0.0), float(high, 0.0))),
+            Kind::Text => bytes.map(|(low, high)| (Some(begin_of(low).into()), above_text(high))),
+            Kind::Binary => bytes.map(|(low, high)| (Some(low.clone()), above_bytes(high))),
+            _ => None,
+        };
+        let (lower, upper) = bounds.unwrap_or_default();
+        Statistics {
+            id,
+            nulls: self.seen.nulls as i64,
+            is_float: matches!(kind, Kind::Double),
+            lower,
+            upper,
+        }
+    }
+}
+
+/// The whole letters of a text that may be cut.
+fn begin_of(head: &[u8]) -> &str {
+    head.utf8_chunks().next().map_or("", |chunk| chunk.valid())
+}
+
+/// A text that none exceeds which begins so.
+fn above_text(head: &[u8]) -> Option<Vec<u8>> {
+    if head.len() <= BOUND_BYTES {
+        return Some(head.to_vec());
+    }
+    let text = begin_of(head);
+    let mut letters = text.char_indices().rev();
+    let (at, next) = letters.find_map(|(at, letter)| Some((at, char::from_u32(u32::from(letter) + 1)?)))?;
+    Some(format!("{}{next}", &text[..at]).into_bytes())
+}
+
+fn above_bytes(head: &[u8]) -> Option<Vec<u8>> {
+    if head.len() <= BOUND_BYTES {
+        return Some(head.to_vec());
+    }
+    let last = head.iter().rposition(|byte| *byte < u8::MAX)?;
+    Some([&head[..last], &[head[last] + 1]].concat())
+}

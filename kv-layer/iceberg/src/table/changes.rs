@@ -1,0 +1,78 @@
+//! What a catalog has to change of its copy of a table's metadata, in the words of the REST protocol. Pure.
+
+use serde_json::{Value, json};
+
+use super::Table;
+use super::metadata::{MAIN, Metadata, Snapshot};
+use super::names::Attempt;
+use crate::{Error, Result};
+
+/// The catalog's users are to delete no files, which the table may need; and the catalog is to delete its own old copies.
+const PROPERTIES: [(&str, &str); 2] = [
+    ("gc.enabled", "false"),
+    ("write.metadata.delete-after-commit.enabled", "true"),
+];
+
+impl Table {
+    /// Nothing where the copy has this version, or a later one.
+    pub(crate) fn changes_of(&self, copy: Value) -> Result<Option<Value>> {
+        let ours = &self.metadata;
+        let id = &ours.more.get("table-uuid").cloned().unwrap_or_default();
+        if copy["table-uuid"] != *id {
+            let taken = "the catalog has another table of that name\n  give another --name";
+            return Err(Error::Refused(taken.to_owned()));
+        }
+        let unread = |problem| Error::Catalog(format!("its metadata of the table cannot be read: {problem}"));
+        let theirs: Metadata = serde_json::from_value(copy).map_err(unread)?;
+        let is_known = |it: &Snapshot| ours.snapshot(it.snapshot_id).is_some();
+        if !theirs
+            .current()
+            .is_none_or(|it| is_known(it) || Attempt::of(&it.manifest_list).is_some())
+        {
+            return Err(Error::Refused(
+                "somebody has written to the table through the catalog, which the table's own versions lack\n  drop it from the \
+                 catalog without purging: it is registered anew, without those writes"
+                    .to_owned(),
+            ));
+        }
+        if theirs.last_sequence_number > ours.last_sequence_number {
+            return Ok(None);
+        }
+        let mut updates = Vec::new();
+        if ours.last_column_id > theirs.last_column_id {
+            let (schema, last) = (ours.current_schema(), ours.last_column_id);
+            updates.push(json!({"action": "add-schema", "schema": schema, "last-column-id": last}));
+            updates.push(json!({"action": "set-current-schema", "schema-id": -1}));
+        }
+        for snapshot in ours
+            .snapshots
+            .iter()
+            .filter(|it| it.sequence_number > theirs.last_sequence_number)
+        {
+            // The catalog gives ids of its own to schemas.
+            let snapshot = Snapshot {
+                schema_id: None,
+                ..snapshot.clone()
+            };
+            updates.push(json!({"action": "add-snapshot", "snapshot": snapshot}));
+        }
+        let [from, to] = [&theirs, ours].map(|it| it.current().map(|it| it.snapshot_id));
+        if from != to {
+            updates.push(json!({"action": "set-snapshot-ref", "ref-name": MAIN, "type": "branch", "snapshot-id": to}));
+        }
+        // Some catalogs take only one at a time.
+        let expired = theirs.snapshots.iter().filter(|it| !is_known(it));
+        updates.extend(expired.map(|it| json!({"action": "remove-snapshots", "snapshot-ids": [it.snapshot_id]})));
+        for (name, value) in PROPERTIES
+            .iter()
+            .filter(|(name, _)| !theirs.properties.contains_key(*name))
+        {
+            updates.push(json!({"action": "set-properties", "updates": {*name: value}}));
+        }
+        let requirements = json!([
+            {"type": "assert-table-uuid", "uuid": id},
+            {"type": "assert-ref-snapshot-id", "ref": MAIN, "snapshot-id": from},
+        ]);
+        Ok((!updates.is_empty()).then(|| json!({"requirements": requirements, "updates": updates})))
+    }
+}

@@ -1,0 +1,129 @@
+//! A manifest: files of rows, each with its statistics. Pure.
+//!
+//! Each entry names its snapshot and its sequence number itself, so it can be moved to another manifest as it is.
+
+use apache_avro::types::Value;
+use bytes::Bytes;
+use serde_json::json;
+
+use super::avro::{self, Fields, optional, record, record_of, required, some};
+use super::list::Listed;
+use super::metadata::{Metadata, Snapshot};
+use crate::rows::{DataFile, Statistics};
+use crate::{Error, Result};
+
+/// What an entry says of its file.
+const EXISTING: i32 = 0;
+const ADDED: i32 = 1;
+
+/// The manifest at `path` of a new file at `file_path`, and of the files of these earlier manifests.
+pub(super) fn write(
+    table: &Metadata,
+    snapshot: &Snapshot,
+    path: String,
+    (file_path, file): (String, &DataFile),
+    merged: &[(Listed, Bytes)],
+) -> Result<(Listed, Vec<u8>)> {
+    let spec = table.plain_spec()?;
+    let notes = [
+        ("format-version", "2".to_owned()),
+        ("content", "data".to_owned()),
+        ("schema", table.current_schema().to_string()),
+        ("schema-id", table.current_schema_id.to_string()),
+        ("partition-spec", "[]".to_owned()),
+        ("partition-spec-id", spec.to_string()),
+    ];
+    let earlier = merged.iter().map(|(listed, file)| avro::read(&listed.path, file));
+    let mut count = 0;
+    let earlier = earlier.collect::<Result<Vec<_>>>()?.into_iter().flatten();
+    let earlier = earlier.map(|entry| entry.map(existing)).inspect(|_| count += 1);
+    let entries = std::iter::once(Ok(added(snapshot, file_path, file))).chain(earlier);
+    let bytes = avro::write(&schema(), &notes, entries)?;
+    let lists = || merged.iter().map(|(listed, _)| listed);
+    // A file that is cut behind a block reads as a shorter one.
+    if i64::from(count) != lists().map(|it| i64::from(it.live_files())).sum::<i64>() {
+        return Err(Error::damaged("a manifest", "it has other files than its list says"));
+    }
+    let rows = lists()
+        .flat_map(|it| &it.rows[..2])
+        .fold(0, |sum: i64, rows| sum.saturating_add(*rows));
+    let listed = Listed {
+        path,
+        length: bytes.len() as i64,
+        spec,
+        content: 0,
+        sequence: snapshot.sequence_number,
+        min_sequence: lists()
+            .map(|it| it.min_sequence)
+            .fold(snapshot.sequence_number, i64::min),
+        snapshot: snapshot.snapshot_id,
+        files: [1, count, 0],
+        rows: [file.records as i64, rows, 0],
+        partitions: some(Value::Array(Vec::new())),
+    };
+    Ok((listed, bytes))
+}
+
+fn added(snapshot: &Snapshot, path: String, file: &DataFile) -> Value {
+    let map = |value: &dyn Fn(&Statistics) -> Option<Value>| {
+        let entry = |it: &Statistics| Some(record([("key", Value::Int(it.id)), ("value", value(it)?)]));
+        some(Value::Array(file.statistics.iter().filter_map(entry).collect()))
+    };
+    let records = file.records as i64;
+    let file = record([
+        ("content", Value::Int(0)),
+        ("file_path", Value::String(path)),
+        ("file_format", Value::String("PARQUET".to_owned())),
+        ("partition", record([])),
+        ("record_count", Value::Long(records)),
+        ("file_size_in_bytes", Value::Long(file.bytes.len() as i64)),
+        ("value_counts", map(&|_| Some(Value::Long(records)))),
+        ("null_value_counts", map(&|it| Some(Value::Long(it.nulls)))),
+        ("nan_value_counts", map(&|it| it.is_float.then_some(Value::Long(0)))),
+        ("lower_bounds", map(&|it| it.lower.clone().map(Value::Bytes))),
+        ("upper_bounds", map(&|it| it.upper.clone().map(Value::Bytes))),
+    ]);
+    record([
+        ("status", Value::Int(ADDED)),
+        ("snapshot_id", some(Value::Long(snapshot.snapshot_id))),
+        ("sequence_number", some(Value::Long(snapshot.sequence_number))),
+        ("file_sequence_number", some(Value::Long(snapshot.sequence_number))),
+        ("data_file", file),
+    ])
+}
+
+fn existing(mut entry: Fields) -> Value {
+    for (_, status) in entry.iter_mut().filter(|(name, _)| name == "status") {
+        *status = Value::Int(EXISTING);
+    }
+    Value::Record(entry)
+}
+
+fn schema() -> serde_json::Value {
+    let map = |id: i32, name: &str, key: i32, kind: &str| {
+        let fields = [required(key, "key", "int"), required(key + 1, "value", kind)];
+        let entry = record_of(&format!("k{key}_v{}", key + 1), &fields);
+        optional(id, name, json!({"type": "array", "logicalType": "map", "items": entry}))
+    };
+    let file = [
+        required(134, "content", "int"),
+        required(100, "file_path", "string"),
+        required(101, "file_format", "string"),
+        required(102, "partition", record_of("r102", &[])),
+        required(103, "record_count", "long"),
+        required(104, "file_size_in_bytes", "long"),
+        map(109, "value_counts", 119, "long"),
+        map(110, "null_value_counts", 121, "long"),
+        map(137, "nan_value_counts", 138, "long"),
+        map(125, "lower_bounds", 126, "bytes"),
+        map(128, "upper_bounds", 129, "bytes"),
+    ];
+    let entry = [
+        required(0, "status", "int"),
+        optional(1, "snapshot_id", "long"),
+        optional(3, "sequence_number", "long"),
+        optional(4, "file_sequence_number", "long"),
+        required(2, "data_file", record_of("r2", &file)),
+    ];
+    record_of("manifest_entry", &entry)
+}

@@ -1,0 +1,201 @@
+//! A version of a table, as its file has it, and the next one. Pure.
+//!
+//! Invariant: what other programs have put there stays, unless it belongs to a snapshot that expires.
+
+use std::collections::{BTreeMap, HashSet};
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+use uuid::Uuid;
+
+use crate::reached::Reached;
+use crate::rows::Schema;
+use crate::{Error, Result};
+
+pub(super) const MAIN: &str = "main";
+/// Lists whose entries are about one snapshot each.
+const OF_SNAPSHOTS: [&str; 2] = ["statistics", "partition-statistics"];
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) struct Metadata {
+    pub(super) format_version: u8,
+    pub(super) location: String,
+    pub(super) last_sequence_number: i64,
+    pub(super) last_updated_ms: i64,
+    pub(super) last_column_id: i32,
+    schemas: Vec<Value>,
+    pub(super) current_schema_id: i64,
+    partition_specs: Vec<Value>,
+    #[serde(default)]
+    pub(super) properties: BTreeMap<String, String>,
+    #[serde(default)]
+    current_snapshot_id: Option<i64>,
+    #[serde(default)]
+    pub(super) snapshots: Vec<Snapshot>,
+    #[serde(default)]
+    snapshot_log: Vec<Value>,
+    #[serde(default)]
+    pub(super) metadata_log: Vec<Value>,
+    #[serde(default)]
+    refs: BTreeMap<String, Map<String, Value>>,
+    #[serde(flatten)]
+    pub(super) more: Map<String, Value>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) struct Snapshot {
+    pub(super) snapshot_id: i64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) parent_snapshot_id: Option<i64>,
+    pub(super) sequence_number: i64,
+    pub(super) timestamp_ms: i64,
+    pub(super) manifest_list: String,
+    pub(super) summary: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) schema_id: Option<i64>,
+    #[serde(flatten)]
+    pub(super) more: Map<String, Value>,
+}
+
+impl Metadata {
+    /// What comes before the first version.
+    pub(super) fn new(location: String) -> Self {
+        let more = [
+            ("table-uuid", json!(Uuid::new_v4().to_string())),
+            ("default-spec-id", json!(0)),
+            ("last-partition-id", json!(999)),
+            ("sort-orders", json!([{"order-id": 0, "fields": []}])),
+            ("default-sort-order-id", json!(0)),
+        ];
+        Metadata {
+            format_version: 2,
+            location,
+            last_sequence_number: 0,
+            last_updated_ms: 0,
+            last_column_id: Schema::FIRST_IDS,
+            schemas: vec![json!({"type": "struct", "schema-id": 0, "fields": Schema::first()})],
+            current_schema_id: 0,
+            partition_specs: vec![json!({"spec-id": 0, "fields": []})],
+            properties: BTreeMap::new(),
+            current_snapshot_id: None,
+            snapshots: Vec::new(),
+            snapshot_log: Vec::new(),
+            metadata_log: Vec::new(),
+            refs: BTreeMap::new(),
+            more: more.into_iter().map(|(key, value)| (key.to_owned(), value)).collect(),
+        }
+    }
+
+    pub(super) fn current(&self) -> Option<&Snapshot> {
+        self.snapshot(self.current_snapshot_id?)
+    }
+
+    pub(super) fn snapshot(&self, id: i64) -> Option<&Snapshot> {
+        self.snapshots.iter().rfind(|it| it.snapshot_id == id)
+    }
+
+    /// What the newest of our snapshots says that the current one comes from: so a table that was rolled back is filled again. Where
+    /// others have expired all of ours, what the properties say.
+    pub(super) fn reached(&self) -> Result<Option<Reached>> {
+        let line = std::iter::successors(self.current(), |it| self.snapshot(it.parent_snapshot_id?));
+        let summaries = line.take(self.snapshots.len()).map(|it| &it.summary);
+        let mut notes = summaries.chain([&self.properties]);
+        notes.find_map(|notes| Reached::of(notes).transpose()).transpose()
+    }
+
+    pub(super) fn current_schema(&self) -> &Value {
+        let mut schemas = self.schemas.iter();
+        schemas
+            .rfind(|it| it["schema-id"] == self.current_schema_id)
+            .unwrap_or(&Value::Null)
+    }
+
+    pub(super) fn schema(&self) -> Result<Schema> {
+        Schema::of(&self.current_schema()["fields"], self.last_column_id)
+    }
+
+    /// The id of the way of partitioning that has no partitions.
+    pub(super) fn plain_spec(&self) -> Result<i32> {
+        let plain = self.partition_specs.iter().find(|it| it["fields"] == json!([]));
+        let id = plain.and_then(|it| i32::try_from(it["spec-id"].as_i64()?).ok());
+        id.ok_or_else(|| Error::Refused("the table takes no files without partitions\n  name another place".to_owned()))
+    }
+
+    /// Makes this the current schema, which has all columns of the one before.
+    pub(super) fn evolve(&mut self, schema: &Schema) {
+        if schema.last_id == self.last_column_id {
+            return;
+        }
+        let highest = self.schemas.iter().filter_map(|it| it["schema-id"].as_i64()).max();
+        let id = highest.unwrap_or(0).saturating_add(1);
+        let mut next = self.current_schema().clone();
+        (next["schema-id"], next["fields"]) = (json!(id), schema.to_json());
+        self.schemas.push(next);
+        (self.current_schema_id, self.last_column_id) = (id, schema.last_id);
+    }
+
+    /// Makes this the current snapshot.
+    pub(super) fn add(&mut self, snapshot: Snapshot, reached: &Reached) {
+        let id = snapshot.snapshot_id;
+        self.properties.extend(reached.notes());
+        let main = self.refs.entry(MAIN.to_owned()).or_default();
+        main.extend([
+            ("snapshot-id".to_owned(), json!(id)),
+            ("type".to_owned(), json!("branch")),
+        ]);
+        self.snapshot_log
+            .push(json!({"snapshot-id": id, "timestamp-ms": snapshot.timestamp_ms}));
+        self.current_snapshot_id = Some(id);
+        (self.last_sequence_number, self.last_updated_ms) = (snapshot.sequence_number, snapshot.timestamp_ms);
+        self.snapshots.push(snapshot);
+    }
+
+    /// Forgets all snapshots but the newest, and those that a tag or a branch names; and what only these needed.
+    pub(super) fn expire(&mut self, keep: usize) {
+        let id_of = |entry: &Value| entry["snapshot-id"].as_i64();
+        self.snapshots.sort_by_key(|it| it.sequence_number);
+        let newest = self.snapshots.iter().rev().take(keep).map(|it| it.snapshot_id);
+        let named = self.refs.values().filter_map(|it| it.get("snapshot-id")?.as_i64());
+        let kept: HashSet<i64> = newest.chain(named).collect();
+        let is_kept = |entry: &Value| id_of(entry).is_some_and(|id| kept.contains(&id));
+        self.snapshots.retain(|it| kept.contains(&it.snapshot_id));
+        // With a hole in it the log would say that a snapshot was current for longer than it was.
+        let known = self.snapshot_log.iter().rposition(|it| !is_kept(it));
+        self.snapshot_log.drain(..known.map_or(0, |last| last + 1));
+        for name in OF_SNAPSHOTS {
+            if let Some(Value::Array(entries)) = self.more.get_mut(name) {
+                entries.retain(is_kept);
+            }
+        }
+        let used: HashSet<_> = self.snapshots.iter().map(|it| it.schema_id).collect();
+        self.schemas.retain(|it| used.contains(&it["schema-id"].as_i64()));
+        self.metadata_log.drain(..self.metadata_log.len().saturating_sub(keep));
+    }
+}
+
+/// What a snapshot says of itself that adds a file of so many records and bytes, or none.
+pub(super) fn summary(
+    parent: Option<&Snapshot>,
+    added: Option<(u64, u64)>,
+    reached: &Reached,
+) -> BTreeMap<String, String> {
+    let (records, bytes) = added.unwrap_or_default();
+    let mut summary = BTreeMap::from(reached.notes());
+    summary.insert("operation".to_owned(), "append".to_owned());
+    for (name, count) in [
+        ("data-files", u64::from(added.is_some())),
+        ("records", records),
+        ("files-size", bytes),
+        ("delete-files", 0),
+        ("position-deletes", 0),
+        ("equality-deletes", 0),
+    ] {
+        let total = format!("total-{name}");
+        let before = parent.map_or(Some(0), |it| it.summary.get(&total)?.parse::<u64>().ok());
+        summary.extend(before.map(|before| (total, before.saturating_add(count).to_string())));
+        summary.extend((count > 0).then(|| (format!("added-{name}"), count.to_string())));
+    }
+    summary
+}

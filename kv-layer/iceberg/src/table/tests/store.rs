@@ -1,0 +1,70 @@
+//! A store in memory that lets others have a turn before and after all that it does.
+
+use std::fmt;
+use std::sync::Arc;
+use std::task::Poll;
+
+use futures_util::stream::BoxStream;
+use objects::object_store::memory::InMemory;
+use objects::object_store::path::Path;
+use objects::object_store::{
+    CopyOptions, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore, PutMultipartOptions,
+    PutOptions, PutPayload, PutResult, Result,
+};
+
+#[derive(Debug)]
+pub(super) struct InTurns(pub(super) Arc<InMemory>);
+
+async fn turn() {
+    let mut has_waited = false;
+    std::future::poll_fn(|_| match std::mem::replace(&mut has_waited, true) {
+        true => Poll::Ready(()),
+        false => Poll::Pending,
+    })
+    .await;
+}
+
+async fn in_turn<T>(work: impl Future<Output = T>) -> T {
+    turn().await;
+    let done = work.await;
+    turn().await;
+    done
+}
+
+impl fmt::Display for InTurns {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+#[async_trait::async_trait]
+impl ObjectStore for InTurns {
+    async fn put_opts(&self, path: &Path, payload: PutPayload, options: PutOptions) -> Result<PutResult> {
+        in_turn(self.0.put_opts(path, payload, options)).await
+    }
+
+    async fn put_multipart_opts(&self, path: &Path, options: PutMultipartOptions) -> Result<Box<dyn MultipartUpload>> {
+        self.0.put_multipart_opts(path, options).await
+    }
+
+    async fn get_opts(&self, path: &Path, options: GetOptions) -> Result<GetResult> {
+        in_turn(self.0.get_opts(path, options)).await
+    }
+
+    fn delete_stream(&self, paths: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
+        let after_a_turn = futures_util::StreamExt::then(paths, async |path| in_turn(async { path }).await);
+        self.0.delete_stream(Box::pin(after_a_turn))
+    }
+
+    fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
+        self.0.list(prefix)
+    }
+
+    async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
+        in_turn(self.0.list_with_delimiter(prefix)).await
+    }
+
+    async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
+        self.0.copy_opts(from, to, options).await
+    }
+}
