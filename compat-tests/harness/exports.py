@@ -59,8 +59,11 @@ def _run(run: Run, _: Broker) -> None:
         return
     folder = run.directory / "exports"
     with Weir(folder / "alone", SETTINGS) as broker, moto.bucket(folder, "tables") as store:
-        _program(run, "alone", broker.bootstrap, folder / "alone" / "files", store)
-        _program(run, "iceberg", broker.bootstrap, folder / "alone" / "iceberg", store | iceberg.variables())
+        of_iceberg = ["iceberg" in text for text in run.options.filters]
+        if not of_iceberg or not all(of_iceberg):
+            _program(run, "alone", broker.bootstrap, folder / "alone" / "files", store)
+        if any(of_iceberg) or run.wants("exports.iceberg"):
+            _program(run, "iceberg", broker.bootstrap, folder / "alone" / "iceberg", store | iceberg.variables())
     if run.wants("exports.cluster"):
         with Cluster("weir", folder / "cluster") as cluster:
             nodes = ",".join(str(broker.process.pid) for broker in cluster.brokers.values() if broker.process)

@@ -56,9 +56,12 @@ def ask(topic: str, columns: str = "*", where: str = "true") -> list[Row]:
 
 
 def rows(topic: str) -> list[Row]:
-    """All rows, on which the two agree."""
-    found = in_order(table(folder(topic)).scan().to_arrow().to_pylist())
-    same(in_order(ask(topic)), found)
+    """All rows, on which the two agree; but that PyIceberg makes an empty list of structs of one that is null."""
+    def alike(rows: list[Row]) -> list[Row]:
+        return [{name: None if value == [] else value for name, value in row.items()} for row in rows]
+
+    found = in_order(ask(topic))
+    same(alike(in_order(table(folder(topic)).scan().to_arrow().to_pylist())), alike(found))
     return found
 
 

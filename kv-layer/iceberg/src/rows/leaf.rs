@@ -76,9 +76,9 @@ impl Leaf {
         self.ends.push(self.bytes.len());
         let head = &bytes[..bytes.len().min(BOUND_BYTES + 1)];
         let (low, high) = self.seen.bytes.get_or_insert_with(|| (head.to_vec(), head.to_vec()));
-        if head < &low[..] {
+        if head < low.as_slice() {
             head.clone_into(low);
-        } else if head > &high[..] {
+        } else if head > high.as_slice() {
             head.clone_into(high);
         }
     }

@@ -25,10 +25,8 @@ impl Table {
         let unread = |problem| Error::Catalog(format!("its metadata of the table cannot be read: {problem}"));
         let theirs: Metadata = serde_json::from_value(copy).map_err(unread)?;
         let is_known = |it: &Snapshot| ours.snapshot(it.snapshot_id).is_some();
-        if !theirs
-            .current()
-            .is_none_or(|it| is_known(it) || Attempt::of(&it.manifest_list).is_some())
-        {
+        let is_foreign = |it: &Snapshot| !is_known(it) && Attempt::of(&it.manifest_list).is_none();
+        if theirs.current().is_some_and(is_foreign) {
             return Err(Error::Refused(
                 "somebody has written to the table through the catalog, which the table's own versions lack\n  drop it from the \
                  catalog without purging: it is registered anew, without those writes"

@@ -61,7 +61,7 @@ impl Table {
             Some(path) => format!("file://{}", path.display()),
             None => place.to_string().trim_end_matches('/').to_owned(),
         };
-        let mut table = Table {
+        let table = Table {
             metadata: Metadata::new(location),
             version: 0,
             place,
