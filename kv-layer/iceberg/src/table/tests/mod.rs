@@ -106,7 +106,7 @@ fn play(seed: u64) {
     );
     let (plain, in_turns) = (place(memory.clone()), place(Arc::new(store::InTurns(memory))));
     let start = || Box::pin(write(in_turns.clone(), keep)) as Pin<Box<dyn Future<Output = Result<()>>>>;
-    let (mut writers, mut version) = (vec![start(), start(), start()], 0);
+    let (mut writers, mut seen) = (vec![start(), start(), start()], (0, None));
     while !writers.is_empty() {
         let who = random.random_range(0..writers.len());
         // In a long turn the others fall behind by more than is kept.
@@ -124,10 +124,12 @@ fn play(seed: u64) {
             None if random.random_ratio(1, 15) => writers[who] = start(),
             None => {}
         }
-        let newest = at_once(Table::open(plain.clone(), keep)).version;
-        assert!(newest >= version);
-        if std::mem::replace(&mut version, newest) != newest {
+        let table = at_once(Table::open(plain.clone(), keep));
+        let newest = (table.version, table.metadata.current().map(|it| it.snapshot_id));
+        if newest != seen {
+            assert!(newest.0 > seen.0, "a version was replaced or taken back");
             check(&plain, keep);
+            seen = newest;
         }
     }
     let table = check(&plain, keep);
