@@ -92,13 +92,19 @@ impl Table {
     fn place_rows(&self, header: &BatchHeader, batch: &Bytes, at: Option<(u16, u64)>) -> Result<()> {
         // A batch may have records that were deleted from the log's beginning.
         let start = self.reader.start_offset();
+        let times = self.times(header, batch)?;
         each_key(header, batch, at, self.max_decompressed, |key, place, value| {
             if place.offset < start {
                 return;
             }
             let hash = self.keydir.hash(key);
             // An end is there before its row, and goes after it.
-            match self.says(key, place.offset, value) {
+            match times.add_to(self.says(key, place.offset, value), place.offset) {
+                Says::Written(written_ms) => {
+                    self.ends.note_written(hash, place.offset, written_ms);
+                    self.keydir.put(hash, place);
+                    return;
+                }
                 Says::Row(ends_ms) => {
                     self.ends.note(hash, place.offset, ends_ms);
                     self.keydir.put(hash, place);

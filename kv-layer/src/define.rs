@@ -17,6 +17,7 @@ use uuid::Uuid;
 use crate::MOST_BYTES_TOGETHER;
 use crate::layout::{KEYS, Layout, VALUES, check_change};
 use crate::spread::DECISIONS;
+use crate::ttl::TTL;
 
 /// The setting that lists the indexes.
 const INDEXES: &str = "kv.indexes";
@@ -329,6 +330,10 @@ pub(crate) fn says_checked(overrides: &Overrides) -> bool {
 
 /// Checks what the settings `kv.…` of a topic say, beyond their types.
 pub fn check_settings(overrides: &Overrides) -> Result<(), Refusal> {
+    if overrides.get(TTL).is_some_and(|ms| ms.trim().parse() == Ok(0_i64)) {
+        let message = format!("Invalid value for {TTL}: 0 would delete every row: with -1 they do not end");
+        return Err(Refusal::new(RefusalKind::Config, message));
+    }
     if let Some(Err(error)) = overrides.get(KEYS).map(|keys| keys.parse::<KeyFormat>()) {
         let message = format!("Invalid value for {KEYS}: {error}");
         return Err(Refusal::new(RefusalKind::Config, message));

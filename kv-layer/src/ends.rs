@@ -1,9 +1,10 @@
-//! Rows that end: each at the time in its record's header `expires`, in milliseconds since 1970.
+//! Rows that end: each at the time in its record's header `expires`, in milliseconds since 1970, or by [`kv.ttl.ms`](crate::ttl).
 //!
 //! Invariant: an end counts only while the keydir has its record's offset for the key, as an entry of an index does.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use node::Clock;
 use parking_lot::Mutex;
@@ -30,6 +31,21 @@ pub(crate) struct Ends {
     are_there: AtomicBool,
     list: Mutex<List>,
     time: Mutex<Time>,
+    /// Whether `written` is kept.
+    keeps_times: AtomicBool,
+    /// When the rows were written that have no end of their own.
+    written: Mutex<List>,
+    ttl: Mutex<Ttl>,
+    /// How long those live; 0 unless that is in force.
+    ttl_ms: AtomicI64,
+}
+
+#[derive(Default)]
+struct Ttl {
+    /// What the setting says.
+    said_ms: Option<i64>,
+    /// The offsets of the records whose times are still to be read; `None` where none are kept.
+    untimed: Option<Range<i64>>,
 }
 
 #[derive(Default)]
@@ -45,57 +61,131 @@ struct Noted {
     at_ms: i64,
 }
 
+impl List {
+    fn note(&mut self, hash: KeyHash, offset: i64, at_ms: Option<i64>) {
+        let before = match at_ms {
+            Some(at_ms) => self.of_rows.insert(hash, Noted { offset, at_ms }),
+            None => self.of_rows.remove(&hash),
+        };
+        if let Some(before) = before {
+            self.in_order.remove(&(before.at_ms, hash));
+        }
+        self.in_order.extend(at_ms.map(|at_ms| (at_ms, hash)));
+    }
+
+    fn of(&self, hash: KeyHash, offset: i64) -> Option<i64> {
+        let noted = self.of_rows.get(&hash).filter(|noted| noted.offset == offset);
+        noted.map(|noted| noted.at_ms)
+    }
+
+    fn until(&self, until_ms: i64, most: usize) -> Vec<(KeyHash, i64)> {
+        let first = self.in_order.iter().take_while(|(at_ms, _)| *at_ms <= until_ms);
+        let first = first.take(most);
+        first.map(|(_, hash)| (*hash, self.of_rows[hash].offset)).collect()
+    }
+}
+
 impl Ends {
     /// The key's latest record lies at this offset now, and has this end or none.
     pub(crate) fn note(&self, hash: KeyHash, offset: i64, at_ms: Option<i64>) {
-        if at_ms.is_none() && !self.are_there() {
+        self.note_own(hash, offset, at_ms);
+        if self.keeps_times() {
+            self.written.lock().note(hash, offset, None);
+        }
+    }
+
+    /// The same of one that has none of its own, and was written at this time.
+    pub(crate) fn note_written(&self, hash: KeyHash, offset: i64, written_ms: i64) {
+        self.written.lock().note(hash, offset, Some(written_ms));
+        self.note_own(hash, offset, None);
+    }
+
+    fn note_own(&self, hash: KeyHash, offset: i64, at_ms: Option<i64>) {
+        if at_ms.is_none() && !self.are_own_there() {
             return;
         }
         let mut list = self.list.lock();
-        let list = &mut *list;
-        let before = match at_ms {
-            Some(at_ms) => list.of_rows.insert(hash, Noted { offset, at_ms }),
-            None => list.of_rows.remove(&hash),
-        };
-        if let Some(before) = before {
-            list.in_order.remove(&(before.at_ms, hash));
-        }
-        list.in_order.extend(at_ms.map(|at_ms| (at_ms, hash)));
+        list.note(hash, offset, at_ms);
         self.are_there.store(!list.of_rows.is_empty(), Ordering::Release);
     }
 
     /// The memory that they take, about, in bytes.
     pub(crate) fn size(&self) -> usize {
-        match self.are_there() {
-            true => self.list.lock().of_rows.len() * END_BYTES,
-            false => 0,
-        }
+        let own = self.are_own_there().then(|| self.list.lock().of_rows.len());
+        let written = self.keeps_times().then(|| self.written.lock().of_rows.len());
+        (own.unwrap_or(0) + written.unwrap_or(0)) * END_BYTES
     }
 
-    /// Whether any row ends.
+    /// Whether any row may end.
     pub(crate) fn are_there(&self) -> bool {
+        self.are_own_there() || self.ttl_ms().is_some()
+    }
+
+    fn are_own_there(&self) -> bool {
         self.are_there.load(Ordering::Acquire)
     }
 
     /// When the row ends that the record at this offset has made.
     pub(crate) fn of(&self, hash: KeyHash, offset: i64) -> Option<i64> {
-        if !self.are_there() {
-            return None;
-        }
-        let list = self.list.lock();
-        let end = list.of_rows.get(&hash).filter(|end| end.offset == offset);
-        end.map(|end| end.at_ms)
+        let own = self.are_own_there().then(|| self.list.lock().of(hash, offset));
+        own.flatten().or_else(|| {
+            let ttl_ms = self.ttl_ms()?;
+            Some(self.written.lock().of(hash, offset)?.saturating_add(ttl_ms))
+        })
     }
 
     /// The first rows that have ended, each with its record's offset.
     pub(crate) fn ended(&self, now_ms: i64, most: usize) -> Vec<(KeyHash, i64)> {
-        let list = self.list.lock();
-        let ended = list
-            .in_order
-            .iter()
-            .take_while(|(at_ms, _)| *at_ms <= now_ms)
-            .take(most);
-        ended.map(|(_, hash)| (*hash, list.of_rows[hash].offset)).collect()
+        let mut ended = self.list.lock().until(now_ms, most);
+        if let Some(ttl_ms) = self.ttl_ms() {
+            let more = most - ended.len();
+            ended.extend(self.written.lock().until(now_ms.saturating_sub(ttl_ms), more));
+        }
+        ended
+    }
+
+    /// How long rows live that have no end of their own, if that is in force.
+    pub(crate) fn ttl_ms(&self) -> Option<i64> {
+        Some(self.ttl_ms.load(Ordering::Acquire)).filter(|ttl_ms| *ttl_ms > 0)
+    }
+
+    /// Goes by what the setting says; whether that is anything. It is asked under a lock: who asks later stores later.
+    pub(crate) fn set_ttl(&self, said_ms: impl FnOnce() -> Option<i64>) -> bool {
+        self.change_ttl(|ttl| {
+            ttl.said_ms = said_ms();
+            ttl.said_ms.is_some()
+        })
+    }
+
+    /// Whether it is noted when rows were written.
+    pub(crate) fn keeps_times(&self) -> bool {
+        self.keeps_times.load(Ordering::Acquire)
+    }
+
+    /// Begins with that, knowing of no row yet, or ends it. Only while nothing is applied.
+    pub(crate) fn keep_times(&self, keeps: bool) {
+        self.change_ttl(|ttl| ttl.untimed = keeps.then_some(0..i64::MAX));
+        self.keeps_times.store(keeps, Ordering::Release);
+        let _freed_without_the_lock = std::mem::take(&mut *self.written.lock());
+    }
+
+    /// Where times are kept, those of the records at these offsets are the only ones that are not noted.
+    pub(crate) fn lacks_times(&self, offsets: Range<i64>) {
+        self.change_ttl(|ttl| ttl.untimed = ttl.untimed.take().map(|_| offsets));
+    }
+
+    /// Those offsets, if there are any.
+    pub(crate) fn untimed(&self) -> Option<Range<i64>> {
+        self.ttl.lock().untimed.clone().filter(|offsets| !offsets.is_empty())
+    }
+
+    fn change_ttl<T>(&self, change: impl FnOnce(&mut Ttl) -> T) -> T {
+        let mut ttl = self.ttl.lock();
+        let answer = change(&mut ttl);
+        let has_all = ttl.untimed.as_ref().is_some_and(Range::is_empty);
+        let in_force = ttl.said_ms.filter(|_| has_all);
+        self.ttl_ms.store(in_force.unwrap_or(0), Ordering::Release);
+        answer
     }
 
     /// The time by which rows end, in milliseconds since 1970.

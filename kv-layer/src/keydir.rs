@@ -67,6 +67,8 @@ impl KeyHash {
 pub(crate) enum Says {
     /// It has this row, which ends at this time, in milliseconds since 1970, or never.
     Row(Option<i64>),
+    /// It has this row, whose life counts from this time on ([`crate::ttl`]).
+    Written(i64),
     /// Its row is deleted.
     Gone,
     /// It has none, for the record is no row.

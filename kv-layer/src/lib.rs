@@ -40,6 +40,7 @@ mod tables;
 #[cfg(test)]
 mod tests;
 mod topic;
+mod ttl;
 mod unique;
 mod value_check;
 mod walk;

@@ -62,7 +62,7 @@ impl Table {
         drop(files);
         for ((row, place), (hash, key)) in rows[begin..].iter_mut().zip(&places).zip(hashes.iter().zip(keys)) {
             *row = match row.take().filter(|_| is_same) {
-                Some(row) => Some(row).filter(|row| !self.has_ended(row.ends_ms)),
+                Some(row) => self.unless_over(*hash, Some(row))?,
                 None if place.is_some() => self.latest_of(*hash, Some(key.as_ref()))?,
                 None => None,
             };

@@ -197,6 +197,7 @@ impl Table {
             // What the last life has appended is committed first: writes are checked against the newest form of each row.
             table.settle_all().await?;
         }
+        table.begin_ttl();
         table.load()?;
         table.check_memory()?;
         table.is_made.store(true, Ordering::Release);

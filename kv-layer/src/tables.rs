@@ -239,6 +239,8 @@ impl Tables {
     /// forgotten that can no longer be lost, segments that lack one get a list of their keys, and indexes are saved that have
     /// changed much. To be called about once a second.
     pub fn housekeep(&self) {
+        self.open_ending();
+        self.prepare(LISTING_TIME, Table::time_some);
         self.end_rows();
         self.keep_commits();
         self.prepare(LISTING_TIME, |table| table.list_some(false));
@@ -401,6 +403,7 @@ impl Tables {
                     // Somebody may have shut the partition meanwhile: the table does that itself.
                     Ok(table) => {
                         table.guard();
+                        table.follow_ttl();
                         table.set_unique(&indexes);
                         table.list_indexes(&indexes);
                         table.remove_unlisted();
@@ -473,6 +476,7 @@ impl TopicObserver for Tables {
                 listed.clone_from(&indexes);
                 let table = known.table.borrow().clone().and_then(Result::ok);
                 if let Some(table) = table {
+                    table.follow_ttl();
                     table.set_unique(&indexes);
                     if table.list_indexes(&indexes) || !indexes.is_empty() {
                         to_build.push((table, indexes));

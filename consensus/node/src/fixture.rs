@@ -161,6 +161,7 @@ fn settings(log: LogConfig) -> PartitionSettings {
         row_check: crate::RowCheck::None,
         checks_schemas: false,
         is_strict: false,
+        ttl_ms: None,
         durability: Durability::Synced,
         flush_ms: u64::MAX,
         flush_messages: u64::MAX,

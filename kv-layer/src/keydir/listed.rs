@@ -4,7 +4,8 @@
 //! - [`ROW`]: the record is a row;
 //! - [`GONE`]: it deletes one;
 //! - [`STRAYS`]: it is no row;
-//! - [`ENDS`]: it is a row that ends, and the next entry begins with the time, in milliseconds since 1970.
+//! - [`ENDS`]: it is a row that ends, and the next entry begins with the time, in milliseconds since 1970;
+//! - [`WRITTEN`]: it is a row that ends by `kv.ttl.ms`, and the next entry begins with the time of its writing.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -21,6 +22,7 @@ const ROW: u16 = 0;
 const GONE: u16 = 1;
 const ENDS: u16 = 2;
 const STRAYS: u16 = 3;
+const WRITTEN: u16 = 4;
 
 /// What a list has of a record.
 pub(crate) struct Listed;
@@ -33,12 +35,13 @@ impl Listed {
             Says::Stray => STRAYS,
             Says::Row(None) => ROW,
             Says::Row(Some(_)) => ENDS,
+            Says::Written(_) => WRITTEN,
         };
         let [low, offset, bytes] = Slot::new(hash, place).0;
         let mut put = |words: [u64; 3]| words.iter().for_each(|word| out.extend(word.to_le_bytes()));
         put([low, offset, bytes & !(0xffff << 48) | u64::from(kind) << 48]);
-        if let Says::Row(Some(ends_ms)) = says {
-            put([ends_ms as u64, 0, 0]);
+        if let Says::Row(Some(time_ms)) | Says::Written(time_ms) = says {
+            put([time_ms as u64, 0, 0]);
         }
     }
 }
@@ -78,8 +81,8 @@ impl Entering<'_> {
             if slot.place().bytes.is_some() {
                 slot.0[2] |= u64::from(file) << 48;
             }
-            let ends_ms = match kind {
-                ENDS => entries.next().map(|[ends_ms, ..]| ends_ms as i64),
+            let time_ms = match kind {
+                ENDS | WRITTEN => entries.next().map(|[time_ms, ..]| time_ms as i64),
                 _ => None,
             };
             if slot.offset() < start {
@@ -91,7 +94,10 @@ impl Entering<'_> {
                 STRAYS => self.shard.put(hash, Slot::stray(hash, slot.offset())),
                 _ => self.shard.put(hash, slot),
             };
-            ends.note(hash, slot.offset(), ends_ms);
+            match (kind, time_ms) {
+                (WRITTEN, Some(written_ms)) => ends.note_written(hash, slot.offset(), written_ms),
+                (_, ends_ms) => ends.note(hash, slot.offset(), ends_ms),
+            }
         }
     }
 }

@@ -41,6 +41,7 @@ impl Identity {
         let (secret, layout) = bytes.split_at_mut(SECRET_LEN);
         secret.copy_from_slice(table.keydir.secret());
         let mut said = table.layout.to_string().into_bytes();
+        said.extend_from_slice(if table.ends.keeps_times() { b" with times" } else { b"" });
         said.extend(aborted.iter().flat_map(|aborted| aborted.last_offset.to_le_bytes()));
         layout.copy_from_slice(&checksum(&said).to_le_bytes());
         Identity(bytes)

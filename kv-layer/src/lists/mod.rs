@@ -36,6 +36,15 @@ pub(crate) struct Lists {
 }
 
 impl Lists {
+    /// All are to be made anew.
+    pub(crate) fn forget(&mut self) {
+        if let Some(writing) = self.writing.take() {
+            writing.discard();
+        }
+        // The segments stay known, so that the list of one that is gone is removed.
+        self.listed.values_mut().for_each(|(_, size)| *size = 0);
+    }
+
     fn has(&self, segment: &Arc<Segment>) -> u64 {
         let listed = self.listed.get(&segment.base_offset());
         let listed = listed.filter(|(of, _)| std::ptr::eq(of.as_ptr(), Arc::as_ptr(segment)));

@@ -72,6 +72,7 @@ impl Writing {
             if self.aborted.1.of(header).is_some() && !is_planted(Bug::AbortedRowListed) {
                 return Ok(());
             }
+            let times = table.times(header, batch)?;
             each_key(
                 header,
                 batch,
@@ -84,7 +85,8 @@ impl Writing {
                     let hash = table.keydir.hash(key);
                     let entries = &mut self.shards[hash.shard()];
                     let before = entries.len();
-                    Listed::write(hash, place, table.says(key, place.offset, value), entries);
+                    let says = times.add_to(table.says(key, place.offset, value), place.offset);
+                    Listed::write(hash, place, says, entries);
                     self.entries += (entries.len() - before) / crate::keydir::LISTED_LEN;
                 },
             )

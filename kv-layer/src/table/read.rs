@@ -62,7 +62,7 @@ impl Table {
             };
             let record = self.record_at(place.offset)?;
             if record.is_some() {
-                return Ok(record.filter(|record| !self.has_ended(self.ends_of(record))));
+                return Ok(record.filter(|record| !self.is_record_over(record)));
             }
             self.go_after(hash, place.offset)?;
         }
@@ -133,8 +133,7 @@ impl Table {
 
     /// The same for who may know the key: that is told from others at less cost than its hash.
     pub(crate) fn latest_of(&self, hash: KeyHash, key: Option<&[u8]>) -> Result<Option<Row>> {
-        let stored = self.stored_of(hash, key)?;
-        Ok(stored.filter(|row| !self.has_ended(row.ends_ms)))
+        self.unless_over(hash, self.stored_of(hash, key)?)
     }
 
     /// The row that the keydir has.

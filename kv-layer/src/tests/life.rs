@@ -119,6 +119,12 @@ impl Ground {
         Ground { node, definer }
     }
 
+    /// Gives a topic another setting.
+    pub(crate) fn set(&self, topic: &str, name: &str, value: &str) -> Result<bool> {
+        let change = Definition::Alter(vec![(name.to_owned(), value.to_owned())]);
+        wait(&self.node, self.definer.change(&self.node, topic, &change))
+    }
+
     /// The table of this topic, which is made if it is missing.
     pub(crate) fn table(&self, topic: &str, memory: &Arc<Memory>) -> Result<Arc<Table>> {
         self.indexed_table(topic, memory, &[])

@@ -336,7 +336,7 @@ impl Watched {
             return Some(Change::Delete { key, revision, expired });
         };
         let ends_ms = self.table.ends_of(&record);
-        if self.table.has_ended(ends_ms) {
+        if self.table.is_record_over(&record) {
             return None;
         }
         Some(Change::Put(KvRow {

@@ -38,6 +38,7 @@ fn a_topic_has_the_names_that_kafka_reports_and_weirs_own() {
         "kv.isolation",
         "kv.key",
         "kv.partitioner",
+        "kv.ttl.ms",
         "kv.value",
         "weir.schema.registry",
         "weir.schema.validation",

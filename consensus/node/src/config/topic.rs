@@ -165,6 +165,7 @@ pub struct TopicConfig {
     pub kv_invalid: bool,
     /// Whether it is `strict`.
     pub kv_isolation: bool,
+    pub kv_ttl_ms: i64,
     /// Whether it is `json`.
     pub kv_value: bool,
     pub max_compaction_lag_ms: i64,
@@ -238,6 +239,7 @@ impl TopicConfig {
             kv_enable: values.value("kv.enable") == Value::Bool(true),
             kv_invalid: values.text("kv.invalid") == "reject",
             kv_isolation: values.text("kv.isolation") == "strict",
+            kv_ttl_ms: values.long("kv.ttl.ms"),
             kv_value: values.text("kv.value") == "json",
             max_compaction_lag_ms: values.long("max.compaction.lag.ms"),
             max_message_bytes: values.int("max.message.bytes"),

@@ -65,6 +65,8 @@ pub struct PartitionSettings {
     pub checks_schemas: bool,
     /// Whether a Kafka transaction holds the rows that it writes, until its end (`kv.isolation=strict`).
     pub is_strict: bool,
+    /// How long the rows of a table live that have no end of their own (`kv.ttl.ms`).
+    pub ttl_ms: Option<i64>,
     /// Whether a batch counts once it is synced, or once it is written (`write.caching`).
     pub durability: Durability,
     /// With caching: how long a written batch may stay unsynced, in milliseconds (`write.caching.flush.ms`, `flush.ms`).

@@ -188,6 +188,12 @@ impl Record {
         )
     }
 
+    /// Whether it sets `kv.ttl.ms`: under a node of an earlier release rows would not end.
+    pub(crate) fn lets_rows_end(&self) -> bool {
+        let is_time = |value: &String| value.trim() != "-1";
+        matches!(self, Record::Config(set) if set.name == "kv.ttl.ms" && set.value.as_ref().is_some_and(is_time))
+    }
+
     /// The value of the log record. An error means that a string is too long, which the decisions refuse beforehand.
     pub fn encode(&self) -> Result<Bytes, RecordError> {
         let mut out = Writer::default();

@@ -1,0 +1,195 @@
+//! `kv.ttl.ms`: a row without an end of its own ends so long after the timestamp of its record.
+//!
+//! Nothing is added to a record for that: each replica, and each start, comes to the same end by the log and the setting alone. What is
+//! kept is when rows were written, so another value holds at once.
+//!
+//! Invariant: the setting is in force only while the time of every row is known. An open table that gets it notes the times of new
+//! records from then on, and reads those of the others from its log first.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use model::{Result, Values};
+use node::Partition;
+use node::metadata::image::ResourceType;
+use storage::record_batch::{BatchHeader, Record, Records};
+
+use crate::apply::{READ_BYTES, for_each_batch};
+use crate::keydir::{KeyHash, Says};
+use crate::table::unavailable;
+use crate::{Row, Table, Tables};
+
+/// The setting.
+pub(crate) const TTL: &str = "kv.ttl.ms";
+/// A table that could not be opened is not tried again before.
+const PAUSE: Duration = Duration::from_secs(5);
+
+/// What the keys of those records begin with that are parts of Redis' collections, or tell that there are any. A collection ends as a
+/// whole, with its head.
+const OF_COLLECTIONS: [&[u8]; 2] = [b"\0c:weir:", b"\0m:weir:"];
+
+/// The offsets of a batch's records, each with the time from which its row's life counts. None where the table keeps no times.
+pub(crate) struct Times(Vec<(i64, i64)>);
+
+impl Times {
+    /// The same with the time of writing, where that is what ends the row.
+    pub(crate) fn add_to(&self, says: Says, offset: i64) -> Says {
+        match (says, self.0.binary_search_by_key(&offset, |(offset, _)| *offset)) {
+            (Says::Row(None), Ok(place)) => Says::Written(self.0[place].1),
+            _ => says,
+        }
+    }
+}
+
+impl Table {
+    /// Has a table that is about to be made of its log keep the times, if it needs them.
+    pub(crate) fn begin_ttl(&self) {
+        if self.follow_ttl() {
+            self.ends.keep_times(true);
+            self.ends.lacks_times(0..0);
+        }
+    }
+
+    /// Goes by the setting as it is now; whether there is one.
+    pub(crate) fn follow_ttl(&self) -> bool {
+        self.ends.set_ttl(|| self.partition.settings().ttl_ms)
+    }
+
+    /// Takes the next step to have the times of all rows, or of none, as the setting needs it; whether there is more to do.
+    pub(crate) fn time_some(&self) -> bool {
+        let is_wanted = self.follow_ttl();
+        if is_wanted == self.ends.keeps_times() && self.ends.untimed().is_none() {
+            return false;
+        }
+        let _nothing_is_applied = self.applying.lock();
+        if is_wanted != self.ends.keeps_times() {
+            // No list has some entries with times and some without.
+            let mut lists = self.lists.lock();
+            lists.forget();
+            self.ends.keep_times(is_wanted);
+            self.ends.lacks_times(0..self.applied());
+        }
+        let more = self.read_times().inspect_err(|error| {
+            tracing::warn!(partition = %self.partition, %error, "{TTL} is not in force yet: the log cannot be read");
+        });
+        more.unwrap_or(false)
+    }
+
+    /// Notes the times of the rows in the next piece of the log; whether there is more. Only under the lock `applying`.
+    fn read_times(&self) -> Result<bool> {
+        let Some(mut rest) = self.ends.untimed() else {
+            self.count_memory();
+            return Ok(false);
+        };
+        let (from, limit) = (rest.start.max(self.reader.start_offset()), self.reader.high_watermark());
+        match self.reader.read(from, limit, READ_BYTES).map_err(unavailable)? {
+            None => rest.start = rest.end,
+            Some(slice) => for_each_batch(&slice.read().map_err(unavailable)?.into(), |_, header, batch| {
+                rest.start = header.next_offset();
+                self.each_time(header, batch, |record, written_ms| {
+                    let hash = self.keydir.hash(record.key.as_deref().unwrap_or_default());
+                    let is_row = self
+                        .keydir
+                        .find(hash)
+                        .is_some_and(|place| place.offset == record.offset);
+                    if is_row && self.ends_of(record).is_none() {
+                        self.ends.note_written(hash, record.offset, written_ms);
+                    }
+                })
+            })?,
+        }
+        self.ends.lacks_times(rest);
+        self.count_memory();
+        Ok(self.ends.untimed().is_some())
+    }
+
+    /// Those of a batch.
+    pub(crate) fn times(&self, header: &BatchHeader, batch: &Bytes) -> Result<Times> {
+        let mut times = Vec::new();
+        if self.ends.keeps_times() {
+            self.each_time(header, batch, |record, written_ms| {
+                times.push((record.offset, written_ms))
+            })?;
+        }
+        Ok(Times(times))
+    }
+
+    fn each_time(&self, header: &BatchHeader, batch: &Bytes, mut tell: impl FnMut(&Record, i64)) -> Result<()> {
+        if header.attributes.is_control() {
+            return Ok(());
+        }
+        for record in Records::new(batch, self.max_decompressed).map_err(unavailable)? {
+            let record = record.map_err(unavailable)?;
+            if let Some(written_ms) = self.written_ms(&record) {
+                tell(&record, written_ms);
+            }
+        }
+        Ok(())
+    }
+
+    /// From when the life of a record's row counts. A producer may have sent no time.
+    fn written_ms(&self, record: &Record) -> Option<i64> {
+        let key = record.key.as_deref()?;
+        (record.timestamp >= 0 && !self.is_of_collection(key)).then_some(record.timestamp)
+    }
+
+    fn is_of_collection(&self, key: &[u8]) -> bool {
+        self.layout.values == Values::Bytes && OF_COLLECTIONS.iter().any(|begin| key.starts_with(begin))
+    }
+
+    /// Whether the row of a record is none any more, by its own end or by the setting.
+    pub(crate) fn is_record_over(&self, record: &Record) -> bool {
+        let by_ttl = || Some(self.written_ms(record)?.saturating_add(self.ends.ttl_ms()?));
+        self.has_ended(self.ends_of(record).or_else(by_ttl))
+    }
+
+    /// The same of a row that the keydir has, or had just now.
+    pub(crate) fn is_over(&self, hash: KeyHash, row: &Row) -> Result<bool> {
+        if row.ends_ms.is_some() || self.ends.ttl_ms().is_none() || !self.ends_by_clock() {
+            return Ok(self.has_ended(row.ends_ms));
+        }
+        Ok(match self.ends.of(hash, row.offset) {
+            None if self.is_of_collection(&row.key) => false,
+            // It may have been written anew, or deleted, since it was read.
+            None => self
+                .record_at(row.offset)?
+                .is_some_and(|record| self.is_record_over(&record)),
+            ends_ms => self.has_ended(ends_ms),
+        })
+    }
+
+    /// A row, unless it is none any more.
+    pub(crate) fn unless_over(&self, hash: KeyHash, row: Option<Row>) -> Result<Option<Row>> {
+        Ok(match row {
+            Some(row) if self.is_over(hash, &row)? => None,
+            row => row,
+        })
+    }
+}
+
+impl Tables {
+    /// Opens the tables with the setting that are led here: their rows end even if only Kafka's clients use them.
+    pub(crate) fn open_ending(&self) {
+        let (image, here) = (self.node.image().clone(), self.node.topics().load_full());
+        let topics = image.resources(ResourceType::Topic);
+        let topics = topics.filter(|(_, overrides)| overrides.contains_key(TTL));
+        let topics = topics.filter_map(|(topic, _)| here.by_id(image.topic(topic)?.id));
+        let is_due = |partition: &&Arc<Partition>| {
+            partition.settings().ttl_ms.is_some()
+                && partition.leader_epoch().is_some()
+                && !self.was_just_tried(partition)
+        };
+        for partition in topics.flat_map(|topic| topic.partitions.values()).filter(is_due) {
+            // What keeps it from that is tried again.
+            let _ = self.open(partition, &image);
+        }
+    }
+
+    fn was_just_tried(&self, partition: &Partition) -> bool {
+        let opened = self.opened.lock();
+        opened
+            .get(&partition.id)
+            .is_some_and(|known| known.begun.elapsed() < PAUSE)
+    }
+}
