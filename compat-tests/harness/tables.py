@@ -9,7 +9,7 @@ from typing import Iterator
 from urllib.parse import urlencode
 from urllib.request import urlopen
 
-from . import go, install, java, paths
+from . import go, install, java, paths, repeats
 from .brokers import PROFILES, Broker, Weir
 from .process import await_line, run, start, stop, tail
 from .suite import Run, Suite
@@ -150,6 +150,8 @@ def _run(run: Run, broker: Broker) -> None:
         run.check("tables", "tables.java", lambda: _producer(broker, "tables-java", java.ours("write-rows"), "InvalidRecordException"))
         run.check("tables", "tables.franz_go", lambda: _producer(broker, "tables-franz-go", FRANZ_GO, "INVALID_RECORD"))
         run.check("tables", "tables.event_source", lambda: _event_source(run.directory / "tables"))
+        run.check("tables", "tables.repeats_alone", lambda: repeats.alone(run.directory / "repeats-alone"))
+        run.check("tables", "tables.repeats_among_three", lambda: repeats.among_three(run.directory / "repeats-among-three"))
 
 
 def _prepare() -> None:

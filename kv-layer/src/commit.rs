@@ -19,10 +19,10 @@ use node::{Commit, Committed};
 use serde::{Deserialize, Serialize};
 use storage::record_batch::{BatchHeader, ProducedBatch};
 
-use crate::Table;
 use crate::ends::{EXPIRED, EXPIRES};
 use crate::sought::Searches;
 use crate::table::unavailable;
+use crate::{Once, Table};
 use gate::fitting;
 pub(crate) use gate::{Put, Queue};
 
@@ -85,6 +85,8 @@ pub struct RestsOn {
     pub reads: Vec<(Bytes, OnlyIf)>,
     /// Searches that would find nothing new.
     pub(crate) searches: Arc<Searches>,
+    /// The id of each write, if they have any: no other try has done one.
+    pub(crate) ids: Vec<Once>,
 }
 
 impl From<Vec<(Bytes, OnlyIf)>> for RestsOn {
@@ -139,6 +141,13 @@ impl Table {
         Ok(decided.pop().expect("one for each write"))
     }
 
+    /// The same for one that has the first of these ids, if there are any.
+    pub(crate) async fn decide_once(self: &Arc<Self>, write: Write, ids: &[Once]) -> Result<Decided> {
+        self.check_size(&write)?;
+        let (mut decided, done) = self.decide_each_once(vec![write], ids).await;
+        done.map(|()| decided.pop().expect("one for each write"))
+    }
+
     /// The same for many writes, each for itself and in their order: they share batches. After an error some of them may be
     /// written.
     pub async fn decide_many(self: &Arc<Self>, writes: Vec<Write>) -> Result<Vec<Decided>> {
@@ -148,15 +157,28 @@ impl Table {
     }
 
     /// The same for writes whose size was checked. Answers those that were decided on, from the first on, and why not all were.
-    pub(crate) async fn decide_each(self: &Arc<Self>, mut writes: Vec<Write>) -> (Vec<Decided>, Result<()>) {
+    pub(crate) async fn decide_each(self: &Arc<Self>, writes: Vec<Write>) -> (Vec<Decided>, Result<()>) {
+        self.decide_each_once(writes, &[]).await
+    }
+
+    /// The same for writes that each have an id, if there are any.
+    pub(crate) async fn decide_each_once(
+        self: &Arc<Self>,
+        mut writes: Vec<Write>,
+        ids: &[Once],
+    ) -> (Vec<Decided>, Result<()>) {
         let mut decided = Vec::with_capacity(writes.len());
+        if let Err(error) = self.recall(ids).await {
+            return (decided, Err(error));
+        }
         if let Err(error) = self.can_check(&writes).await {
             return (decided, Err(error));
         }
         while !writes.is_empty() {
             let rest = writes.split_off(fitting(writes.iter().map(Write::size)));
             loop {
-                match self.submit(writes.clone(), None) {
+                let ids = ids.iter().skip(decided.len()).take(writes.len()).copied().collect();
+                match self.submit_once(writes.clone(), None, ids) {
                     Ok(more) => break decided.extend(more),
                     Err(put) => {
                         let waited = match self.wait_out(put).await {
@@ -198,6 +220,7 @@ impl Table {
         writes: Vec<Write>,
     ) -> Result<Vec<Decided>> {
         self.can_check(&writes).await?;
+        self.recall(&rests_on.ids).await?;
         loop {
             self.look_ahead(&rests_on.searches).await?;
             match self.submit(writes.clone(), Some(rests_on.clone())) {

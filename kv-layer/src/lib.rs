@@ -27,6 +27,7 @@ mod lists;
 mod many;
 mod memory;
 mod office;
+mod once;
 mod own;
 mod scan;
 mod search;
@@ -63,6 +64,7 @@ pub use model::{
     AsStored, Change, Commit, End, Entry, Find, From, KvRow, Matcher, Page, Precondition, RowWrite, Searched, Seen,
     Shape, Values, WatchPlace, sum,
 };
+pub use once::{Earlier, Once};
 pub use scan::Scan;
 pub use search::Search;
 pub use slots::Keys;

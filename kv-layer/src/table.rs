@@ -33,6 +33,7 @@ use crate::link::Link;
 use crate::lists::Lists;
 use crate::memory::{Memory, Share};
 use crate::office;
+use crate::once::Ledgers;
 use crate::own::Own;
 use crate::spread::Post;
 use crate::spread::planted::Mistake;
@@ -87,6 +88,7 @@ pub struct Table {
     pub(crate) uniques: Uniques,
     pub(crate) window: Mutex<Window>,
     pub(crate) holds: Holds,
+    pub(crate) ledgers: Ledgers,
     pub(crate) transactions: Transactions,
     /// In a cluster.
     pub(crate) post: Option<Arc<Post>>,
@@ -152,6 +154,7 @@ impl Table {
             uniques: Uniques::opening(&setup.indexes),
             window: Mutex::default(),
             holds: Holds::default(),
+            ledgers: Ledgers::default(),
             transactions: Transactions::default(),
             post,
             gate: Mutex::default(),
@@ -320,7 +323,7 @@ impl Table {
     /// Counts the memory that it takes now.
     pub(crate) fn count_memory(&self) {
         self.memory
-            .set(self.keydir.size() + self.ends.size() + self.indexes.size());
+            .set(self.keydir.size() + self.ledgers.size() + self.ends.size() + self.indexes.size());
     }
 
     /// The memory that its keys and indexes take, in bytes.

@@ -252,6 +252,7 @@ impl Tables {
         for table in self.open_tables() {
             // Who waits for a Kafka transaction looks at the clock.
             table.transactions.wake();
+            table.tidy_ledgers();
             let begun = Instant::now();
             while !table.end_rows().is_empty() && begun.elapsed() < ENDING_TIME {}
         }

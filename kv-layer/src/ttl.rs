@@ -108,8 +108,10 @@ impl Table {
     pub(crate) fn times(&self, header: &BatchHeader, batch: &Bytes) -> Result<Times> {
         let mut times = Vec::new();
         if self.ends.keeps_times() {
+            // The bytes of a batch that was kept from its writing do not say where it lies.
+            let shift = header.base_offset - BatchHeader::parse(batch).map_err(unavailable)?.base_offset;
             self.each_time(header, batch, |record, written_ms| {
-                times.push((record.offset, written_ms))
+                times.push((record.offset + shift, written_ms))
             })?;
         }
         Ok(Times(times))

@@ -1,4 +1,4 @@
-//! Connections that break at bad moments: no answered write is lost, and none is done twice without a word.
+//! Connections that break at bad moments: no answered write is lost, and none is done twice.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::thread;
 use std::time::Duration;
 
-use weir::{Error, Weir as Database};
+use weir::Weir as Database;
 
 use crate::starter::Weir;
 
@@ -89,34 +89,19 @@ async fn no_answered_write_is_lost_and_none_is_doubled() {
     for counter in 0..COUNTERS {
         let kv = db.kv("counts");
         counters.push(tokio::spawn(async move {
-            let (mut answered, mut unknown) = (0, 0);
-            for _ in 0..TIMES {
-                match kv.increment(format!("{counter}"), 1).await {
-                    Ok(_) => answered += 1,
-                    Err(Error::Unavailable(reason)) => {
-                        assert!(reason.contains("the write may have been done"), "{reason}");
-                        unknown += 1;
-                    }
-                    Err(other) => panic!("{other}"),
-                }
-                // A read is repeated until it is answered.
+            for count in 1..=TIMES {
+                // Both are repeated until they are answered.
+                assert_eq!(kv.increment(format!("{counter}"), 1).await.unwrap(), count);
                 kv.get("began").await.unwrap().unwrap();
             }
-            (answered, unknown)
         }));
     }
     let direct = Database::connect(&weir.kafka).await.unwrap().kv("counts");
-    let mut all_unknown = 0;
     for (counter, done) in counters.into_iter().enumerate() {
-        let (answered, unknown) = done.await.unwrap();
-        let count = direct.increment(format!("{counter}"), 0).await.unwrap();
-        assert!(
-            (answered..=answered + unknown).contains(&count),
-            "{count} of {answered} answered ones and {unknown} others"
-        );
-        all_unknown += unknown;
+        done.await.unwrap();
+        assert_eq!(direct.increment(format!("{counter}"), 0).await.unwrap(), TIMES);
     }
-    assert!(breaker.broken.load(Relaxed) > 10 && all_unknown > 0);
+    assert!(breaker.broken.load(Relaxed) > 10);
 }
 
 #[tokio::test(flavor = "multi_thread")]

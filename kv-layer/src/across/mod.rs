@@ -26,7 +26,7 @@ use crate::commit::Put;
 use crate::holds::Hold;
 use crate::sought::Searches;
 use crate::unique::Encoded;
-use crate::{MOST_BYTES_TOGETHER, OnlyIf, Outcome, Table, Write};
+use crate::{MOST_BYTES_TOGETHER, Once, OnlyIf, Outcome, Table, Write};
 use decision::Decision;
 pub(crate) use open::{Commits, Open};
 pub(crate) use recover::{FindTable, marks};
@@ -42,6 +42,8 @@ pub(crate) struct Part {
     /// Searches that would find nothing new.
     pub(crate) searches: Searches,
     pub(crate) writes: Vec<Write>,
+    /// The id of each write, if they have any.
+    pub(crate) ids: Vec<Once>,
 }
 
 impl Part {
@@ -52,6 +54,7 @@ impl Part {
             reads: Vec::new(),
             searches: Searches::default(),
             writes: Vec::new(),
+            ids: Vec::new(),
         }
     }
 }
@@ -245,7 +248,9 @@ impl Part {
             reads,
             searches,
             writes,
+            ids,
         } = self;
+        table.check_once(ids, writes)?;
         table.check_no_transaction()?;
         let keys = reads.iter().map(|(key, _)| key);
         let keys = keys.chain(writes.iter().map(|write| &write.key));
@@ -306,9 +311,10 @@ async fn settle(parts: &[Part], grounds: &[Grounds]) -> Result<()> {
 pub(crate) fn rows(part: &Part, outcomes: &[Outcome], mark: u64) -> Result<Option<Bytes>> {
     let mark = Bytes::from(format!("{mark:016x}"));
     let (mut batch, now_ms) = (BatchBuilder::new(Codec::None), part.table.node.clock().wall_ms());
-    for (write, outcome) in part.writes.iter().zip(&outcomes[part.reads.len()..]) {
+    for (place, (write, outcome)) in part.writes.iter().zip(&outcomes[part.reads.len()..]).enumerate() {
         if matches!(outcome, Outcome::Written(_)) {
             let mut headers = write.headers();
+            headers.extend(part.ids.get(place).map(Once::header));
             headers.push((COMMIT, Some(mark.clone())));
             let headers: Vec<_> = headers.iter().map(|(name, value)| (*name, value.as_deref())).collect();
             batch.push(now_ms, Some(&write.key), write.value.as_deref(), &headers);

@@ -14,12 +14,12 @@ use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 
 use super::condition::unwritten;
 use super::{Decided, MAX_BATCH_BYTES, OnlyIf, Outcome, RestsOn, Write};
-use crate::Table;
 use crate::holds::Hold;
 use crate::keydir::KeyHash;
 use crate::office;
 use crate::unique::{Encoded, Taken};
 use crate::window::{Before, Pending};
+use crate::{Once, Table};
 
 /// Why a write was not decided on.
 #[derive(Debug, Clone)]
@@ -30,7 +30,7 @@ pub(crate) enum Put {
     Behind(Arc<Hold>),
     /// A Kafka transaction is open, and comes first.
     InTransaction,
-    /// So much has come since its searches that it is to be looked at without the gate first.
+    /// So much has come since its searches that it is to be looked at without the gate first; or another try of it is being appended.
     Late,
     /// One of its searches would find more by now. That can still be lost.
     Changed(Error),
@@ -44,6 +44,8 @@ pub(crate) struct Queue(Mutex<VecDeque<Arc<Queued>>>);
 /// Writes that are decided on in one go, each for itself unless it is said otherwise.
 pub(super) struct Queued {
     writes: Vec<Write>,
+    /// The id of each, if they have any.
+    ids: Vec<Once>,
     unique: Encoded,
     /// Where they are done all or not at all: what else has to hold.
     together: Option<RestsOn>,
@@ -55,6 +57,7 @@ impl Queued {
         Queued {
             unique: table.uniques.encode(Write::values(&writes)),
             writes,
+            ids: Vec::new(),
             together,
             decided: Mutex::new(None),
         }
@@ -98,13 +101,17 @@ struct Entering<'t> {
     batch: BatchBuilder,
     /// What they have replaced in the window.
     entered: Vec<Before>,
+    /// Those with an id, and their offsets.
+    once: Vec<(Once, Write, i64)>,
 }
 
 impl Entering<'_> {
     /// Adds a write, and answers its offset.
-    fn put(&mut self, hash: KeyHash, write: &Write) -> i64 {
+    fn put(&mut self, hash: KeyHash, write: &Write, once: Option<&Once>) -> i64 {
         let offset = self.base + self.batch.len() as i64;
-        let headers = write.headers();
+        let mut headers = write.headers();
+        headers.extend(once.map(Once::header));
+        self.once.extend(once.map(|once| (*once, write.clone(), offset)));
         let headers: Vec<_> = headers.iter().map(|(name, value)| (*name, value.as_deref())).collect();
         let value = write.value.as_deref();
         self.batch.push(self.now_ms, Some(&write.key), value, &headers);
@@ -121,14 +128,34 @@ impl Entering<'_> {
     /// The deletions that have to come before another write.
     fn put_all(&mut self, rows: &[Write]) {
         for row in rows {
-            self.put(self.table.keydir.hash(&row.key), row);
+            self.put(self.table.keydir.hash(&row.key), row, None);
         }
+    }
+
+    /// Whether another try of these writes may be among them, which no ledger has yet.
+    fn has_try_of(&self, queued: &Queued) -> bool {
+        let is_there = |first: &Once| self.once.iter().any(|(once, ..)| once.has_id_of(first));
+        queued.ids.first().is_some_and(is_there)
     }
 }
 
 impl Table {
     pub(super) fn submit(&self, writes: Vec<Write>, together: Option<RestsOn>) -> Result<Vec<Decided>, Put> {
-        let queued = Arc::new(Queued::new(self, writes, together));
+        let ids = together.as_ref().map(|rests_on| rests_on.ids.clone());
+        self.submit_once(writes, together, ids.unwrap_or_default())
+    }
+
+    /// The same for writes that each have an id, if there are any.
+    pub(super) fn submit_once(
+        &self,
+        writes: Vec<Write>,
+        together: Option<RestsOn>,
+        ids: Vec<Once>,
+    ) -> Result<Vec<Decided>, Put> {
+        let queued = Arc::new(Queued {
+            ids,
+            ..Queued::new(self, writes, together)
+        });
         self.queue.0.lock().push_back(queued.clone());
         let _gate = self.gate.lock();
         if self.is_retired() {
@@ -179,18 +206,24 @@ impl Table {
             now_ms: self.node.clock().wall_ms(),
             batch: BatchBuilder::new(Codec::None),
             entered: Vec::new(),
+            once: Vec::new(),
         };
         let mut outcomes = Vec::with_capacity(queued.len());
         for queued in queued {
             let unique = self.uniques.current(&queued.unique, Write::values(&queued.writes));
             match self.can_decide(queued, &unique, &room, ends_now) {
+                Ok(()) if entering.has_try_of(queued) => queued.decide(Err(Put::Late)),
                 Ok(()) => outcomes.push((queued, Ok(self.enter(queued, &unique, ends_now, &mut entering)))),
                 Err(changed @ Put::Changed(_)) => outcomes.push((queued, Err(changed))),
                 Err(put) => queued.decide(Err(put)),
             }
         }
         let Entering {
-            base, batch, entered, ..
+            base,
+            batch,
+            entered,
+            once,
+            ..
         } = entering;
         let is_appended = !batch.is_empty();
         let appended = self.append_batch(&batch, base, led);
@@ -198,6 +231,9 @@ impl Table {
             let mut window = self.window.lock();
             entered.into_iter().rev().for_each(|before| window.take_back(before));
             self.uniques.take_back(base);
+        }
+        for (once, write, offset) in once.iter().filter(|_| appended.is_ok()) {
+            self.note_once(once, &write.key, write.value.as_deref(), *offset);
         }
         for (queued, outcomes) in outcomes {
             let decided = |outcome| Decided {
@@ -219,6 +255,7 @@ impl Table {
 
     /// Whether nothing has to come first.
     fn can_decide(&self, queued: &Queued, unique: &Encoded, room: &Result<()>, ends_now: i64) -> Result<(), Put> {
+        self.check_once(&queued.ids, &queued.writes)?;
         self.check_transactions(queued, ends_now)?;
         // A node that has won the lead again looks for what its unique indexes have before it goes by them.
         let writes_rows = || queued.writes.iter().any(|write| write.value.is_some());
@@ -289,7 +326,7 @@ impl Table {
             decided.push(match claimed {
                 Ok(ended) => {
                     entering.put_all(&ended);
-                    let offset = entering.put(hash, write);
+                    let offset = entering.put(hash, write, queued.ids.get(row));
                     self.uniques.enter(unique, row, hash, &write.key, offset);
                     Outcome::Written(offset)
                 }

@@ -13,7 +13,7 @@ use serde_json::{Map, Value};
 use storage::journal::GroupId;
 use uuid::Uuid;
 
-use crate::{OnlyIf, Outcome, Row};
+use crate::{Earlier, Once, OnlyIf, Outcome, Row};
 
 /// Names one try of a transaction. Its rows have it in a header.
 pub(super) type Mark = u64;
@@ -45,6 +45,8 @@ pub(super) enum Question {
     EndRows(Id, Option<Blob>),
     /// Of a leader: a row.
     Get(Id, Blob),
+    /// Of a leader: what other tries have made of the writes of these rows.
+    Earlier(Id, Vec<(Blob, Once)>),
 }
 
 /// What is answered, unless it is an error.
@@ -61,6 +63,7 @@ pub(super) enum Answer {
     At(Option<i64>),
     Epoch(i32),
     Row(Option<Found>),
+    Earlier(Vec<Option<Earlier>>),
 }
 
 /// What is done together.
@@ -81,6 +84,9 @@ pub(crate) struct Share {
     pub(crate) tells: bool,
     pub(super) searches: Vec<Search>,
     pub(crate) writes: Vec<Written>,
+    /// The id of each write, if they have any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) ids: Vec<Once>,
 }
 
 /// A row that is written, or deleted.
@@ -213,6 +219,7 @@ impl Share {
             tells: false,
             searches: Vec::new(),
             writes: Vec::new(),
+            ids: Vec::new(),
         }
     }
 

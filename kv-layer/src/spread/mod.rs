@@ -21,6 +21,7 @@ mod decide;
 mod fence;
 mod first;
 mod message;
+mod once;
 pub(crate) mod planted;
 mod post;
 mod read;
@@ -157,6 +158,7 @@ impl Spread {
                 Question::Released(id, key) => self.released(id.into(), key.as_deref()).await.map(Answer::Epoch),
                 Question::EndRows(id, key) => self.end_rows(id.into(), key.as_deref()).await.map(Answer::Is),
                 Question::Get(id, key) => self.get_here(id.into(), &key).await.map(Answer::Row),
+                Question::Earlier(id, writes) => self.earlier_here(id.into(), writes).await.map(Answer::Earlier),
             }
         })
     }

@@ -31,6 +31,7 @@ impl Spread {
         let term = post.serving().await?;
         let part = part_of(share, self.table(&post.partition).await?)?;
         let table = &part.table;
+        table.recall(&part.ids).await?;
         let (mut vote, end) = loop {
             table.can_check(&part.writes).await?;
             // Who has waited may have been given up meanwhile, and would hold up all behind it for nothing.
@@ -171,6 +172,7 @@ fn part_of(share: &Share, table: Arc<Table>) -> Result<Part> {
         part.searches
             .add(&search.read(partition)?, table.layout.values, &table, partition)?;
     }
+    part.ids.clone_from(&share.ids);
     for written in &share.writes {
         let write = Write {
             key: written.key.0.clone(),

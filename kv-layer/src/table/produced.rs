@@ -63,6 +63,13 @@ impl Table {
                 return Ok(repeat);
             }
         }
+        let append = |led| {
+            let appended = append(led);
+            if let (false, Ok(Append::Written(written)), Ok(records)) = (is_new, &appended, &records) {
+                self.note_held(records, written.start.offset);
+            }
+            appended
+        };
         if batch.header.is_of_transaction() || self.reader.is_in_transaction() {
             return self.append_unwatched(|| append(led));
         }

@@ -12,6 +12,7 @@ mod history;
 mod kafka;
 pub(crate) mod life;
 mod memory;
+mod once;
 mod ttl;
 mod turns;
 mod watch;

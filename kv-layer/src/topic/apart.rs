@@ -120,10 +120,11 @@ impl Topic {
             let (id, key, only_if) = note(key, expected(&revision), true)?;
             share_of(&mut shares, id).reads.push((key, only_if));
         }
-        for write in commit.writes {
+        for (place, write) in commit.writes.into_iter().enumerate() {
             self.check(&write.key, write.value.as_deref())?;
             let (id, key, only_if) = note(write.key, write.only_if, false)?;
             let (value, end) = (write.value.map(Blob), write.end);
+            share_of(&mut shares, id).ids.extend(self.ids().get(place));
             share_of(&mut shares, id).writes.push(Written {
                 key,
                 value,

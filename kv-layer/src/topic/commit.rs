@@ -62,10 +62,11 @@ impl Topic {
             let part = parts.entry(partition).or_insert_with(|| Part::of(table));
             part.reads.push((key, asked_of(only_if, partition)));
         }
-        for write in commit.writes {
+        for (place, write) in commit.writes.into_iter().enumerate() {
             self.check(&write.key, write.value.as_deref())?;
             let (partition, table, key) = part_of(&write.key, write.only_if, false)?;
             let part = parts.entry(partition).or_insert_with(|| Part::of(table));
+            part.ids.extend(self.ids().get(place));
             part.writes.push(Write {
                 ends_ms: write.end.ms(part.table.now_ms()),
                 key,
@@ -148,6 +149,7 @@ pub async fn commit_all(
     for part in &parts {
         // Here it costs the time of who asks, and not that of others.
         part.table.look_ahead(&part.searches).await?;
+        part.table.recall(&part.ids).await?;
     }
     let outcomes = match parts.len() {
         0 => return Ok(revisions),
@@ -214,9 +216,10 @@ impl Part {
             reads,
             searches,
             writes,
+            ids,
         } = self;
         let searches = Arc::new(searches);
-        let decided = table.decide_together(RestsOn { reads, searches }, writes).await?;
+        let decided = table.decide_together(RestsOn { reads, searches, ids }, writes).await?;
         let mut outcomes = Vec::with_capacity(decided.len());
         // The last one's wait is that of all.
         for decided in decided.into_iter().rev() {

@@ -53,7 +53,8 @@ impl Topic {
         }
         let mut decided = Vec::with_capacity(tables.len());
         for (table, (places, writes)) in tables.iter().zip(asked) {
-            decided.push((places, table.decide_each(writes).await));
+            let ids = self.ids_at(&places);
+            decided.push((places, table.decide_each_once(writes, &ids).await));
         }
         for (partition, (table, (places, (decided, done)))) in (0..).zip(tables.iter().zip(decided)) {
             if let Err(error) = done {

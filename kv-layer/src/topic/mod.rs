@@ -4,6 +4,7 @@ mod apart;
 mod commit;
 mod each;
 mod given;
+mod once;
 mod rows;
 mod stats;
 mod turn;
@@ -23,7 +24,7 @@ use crate::apply::end_of;
 use crate::breathe::{breathe, breathe_at_times};
 use crate::define::Made;
 use crate::ends::EXPIRES;
-use crate::{Table, Tables, UniqueState, Watch};
+use crate::{Once, Table, Tables, UniqueState, Watch};
 
 pub use apart::Moment;
 pub use commit::{check_together, commit_all};
@@ -50,6 +51,8 @@ pub struct Topic {
     /// See [`Topic::apart`].
     is_apart: bool,
     found: Arc<Mutex<Option<Partitions>>>,
+    /// See [`Topic::with_ids`]; and how many of them are behind it.
+    ids: (Arc<[Once]>, usize),
 }
 
 impl Topic {
@@ -67,6 +70,7 @@ impl Topic {
             is_fresh: false,
             is_apart: false,
             found: Arc::default(),
+            ids: (Arc::default(), 0),
         }
     }
 

@@ -72,7 +72,8 @@ impl Topic {
             ends_ms: end.ms(table.now_ms()),
         };
         let revision = |offset| Revision { partition, offset };
-        match table.write(write).await? {
+        let decided = table.decide_once(write, self.ids()).await?;
+        match table.settled(decided).await? {
             Outcome::Written(offset) => Ok(Some(revision(offset))),
             Outcome::Unneeded => Ok(None),
             Outcome::Taken(index) => Err(taken(key, &index)),
@@ -162,7 +163,7 @@ impl Topic {
                 only_if: newest.map_or(OnlyIf::Absent, |row| OnlyIf::At(row.revision.offset)),
                 ends_ms,
             };
-            let decided = table.decide(write).await?;
+            let decided = table.decide_once(write, self.ids()).await?;
             if matches!(decided.outcome, Outcome::Refused(_)) {
                 continue;
             }

@@ -32,8 +32,9 @@ impl Weir {
     /// Finds the tables of a broker at `HOST:PORT`, as in `localhost:9092`; several addresses have commas between them. All methods
     /// are those of a database in this process. With `https://` before the addresses it speaks TLS, and trusts the system's roots.
     ///
-    /// A read is sent again when a connection breaks. A write is, too, if it surely did not reach the broker; else the answer is
-    /// [`Error::Unavailable`](crate::Error::Unavailable) or [`Error::Timeout`](crate::Error::Timeout), and it may have been done.
+    /// A read is sent again when a connection breaks. A write is, too, with an id by which it counts once. If no broker answers it in
+    /// time the answer is [`Error::Unavailable`](crate::Error::Unavailable) or [`Error::Timeout`](crate::Error::Timeout), and it may have
+    /// been done.
     #[cfg(feature = "client")]
     pub async fn connect(addresses: impl AsRef<str>) -> Result<Weir> {
         Self::connect_with(addresses, [("", ""); 0]).await

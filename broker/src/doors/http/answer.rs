@@ -85,6 +85,11 @@ impl Refusal {
         self.status == StatusCode::MISDIRECTED_REQUEST
     }
 
+    /// Whether it can be for what the rows are by now.
+    pub(super) fn is_of_rows(&self) -> bool {
+        self.status.is_client_error() && !self.is_elsewhere() || self.status == StatusCode::INSUFFICIENT_STORAGE
+    }
+
     /// What has kept it from being done.
     pub(super) fn reason(&self) -> String {
         let reason = self.fields.get("reason").or_else(|| self.fields.get("message"));

@@ -279,6 +279,12 @@ pub(super) async fn drop_index(topic: &Topic, index: &Index) -> Result<Response,
 
 /// Writes rows, each for itself and one row's writes in their order.
 pub(super) async fn write(topic: &Topic, writes: &[Write]) -> Result<Response, Refusal> {
+    let writes: Vec<_> = writes.iter().collect();
+    told(write_all(topic, &writes).await?)
+}
+
+/// The same; answers what has become of each.
+pub(super) async fn write_all(topic: &Topic, writes: &[&Write]) -> Result<Vec<Done>> {
     // What the values are is known when the table is.
     topic.exists().await?;
     let mut results = Vec::with_capacity(writes.len());
@@ -298,16 +304,27 @@ pub(super) async fn write(topic: &Topic, writes: &[Write]) -> Result<Response, R
         match is_plain {
             true => {
                 let count = run.len();
-                match put(topic, run, &mut results).await {
+                match put(&topic.behind(results.len()), run, &mut results).await {
                     Ok(()) => {}
-                    Err(error) if results.is_empty() => return Err(error.into()),
+                    Err(error) if results.is_empty() => return Err(error),
                     // Others were written before: who got one error for all would write them again.
                     Err(error) => results.extend((0..count).map(|_| Done(Err(error.clone())))),
                 }
             }
-            false => results.extend(join_all(run.iter().map(|planned| planned.change(topic))).await),
+            false => {
+                let topics: Vec<_> = (0..run.len())
+                    .map(|place| topic.behind(results.len() + place))
+                    .collect();
+                let changes = run.iter().zip(&topics).map(|(planned, topic)| planned.change(topic));
+                results.extend(join_all(changes).await);
+            }
         }
     }
+    Ok(results)
+}
+
+/// The answer that tells that.
+pub(super) fn told(results: Vec<Done>) -> Result<Response, Refusal> {
     if let Some(Done(Err(error @ Error::Elsewhere(_)))) = results.first()
         && results.iter().all(|done| matches!(done.0, Err(Error::Elsewhere(_))))
     {
@@ -328,7 +345,7 @@ struct Row {
 }
 
 /// What became of a write: the row's revision, and what its number has become if it was added to.
-struct Done(Result<(Option<model::Revision>, Option<Bytes>)>);
+pub(super) struct Done(pub(super) Result<(Option<model::Revision>, Option<Bytes>)>);
 
 impl Planned {
     fn read(write: &Write, values: Values) -> Self {

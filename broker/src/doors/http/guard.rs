@@ -91,7 +91,9 @@ pub(crate) fn preflight(origin: Option<&HeaderValue>) -> Response {
     );
     headers.insert(
         header::ACCESS_CONTROL_ALLOW_HEADERS,
-        HeaderValue::from_static("authorization, content-type, if-match, if-none-match"),
+        HeaderValue::from_static(
+            "authorization, content-type, if-match, if-none-match, idempotency-key, weir-sequence, weir-age-ms",
+        ),
     );
     headers.insert(header::ACCESS_CONTROL_MAX_AGE, REMEMBERED);
     allow(&mut response, origin.cloned());

@@ -3,7 +3,7 @@
 //! [`guard`] keeps web pages out that nobody has let in, [`login`] finds out who asks and [`permit`] whether they may,
 //! [`request`] reads what is asked, [`row`], [`each`], [`search`], [`all`], [`summary`],
 //! [`transaction`] and [`watch`] do it, and [`answer`] says how it went. In a cluster [`route`] finds the node that has to, and [`others`]
-//! passes it on.
+//! passes it on. By [`once`] a repeat of a write counts once.
 
 mod all;
 mod answer;
@@ -13,6 +13,7 @@ mod each;
 pub(crate) mod guard;
 mod login;
 mod memory;
+mod once;
 mod others;
 mod permit;
 mod request;
@@ -178,13 +179,14 @@ impl Inner {
         let mut response = match login.visitor(request.headers()).await {
             Some(visitor) => {
                 toll.pay(visitor.info().identity(), "http", control).await;
-                let answered = self.answer_visitor(request, client, visitor, toll).await;
+                let answered = self.clone().answer_visitor(request, client, visitor, toll).await;
                 answered.unwrap_or_else(Refusal::into_response)
             }
             None => {
                 Login::challenge(Refusal::new(StatusCode::UNAUTHORIZED, "unauthorized", Login::ASKED).into_response())
             }
         };
+        once::announce(&mut response, &self.node);
         guard::allow(&mut response, origin);
         response
     }
@@ -238,7 +240,9 @@ impl Inner {
             (Path::Cluster, &Method::GET | &Method::HEAD) => Ok(cluster::get(&self.node.standing())),
             (Path::Cluster, _) => Err(Refusal::method("GET")),
             (Path::Tables, &Method::POST) => {
+                let id = once::id(request.headers(), &self.node)?;
                 let (body, held) = client.body(request, transaction::MOST_BYTES).await?;
+                let id = id.map(|id| id.saying(&body));
                 let asked = parsed(body, transaction::Asked::read).await?;
                 let topics = asked.topics()?.into_iter().map(|name| self.topic(&name, Values::Json));
                 let topics: Vec<_> = match self.tables.lie_apart(asked.rows()) {
@@ -250,7 +254,7 @@ impl Inner {
                 }
                 off_thread(async move {
                     let _held = held;
-                    transaction::run(topics, asked).await
+                    once::transaction(topics, asked, id).await
                 })
                 .await
             }
@@ -268,6 +272,7 @@ impl Inner {
                 self.search(topic, asked, client).await
             }
             (Path::Table(name), &Method::POST) => {
+                let id = once::id(request.headers(), &self.node);
                 let (body, held) = client.body(request, each::MOST_BYTES).await?;
                 let asked = parsed(body, each::Asked::read).await?;
                 let topic = Topic::new(self.tables.clone(), &name, asked.values()?, asked.indexes()?);
@@ -293,7 +298,7 @@ impl Inner {
                     each::Work::Write(writes) => {
                         off_thread(async move {
                             let _held = held;
-                            each::write(&topic, &writes).await
+                            once::each(&topic, &writes, id?).await
                         })
                         .await
                     }
@@ -321,25 +326,39 @@ impl Inner {
                 let values = if is_bytes { Values::Bytes } else { Values::Json };
                 let topic = self.topic(&topic, values);
                 self.check_exists(&topic).await?;
+                let id = once::id(request.headers(), &self.node)?;
                 let (value, _held) = client.body(request, topic.most_bytes()).await?;
-                in_time(row::put(&topic, &key, value, only_if, end)).await
+                let topic = once::for_row(topic, id, "put", (only_if, end), &value);
+                let put = row::put(&topic, &key, value, only_if, end);
+                in_time(once::row(&topic, &key, answer::written, put)).await
             }
             (Path::Row(topic, key), &Method::PATCH) => {
                 let end = request::end(&request)?;
                 let only_if = request::precondition(request.headers())?;
                 let topic = self.topic(&topic, Values::Json);
                 in_time(async { Ok(topic.exists().await?) }).await?;
+                let id = once::id(request.headers(), &self.node)?;
                 let (change, held) = client.body(request, topic.most_bytes()).await?;
+                let topic = once::for_row(topic, id, "merge", (only_if, end), &change);
                 off_thread(async move {
                     let _held = held;
-                    row::merge(&topic, &key, &change, only_if, end).await
+                    let merge = row::merge(&topic, &key, &change, only_if, end);
+                    once::row(&topic, &key, answer::written, merge).await
                 })
                 .await
             }
             (Path::Row(topic, key), &Method::DELETE) => {
                 request::no_query(&request)?;
                 let only_if = request::precondition(request.headers())?;
-                in_time(row::delete(&self.topic(&topic, Values::Json), &key, only_if)).await
+                let id = once::id(request.headers(), &self.node)?;
+                let topic = once::for_row(self.topic(&topic, Values::Json), id, "delete", (only_if, None), &[]);
+                in_time(once::row(
+                    &topic,
+                    &key,
+                    once::deleted,
+                    row::delete(&topic, &key, only_if),
+                ))
+                .await
             }
             (Path::Table(_), _) => Err(Refusal::method("GET, HEAD, POST")),
             (Path::Row(..), _) => Err(Refusal::method("GET, HEAD, PUT, PATCH, DELETE")),

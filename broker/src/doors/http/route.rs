@@ -130,7 +130,7 @@ impl Inner {
                         Err(failure) if !failure.was_sent || whole.only_reads(route) => failure.reason,
                         Err(failure) => {
                             let reason = format!(
-                                "{}: the write may have been done: look before you repeat it",
+                                "{}: the write may have been done: look before you repeat it, unless it has an Idempotency-Key",
                                 failure.reason
                             );
                             return Err(Error::Unavailable(reason).into());
@@ -285,7 +285,7 @@ fn results_of(text: &[u8], count: usize) -> Vec<String> {
                 .map(str::trim)
                 .filter(|text| text.starts_with('{'));
             let broken = || {
-                let reason = "a node has not answered: the write may have been done: look before you repeat it";
+                let reason = "a node has not answered: the write may have been done: look before you repeat it, unless it has an Idempotency-Key";
                 serde_json::Value::Object(Error::Unavailable(reason.to_owned()).to_json()).to_string()
             };
             vec![told.map_or_else(broken, str::to_owned); count]

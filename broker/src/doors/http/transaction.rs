@@ -95,6 +95,11 @@ impl Asked {
         reads.chain(writes).chain(searches)
     }
 
+    /// Those that it writes, in their order.
+    pub(super) fn written(&self) -> impl Iterator<Item = (&str, &[u8])> {
+        self.writes.iter().map(|write| (&*write.topic, write.key.as_bytes()))
+    }
+
     /// What it needs of each table.
     pub(super) fn needs(&self) -> impl Iterator<Item = (&str, Need)> {
         let searched = self.searches.iter().flatten().map(|search| &*search.topic);

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use model::{End, Error, KvRow, Precondition, Result, Revision, Values};
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use tables::Once;
 
 use super::request;
 
@@ -92,6 +93,33 @@ impl Write {
     /// Whether neither it nor its answer depends on what the row has.
     pub(super) fn is_blind(&self) -> bool {
         self.merge.is_none() && self.add.is_none() && !self.touch && self.only_if.is_none()
+    }
+
+    /// Whether its answer has the sum.
+    pub(super) fn adds(&self) -> bool {
+        self.add.is_some()
+    }
+
+    /// Whether it deletes the row if there is one, and asks nothing.
+    pub(super) fn only_deletes(&self) -> bool {
+        self.delete && self.only_if.is_none()
+    }
+
+    /// An id with all that it says.
+    pub(super) fn said_to(&self, id: Once) -> Once {
+        let add = self.add.map(i64::to_be_bytes);
+        let (ttl, expires) = (self.ttl.map(f64::to_be_bytes), self.expires.map(u64::to_be_bytes));
+        let said: [Option<&[u8]>; 8] = [
+            self.put.as_ref().map(|value| value.get().as_bytes()),
+            self.bytes.as_ref().map(String::as_bytes),
+            self.merge.as_ref().map(|change| change.get().as_bytes()),
+            add.as_ref().map(|by| &by[..]),
+            self.touch.then_some(&b"touch"[..]),
+            self.only_if.as_ref().map(String::as_bytes),
+            ttl.as_ref().map(|seconds| &seconds[..]),
+            expires.as_ref().map(|ms| &ms[..]),
+        ];
+        said.into_iter().fold(id, |id, said| id.saying(said.unwrap_or(b"-")))
     }
 
     /// What becomes of the row, in a table with these values.

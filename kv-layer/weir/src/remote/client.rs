@@ -117,6 +117,13 @@ impl Client {
         let (status, body) = self.run(Box::pin(async move { pool.ask(&question).await })).await?;
         accepted(status, body)
     }
+
+    /// The same for one that writes rows: it is repeated where its answer is lost, and counts once.
+    pub(super) async fn write(&self, question: Question) -> Result<Option<Bytes>> {
+        let pool = self.pool.clone();
+        let (status, body) = self.run(Box::pin(async move { pool.write(question).await })).await?;
+        accepted(status, body)
+    }
 }
 
 /// The body of an answer, or the error that it tells; `None` where there is no such table.

@@ -6,6 +6,7 @@ mod address;
 mod client;
 mod form;
 mod pool;
+mod repeat;
 mod rows;
 mod search;
 mod summary;
@@ -83,6 +84,7 @@ impl Table {
             body: body.into(),
             only_reads: asked.writes.is_none() && asked.settings.is_none() && asked.drop_index.is_none(),
             given: Some(self.given.clone()),
+            id: None,
         })
     }
 
@@ -148,7 +150,8 @@ impl Table {
             writes: Some(writes),
             ..Asked::default()
         };
-        let text = self.ask(asked).await?.ok_or_else(|| unreadable("no results"))?;
+        let text = self.client.write(self.question(asked)?).await?;
+        let text = text.ok_or_else(|| unreadable("no results"))?;
         let results: Vec<_> = read::<Written>(&text)?.results().collect();
         match results.len() == count {
             true => Ok(results),
@@ -316,8 +319,12 @@ impl Table {
             body: body.into(),
             only_reads,
             given: None,
+            id: None,
         };
-        let done = client.post(question).await;
+        let done = match only_reads {
+            true => client.post(question).await,
+            false => client.write(question).await,
+        };
         if matches!(done, Err(Error::Invalid { .. })) {
             // A table may have been deleted, and made anew with other values.
             client.forget();

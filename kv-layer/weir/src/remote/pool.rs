@@ -1,6 +1,7 @@
 //! Connections to the servers: each carries one request at a time, and is kept for the next.
 //!
 //! A request is sent again only where that cannot do anything twice: if it surely did not reach a server, or only reads.
+//! Writes of rows are repeated with an id, by [`repeat`](super::repeat).
 
 use std::error::Error as StdError;
 use std::net::IpAddr;
@@ -25,9 +26,10 @@ use tokio::time::{sleep, timeout};
 
 use super::address::Address;
 use super::client::accepted;
+use super::repeat::{Lanes, Try};
 
 /// Requests that are under way at the same time; others wait for their turn.
-const MOST_CONNECTIONS: usize = 64;
+pub(super) const MOST_CONNECTIONS: usize = 64;
 /// A connection that was idle for longer is not used again: servers close such.
 const KEPT: Duration = Duration::from_secs(60);
 /// For one address to accept a connection.
@@ -35,8 +37,8 @@ const CONNECT_TIME: Duration = Duration::from_secs(5);
 /// So long a server is looked for that accepts connections, as when one starts anew.
 const LOOKED_FOR: Duration = Duration::from_secs(10);
 /// Between two tries, at first and at last.
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
-const LAST_PAUSE: Duration = Duration::from_secs(1);
+pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(20);
+pub(super) const LAST_PAUSE: Duration = Duration::from_secs(1);
 
 /// A request.
 #[derive(Debug, Clone)]
@@ -49,6 +51,8 @@ pub(super) struct Question {
     pub(super) only_reads: bool,
     /// Remembers which topic has had its indexes by this.
     pub(super) given: Option<Arc<GivenTo>>,
+    /// By this the server knows its repeats.
+    pub(super) id: Option<Try>,
 }
 
 /// The topic, by its id, that has had its indexes from here.
@@ -78,6 +82,7 @@ pub(super) struct Pool {
     reached: AtomicUsize,
     idle: Mutex<Vec<Idle>>,
     turns: Semaphore,
+    pub(super) lanes: Lanes,
 }
 
 type Sender = SendRequest<Full<Bytes>>;
@@ -118,6 +123,7 @@ impl Pool {
             reached: AtomicUsize::new(0),
             idle: Mutex::default(),
             turns: Semaphore::new(MOST_CONNECTIONS),
+            lanes: Lanes::new(),
         }
     }
 
@@ -136,6 +142,7 @@ impl Pool {
             body: Bytes::new(),
             only_reads: true,
             given: None,
+            id: None,
         };
         let no_tables = || {
             Error::Unavailable(format!(
@@ -235,6 +242,9 @@ impl Pool {
         if let Some(authorization) = authorization.map_err(|error| failure(false, error.to_string()))? {
             request = request.header(header::AUTHORIZATION, authorization);
         }
+        if let Some(id) = &question.id {
+            request = id.sign(request);
+        }
         let request = request
             .method(question.method.clone())
             .uri(&question.path)
@@ -246,7 +256,10 @@ impl Pool {
             return Err(failure(false, format!("{address}: {reason}")));
         }
         match connection.sender.try_send_request(request).await {
-            Ok(response) => Ok(Begun { response, connection }),
+            Ok(response) => {
+                self.lanes.note(response.status(), response.headers());
+                Ok(Begun { response, connection })
+            }
             Err(mut error) => {
                 let was_sent = error.take_message().is_none();
                 let reason = self.in_words(error.into_error(), connection).await;

@@ -160,6 +160,7 @@ impl Listener {
             body: Bytes::new(),
             only_reads: true,
             given: None,
+            id: None,
         };
         let response = match timeout(SILENCE, self.pool.listen(&question)).await {
             Ok(Ok(response)) => response,

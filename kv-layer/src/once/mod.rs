@@ -1,0 +1,134 @@
+//! Repeats that count once: a write that carries an id is done by one of its tries at most.
+//!
+//! The id stands in a header of the write's record, so it is exactly as durable as the write, on every replica: no sync orders anything
+//! here. A leader keeps the recent ones in a [`ledger`], which it makes of its log when the first write with an id comes ([`recall`]).
+//!
+//! Invariant: under the gate the ledger has the id of every recent record that is appended, or no write with an id is let in.
+//!
+//! ```text
+//! the header's value, as base64 for URLs:  id (16) │ sequence (8) │ turn (2) │ asked (4)
+//! ```
+
+mod ledger;
+mod recall;
+
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use bytes::{Buf, BufMut, Bytes};
+use model::Error;
+use serde::{Deserialize, Serialize};
+use twox_hash::XxHash3_128;
+
+pub(crate) use recall::Ledgers;
+
+/// The header.
+pub(crate) const ONCE: &str = "once";
+/// Bytes of what it says.
+const LEN: usize = 30;
+
+/// Names one write of one row, and one try of it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Once {
+    /// A digest of the client's name for it, and of the table's.
+    id: u128,
+    /// Of requests that follow each other under one name; 0 where the name is that of one request.
+    sequence: u64,
+    /// So many writes of the same row come before it in its request.
+    turn: u16,
+    /// A digest of what is asked.
+    asked: u32,
+    /// So long after the first try this one was sent, where the client tells that.
+    age_ms: Option<u32>,
+}
+
+/// What an earlier try has made of a write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Earlier {
+    /// It is the record at this offset, whose value is this number, if it is one.
+    Written(i64, Option<i64>),
+    /// It was not done, and never will be: a later write of the same row in its request was.
+    Passed,
+}
+
+impl Once {
+    /// That of a request. Of those with one `name` and a `sequence` only the latest is remembered.
+    pub fn new(name: &[u8], sequence: u64, age_ms: Option<u32>) -> Self {
+        Once {
+            id: XxHash3_128::oneshot(name),
+            sequence,
+            turn: 0,
+            asked: 0,
+            age_ms,
+        }
+    }
+
+    /// The same for a request that says this, too. No try may say anything else.
+    pub fn saying(self, said: &[u8]) -> Self {
+        let asked = XxHash3_128::oneshot_with_seed(self.asked.into(), said) as u32;
+        Once { asked, ..self }
+    }
+
+    /// That of one of its writes: to this table, behind so many of the same row.
+    pub fn of_write(self, topic: &str, turn: u16) -> Self {
+        let id = self.id ^ XxHash3_128::oneshot(topic.as_bytes()).rotate_left(1);
+        Once { id, turn, ..self }
+    }
+
+    /// Whether its client says that there was no try before.
+    pub fn is_first(&self) -> bool {
+        self.age_ms == Some(0)
+    }
+
+    /// Whether he says that there was one.
+    pub fn is_repeat(&self) -> bool {
+        self.age_ms.is_some_and(|age_ms| age_ms > 0)
+    }
+
+    /// What a try meets behind another one: [`Topic::earlier`](crate::Topic::earlier) tells what that has done.
+    pub fn overtaken() -> Error {
+        Error::invalid("another try of this request, or a request with a higher sequence, has come first")
+    }
+
+    pub(crate) fn has_id_of(&self, other: &Once) -> bool {
+        self.id == other.id
+    }
+
+    pub(crate) fn header(&self) -> (&'static str, Option<Bytes>) {
+        let mut bytes = Vec::with_capacity(LEN);
+        bytes.put_u128(self.id);
+        bytes.put_u64(self.sequence);
+        bytes.put_u16(self.turn);
+        bytes.put_u32(self.asked);
+        (ONCE, Some(BASE64_URL_SAFE_NO_PAD.encode(bytes).into()))
+    }
+
+    /// What a header says, unless it is somebody else's.
+    fn read(header: &[u8]) -> Option<Self> {
+        let mut bytes = [0; LEN];
+        let len = BASE64_URL_SAFE_NO_PAD.decode_slice(header, &mut bytes).ok()?;
+        let mut bytes = &bytes[..];
+        (len == LEN).then(|| Once {
+            id: bytes.get_u128(),
+            sequence: bytes.get_u64(),
+            turn: bytes.get_u16(),
+            asked: bytes.get_u32(),
+            age_ms: None,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_header_is_read_as_it_was_written_and_no_other() {
+        let once = Once::new(b"order-7", 41, None).saying(b"add").of_write("counts", 3);
+        let header = once.header().1.unwrap();
+        assert_eq!(Once::read(&header), Some(once));
+        let longer = [&header[..], b"AAAA"].concat();
+        for other in [&header[4..], &longer, b"", b"yes!"] {
+            assert_eq!(Once::read(other), None);
+        }
+    }
+}

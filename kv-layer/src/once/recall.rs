@@ -1,0 +1,252 @@
+//! A leader's ledgers: made of the end of its log once in each epoch, then kept in step under the gate.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use bytes::Bytes;
+use model::{Error, Result};
+use parking_lot::Mutex;
+use storage::record_batch::{Record, Records};
+
+use super::ledger::{KEPT_MS, Ledger};
+use super::{Earlier, ONCE, Once};
+use crate::apply::{READ_BYTES, for_each_batch};
+use crate::breathe::breathe;
+use crate::commit::Put;
+use crate::table::unavailable;
+use crate::{Table, Write};
+
+/// So far back the log is read for ids with a sequence, in milliseconds: their clients repeat at once, and give up within a minute.
+const SEQUENCES_MS: i64 = 120_000;
+
+/// One for ids that are used once, and one for those with a sequence, which no number of the others pushes out.
+#[derive(Default)]
+pub(crate) struct Ledgers {
+    kept: [Mutex<Option<Kept>>; 2],
+    /// Their memory when they were last tidied: who applies records waits for no ledger.
+    size: AtomicUsize,
+}
+
+/// A ledger, which counts in one epoch: what it has noted may be overruled in the next.
+struct Kept {
+    epoch: i32,
+    ledger: Ledger,
+    /// It is to have what was written from then on.
+    from_ms: i64,
+    /// The next offset to be read, once that is looked for.
+    next: Option<i64>,
+    /// It is told of what is appended from here on.
+    end: i64,
+}
+
+impl Ledgers {
+    fn of(&self, once: &Once) -> &Mutex<Option<Kept>> {
+        &self.kept[usize::from(once.sequence > 0)]
+    }
+
+    /// The memory that they take, about, in bytes.
+    pub(crate) fn size(&self) -> usize {
+        self.size.load(Ordering::Relaxed)
+    }
+}
+
+impl Kept {
+    fn is_whole(&self) -> bool {
+        self.next.is_some_and(|next| next >= self.end)
+    }
+}
+
+impl Table {
+    /// Waits until writes with these ids can be checked. The log is read on the caller's thread, a piece at a time.
+    pub(crate) async fn recall(&self, ids: &[Once]) -> Result<()> {
+        let Some(once) = ids.first() else { return Ok(()) };
+        while self.with_ledger(once, |_| ()).is_err() {
+            self.in_office().await?;
+            let end = self.begin_ledger(once)?;
+            if self.reader.high_watermark().offset < end {
+                self.settle_all().await?;
+            }
+            if let Some(kept) = self.ledgers.of(once).lock().as_mut() {
+                self.read_ids(kept, once)?;
+            }
+            breathe().await;
+        }
+        Ok(())
+    }
+
+    /// Has a ledger of this epoch. Answers up to where the log is to be read for it.
+    fn begin_ledger(&self, once: &Once) -> Result<i64> {
+        let _nothing_is_appended = self.gate.lock();
+        let epoch = self.partition.leader_epoch().ok_or_else(|| self.not_led())?;
+        let mut kept = self.ledgers.of(once).lock();
+        kept.take_if(|kept| kept.epoch != epoch);
+        let now_ms = self.now_ms();
+        let from_ms = now_ms - if once.sequence > 0 { SEQUENCES_MS } else { KEPT_MS };
+        let kept = kept.get_or_insert_with(|| Kept {
+            epoch,
+            ledger: Ledger::new(now_ms, from_ms),
+            from_ms,
+            next: None,
+            end: self.reader.end_offset(),
+        });
+        Ok(kept.end)
+    }
+
+    /// Notes the ids of this kind in the next piece of the log.
+    fn read_ids(&self, kept: &mut Kept, kind: &Once) -> Result<()> {
+        let limit = self.reader.high_watermark();
+        if kept.is_whole() || limit.offset < kept.end {
+            return Ok(());
+        }
+        let Some(next) = kept.next else {
+            let first = self
+                .reader
+                .offset_for_timestamp(kept.from_ms, limit, self.max_decompressed);
+            kept.next = Some(first.map_err(unavailable)?.map_or(kept.end, |first| first.offset));
+            return Ok(());
+        };
+        let next = next.max(self.reader.start_offset());
+        let Some(slice) = self.reader.read(next, limit, READ_BYTES).map_err(unavailable)? else {
+            kept.next = Some(kept.end);
+            return Ok(());
+        };
+        let bytes = Bytes::from(slice.read().map_err(unavailable)?);
+        let (cleaned, now_ms) = (self.cleaned_until(), self.now_ms());
+        for_each_batch(&bytes, |_, header, batch| {
+            if header.base_offset < cleaned {
+                // The cleaner may have removed an earlier record for one of these.
+                kept.ledger.may_lack(header.max_timestamp.min(now_ms));
+            }
+            // The table's own batches have no producer.
+            if header.producer_id < 0 && header.base_offset < kept.end {
+                for record in Records::new(batch, self.max_decompressed).map_err(unavailable)? {
+                    let record = record.map_err(unavailable)?;
+                    if let Some(once) = id_of(&record).filter(|once| (once.sequence > 0) == (kind.sequence > 0)) {
+                        let (key, value) = (record.key.as_deref().unwrap_or_default(), record.value.as_deref());
+                        kept.ledger
+                            .note(&once, key, value, record.offset, record.timestamp.min(now_ms));
+                    }
+                }
+            }
+            kept.next = Some(header.next_offset());
+            Ok(())
+        })
+    }
+
+    /// The end of the last segment that the cleaner has written.
+    fn cleaned_until(&self) -> i64 {
+        let segments = self.reader.segments();
+        let last = segments.windows(2).rfind(|pair| pair[0].cleaned().is_some());
+        last.map_or(0, |pair| pair[1].base_offset())
+    }
+
+    /// Does something with the ledger for an id, if that has all.
+    fn with_ledger<T>(&self, once: &Once, act: impl FnOnce(&mut Ledger) -> T) -> Result<T> {
+        let (mut kept, epoch) = (self.ledgers.of(once).lock(), self.partition.leader_epoch());
+        let kept = kept
+            .as_mut()
+            .filter(|kept| Some(kept.epoch) == epoch && kept.is_whole());
+        kept.map(|kept| act(&mut kept.ledger)).ok_or_else(|| self.not_led())
+    }
+
+    fn not_led(&self) -> Error {
+        match self.has_company() && self.serves() {
+            true => self.led_elsewhere(),
+            false => self.out_of_service(),
+        }
+    }
+
+    /// Refuses writes, each with its id, unless no other try has done any of them. Only under the gate.
+    pub(crate) fn check_once(&self, ids: &[Once], writes: &[Write]) -> Result<(), Put> {
+        let Some(first) = ids.first() else { return Ok(()) };
+        let check = |ledger: &mut Ledger| {
+            let is_new = |(once, write): (&Once, &Write)| ledger.earlier(once, &write.key) == Ok(None);
+            ids.iter().zip(writes).all(is_new)
+        };
+        match self.with_ledger(first, check).map_err(Put::Aside)? {
+            true => Ok(()),
+            false => Err(Put::Aside(Once::overtaken())),
+        }
+    }
+
+    /// A write with an id was appended. Only under the gate.
+    pub(crate) fn note_once(&self, once: &Once, key: &[u8], value: Option<&[u8]>, offset: i64) {
+        if let Some(kept) = self.ledgers.of(once).lock().as_mut() {
+            kept.ledger.note(once, key, value, offset, self.now_ms());
+        }
+    }
+
+    /// The same of the rows of a commit over several partitions, from this offset on.
+    pub(crate) fn note_held(&self, records: &[Record], base: i64) {
+        for (record, offset) in records.iter().zip(base..) {
+            if let (Some(once), Some(key)) = (id_of(record), &record.key) {
+                self.note_once(&once, key, record.value.as_deref(), offset);
+            }
+        }
+    }
+
+    /// What other tries have made of writes of one request, each with its row's key. Nothing of it can be lost.
+    pub(crate) async fn earlier(&self, writes: &[(Bytes, Once)]) -> Result<Vec<Option<Earlier>>> {
+        let Some((_, first)) = writes.first() else {
+            return Ok(Vec::new());
+        };
+        let (found, office) = loop {
+            self.in_office().await?;
+            self.recall(&[*first]).await?;
+            match self.look_for(first, writes) {
+                Ok(found) => break found,
+                Err(put) => self.wait_out(put).await?,
+            }
+        };
+        if found.iter().any(Option::is_some) {
+            self.settle_all().await?;
+            self.still_in(office).await?;
+        }
+        Ok(found)
+    }
+
+    /// The same in memory alone, with the epoch that it is of.
+    fn look_for(&self, first: &Once, writes: &[(Bytes, Once)]) -> Result<(Vec<Option<Earlier>>, i64), Put> {
+        let _gate = self.gate.lock();
+        self.take_office_to_check()?;
+        // A commit over several partitions that holds one of the rows may be another try.
+        if let Some(hold) = self.holds.of_any(writes.iter().map(|(key, _)| self.keydir.hash(key))) {
+            return Err(Put::Behind(hold));
+        }
+        let now_ms = self.now_ms();
+        let look = |ledger: &mut Ledger| {
+            ledger.give_up_before(first, now_ms);
+            let found = writes.iter().map(|(key, once)| ledger.earlier(once, key));
+            let found = found.collect::<Result<Vec<_>>>()?;
+            match found.contains(&None) && ledger.is_in_doubt(first, now_ms) {
+                false => Ok(found),
+                true => Err(Error::Unavailable(format!(
+                    "{} no longer has all ids of the time of the first try, which may have been done: look before you repeat it",
+                    self.partition
+                ))),
+            }
+        };
+        let found = self.with_ledger(first, look).and_then(|found| found);
+        Ok((found.map_err(Put::Aside)?, self.office()))
+    }
+
+    /// Forgets the ids that are old enough, and all where another node leads.
+    pub(crate) fn tidy_ledgers(&self) {
+        let mut size = 0;
+        for kept in &self.ledgers.kept {
+            let mut kept = kept.lock();
+            kept.take_if(|kept| Some(kept.epoch) != self.partition.leader_epoch());
+            if let Some(kept) = kept.as_mut() {
+                kept.ledger.tidy(self.now_ms());
+                size += kept.ledger.size();
+            }
+        }
+        if self.ledgers.size.swap(size, Ordering::Relaxed) != size {
+            self.count_memory();
+        }
+    }
+}
+
+fn id_of(record: &Record) -> Option<Once> {
+    let header = record.headers.iter().rfind(|header| header.key == ONCE)?;
+    Once::read(header.value.as_deref()?)
+}
