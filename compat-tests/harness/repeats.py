@@ -128,8 +128,9 @@ def _count(nodes: Nodes, client: int, counts: list[int], over: threading.Event) 
         number, key = counts[client] + 1, f"client-{client}"
         headers = {"Idempotency-Key": key, "Weir-Sequence": str(number)} if client % 2 else {"Idempotency-Key": f"{key}-{number}"}
         writes = [{"topic": topic, "key": key, "add": 1} for topic in ("counted", "counted-too")]
-        each = [(f"POST /kv/{write['topic']}", {"writes": [{"key": key, "add": 1}]}) for write in writes]
-        for request, body in chance.choice([each, [("POST /kv", {"writes": writes})]]):
+        each: list[tuple[str, Any]] = [(f"POST /kv/{write['topic']}", {"writes": [{"key": key, "add": 1}]}) for write in writes]
+        together: list[tuple[str, Any]] = [("POST /kv", {"writes": writes})]
+        for request, body in chance.choice([each, together]):
             while chance.random() < 0.4:
                 nodes.send(chance.randrange(3), request, body, headers, loses=True)
                 lost += 1
