@@ -9,7 +9,7 @@ from typing import Iterator
 from urllib.parse import urlencode
 from urllib.request import urlopen
 
-from . import go, install, java, paths, tables_past, unique
+from . import go, install, java, paths, repeats, tables_past, unique
 from .brokers import PROFILES, Broker, Weir
 from .process import await_line, run, start, stop, tail
 from .suite import Run, Suite
@@ -155,6 +155,8 @@ def _run(run: Run, broker: Broker) -> None:
         run.check("tables", "tables.replicas", lambda: tables_past.replicas(run.directory / "replicas"))
         run.check("tables", "tables.unique", lambda: unique.on_one_node(run.directory / "unique"))
         run.check("tables", "tables.unique_cluster", lambda: unique.on_three_nodes(run.directory / "unique-cluster"))
+        run.check("tables", "tables.repeats_alone", lambda: repeats.alone(run.directory / "repeats-alone"))
+        run.check("tables", "tables.repeats_among_three", lambda: repeats.among_three(run.directory / "repeats-among-three"))
 
 
 def _prepare() -> None:

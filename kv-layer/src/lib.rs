@@ -28,6 +28,7 @@ mod lists;
 mod many;
 mod memory;
 mod office;
+mod once;
 mod own;
 mod past;
 mod scan;
@@ -42,6 +43,7 @@ mod tables;
 #[cfg(test)]
 mod tests;
 mod topic;
+mod ttl;
 mod unique;
 mod value_check;
 mod walk;
@@ -65,6 +67,7 @@ pub use model::{
     AsStored, Change, Commit, End, Entry, Find, From, KvRow, Matcher, Page, Precondition, RowWrite, Searched, Seen,
     Shape, Values, WatchPlace, sum,
 };
+pub use once::{Earlier, Once};
 pub use scan::Scan;
 pub use search::Search;
 pub use slots::Keys;

@@ -33,6 +33,7 @@ use crate::link::Link;
 use crate::lists::Lists;
 use crate::memory::{Memory, Share};
 use crate::office;
+use crate::once::Ledgers;
 use crate::own::Own;
 use crate::past::Past;
 use crate::spread::Post;
@@ -88,6 +89,7 @@ pub struct Table {
     pub(crate) uniques: Uniques,
     pub(crate) window: Mutex<Window>,
     pub(crate) holds: Holds,
+    pub(crate) ledgers: Ledgers,
     pub(crate) transactions: Transactions,
     /// In a cluster.
     pub(crate) post: Option<Arc<Post>>,
@@ -154,6 +156,7 @@ impl Table {
             uniques: Uniques::opening(&setup.indexes),
             window: Mutex::default(),
             holds: Holds::default(),
+            ledgers: Ledgers::default(),
             transactions: Transactions::default(),
             post,
             gate: Mutex::default(),
@@ -200,6 +203,7 @@ impl Table {
             // What the last life has appended is committed first: writes are checked against the newest form of each row.
             table.settle_all().await?;
         }
+        table.begin_ttl();
         table.load()?;
         table.check_memory()?;
         table.is_made.store(true, Ordering::Release);
@@ -322,7 +326,7 @@ impl Table {
     /// Counts the memory that it takes now.
     pub(crate) fn count_memory(&self) {
         self.memory
-            .set(self.keydir.size() + self.ends.size() + self.indexes.size());
+            .set(self.keydir.size() + self.ledgers.size() + self.ends.size() + self.indexes.size());
     }
 
     /// The memory that its keys and indexes take, in bytes.

@@ -252,6 +252,8 @@ impl Tables {
     /// forgotten that can no longer be lost, segments that lack one get a list of their keys, and indexes are saved that have
     /// changed much. To be called about once a second.
     pub fn housekeep(&self) {
+        self.open_ending();
+        self.prepare(LISTING_TIME, Table::time_some);
         self.end_rows();
         self.keep_commits();
         self.prepare(LISTING_TIME, |table| table.list_some(false));
@@ -264,6 +266,7 @@ impl Tables {
             // Who waits for a Kafka transaction looks at the clock.
             table.transactions.wake();
             table.forget_past();
+            table.tidy_ledgers();
             let begun = Instant::now();
             while !table.end_rows().is_empty() && begun.elapsed() < ENDING_TIME {}
         }
@@ -419,6 +422,7 @@ impl Tables {
                     Ok(table) => {
                         table.meet(others, worker);
                         table.guard();
+                        table.follow_ttl();
                         table.set_unique(&indexes);
                         table.list_indexes(&indexes);
                         table.remove_unlisted();
@@ -491,6 +495,7 @@ impl TopicObserver for Tables {
                 listed.clone_from(&indexes);
                 let table = known.table.borrow().clone().and_then(Result::ok);
                 if let Some(table) = table {
+                    table.follow_ttl();
                     table.set_unique(&indexes);
                     if table.list_indexes(&indexes) || !indexes.is_empty() {
                         to_build.push((table, indexes));

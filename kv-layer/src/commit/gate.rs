@@ -14,13 +14,13 @@ use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 
 use super::condition::unwritten;
 use super::{Decided, MAX_BATCH_BYTES, OnlyIf, Outcome, RestsOn, Write};
-use crate::Table;
 use crate::holds::Hold;
 use crate::keydir::KeyHash;
 use crate::office;
 use crate::unique::wide::Cleared;
 use crate::unique::{Encoded, Taken};
 use crate::window::{Before, Pending};
+use crate::{Once, Table};
 
 /// Why a write was not decided on.
 #[derive(Debug, Clone)]
@@ -31,7 +31,8 @@ pub(crate) enum Put {
     Behind(Arc<Hold>),
     /// A Kafka transaction is open, and comes first.
     InTransaction,
-    /// It is to be looked at without the gate first: much has come since its searches, or other partitions are to be asked.
+    /// It is to be looked at without the gate first: much has come since its searches, other partitions are to be asked, or another try
+    /// of it is being appended.
     Late,
     /// One of its searches would find more by now. That can still be lost.
     Changed(Error),
@@ -45,6 +46,8 @@ pub(crate) struct Queue(Mutex<VecDeque<Arc<Queued>>>);
 /// Writes that are decided on in one go, each for itself unless it is said otherwise.
 pub(super) struct Queued {
     writes: Vec<Write>,
+    /// The id of each, if they have any.
+    ids: Vec<Once>,
     unique: Encoded,
     /// Where they are done all or not at all: what else has to hold.
     together: Option<RestsOn>,
@@ -56,6 +59,7 @@ impl Queued {
         Queued {
             unique: table.uniques.encode(Write::values(&writes)),
             writes,
+            ids: Vec::new(),
             together,
             decided: Mutex::new(None),
         }
@@ -99,13 +103,17 @@ struct Entering<'t> {
     batch: BatchBuilder,
     /// What they have replaced in the window.
     entered: Vec<Before>,
+    /// Those with an id, and their offsets.
+    once: Vec<(Once, Write, i64)>,
 }
 
 impl Entering<'_> {
     /// Adds a write, and answers its offset.
-    fn put(&mut self, hash: KeyHash, write: &Write) -> i64 {
+    fn put(&mut self, hash: KeyHash, write: &Write, once: Option<&Once>) -> i64 {
         let offset = self.base + self.batch.len() as i64;
-        let headers = write.headers();
+        let mut headers = write.headers();
+        headers.extend(once.map(Once::header));
+        self.once.extend(once.map(|once| (*once, write.clone(), offset)));
         let headers: Vec<_> = headers.iter().map(|(name, value)| (*name, value.as_deref())).collect();
         let value = write.value.as_deref();
         self.batch.push(self.now_ms, Some(&write.key), value, &headers);
@@ -122,25 +130,33 @@ impl Entering<'_> {
     /// The deletions that have to come before another write.
     fn put_all(&mut self, rows: &[Write]) {
         for row in rows {
-            self.put(self.table.keydir.hash(&row.key), row);
+            self.put(self.table.keydir.hash(&row.key), row, None);
         }
+    }
+
+    /// Whether another try of these writes may be among them, which no ledger has yet.
+    fn has_try_of(&self, queued: &Queued) -> bool {
+        let is_there = |first: &Once| self.once.iter().any(|(once, ..)| once.has_id_of(first));
+        queued.ids.first().is_some_and(is_there)
     }
 }
 
 impl Table {
     pub(super) fn submit(&self, writes: Vec<Write>, together: Option<RestsOn>) -> Result<Vec<Decided>, Put> {
-        self.submit_cleared(writes, together, None)
+        let ids = together.as_ref().map(|rests_on| rests_on.ids.clone());
+        self.submit_with(writes, together, ids.unwrap_or_default(), None)
     }
 
-    /// The same with what the other partitions have said of their unique values.
-    pub(super) fn submit_cleared(
+    /// The same with the id of each write, if they have any, and what the other partitions have said of their unique values.
+    pub(super) fn submit_with(
         &self,
         writes: Vec<Write>,
         together: Option<RestsOn>,
+        ids: Vec<Once>,
         cleared: Option<Arc<Cleared>>,
     ) -> Result<Vec<Decided>, Put> {
         let mut queued = Queued::new(self, writes, together);
-        queued.unique.cleared = cleared;
+        (queued.ids, queued.unique.cleared) = (ids, cleared);
         let queued = Arc::new(queued);
         self.queue.0.lock().push_back(queued.clone());
         let _gate = self.gate.lock();
@@ -194,18 +210,24 @@ impl Table {
             now_ms: self.node.clock().wall_ms(),
             batch: BatchBuilder::new(Codec::None),
             entered: Vec::new(),
+            once: Vec::new(),
         };
         let mut outcomes = Vec::with_capacity(queued.len());
         for queued in queued {
             let unique = self.uniques.current(&queued.unique, Write::values(&queued.writes));
             match self.can_decide(queued, &unique, &room, ends_now) {
+                Ok(()) if entering.has_try_of(queued) => queued.decide(Err(Put::Late)),
                 Ok(()) => outcomes.push((queued, Ok(self.enter(queued, &unique, ends_now, &mut entering)))),
                 Err(changed @ Put::Changed(_)) => outcomes.push((queued, Err(changed))),
                 Err(put) => queued.decide(Err(put)),
             }
         }
         let Entering {
-            base, batch, entered, ..
+            base,
+            batch,
+            entered,
+            once,
+            ..
         } = entering;
         let is_appended = !batch.is_empty();
         let appended = self.append_batch(&batch, base, led);
@@ -213,6 +235,9 @@ impl Table {
             let mut window = self.window.lock();
             entered.into_iter().rev().for_each(|before| window.take_back(before));
             self.uniques.take_back(base);
+        }
+        for (once, write, offset) in once.iter().filter(|_| appended.is_ok()) {
+            self.note_once(once, &write.key, write.value.as_deref(), *offset);
         }
         for (queued, outcomes) in outcomes {
             let decided = |outcome| Decided {
@@ -234,6 +259,7 @@ impl Table {
 
     /// Whether nothing has to come first.
     fn can_decide(&self, queued: &Queued, unique: &Encoded, room: &Result<()>, ends_now: i64) -> Result<(), Put> {
+        self.check_once(&queued.ids, &queued.writes)?;
         self.check_transactions(queued, ends_now)?;
         // A node that has won the lead again looks for what its unique indexes have before it goes by them.
         let writes_rows = || queued.writes.iter().any(|write| write.value.is_some());
@@ -307,7 +333,7 @@ impl Table {
             decided.push(match claimed {
                 Ok(ended) => {
                     entering.put_all(&ended);
-                    let offset = entering.put(hash, write);
+                    let offset = entering.put(hash, write, queued.ids.get(row));
                     self.uniques.enter(unique, row, hash, &write.key, offset);
                     Outcome::Written(offset)
                 }

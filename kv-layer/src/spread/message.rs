@@ -14,7 +14,7 @@ use storage::journal::GroupId;
 use uuid::Uuid;
 
 use crate::unique::wide::{At, Seen, Sought};
-use crate::{OnlyIf, Outcome, Row};
+use crate::{Earlier, Once, OnlyIf, Outcome, Row};
 
 /// Names one try of a transaction. Its rows have it in a header.
 pub(super) type Mark = u64;
@@ -48,6 +48,8 @@ pub(super) enum Question {
     Get(Id, Blob),
     /// Of a leader: whether rows have these unique values, or are about to.
     Values(Id, Sought),
+    /// Of a leader: what other tries have made of the writes of these rows.
+    Earlier(Id, Vec<(Blob, Once)>),
 }
 
 /// What is answered, unless it is an error.
@@ -65,6 +67,7 @@ pub(super) enum Answer {
     Epoch(i32),
     Row(Option<Found>),
     Values(Seen),
+    Earlier(Vec<Option<Earlier>>),
 }
 
 /// What is done together.
@@ -88,6 +91,9 @@ pub(crate) struct Share {
     /// The unique values that the transaction gives to rows of this table, in whichever partition. The decider fills them in.
     #[serde(default)]
     pub(super) unique: Sought,
+    /// The id of each write, if they have any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) ids: Vec<Once>,
 }
 
 /// A row that is written, or deleted.
@@ -224,6 +230,7 @@ impl Share {
             searches: Vec::new(),
             writes: Vec::new(),
             unique: Sought::default(),
+            ids: Vec::new(),
         }
     }
 

@@ -62,7 +62,7 @@ impl Table {
             };
             let record = self.record_at(place.offset)?;
             if let Some(mut record) = record {
-                if self.has_ended(self.ends_of(&record)) {
+                if self.is_record_over(&record) {
                     return Ok(None);
                 }
                 let shown = self.layout.keys.shown(record.key.clone().unwrap_or_default());
@@ -138,8 +138,7 @@ impl Table {
 
     /// The same for who may know the key: that is told from others at less cost than its hash.
     pub(crate) fn latest_of(&self, hash: KeyHash, key: Option<&[u8]>) -> Result<Option<Row>> {
-        let stored = self.stored_of(hash, key)?;
-        self.decoded(stored.filter(|row| !self.has_ended(row.ends_ms)))
+        self.decoded(self.unless_over(hash, self.stored_of(hash, key)?)?)
     }
 
     /// The row that the keydir has, with its value as it stands in the log.

@@ -5,6 +5,7 @@ mod by_schema;
 mod commit;
 mod each;
 mod given;
+mod once;
 mod place;
 mod reading;
 mod rows;
@@ -26,7 +27,7 @@ use crate::apply::end_of;
 use crate::breathe::{breathe, breathe_at_times};
 use crate::define::Made;
 use crate::ends::EXPIRES;
-use crate::{Table, Tables, UniqueState, Watch};
+use crate::{Once, Table, Tables, UniqueState, Watch};
 
 pub use apart::Moment;
 pub use commit::{check_together, commit_all};
@@ -55,6 +56,8 @@ pub struct Topic {
     /// See [`Topic::reading`].
     reading: model::Reading,
     found: Arc<Mutex<Option<Partitions>>>,
+    /// See [`Topic::with_ids`]; and how many of them are behind it.
+    ids: (Arc<[Once]>, usize),
 }
 
 impl Topic {
@@ -73,6 +76,7 @@ impl Topic {
             is_apart: false,
             reading: model::Reading::Newest,
             found: Arc::default(),
+            ids: (Arc::default(), 0),
         }
     }
 

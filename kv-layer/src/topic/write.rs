@@ -73,7 +73,8 @@ impl Topic {
         };
         table.encode(&mut write).await?;
         let revision = |offset| Revision { partition, offset };
-        match table.write(write).await? {
+        let decided = table.decide_once(write, self.ids()).await?;
+        match table.settled(decided).await? {
             Outcome::Written(offset) => Ok(Some(revision(offset))),
             Outcome::Unneeded => Ok(None),
             Outcome::Taken(index) => Err(taken(key, &index)),
@@ -168,7 +169,7 @@ impl Topic {
             table
                 .encode_change(&mut write, newest.as_ref().map(|row| &*row.value))
                 .await?;
-            let decided = table.decide(write).await?;
+            let decided = table.decide_once(write, self.ids()).await?;
             if matches!(decided.outcome, Outcome::Refused(_)) {
                 continue;
             }

@@ -188,10 +188,16 @@ impl Record {
         )
     }
 
-    /// Whether it makes a table of which a release without `weir.version` would take no record for a row.
-    pub fn is_of_schemas(&self) -> bool {
-        let is_schema = |value: &str| value.trim() == "schema";
-        matches!(self, Record::Config(it) if it.name == "kv.value" && it.value.as_deref().is_some_and(is_schema))
+    /// Whether it is a setting of a table that a release without `weir.version` would misread.
+    pub fn is_of_newer_tables(&self) -> bool {
+        let Record::Config(set) = self else { return false };
+        match (&*set.name, set.value.as_deref().map(str::trim)) {
+            // No record would be a row.
+            ("kv.value", Some(value)) => value == "schema",
+            // Rows would not end.
+            ("kv.ttl.ms", Some(value)) => value != "-1",
+            _ => false,
+        }
     }
 
     /// The value of the log record. An error means that a string is too long, which the decisions refuse beforehand.
