@@ -145,6 +145,7 @@ impl Table {
         self.applied.store(end, Ordering::Release);
         self.window.lock().leave(end);
         self.uniques.leave(end);
+        self.indexes.texts.follow(end);
         self.count_memory();
     }
 

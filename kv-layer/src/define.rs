@@ -222,6 +222,14 @@ impl Definer {
 
 /// `is_for_cluster`: it is the topic for the decisions of several nodes.
 fn decide(context: &Context<'_>, topic: &str, made: &Made, is_for_cluster: bool) -> Result<Vec<Record>, Refusal> {
+    if let Some(index) = made
+        .indexes
+        .iter()
+        .find(|index| index.is_text() && !crate::index::text::IS_THERE)
+    {
+        let message = format!("the index {index} needs the feature `text` of the crate weir: add that in Cargo.toml");
+        return Err(Refusal::new(RefusalKind::Config, message));
+    }
     match context.image.topic(topic) {
         _ if is_internal_topic(topic) && topic != TABLE_COMMITS_TOPIC => Err(own_topic(topic)),
         None => create(context, topic, made, is_for_cluster),

@@ -58,7 +58,7 @@ impl Searches {
         let shape = AsStored::new(values, find.in_key.clone());
         let order = shape.whole_order(&find.order);
         let matcher = Matcher::new(&find.condition, shape).sorted_by(&order);
-        let ranking = Ranking::new(order, keys.clone());
+        let ranking = Ranking::of(find, order, keys.clone())?;
         let rank = |cursor: &Option<_>| cursor.as_ref().map(|cursor| ranking.rank_of(cursor)).transpose();
         let (behind, until) = (rank(&find.after)?, rank(&searched.until)?);
         let of_partition = |at: &&Revision| at.partition == partition;

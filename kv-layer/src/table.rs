@@ -319,7 +319,7 @@ impl Table {
     /// Counts the memory that it takes now.
     pub(crate) fn count_memory(&self) {
         self.memory
-            .set(self.keydir.size() + self.ends.size() + self.indexes.size());
+            .set(self.keydir.size() + self.ends.size() + self.indexes.size() + self.indexes.texts.size());
     }
 
     /// The memory that its keys and indexes take, in bytes.

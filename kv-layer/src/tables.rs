@@ -474,7 +474,9 @@ impl TopicObserver for Tables {
                 let table = known.table.borrow().clone().and_then(Result::ok);
                 if let Some(table) = table {
                     table.set_unique(&indexes);
-                    if table.list_indexes(&indexes) || !indexes.is_empty() {
+                    let has_others = table.list_indexes(&indexes);
+                    table.list_texts(&indexes);
+                    if has_others || !indexes.is_empty() {
                         to_build.push((table, indexes));
                     }
                 }
@@ -491,7 +493,7 @@ impl TopicObserver for Tables {
             for (table, indexes) in to_build {
                 table.drop_unlisted();
                 block_on(table.tend_unique());
-                for index in indexes {
+                for index in indexes.into_iter().filter(|index| !index.is_text()) {
                     // Who needs it is told why it cannot be built.
                     let _ = block_on(table.build_index(&Over::fields(&index)));
                 }

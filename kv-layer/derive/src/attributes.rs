@@ -23,6 +23,8 @@ pub(crate) struct Index {
     /// The path of each field, from the row inwards.
     pub(crate) fields: Vec<Vec<Ident>>,
     pub(crate) unique: bool,
+    /// It is of the words in its one field.
+    pub(crate) text: bool,
     pub(crate) span: Span,
 }
 
@@ -86,8 +88,7 @@ impl Parse for Setting {
         if input.peek(LitStr) {
             return Ok(Self::Topic(input.parse()?));
         }
-        let expected =
-            "expected the topic's name in quotes, `index(…)`, `unique(…)`, `version`, `from` or `before_write`";
+        let expected = "expected the topic's name in quotes, `index(…)`, `unique(…)`, `text(…)`, `version`, `from` or `before_write`";
         let word: Ident = input
             .call(Ident::parse_any)
             .map_err(|error| Error::new(error.span(), expected))?;
@@ -99,7 +100,7 @@ impl Parse for Setting {
                 _ => Self::BeforeWrite(input.parse()?),
             });
         }
-        if word != "index" && word != "unique" {
+        if word != "index" && word != "unique" && word != "text" {
             return Err(Error::new(word.span(), expected));
         }
         let inner;
@@ -111,9 +112,13 @@ impl Parse for Setting {
                 "name the fields in parentheses, as in `index(city, age)`",
             ));
         }
+        if word == "text" && paths.len() > 1 {
+            return Err(Error::new(word.span(), "a text index has one field: give each its own"));
+        }
         Ok(Self::Index(Index {
             fields: paths.into_iter().map(|path| path.0).collect(),
             unique: word == "unique",
+            text: word == "text",
             span: word.span(),
         }))
     }
@@ -145,25 +150,27 @@ pub(crate) fn is_key(attributes: &[Attribute]) -> Result<bool> {
     }
 }
 
-/// The indexes that `#[index]` and `#[index(unique)]` ask for on the field `name`.
+/// The indexes that `#[index]`, `#[index(unique)]` and `#[index(text)]` ask for on the field `name`.
 pub(crate) fn indexes_on(name: &Ident, attributes: &[Attribute]) -> Result<Vec<Index>> {
     let asked = attributes.iter().filter(|attribute| attribute.path().is_ident("index"));
     asked
         .map(|attribute| {
-            let mut unique = false;
+            let (mut unique, mut text) = (false, false);
             if !matches!(attribute.meta, Meta::Path(_)) {
                 attribute.parse_nested_meta(|word| {
-                    unique = word.path.is_ident("unique");
-                    if unique {
+                    let is_first = !unique && !text;
+                    (unique, text) = (word.path.is_ident("unique"), word.path.is_ident("text"));
+                    if is_first && (unique || text) {
                         Ok(())
                     } else {
-                        Err(word.error("expected `#[index]` or `#[index(unique)]`"))
+                        Err(word.error("expected `#[index]`, `#[index(unique)]` or `#[index(text)]`"))
                     }
                 })?;
             }
             Ok(Index {
                 fields: vec![vec![name.clone()]],
                 unique,
+                text,
                 span: attribute.span(),
             })
         })

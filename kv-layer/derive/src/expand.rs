@@ -247,6 +247,13 @@ fn indexes_of_row(indexes: &[&Index]) -> Option<TokenStream> {
         return None;
     }
     let over = indexes.iter().map(|index| {
+        if let ([path], true) = (&index.fields[..], index.text) {
+            // Only text has `matches`.
+            return quote!({
+                let _ = row #(.#path)*.matches("");
+                ::weir::__derive::Index::of_words(::weir::__derive::Indexed::over(row #(.#path)*))
+            });
+        }
         let paths = index
             .fields
             .iter()

@@ -46,7 +46,7 @@ use proc_macro::TokenStream;
 ///
 /// `#[index]` on a field, or `index(city, address.zip)` in `#[collection(…)]`, gives an index: a search reads the rows that it
 /// names, not all. It is built when a search first needs it. A unique one, `#[index(unique)]` or `unique(tenant, email)`, refuses a
-/// second row with the same values as well.
+/// second row with the same values as well. `#[index(text)]`, or `text(address.note)`, is one of the words in a field, for `matches`.
 #[proc_macro_derive(Collection, attributes(collection, key, index))]
 pub fn collection(input: TokenStream) -> TokenStream {
     let input = syn::parse_macro_input!(input as syn::DeriveInput);

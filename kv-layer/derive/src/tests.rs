@@ -37,7 +37,8 @@ fn a_wrong_shape_is_refused_with_the_right_one() {
 
 #[test]
 fn a_wrong_word_is_refused_with_the_right_ones() {
-    let words = "expected the topic's name in quotes, `index(…)`, `unique(…)`, `version`, `from` or `before_write`";
+    let words =
+        "expected the topic's name in quotes, `index(…)`, `unique(…)`, `text(…)`, `version`, `from` or `before_write`";
     refuses("#[collection(users)] struct User { #[key] id: String }", "users", words);
     refuses(
         r#"#[collection("users", edition = 2)] struct User { #[key] id: String }"#,
@@ -78,7 +79,7 @@ fn a_wrong_word_is_refused_with_the_right_ones() {
     refuses(
         "struct User { #[key] id: String, #[index(uniq)] email: String }",
         "uniq",
-        "expected `#[index]` or `#[index(unique)]`",
+        "expected `#[index]`, `#[index(unique)]` or `#[index(text)]`",
     );
 }
 

@@ -9,6 +9,9 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use crate::condition::read;
 use crate::{Error, Found, Order, Result};
 
+/// What stands for the order of a search for words. No order by fields is written so.
+const BEST_FIRST: &str = "best first";
+
 /// The place behind a row. It stays the same place whatever is written meanwhile, even if the row is deleted. As text it has
 /// letters, digits, `-` and `_`, and says nothing to people.
 #[derive(Debug, Clone, PartialEq)]
@@ -28,6 +31,25 @@ impl Cursor {
             values,
             key: key.to_vec(),
         }
+    }
+
+    /// The same in a search for words, which has numbers of its own to keep.
+    pub(crate) fn ranked(numbers: impl Iterator<Item = u64>, key: &[u8]) -> Self {
+        Cursor {
+            order: BEST_FIRST.to_owned(),
+            values: numbers.map(|number| Found::Number(number.into())).collect(),
+            key: key.to_vec(),
+        }
+    }
+
+    /// These numbers, if it is of such a search.
+    pub(crate) fn numbers(&self) -> Option<Vec<u64>> {
+        let numbers = self.values.iter().map(|value| value.to_json().as_u64());
+        numbers.collect::<Option<_>>().filter(|_| self.order == BEST_FIRST)
+    }
+
+    pub(crate) fn key(&self) -> &[u8] {
+        &self.key
     }
 
     /// The row's values and its key, for a search with the same order.

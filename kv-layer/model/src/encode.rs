@@ -127,7 +127,7 @@ pub fn ranges(test: &Test) -> Vec<Range<Vec<u8>>> {
             text_begin(begin.as_bytes(), &mut bytes);
             vec![beginning_with(bytes)]
         }
-        Test::Contains(_) => vec![beginning_with(vec![TEXT])],
+        Test::Contains(_) | Test::Matches(_) => vec![beginning_with(vec![TEXT])],
         Test::Lt(value) => compared(value, true, false),
         Test::Lte(value) => compared(value, true, true),
         Test::Gt(value) => compared(value, false, false),

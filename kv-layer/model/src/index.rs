@@ -17,11 +17,12 @@ const MOST_BYTES: usize = 32 << 10;
 const MOST_SHOWN: usize = 60;
 
 /// An index over one or more fields: `city+age` finds rows by city, and by city and age. With `:unique` behind it no two rows
-/// have the same there.
+/// have the same there. `body:text` finds rows by the words of one field, and by nothing else.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Index {
     fields: Vec<FieldPath>,
     is_unique: bool,
+    is_text: bool,
 }
 
 /// Where rows are looked up.
@@ -44,7 +45,21 @@ impl Index {
         Index {
             fields: fields.into_iter().collect(),
             is_unique: false,
+            is_text: false,
         }
+    }
+
+    /// An index of the words in this field.
+    pub fn of_words(field: FieldPath) -> Self {
+        Index {
+            is_text: true,
+            ..Index::over([field])
+        }
+    }
+
+    /// Whether it is one of words.
+    pub fn is_text(&self) -> bool {
+        self.is_text
     }
 
     /// The same, where no two rows may have the same in it.
@@ -91,10 +106,20 @@ impl Index {
             fields.push(scanner.field()?);
         }
         let is_unique = scanner.symbol(":");
-        if is_unique && !scanner.keyword("unique") {
-            return Err(scanner.expected("'unique'"));
+        if is_unique && scanner.keyword("text") {
+            let several =
+                |_| Error::invalid("a text index has one field: give each its own, as in title:text body:text");
+            return <[_; 1]>::try_from(fields)
+                .map(|[field]| Index::of_words(field))
+                .map_err(several);
         }
-        Ok(Index { fields, is_unique })
+        if is_unique && !scanner.keyword("unique") {
+            return Err(scanner.expected("'unique' or 'text'"));
+        }
+        Ok(Index {
+            is_unique,
+            ..Index::over(fields)
+        })
     }
 
     /// Its fields, in their order.
@@ -169,12 +194,15 @@ impl Index {
             known: 0,
             begin: Vec::new(),
         });
-        let is_in_order = self.fields.get(lookup.known) == Some(field) && lookup.ranges.len() <= 1;
+        let is_in_order = !self.is_text && self.fields.get(lookup.known) == Some(field) && lookup.ranges.len() <= 1;
         (is_in_order && (lookup.fields == 0 || !lookup.ranges.is_empty())).then_some(lookup)
     }
 
     /// Where the rows lie that can meet a condition; `None` where the index does not help.
     pub fn lookup(&self, condition: &Condition) -> Option<Lookup> {
+        if self.is_text {
+            return None;
+        }
         let mut tests = Vec::new();
         collect(condition, &mut tests);
         let (mut begin, mut known) = (Vec::new(), 0);
@@ -197,7 +225,7 @@ impl Index {
             }
             // To look for a part of a text is to look at all texts.
             let ranges = of_field()
-                .filter(|test| !matches!(test, Test::Contains(_)))
+                .filter(|test| !matches!(test, Test::Contains(_) | Test::Matches(_)))
                 .map(encode::ranges);
             let Some(ranges) = ranges.reduce(|one, other| in_both(&one, &other)) else {
                 break;
@@ -226,6 +254,7 @@ impl fmt::Display for Index {
         }
         match self.is_unique {
             true => f.write_str(":unique"),
+            false if self.is_text => f.write_str(":text"),
             false => Ok(()),
         }
     }
@@ -237,7 +266,7 @@ impl FromStr for Index {
     fn from_str(text: &str) -> Result<Self> {
         let mut scanner = Scanner::new(text, "index")?;
         let index = Self::read(&mut scanner)?;
-        scanner.end("'+' and another field, ':unique' or the end")?;
+        scanner.end("'+' and another field, ':unique', ':text' or the end")?;
         Ok(index)
     }
 }

@@ -22,6 +22,7 @@ mod search;
 mod sieve;
 mod summary;
 mod watch;
+mod words;
 
 pub use column::{Column, RawFields, Select};
 pub use condition::{Condition, FieldPath, Filter, Found, Number, Picker, Test, Value};
@@ -40,3 +41,4 @@ pub use search::{Find, Matcher, Page, Searched, Seen, Shape};
 pub use sieve::Sieve;
 pub use summary::{Groups, Measure, Sample, Summary};
 pub use watch::{Change, From, WatchPlace};
+pub use words::{Census, Counts, Relevance, Sought, WORDS_VERSION, Weights, Words, each_word};

@@ -59,7 +59,12 @@ impl Find {
     /// Whether the rows come in an order: one that was asked for, or where all rows are meant that of their keys.
     pub fn has_order(&self) -> bool {
         let is_all = self.condition == Condition::All && self.key.is_none();
-        !self.order.is_empty() || self.after.is_some() || is_all
+        !self.order.is_empty() || self.after.is_some() || is_all || self.is_ranked()
+    }
+
+    /// Whether the best rows come first: it asks for words, and for no other order.
+    pub fn is_ranked(&self) -> bool {
+        self.order.is_empty() && self.condition.seeks_words()
     }
 
     /// The same for who does not care in which order the rows come: an order stays where it says which rows are meant.

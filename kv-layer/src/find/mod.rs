@@ -2,17 +2,19 @@
 //!
 //! [`Find`] says what is wanted. [`plan`] chooses how it is done: by an index, by the order of keys, or by reading all rows.
 //! [`matching`] looks at the rows one after the other, [`sorted`] keeps the first ones of an order, and [`ordered`] reads only these.
-//! [`summed`] makes a few numbers of them, or a sample.
+//! [`summed`] makes a few numbers of them, or a sample. [`words`] has the rows that text indexes name, and [`best`] the best of them.
 
+mod best;
 mod matching;
 mod ordered;
 mod plan;
 mod sorted;
 mod summed;
+mod words;
 
 use std::ops::Deref;
 
-use model::{Condition, Find, Matcher, Page, Ranking, Result, Seen, Shape};
+use model::{Condition, Find, Matcher, Page, Ranking, Relevance, Result, Seen, Shape};
 
 use crate::Topic;
 use plan::Way;
@@ -47,9 +49,14 @@ impl Topic {
     pub async fn page<S: Shape>(&self, find: &Find, shape: S) -> Result<Page<S::Row>> {
         let order = shape.whole_order(&find.order);
         let matcher = Matcher::new(&find.condition, shape).sorted_by(&order);
-        let ranking = Ranking::new(order, self.key_format().await?);
+        let ranking = Ranking::of(find, order, self.key_format().await?)?;
         let after = find.after.as_ref().map(|after| ranking.rank_of(after)).transpose()?;
         let way = self.way(find, true).await?;
+        if let Way::Words(way) = &way
+            && find.is_ranked()
+        {
+            return self.best_first(find, way, &matcher).await;
+        }
         let mut sorted = Sorted::new(&ranking, find.limit.unwrap_or(usize::MAX), find.most_bytes);
         if let Way::InOrder(way) = &way {
             self.collect_in_order(find, way, &matcher, &ranking, &mut sorted)
@@ -80,7 +87,13 @@ impl Topic {
             keys: self.key_format().await?,
             ends: self.ends().await?,
         };
-        Ok((self.page(find, shape).await?, seen))
+        let mut find = find.clone();
+        if find.is_ranked() {
+            // Its order must not depend on rows that it does not find: nobody looks whether these change.
+            let condition = &find.condition;
+            find.after.get_or_insert_with(|| Relevance::even(condition).beginning());
+        }
+        Ok((self.page(&find, shape).await?, seen))
     }
 
     /// The rows that meet the condition as they come, whatever order and limit say.

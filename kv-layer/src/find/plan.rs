@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::sync::{Mutex, PoisonError};
 
-use model::{Condition, Error, FieldPath, Find, Index, Lookup, Order, Result};
+use model::{Condition, Error, FieldPath, Find, Index, Lookup, Order, Result, Sought};
 
+use super::words::ByWords;
 use crate::beside_log::checksum;
 use crate::topic::Rows;
 use crate::{Topic, UniqueState};
@@ -26,6 +27,8 @@ pub(super) enum Way {
     Index(Index, Lookup),
     /// An index has them in the order that is wanted.
     InOrder(InOrder),
+    /// Text indexes name them.
+    Words(ByWords),
     /// By their keys, in order.
     Keys,
     /// All, as they come.
@@ -72,20 +75,26 @@ impl Way {
             return Way::Key(key.clone());
         }
         let named = topic.lookup(&find.condition, find.in_key.paths());
+        let names_one = named
+            .as_ref()
+            .is_some_and(|(index, _)| index.names_one(&find.condition));
+        if !names_one && let Some(words) = ByWords::choose(find, topic) {
+            return Way::Words(words);
+        }
         if is_page && let Some(in_order) = InOrder::choose(find, topic, named.as_ref()) {
             return Way::InOrder(in_order);
         }
         match named {
             Some((index, lookup)) => Way::Index(index, lookup),
             // Who wants all rows has them sorted when they are read.
-            None if !find.prefix.is_empty() || (is_page && find.order.is_empty() && is_part(find)) => Way::Keys,
+            None if !find.prefix.is_empty() || (is_page && is_by_keys(find) && is_part(find)) => Way::Keys,
             None => Way::All,
         }
     }
 
     /// Whether the rows come in the order of a page without one.
     pub(super) fn is_in_order(&self, find: &Find) -> bool {
-        matches!(self, Way::Keys) && find.order.is_empty()
+        matches!(self, Way::Keys) && is_by_keys(find)
     }
 
     pub(super) async fn candidates(&self, find: &Find, topic: &Topic) -> Result<Rows> {
@@ -96,10 +105,11 @@ impl Way {
             }
             Way::Keys => {
                 // With an order the place says nothing about the key.
-                let behind = find.after.as_ref().filter(|_| find.order.is_empty());
+                let behind = find.after.as_ref().filter(|_| is_by_keys(find));
                 let behind = behind.map(|after| after.place(&[])).transpose()?;
                 topic.walk(&find.prefix, behind.map(|(_, key)| key)).await
             }
+            Way::Words(words) => words.rows(topic).await,
             Way::All => topic.scan().await,
         }
     }
@@ -108,7 +118,7 @@ impl Way {
     pub(super) async fn check_size(&self, find: &Find, topic: &Topic) -> Result<()> {
         // Who names the beginning of the keys has narrowed it himself.
         let is_narrow = match self {
-            Way::Key(_) | Way::Index(..) => true,
+            Way::Key(_) | Way::Index(..) | Way::Words(_) => true,
             // Where it knows nothing of the condition it may find the first row that meets it late.
             Way::InOrder(in_order) => in_order.lookup.fields > 0 || find.condition == Condition::All,
             Way::Keys | Way::All => false,
@@ -131,6 +141,11 @@ impl Way {
     }
 }
 
+/// Whether a page has its rows in the order of their keys.
+fn is_by_keys(find: &Find) -> bool {
+    find.order.is_empty() && !find.is_ranked()
+}
+
 /// Whether not all rows are wanted of those that there are.
 fn is_part(find: &Find) -> bool {
     find.limit.is_some() || find.after.is_some() || find.most_bytes < usize::MAX
@@ -144,6 +159,10 @@ fn asks(find: &Find) -> bool {
 /// The fields of the index that would serve a condition best: those whose value is known first, then one with a range. None
 /// where no index serves it.
 fn helpful_index(condition: &Condition, in_key: &[FieldPath]) -> Vec<String> {
+    let sought = Sought::all(condition).into_iter().map(|sought| sought.field);
+    if let Some(index) = ByWords::missing(condition, sought.filter(|field| !in_key.contains(field)).collect()) {
+        return vec![index];
+    }
     let mut fields = condition.fields();
     fields.retain(|field| !in_key.contains(field));
     let lookup = |field: &&model::FieldPath| Index::over([(*field).clone()]).lookup(condition);
@@ -203,6 +222,7 @@ pub(super) async fn explain(find: &Find, topic: &Topic, is_page: bool) -> Result
         let _ = write!(text, "  limit {limit}");
     }
     let sorts = match find.order.is_empty() {
+        true if find.is_ranked() => ", and has the best rows first",
         true => "",
         false => ", and sorts what it finds",
     };
@@ -211,7 +231,7 @@ pub(super) async fn explain(find: &Find, topic: &Topic, is_page: bool) -> Result
         Err(Error::NeedsIndex { .. }) => format!("; refused without scan, for there are more than {MOST_ROWS}"),
         _ => String::new(),
     };
-    text += &match (way, find.limit.filter(|_| find.order.is_empty())) {
+    text += &match (way, find.limit.filter(|_| is_by_keys(find))) {
         (Way::Key(_), _) => "\nreads the row of its key".to_owned(),
         (Way::Index(index, lookup), _) => {
             let fields = index.fields()[..lookup.fields].iter().map(ToString::to_string);
@@ -236,6 +256,11 @@ pub(super) async fn explain(find: &Find, topic: &Topic, is_page: bool) -> Result
                 state(topic, &index),
                 find.order[0]
             )
+        }
+        (Way::Words(words), _) => {
+            let indexes = words.indexes().into_iter();
+            let indexes: Vec<_> = indexes.map(|index| format!("{index}{}", state(topic, index))).collect();
+            format!("\nindex {}: looks up the words{sorts}", indexes.join(" and "))
         }
         (Way::Keys, _) => format!("\nno index: reads rows in the order of their keys{sorts}{refused}"),
         (Way::All, Some(limit)) => {
@@ -267,6 +292,7 @@ mod tests {
             "city+tags+age"
         );
         assert_eq!(helpful("id starts with 'a' and age > 3"), "age");
+        assert_eq!(helpful("a matches 'x' or b matches 'x'"), "a:text and b:text");
         for condition in ["name contains 'a'", "city != 'Oslo'", "a = 1 or b = 2", "not a = 1"] {
             assert_eq!(helpful(condition), "", "{condition}");
         }

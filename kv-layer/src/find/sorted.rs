@@ -50,12 +50,15 @@ impl<'o, R> Sorted<'o, R> {
         end.is_some_and(|end| self.ranking.is_beyond(rank, end))
     }
 
-    pub(super) fn push(&mut self, rank: Rank, size: usize, row: R) {
-        if self
-            .end
+    /// Whether a row is known to be for another page.
+    pub(super) fn leaves_out(&self, rank: &Rank) -> bool {
+        self.end
             .as_ref()
-            .is_some_and(|end| self.ranking.compare(&rank, end).is_ge())
-        {
+            .is_some_and(|end| self.ranking.compare(rank, end).is_ge())
+    }
+
+    pub(super) fn push(&mut self, rank: Rank, size: usize, row: R) {
+        if self.leaves_out(&rank) {
             return;
         }
         self.bytes += size;

@@ -7,6 +7,8 @@
 mod blocks;
 mod same;
 mod saved;
+#[cfg_attr(not(feature = "text"), path = "text/without.rs")]
+pub(crate) mod text;
 
 use std::fmt;
 use std::ops::Range;
@@ -76,6 +78,7 @@ pub(crate) struct Indexes {
     saves: Mutex<Saves>,
     /// Memory that one takes which is being read from its file.
     loading: AtomicUsize,
+    pub(crate) texts: text::Texts,
 }
 
 struct Index {
@@ -291,6 +294,7 @@ impl Table {
             .read()
             .iter()
             .any(|index| index.built.borrow().is_none())
+            || !self.texts_building().is_empty()
     }
 
     /// The indexes over fields that are being built, each with the part of the rows that it has, in percent.

@@ -33,7 +33,7 @@ pub struct Rows {
 }
 
 impl Rows {
-    pub(super) fn new(partitions: impl Iterator<Item = (i32, OfPartition)>, in_order: bool) -> Self {
+    pub(crate) fn new(partitions: impl Iterator<Item = (i32, OfPartition)>, in_order: bool) -> Self {
         // The last one is read first, and goes when it is done.
         let mut partitions: Vec<_> = partitions.map(|(number, rows)| (number, rows.peekable())).collect();
         partitions.reverse();

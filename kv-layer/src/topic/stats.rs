@@ -45,7 +45,7 @@ impl Topic {
         let tables = self.known();
         let tables = tables.iter().flat_map(|tables| tables.iter());
         let mut building = BTreeMap::new();
-        for (index, percent) in tables.flat_map(|table| table.building()) {
+        for (index, percent) in tables.flat_map(|table| [table.building(), table.texts_building()].concat()) {
             let least = building.entry(index).or_insert(percent);
             // It can be used when the last partition is ready.
             *least = percent.min(*least);

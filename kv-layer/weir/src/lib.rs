@@ -27,6 +27,10 @@ struct Queries;
 #[doc = include_str!("../../../docs/types.md")]
 struct Types;
 
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/full-text.md")]
+struct FullText;
+
 mod background;
 mod changes;
 mod collection;

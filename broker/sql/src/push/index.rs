@@ -52,7 +52,7 @@ pub(crate) struct First {
 impl Indexed {
     /// The best one for these terms, of so many conditions in all.
     pub(super) fn choose(relation: &Relation, terms: &[Term<'_>], conditions: usize) -> Option<Self> {
-        let all = relation.topic.indexes.iter();
+        let all = relation.topic.indexes.iter().filter(|index| !index.is_text());
         all.map(|index| Indexed::by(index, relation, terms, conditions))
             .filter(|it| it.asked > 0 || it.first.is_some())
             .max_by_key(|it| (it.known, it.first.is_some(), it.asked))

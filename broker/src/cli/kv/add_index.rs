@@ -16,7 +16,7 @@ const INDEXES: &str = "kv.indexes";
 pub(super) struct AddIndexArgs {
     #[command(flatten)]
     table: TableArgs,
-    /// Its fields, as in city+age or address.zip; email:unique refuses a second row with the same
+    /// Its fields, as in city+age or address.zip; email:unique refuses a second row with the same; body:text finds rows by words
     index: Index,
     #[command(flatten)]
     cluster: ClusterArgs,

@@ -3,6 +3,7 @@
 mod add_index;
 mod carry;
 mod export;
+mod find;
 mod import;
 mod restore;
 mod row;
@@ -36,6 +37,8 @@ enum KvCommand {
     Del(row::DelArgs),
     /// Print rows: all, or those that meet a condition
     Scan(scan::ScanArgs),
+    /// Print the rows that have some words, the best first
+    Find(find::FindArgs),
     /// Print changes as they are written
     Watch(watch::WatchArgs),
     /// Say how many rows a table has, and its indexes
@@ -68,6 +71,7 @@ pub(super) fn run(args: &KvArgs) -> Result<(), ToolError> {
             KvCommand::Put(args) => row::put(args).await,
             KvCommand::Del(args) => row::del(args).await,
             KvCommand::Scan(args) => scan::run(args).await,
+            KvCommand::Find(args) => find::run(args).await,
             KvCommand::Watch(args) => watch::run(args).await,
             KvCommand::Stats(args) => stats::run(args).await,
             KvCommand::AddIndex(args) => add_index::run(args).await,

@@ -14,7 +14,7 @@ use crate::cli::error::ToolError;
 #[derive(Debug, Args)]
 pub(super) struct ScanArgs {
     #[command(flatten)]
-    table: TableArgs,
+    pub(super) table: TableArgs,
     /// Only rows whose keys begin so
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: String,
@@ -25,8 +25,8 @@ pub(super) struct ScanArgs {
         default_value = "",
         hide_default_value = true
     )]
-    condition: String,
-    /// Sort by fields, as in "age desc, name"; without it by the keys
+    pub(super) condition: String,
+    /// Sort by fields, as in "age desc, name"; without it by the keys, or for words the best first
     #[arg(long, value_name = "FIELDS", default_value = "", hide_default_value = true)]
     order: String,
     /// At most so many rows
@@ -35,6 +35,9 @@ pub(super) struct ScanArgs {
     /// Read all rows of a large table where no index helps
     #[arg(long)]
     scan: bool,
+    /// Print how many rows there are, and none of them
+    #[arg(long, conflicts_with = "order")]
+    count: bool,
     /// Say how the rows are found, and print none
     #[arg(long)]
     explain: bool,
@@ -42,7 +45,7 @@ pub(super) struct ScanArgs {
     #[arg(long, value_enum, default_value = "text", value_name = "FORMAT")]
     output: RowFormat,
     #[command(flatten)]
-    cluster: ClusterArgs,
+    pub(super) cluster: ClusterArgs,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -74,16 +77,31 @@ struct Explained {
     explain: String,
 }
 
+#[derive(Deserialize)]
+struct Counted {
+    count: u64,
+}
+
 pub(super) async fn run(args: &ScanArgs) -> Result<(), ToolError> {
+    print(args, &args.condition).await
+}
+
+/// Prints the rows that meet this condition, as the other arguments say.
+pub(super) async fn print(args: &ScanArgs, condition: &str) -> Result<(), ToolError> {
     let door = Door::new(&args.cluster)?;
     let mut stdout = BufWriter::new(std::io::stdout().lock());
     let (mut left, mut after) = (args.limit.unwrap_or(u64::MAX), None);
     while left > 0 {
-        let answer = door.ask(args.page(left, after.as_deref())).await?;
+        let answer = door.ask(args.page(condition, left, after.as_deref())).await?;
         if args.explain {
             let said: Explained = read(&answer.body)?;
             let said = writeln!(stdout, "{}", said.explain).and_then(|()| stdout.flush());
             return said.map_err(ToolError::from_output);
+        }
+        if args.count {
+            let counted: Counted = read(&answer.body)?;
+            writeln!(stdout, "{}", counted.count).map_err(ToolError::from_output)?;
+            break;
         }
         let page: Page<'_> = read(&answer.body)?;
         for row in &page.rows {
@@ -99,17 +117,18 @@ pub(super) async fn run(args: &ScanArgs) -> Result<(), ToolError> {
 }
 
 impl ScanArgs {
-    fn page(&self, left: u64, after: Option<&str>) -> Asked {
-        let mut words = vec![format!("limit={}", left.min(1_000))];
+    fn page(&self, condition: &str, left: u64, after: Option<&str>) -> Asked {
+        let most = if self.count { u32::MAX.into() } else { 1_000 };
+        let mut words = vec![format!("limit={}", left.min(most))];
         let given = [
             ("prefix", self.prefix.as_str()),
-            ("where", &self.condition),
+            ("where", condition),
             ("order", &self.order),
             ("after", after.unwrap_or_default()),
         ];
         let given = given.into_iter().filter(|(_, value)| !value.is_empty());
         words.extend(given.map(|(name, value)| format!("{name}={}", escaped(value))));
-        let said = [("scan", self.scan), ("explain", self.explain)];
+        let said = [("scan", self.scan), ("count", self.count), ("explain", self.explain)];
         words.extend(
             said.into_iter()
                 .filter(|(_, said)| *said)
@@ -148,6 +167,6 @@ fn shown(key: &str) -> String {
     key.chars().map(shown).collect()
 }
 
-fn read<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Result<T, ToolError> {
+pub(super) fn read<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Result<T, ToolError> {
     serde_json::from_slice(json).map_err(|problem| ToolError::Failed(format!("the answer cannot be read: {problem}")))
 }

@@ -39,7 +39,7 @@ pub const WEIR: Feature = Feature {
 };
 
 /// Why nothing of security can be stored where [`knows_security`] says no.
-pub const NOT_UPGRADED: &str = "users, tokens, access rules and quotas cannot be stored while a node of an earlier release may be in the \
+pub const NOT_UPGRADED: &str = "text indexes, users, tokens, access rules and quotas cannot be stored while a node of an earlier release may be in the \
                                 cluster: upgrade all nodes, then run `weir cluster upgrade`";
 
 /// Whether every node that reads this metadata knows the records of users, tokens, access rules and quotas.

@@ -99,7 +99,8 @@ impl Metadata {
         let prepared = self.prepare(&mut appended, &log);
         let mut decision = decide(&appended.image);
         prepared?;
-        if appended.image.feature_level(WEIR_VERSION) == 0 && decision.records.iter().any(Record::is_of_security) {
+        let is_new = |record: &Record| record.is_of_security() || record.has_text_index();
+        if appended.image.feature_level(WEIR_VERSION) == 0 && decision.records.iter().any(is_new) {
             if !knows_security(&appended.image) {
                 return Err(MetadataError::NotUpgraded);
             }

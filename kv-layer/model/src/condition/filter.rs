@@ -83,6 +83,7 @@ fn passes(test: &Test, found: &Found<'_>) -> bool {
         Test::IsNull => *found == Found::Null,
         Test::StartsWith(begin) => matches!(found, Found::Text(text) if text.starts_with(begin.as_str())),
         Test::Contains(part) => matches!(found, Found::Text(text) if text.contains(part.as_str())),
+        Test::Matches(words) => words.are_in(found),
         Test::Has(value) => matches!(found, Found::List(elements) if elements.iter().any(|one| equal(one, value))),
     }
 }

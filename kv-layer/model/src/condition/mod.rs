@@ -32,7 +32,7 @@ pub use pick::{Found, Picker};
 pub(crate) use scan::Scanner;
 pub use value::Value;
 
-use crate::Result;
+use crate::{Result, Words};
 
 /// Which rows are meant. Its text is what users write, as in `city = 'Oslo' and (age >= 18 or tags has 'vip')`.
 ///
@@ -80,6 +80,8 @@ pub enum Test {
     Contains(String),
     /// It is a list that has the value as an element.
     Has(Value),
+    /// It is a text, or a list of texts, that has all of these words.
+    Matches(Words),
 }
 
 impl Condition {
@@ -91,6 +93,15 @@ impl Condition {
     /// Whether a row, given as its JSON text, meets the condition. For many rows make one [`Filter`].
     pub fn holds(&self, row: &[u8]) -> Result<bool> {
         Filter::new(self).holds(row)
+    }
+
+    /// Whether it has a `matches` that stands under no `not`.
+    pub(crate) fn seeks_words(&self) -> bool {
+        match self {
+            Condition::Test { test, .. } => matches!(test, Test::Matches(_)),
+            Condition::And(parts) | Condition::Or(parts) => parts.iter().any(Condition::seeks_words),
+            Condition::All | Condition::Not(_) => false,
+        }
     }
 
     /// The fields that the condition asks about, each once, in order.

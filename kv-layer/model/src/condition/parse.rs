@@ -7,7 +7,7 @@
 //!       | ( "and" | "or" ) "(" [ any ] ")"                         a list of none or of one
 //! test  = ( "=" | "!=" | "<>" | "<" | "<=" | ">" | ">=" ) value | "is" [ "not" ] "null"
 //!       | [ "not" ] ( "in" "(" [ value { "," value } ] ")" | "in" "$1" | "has" value
-//!                   | "starts with" text | "contains" text )
+//!                   | "starts with" text | "contains" text | "matches" text )
 //! value = 'text' | number | "true" | "false" | "null" | "$1"
 //! ```
 //!
@@ -17,7 +17,8 @@
 use std::str::FromStr;
 
 use super::{Condition, Scanner, Test, Value};
-use crate::{Error, Result};
+use crate::words::MOST_MATCHES;
+use crate::{Error, Result, Words};
 
 /// So many brackets and `not` may stand one inside the other. This bounds the stack, too.
 const DEEPEST: usize = 100;
@@ -37,6 +38,7 @@ impl Condition {
             arguments,
             depth: 0,
             values: 0,
+            matches: 0,
         };
         if parser.scanner.at_end() {
             return Ok(Condition::All);
@@ -61,6 +63,7 @@ struct Parser<'t> {
     /// Open brackets and `not`s.
     depth: usize,
     values: usize,
+    matches: usize,
 }
 
 impl<'t> Parser<'t> {
@@ -185,6 +188,15 @@ impl<'t> Parser<'t> {
         if self.scanner.keyword("contains") {
             return Ok((Test::Contains(self.text()?), negated));
         }
+        if self.scanner.keyword("matches") {
+            self.matches += 1;
+            if self.matches > MOST_MATCHES {
+                return Err(Error::invalid(format!(
+                    "the condition has more than {MOST_MATCHES} 'matches'"
+                )));
+            }
+            return Ok((Test::Matches(Words::new(&self.text()?)), negated));
+        }
         if self.scanner.keyword("starts") {
             if self.scanner.keyword("with") {
                 return Ok((Test::StartsWith(self.text()?), negated));
@@ -193,7 +205,7 @@ impl<'t> Parser<'t> {
         }
         Err(self
             .scanner
-            .expected("one of = != < <= > >= in has contains 'starts with' 'is null'"))
+            .expected("one of = != < <= > >= in has contains matches 'starts with' 'is null'"))
     }
 
     fn values(&mut self) -> Result<Vec<Value>> {

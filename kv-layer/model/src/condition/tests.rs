@@ -246,7 +246,7 @@ fn errors_name_the_place_and_what_is_expected() {
         ),
         (
             "active",
-            "expected one of = != < <= > >= in has contains 'starts with' 'is null' at the end of the condition",
+            "expected one of = != < <= > >= in has contains matches 'starts with' 'is null' at the end of the condition",
         ),
         (
             "a in 1",

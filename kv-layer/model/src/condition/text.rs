@@ -105,6 +105,10 @@ impl Writer<'_> {
                 write!(self.text, "{field} {not}starts with ")?;
                 self.quoted(text)
             }
+            Test::Matches(words) => {
+                write!(self.text, "{field} {not}matches ")?;
+                self.quoted(words.text())
+            }
             Test::Contains(text) => {
                 write!(self.text, "{field} {not}contains ")?;
                 self.quoted(text)

@@ -109,6 +109,31 @@ impl Saved {
         }
     }
 
+    /// The piece at a position, which moves behind it, if there `has_room` for all up to its end. `None` behind the last one.
+    #[cfg(feature = "text")]
+    pub(super) fn piece(
+        &self,
+        position: &mut u64,
+        has_room: impl Fn(usize) -> bool,
+    ) -> Result<Option<Vec<u8>>, &'static str> {
+        if *position >= self.len {
+            return Ok(None);
+        }
+        let (mut before, begin) = ([0; PIECE_HEAD], *position + PIECE_HEAD as u64);
+        read_exact_at(&*self.file, &mut before, *position).map_err(|_| "it cannot be read")?;
+        let len = u32::from_le_bytes([before[0], before[1], before[2], before[3]]);
+        *position = begin + u64::from(len);
+        if *position > self.len {
+            return Err("it is damaged");
+        }
+        if !has_room(*position as usize) {
+            return Err("there is no room in memory");
+        }
+        let mut piece = vec![0; len as usize];
+        read_exact_at(&*self.file, &mut piece, begin).map_err(|_| "it cannot be read")?;
+        (head(&piece) == before).then_some(Some(piece)).ok_or("it is damaged")
+    }
+
     /// Reads all entries, as long as `has_room` for so many bytes of memory.
     pub(super) fn read(&self, has_room: impl Fn(usize) -> bool) -> Result<Blocks, &'static str> {
         let (mut blocks, mut entries, mut position) = (Blocks::default(), Vec::new(), 0);

@@ -12,6 +12,8 @@ mod file;
 mod since;
 #[cfg(test)]
 mod tests;
+#[cfg(feature = "text")]
+mod text;
 mod write;
 
 use std::collections::HashMap;

@@ -6,7 +6,7 @@ use std::marker::PhantomData;
 use std::ops::Deref;
 use std::sync::{LazyLock, Mutex, PoisonError};
 
-use model::{Column, Condition, Error, FieldPath, Result, Test, Value};
+use model::{Column, Condition, Error, FieldPath, Result, Test, Value, Words};
 use serde::Serialize;
 
 use super::Where;
@@ -215,6 +215,19 @@ impl<R> Field<R, str> {
     /// Its text has `part` somewhere.
     pub fn contains(self, part: &str) -> Where<R> {
         self.test(Ok(Test::Contains(part.to_owned())))
+    }
+
+    /// Its text has all of `words`, in any order and case. Without `order_by` the best rows come first. Any text will do: only its
+    /// words count.
+    pub fn matches(self, words: &str) -> Where<R> {
+        self.test(Ok(Test::Matches(Words::new(words))))
+    }
+}
+
+impl<R> List<R, str> {
+    /// Its texts together have all of `words`, as [`Field::matches`] looks for them.
+    pub fn matches(self, words: &str) -> Where<R> {
+        self.place.test(Ok(Test::Matches(Words::new(words))))
     }
 }
 

@@ -98,7 +98,7 @@ impl KvIn {
             found: revisions.filter(|at| is_late(at, &seen)).collect(),
             ends: seen.ends,
         };
-        let ranking = Ranking::new(order, seen.keys);
+        let ranking = Ranking::of(find, order, seen.keys)?;
         let behind = find.after.as_ref().map(|after| ranking.rank_of(after)).transpose()?;
         let mut rows = Vec::with_capacity(found.rows.len());
         for row in found.rows.into_iter().filter(|row| !own.contains_key(&row.key)) {

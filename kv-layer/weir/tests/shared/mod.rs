@@ -17,6 +17,7 @@ pub(crate) mod many;
 pub(crate) mod queries;
 pub(crate) mod rows;
 pub(crate) mod savepoints;
+pub(crate) mod text;
 pub(crate) mod transactions;
 pub(crate) mod types;
 pub(crate) mod watch;
@@ -78,6 +79,11 @@ macro_rules! run_all {
             }
             savepoints {
                 a_transaction_goes_back_to_a_savepoint,
+            }
+            text {
+                the_best_rows_for_some_words_come_first,
+                pages_of_the_best_rows_hold_while_others_are_written,
+                a_transaction_rests_on_the_words_that_it_has_found,
             }
             transactions {
                 a_transaction_happens_at_once_or_not_at_all,

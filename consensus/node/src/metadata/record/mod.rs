@@ -188,6 +188,24 @@ impl Record {
         )
     }
 
+    /// Whether it gives a table a text index. An earlier release would read none of that table's indexes, not even the unique ones.
+    pub fn has_text_index(&self) -> bool {
+        let Record::Config(ConfigRecord {
+            name,
+            value: Some(value),
+            ..
+        }) = self
+        else {
+            return false;
+        };
+        let is_text = |kind: &str| {
+            kind.trim_start()
+                .get(..4)
+                .is_some_and(|kind| kind.eq_ignore_ascii_case("text"))
+        };
+        name == "kv.indexes" && value.split(':').skip(1).any(is_text)
+    }
+
     /// The value of the log record. An error means that a string is too long, which the decisions refuse beforehand.
     pub fn encode(&self) -> Result<Bytes, RecordError> {
         let mut out = Writer::default();
