@@ -9,7 +9,7 @@ from typing import Iterator
 from urllib.parse import urlencode
 from urllib.request import urlopen
 
-from . import go, install, java, paths
+from . import full_text, go, install, java, paths
 from .brokers import PROFILES, Broker, Weir
 from .process import await_line, run, start, stop, tail
 from .suite import Run, Suite
@@ -147,6 +147,7 @@ def _event_source(directory: Path) -> str:
 def _run(run: Run, broker: Broker) -> None:
     """Apache Kafka has no tables, so there is nothing to ask of it."""
     if run.kind == "weir":
+        run.check("tables", "tables.full_text", lambda: full_text.beside_sqlite(run.directory / "full-text"))
         run.check("tables", "tables.java", lambda: _producer(broker, "tables-java", java.ours("write-rows"), "InvalidRecordException"))
         run.check("tables", "tables.franz_go", lambda: _producer(broker, "tables-franz-go", FRANZ_GO, "INVALID_RECORD"))
         run.check("tables", "tables.event_source", lambda: _event_source(run.directory / "tables"))

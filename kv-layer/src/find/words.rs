@@ -188,7 +188,7 @@ impl ByWords {
     /// The same of all partitions, read as they come.
     pub(super) async fn rows(&self, topic: &Topic) -> Result<Rows> {
         let (partitions, weights) = self.look(topic).await?;
-        let mut all: Vec<(i32, Box<dyn Iterator<Item = Result<Row>> + Send>)> = Vec::new();
+        let mut all: Vec<(i32, Box<_>)> = Vec::new();
         for (number, mut of) in (0..).zip(partitions) {
             let hits = self.hits(&mut of, number, &weights).await?.into_iter();
             all.push((
@@ -196,7 +196,10 @@ impl ByWords {
                 Box::new(hits.filter_map(move |hit| of.read(&hit).transpose())),
             ));
         }
-        Ok(Rows::new(all.into_iter(), false))
+        Ok(Rows::new(
+            all.into_iter().map(|(number, rows)| (number, rows as _)),
+            false,
+        ))
     }
 }
 

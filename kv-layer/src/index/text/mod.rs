@@ -26,7 +26,7 @@ pub(crate) use look::Looked;
 /// Whether this program has text indexes.
 pub(crate) const IS_THERE: bool = true;
 /// When so many records have come they are taken in, though nobody searches.
-const DUE: i64 = if cfg!(test) { i64::MAX } else { 256 };
+const DUE: i64 = if cfg!(test) { 1 << 20 } else { 256 };
 
 /// The text indexes of a table: those that somebody has needed, or added, since the start.
 #[derive(Default)]

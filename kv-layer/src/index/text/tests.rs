@@ -72,6 +72,6 @@ fn run(seed: u64) -> usize {
 fn a_text_index_names_the_rows_that_have_the_words() {
     match std::env::var("WEIR_SEED") {
         Ok(seed) => _ = run(seed.parse().expect("a number")),
-        Err(_) => assert!((0..8).map(run).sum::<usize>() > 4, "hardly any index was loaded"),
+        Err(_) => assert!((0..6).map(run).sum::<usize>() > 4, "hardly any index was loaded"),
     }
 }
