@@ -14,8 +14,10 @@ const SATURATION: f64 = 1.2;
 const BY_LENGTH: f64 = 0.75;
 /// Weights and scores are in such parts of one.
 const PARTS: f64 = 1_000_000.0;
-/// Words that a text is taken to have where nothing is known of the others.
-const USUAL_LENGTH: u32 = 50;
+/// The usual length of a text is in such parts of a word.
+const WORD_PARTS: u32 = 1_000;
+/// That length where nothing is known of the texts.
+const USUAL_LENGTH: u32 = 50 * WORD_PARTS;
 
 /// A `matches` that speaks for the rows that pass it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -142,6 +144,7 @@ impl Census {
         };
         let usual = self
             .length
+            .saturating_mul(u64::from(WORD_PARTS))
             .checked_div(self.rows)
             .and_then(|usual| usual.try_into().ok());
         Weights {
@@ -154,7 +157,7 @@ impl Census {
 impl Weights {
     /// The score of a text of this length that has each word so often.
     pub fn score(&self, length: u32, each: &[u32]) -> u64 {
-        let long = f64::from(length) / f64::from(self.usual_length.max(1));
+        let long = f64::from(length) * f64::from(WORD_PARTS) / f64::from(self.usual_length.max(1));
         let damping = SATURATION * (1.0 - BY_LENGTH + BY_LENGTH * long);
         let of_word = |(weight, count): (&u32, &u32)| {
             let count = f64::from(*count);
