@@ -35,6 +35,10 @@ struct Watches;
 #[doc = include_str!("../../../docs/types.md")]
 struct Types;
 
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/full-text.md")]
+struct FullText;
+
 mod background;
 mod changes;
 mod collection;

@@ -191,9 +191,16 @@ impl Record {
     /// Whether it is a setting of a table that a release without `weir.version` would misread.
     pub fn is_of_newer_tables(&self) -> bool {
         let Record::Config(set) = self else { return false };
+        let is_text = |kind: &str| {
+            kind.trim_start()
+                .get(..4)
+                .is_some_and(|kind| kind.eq_ignore_ascii_case("text"))
+        };
         match (&*set.name, set.value.as_deref().map(str::trim)) {
             // No record would be a row.
             ("kv.value", Some(value)) => value == "schema",
+            // None of the indexes would be read, not even the unique ones.
+            ("kv.indexes", Some(value)) => value.split(':').skip(1).any(is_text),
             // Rows would not end.
             ("kv.ttl.ms", Some(value)) => value != "-1",
             _ => false,
