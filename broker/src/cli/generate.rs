@@ -1,4 +1,5 @@
 //! `weir completions` and `weir man`: made from the command line's own description, so that they never lag behind it.
+//! `weir proto` prints the file that the broker was built of.
 
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -68,6 +69,11 @@ pub(super) fn man(args: &ManArgs) -> Result<(), ToolError> {
     let failed = |problem: io::Error| ToolError::Failed(format!("cannot write to {}: {problem}", dir.display()));
     std::fs::create_dir_all(dir).map_err(failed)?;
     clap_mangen::generate_to(Cli::command(), dir).map_err(failed)
+}
+
+/// Prints what gRPC's clients are made of.
+pub(super) fn proto() -> Result<(), ToolError> {
+    print(grpc::PROTO.as_bytes())
 }
 
 fn print(bytes: &[u8]) -> Result<(), ToolError> {

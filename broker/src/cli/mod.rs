@@ -186,6 +186,8 @@ pub enum Command {
     /// Look at the logs of a broker that is not running, Weir's or Apache Kafka's
     #[command(after_help = EXIT_STATUS)]
     Log(LogArgs),
+    /// Print the tables' service for gRPC, as a .proto file
+    Proto,
     /// Print a script that completes this command line in a shell
     Completions(CompletionsArgs),
     /// Print the manual page, or write all of them into a directory
@@ -250,6 +252,7 @@ pub fn run(command: &Command) -> Result<(), ToolError> {
         Command::Bench(args) => bench::run(args),
         Command::Profile(args) => profile::run(args),
         Command::Log(args) => log::run_log(args),
+        Command::Proto => generate::proto(),
         Command::Completions(args) => generate::completions(args),
         Command::Man(args) => generate::man(args),
     }

@@ -118,6 +118,8 @@ pub struct NetworkConfig {
 pub struct DoorsConfig {
     /// `weir.doors` has `http`.
     pub http: bool,
+    /// `weir.doors` has `grpc`.
+    pub grpc: bool,
     /// `weir.doors` has `redis`.
     pub redis: bool,
     /// `weir.schema.registry.open`.
@@ -264,6 +266,7 @@ impl BrokerConfig {
             network: NetworkConfig::new(&settings)?,
             doors: DoorsConfig {
                 http: settings.list("weir.doors").iter().any(|door| door == "http"),
+                grpc: settings.list("weir.doors").iter().any(|door| door == "grpc"),
                 redis: settings.list("weir.doors").iter().any(|door| door == "redis"),
                 is_registry_open: settings.bool("weir.schema.registry.open"),
                 console: settings.text("weir.console").unwrap_or_default(),

@@ -94,7 +94,7 @@ impl Foreign {
                               where weir.doors has http"
                 .to_owned(),
             Foreign::Http2 => "the client speaks HTTP/2 from its first byte, and tables are served over HTTP/1.1: \
-                               let it use that"
+                               let it use that; gRPC is served where weir.doors has grpc"
                 .to_owned(),
             Foreign::Redis => "the client speaks Redis' protocol, this listener speaks Kafka's protocol: tables are served to it \
                                where weir.doors has redis"

@@ -42,6 +42,10 @@ pub struct Doors {
     pub quotas: OnceLock<Arc<Quotas>>,
     /// HTTP.
     pub http: OnceLock<Arc<dyn Door>>,
+    /// HTTP for the other nodes alone, which pass calls of gRPC on by it.
+    pub http_of_nodes: OnceLock<Arc<dyn Door>>,
+    /// gRPC.
+    pub grpc: OnceLock<Arc<dyn Door>>,
     /// Redis' protocol.
     pub redis: OnceLock<Arc<dyn Door>>,
     /// PostgreSQL's.
@@ -50,9 +54,11 @@ pub struct Doors {
 
 impl Doors {
     /// Who serves what a connection begins with.
-    pub(super) fn of(&self, foreign: Foreign) -> Option<Arc<dyn Door>> {
+    pub(super) fn of(&self, foreign: Foreign, guest: &Guest) -> Option<Arc<dyn Door>> {
         match foreign {
+            Foreign::Http if guest.info().identity().is_node() => self.http.get().or(self.http_of_nodes.get()).cloned(),
             Foreign::Http => self.http.get().cloned(),
+            Foreign::Http2 => self.grpc.get().cloned(),
             Foreign::Redis => self.redis.get().cloned(),
             Foreign::Postgres => self.postgres.get().cloned(),
             _ => None,

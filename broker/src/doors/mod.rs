@@ -1,4 +1,4 @@
-//! The other protocols that the ports for clients speak: tables over HTTP and over Redis' protocol, and SQL over PostgreSQL's.
+//! The other protocols that the ports for clients speak: tables over HTTP, gRPC and Redis' protocol, and SQL over PostgreSQL's.
 //!
 //! A connection says by its first bytes what it speaks. `weir.doors` closes doors. They have the TLS and the users of their listener, and
 //! the rules of Kafka's clients ([`Rights`]).

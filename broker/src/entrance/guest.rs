@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use rustls::server::Acceptor;
+use rustls::server::{Acceptor, ClientHello, ServerConfig};
 use security::tls;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -39,6 +39,7 @@ pub struct TurnedAway;
 pub struct Guest {
     pub(super) entrance: Arc<Entrance>,
     info: Arc<ConnectionInfo>,
+    port: Port,
     /// Where the listener asks anything.
     stranger: Option<Arc<Stranger>>,
 }
@@ -61,6 +62,7 @@ impl Guest {
             stranger: stranger.transpose()?,
             entrance,
             info: Arc::new(info),
+            port,
         })
     }
 
@@ -151,7 +153,10 @@ impl Guest {
         }
         let accepted = async {
             let hello = LazyConfigAcceptor::new(Acceptor::default(), ReadAhead::new(socket)).await?;
-            let config = tls.config();
+            let config = match self.port {
+                Port::Clients => with_http2(tls.config(), &hello.client_hello()),
+                Port::Admin => tls.config(),
+            };
             // It signs, which takes a millisecond with some keys.
             self.hall()
                 .compute(self, move || hello.into_stream(config))
@@ -209,6 +214,15 @@ impl Guest {
         let checks = self.entrance.checks.as_ref();
         &checks.expect("only a listener that asks something has strangers").hall
     }
+}
+
+/// Agrees on HTTP/2 with a client that offers no HTTP/1.1, as those of gRPC do. With browsers, curl and all others nothing is agreed on.
+fn with_http2(mut config: Arc<ServerConfig>, hello: &ClientHello<'_>) -> Arc<ServerConfig> {
+    let offers = |name: &[u8]| hello.alpn().is_some_and(|mut offered| offered.any(|it| it == name));
+    if offers(b"h2") && !offers(b"http/1.1") {
+        Arc::make_mut(&mut config).alpn_protocols = vec![b"h2".to_vec()];
+    }
+    config
 }
 
 /// Looks at a connection's first bytes, behind those by which a client of PostgreSQL asks how it may encrypt.

@@ -153,6 +153,12 @@ impl<S: Service> Server<S> {
         let _ = self.shared.doors.http.set(door);
     }
 
+    /// From now on gRPC is served, too, and to other nodes the HTTP that they pass its calls on by.
+    pub fn open_grpc(&self, door: Arc<dyn Door>, http: Arc<dyn Door>) {
+        let _ = self.shared.doors.grpc.set(door);
+        let _ = self.shared.doors.http_of_nodes.set(http);
+    }
+
     /// From now on Redis' protocol is served, too.
     pub fn open_redis(&self, door: Arc<dyn Door>) {
         let _ = self.shared.doors.redis.set(door);

@@ -349,10 +349,10 @@ async fn serve(
     if config.doors.postgres {
         server.open_postgres(Arc::new(Postgres(sql.clone())));
     }
-    if config.doors.http {
+    if config.doors.http || config.doors.grpc {
         let guard = listen::guard(&config, &listeners);
         let creates = config.topics.auto_create_topics_enable;
-        server.open_http(Arc::new(Http::new(
+        let http = Arc::new(Http::new(
             node.clone(),
             tables.clone(),
             guard,
@@ -361,7 +361,13 @@ async fn serve(
             admin.address,
             cluster.clone(),
             sql,
-        )));
+        ));
+        if config.doors.grpc {
+            server.open_grpc(Arc::new(http.grpc()), http.clone());
+        }
+        if config.doors.http {
+            server.open_http(http);
+        }
     }
     if config.doors.redis {
         let creates = config.topics.auto_create_topics_enable;

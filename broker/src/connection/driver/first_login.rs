@@ -84,7 +84,7 @@ impl<S: Service> Connection<S> {
     /// What becomes of a connection whose bytes are no frame that is taken.
     async fn turn_away(&mut self, error: &FrameError, most: usize) -> Ended {
         let reason = match error {
-            FrameError::Foreign(foreign) => match (self.shared.doors.of(*foreign), foreign) {
+            FrameError::Foreign(foreign) => match (self.shared.doors.of(*foreign, &self.guest), foreign) {
                 (Some(door), _) => return Ended::Elsewhere(door),
                 (None, Foreign::Tls) => {
                     "the client speaks TLS, this listener is SASL_PLAINTEXT: set security.protocol to that in the client"

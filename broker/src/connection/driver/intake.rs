@@ -359,7 +359,7 @@ impl<S: Service> Connection<S> {
     /// Refuses what arrived, after the answers to what came before; or ends, for somebody else to go on.
     fn refuse(&mut self, error: &FrameError) -> Result<(), Ended> {
         if let FrameError::Foreign(foreign) = error
-            && let Some(door) = self.shared.doors.of(*foreign)
+            && let Some(door) = self.shared.doors.of(*foreign, &self.guest)
         {
             return Err(Ended::Elsewhere(door));
         }

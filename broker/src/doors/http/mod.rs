@@ -3,13 +3,14 @@
 //! [`guard`] keeps web pages out that nobody has let in, [`login`] finds out who asks and [`permit`] whether they may,
 //! [`request`] reads what is asked, [`row`], [`each`], [`search`], [`all`], [`summary`],
 //! [`transaction`] and [`watch`] do it, and [`answer`] says how it went. In a cluster [`route`] finds the node that has to, and [`others`]
-//! passes it on.
+//! passes it on. Calls of [`grpc`] become such requests.
 
 mod all;
 mod answer;
 mod cluster;
 mod deeds;
 mod each;
+mod grpc;
 pub(crate) mod guard;
 mod login;
 mod memory;
@@ -62,6 +63,7 @@ use others::Others;
 use request::Path;
 use route::Whole;
 
+pub use self::grpc::Grpc;
 pub(crate) use cluster::standing_as_json;
 pub use guard::Guard;
 pub use login::Login;
@@ -199,17 +201,30 @@ impl Inner {
         if request.uri().path() == "/sql" {
             return self.sql(request, client, visitor).await;
         }
-        let is_asked_about = self.rights.restrict(&visitor)
-            || self.rights.witness(&visitor)
-            || visitor.has_logged_in()
-            || toll.has_payer();
-        if self.others.is_none() && !is_asked_about {
+        if self.others.is_none() && !self.is_asked_about(&visitor, toll) {
             return self.dispatch(request, client).await;
         }
         let path = Path::read(request.uri().path())?;
         let (whole, _held) = Whole::read(request, &path, &client, &self.tables).await?;
+        self.answer_whole(path, whole, client, visitor, toll).await
+    }
+
+    /// Whether rules, quotas or the audit log have to know what a request does.
+    fn is_asked_about(&self, visitor: &Visitor, toll: &Toll) -> bool {
+        self.rights.restrict(visitor) || self.rights.witness(visitor) || visitor.has_logged_in() || toll.has_payer()
+    }
+
+    /// Answers a request whose body is read, and counted.
+    async fn answer_whole(
+        self: Arc<Self>,
+        path: Path,
+        whole: Whole,
+        client: Client,
+        visitor: Visitor,
+        toll: &Toll,
+    ) -> Answer {
         let (mut watched, mut deeds) = (None, None);
-        if is_asked_about {
+        if self.is_asked_about(&visitor, toll) {
             deeds = Some(self.permit(&path, &whole, &visitor, toll).await?);
             if let Path::Table(topic) = &path {
                 watched = Some((self.rights.clone(), topic.clone()));

@@ -1,0 +1,84 @@
+//! Messages in a body: each behind a byte that says whether it is compressed, and four with its length.
+
+use bytes::{Buf, BufMut, Bytes};
+use prost::Message;
+use prost::encoding::{DecodeContext, decode_key, skip_field};
+use tonic::Code;
+
+use crate::Result;
+use crate::failure::{failed, invalid, too_large};
+
+/// The most bytes of a request: those that a transaction may write, and some for its keys.
+pub const MOST_BYTES: usize = 17 << 20;
+/// Messages are sent together up to so many bytes.
+pub const PIECE_BYTES: usize = 64 << 10;
+/// The most fields of a message: more than any that is served has. An empty one takes two bytes, and a hundred times that once it is read.
+const MOST_FIELDS: usize = 32 << 10;
+const PREFIX: usize = 5;
+
+/// The one message of a request's body, which has so many bytes at most.
+pub(crate) fn read<M: Message + Default>(mut body: Bytes, most: usize) -> Result<M> {
+    let not_one = || invalid("a call has one message, and this has none, a part of one, or more");
+    if body.len() < PREFIX {
+        return Err(not_one());
+    }
+    if body.get_u8() != 0 {
+        let message = "compressed messages are not read: turn compression off in the client";
+        return Err(failed(Code::Unimplemented, "invalid", message));
+    }
+    if body.get_u32() as usize != body.len() {
+        return Err(not_one());
+    }
+    if body.len() > most {
+        return Err(too_large(&format!("this request is larger than {most} bytes")));
+    }
+    decode(body)
+}
+
+/// A message, unless it has too many fields.
+pub(crate) fn decode<M: Message + Default>(body: Bytes) -> Result<M> {
+    let unreadable = |error| invalid(&format!("the message is not that of `weir proto`: {error}"));
+    let (mut rest, mut fields) = (&body[..], 0);
+    while !rest.is_empty() {
+        fields += 1;
+        if fields > MOST_FIELDS {
+            return Err(invalid("a request has 10000 rows at most"));
+        }
+        let (tag, kind) = decode_key(&mut rest).map_err(unreadable)?;
+        skip_field(kind, tag, &mut rest, DecodeContext::default()).map_err(unreadable)?;
+    }
+    M::decode(body).map_err(unreadable)
+}
+
+/// What is to be sent, in pieces of whole messages. One that is larger than [`PIECE_BYTES`] has a single message.
+#[derive(Debug, Default)]
+pub struct Messages(Vec<Vec<u8>>);
+
+impl Messages {
+    pub(crate) fn of(message: &impl Message) -> Self {
+        let mut messages = Messages::default();
+        messages.push(message);
+        messages
+    }
+
+    pub(crate) fn push(&mut self, message: &impl Message) {
+        let length = message.encoded_len();
+        let last = self.0.pop_if(|last| last.len() + PREFIX + length <= PIECE_BYTES);
+        let mut piece = last.unwrap_or_default();
+        piece.reserve(PREFIX + length);
+        piece.put_u8(0);
+        piece.put_u32(length as u32);
+        message.encode(&mut piece).expect("a vector grows");
+        self.0.push(piece);
+    }
+
+    /// The bytes of all.
+    pub fn bytes(&self) -> usize {
+        self.0.iter().map(Vec::len).sum()
+    }
+
+    /// The pieces, in their order.
+    pub fn into_pieces(self) -> Vec<Vec<u8>> {
+        self.0
+    }
+}

@@ -1,0 +1,234 @@
+use bytes::{Buf, Bytes};
+use proptest::prelude::*;
+use prost::Message;
+use serde_json::{Value, json};
+
+use crate::proto::*;
+use crate::*;
+
+const METHODS: [&str; 9] = [
+    "Get",
+    "Find",
+    "Count",
+    "Summarize",
+    "Explain",
+    "Write",
+    "Commit",
+    "Watch",
+    "Define",
+];
+
+fn call(method: Method, message: &impl Message) -> Result<Call> {
+    Call::read(method, Messages::of(message).into_pieces().concat().into())
+}
+
+fn body(call: &Call) -> Value {
+    serde_json::from_slice(call.body.as_ref().unwrap()).unwrap()
+}
+
+fn decoded<M: Message + Default>(messages: Messages) -> Vec<M> {
+    let (mut bytes, mut all) = (Bytes::from(messages.into_pieces().concat()), Vec::new());
+    while !bytes.is_empty() {
+        assert_eq!(bytes.get_u8(), 0);
+        let length = bytes.get_u32() as usize;
+        all.push(M::decode(bytes.split_to(length)).unwrap());
+    }
+    all
+}
+
+fn answered<M: Message + Default>(call: Call, answer: &Value) -> (Vec<M>, Option<Call>) {
+    let Answer::Whole(reply) = call.answer else {
+        panic!("{call:?}")
+    };
+    let (messages, next) = reply.read(answer.to_string().as_bytes()).unwrap();
+    (decoded(messages), next)
+}
+
+fn users() -> Option<Query> {
+    Some(Query {
+        table: "users".into(),
+        ..Query::default()
+    })
+}
+
+fn write(change: row_write::Change) -> Result<Call> {
+    let writes = vec![RowWrite {
+        key: "ana".into(),
+        change: Some(change),
+        ..RowWrite::default()
+    }];
+    call(
+        Method::Write,
+        &WriteRequest {
+            table: "users".into(),
+            writes,
+        },
+    )
+}
+
+#[test]
+fn each_method_of_the_file_is_served() {
+    let named = PROTO
+        .lines()
+        .filter_map(|line| line.trim().strip_prefix("rpc ")?.split('(').next());
+    assert_eq!(named.collect::<Vec<_>>(), METHODS);
+    for name in METHODS {
+        assert_eq!(
+            format!("{:?}", Method::of(&format!("/weir.kv.v1.Kv/{name}")).unwrap()),
+            name
+        );
+    }
+    assert_eq!(
+        Method::of("/weir.kv.v1.Kv/Put").unwrap_err().code(),
+        Code::Unimplemented
+    );
+}
+
+#[test]
+fn a_value_cannot_say_more_than_itself() {
+    for text in [
+        r#"{},"delete":true"#,
+        r#"{}},{"key":"bo","put":{}"#,
+        "\"AAAA\"",
+        "null",
+        "",
+    ] {
+        let refused = write(row_write::Change::PutJson(text.into())).unwrap_err();
+        assert_eq!(refused.code(), Code::InvalidArgument, "{text}");
+    }
+    assert!(write(row_write::Change::Delete(false)).is_err());
+    let exact = r#"{"b": 1.10, "a": 123456789012345678901234567890}"#;
+    let asked = write(row_write::Change::PutJson(exact.into())).unwrap().body.unwrap();
+    assert!(str::from_utf8(&asked).unwrap().contains(exact));
+}
+
+#[test]
+fn many_empty_rows_are_refused_before_they_are_read() {
+    let request = GetRequest {
+        table: "users".into(),
+        keys: vec![Bytes::new(); 40_000],
+        written: false,
+    };
+    assert!(
+        call(Method::Get, &request)
+            .unwrap_err()
+            .message()
+            .contains("10000 rows")
+    );
+}
+
+#[test]
+fn pages_follow_each_other_up_to_the_limit() {
+    let row = json!({"key": "k", "revision": "0:1", "value": {"text": "x".repeat(100)}});
+    let request = FindRequest {
+        query: users(),
+        limit: 10_002,
+        ..FindRequest::default()
+    };
+    let first = call(Method::Find, &request).unwrap();
+    assert_eq!(body(&first)["find"]["limit"], 10_000);
+    let (replies, second) = answered::<FindReply>(first, &json!({"rows": vec![&row; 10_000], "next": "a"}));
+    assert_eq!(replies.iter().map(|reply| reply.rows.len()).sum::<usize>(), 10_000);
+    assert!(replies.iter().all(|reply| reply.encoded_len() < PIECE_BYTES));
+    assert_eq!(
+        replies.iter().position(|reply| reply.next == "a"),
+        Some(replies.len() - 1)
+    );
+    let second = second.unwrap();
+    let words = &body(&second)["find"];
+    assert_eq!((&words["limit"], &words["after"]), (&json!(2), &json!("a")));
+    let (replies, third) = answered::<FindReply>(second, &json!({"rows": [&row, &row], "next": "b"}));
+    assert!(third.is_none() && replies[0].next == "b");
+}
+
+#[test]
+fn rows_that_break_off_end_with_their_error() {
+    let mut lines = Lines::of_rows("users".into());
+    let text = b"{\"key\":\"a\",\"revision\":\"0:1\",\"value\":{}}\n{\"error\":\"timeout\",\"message\":\"late\"}\n";
+    let (messages, read) = lines.read(text);
+    assert_eq!(decoded::<FindReply>(messages)[0].rows.len(), 1);
+    assert_eq!(read.unwrap_err().code(), Code::DeadlineExceeded);
+    assert!(lines.read(b"{\"key\"").1.is_ok() && lines.end().is_err());
+}
+
+#[test]
+fn a_row_that_is_read_and_written_is_named_once() {
+    let read = |key: &'static str, revision: &str| RowRead {
+        table: "t".into(),
+        key: key.into(),
+        revision: revision.into(),
+    };
+    let delete = |key: &'static str| RowWrite {
+        table: "t".into(),
+        key: key.into(),
+        change: Some(row_write::Change::Delete(true)),
+        ..RowWrite::default()
+    };
+    let mut request = CommitRequest {
+        reads: vec![read("a", "0:1"), read("a", "0:1"), read("b", ""), read("c", "")],
+        searches: Vec::new(),
+        writes: vec![delete("a"), delete("b")],
+    };
+    let asked = call(Method::Commit, &request).unwrap();
+    let said = body(&asked);
+    assert_eq!(said["reads"], json!([{"topic": "t", "key": "c", "revision": null}]));
+    assert_eq!(
+        [&said["writes"][0]["only_if"], &said["writes"][1]["only_if"]],
+        ["0:1", "absent"]
+    );
+    let exists = |key| {
+        asked
+            .answer
+            .refused(412, json!({"error": "exists", "key": key}).to_string().as_bytes())
+            .code()
+    };
+    assert_eq!([exists("b"), exists("d")], [Code::Aborted, Code::AlreadyExists]);
+    request.reads.push(read("a", "0:2"));
+    assert_eq!(call(Method::Commit, &request).unwrap_err().code(), Code::Aborted);
+}
+
+#[test]
+fn trailers_stay_small() {
+    let key = "é".repeat(8_000);
+    let told =
+        json!({"error": "conflict", "message": format!("row '{key}': read it again"), "key": key, "current": "0:7"});
+    let status = refused(412, told.to_string().as_bytes());
+    assert!(status.message().len() < 1_000 && status.message().ends_with("read it again"));
+    let trailer = status.metadata().get_bin(failure::TRAILER).unwrap().to_bytes().unwrap();
+    let failure = Failure::decode(trailer).unwrap();
+    assert_eq!(
+        (status.code(), &*failure.key, &*failure.current),
+        (Code::Aborted, "", "0:7")
+    );
+}
+
+proptest! {
+    #[test]
+    fn no_bytes_panic_or_ask_what_is_no_json(method in 0..METHODS.len(), message: Vec<u8>, text in ".{0,12}") {
+        let method = Method::of(&format!("/weir.kv.v1.Kv/{}", METHODS[method])).unwrap();
+        let framed = [&[0][..], &(message.len() as u32).to_be_bytes(), &message].concat();
+        let query = Query { table: text.clone(), r#where: text.clone(), args: vec![text.clone()], prefix: message.clone().into(), ..Query::default() };
+        let commit = CommitRequest { searches: vec![crate::commit::search(json::Object::default().with_json("a", &text), "t", &[])], ..CommitRequest::default() };
+        let calls = [Call::read(method, message.into()), Call::read(method, framed.into()), call(Method::Count, &query), call(Method::Commit, &commit)];
+        for call in calls.iter().flatten().filter(|call| call.body.is_some()) {
+            prop_assert!(body(call).is_object());
+        }
+    }
+
+    #[test]
+    fn events_are_the_same_wherever_they_are_cut(size in 1..300_usize) {
+        let text = "event: place\nid: p0\ndata:{}\n\n\
+            event: put\nid: p1\ndata: {\"key\":\"é\",\"revision\":\"0:1\",\"value\":\"AP8=\"}\n\n\
+            event: delete\nid: p2\ndata: {\"key\":\"?\",\"keyBytes\":\"/w==\",\"revision\":\"0:2\",\"expired\":true}\n\n\
+            event: restart\nid: p3\ndata: {}\n\n";
+        let mut lines = Lines::of_changes("users".into());
+        let changes: Vec<Change> = text.as_bytes().chunks(size).flat_map(|piece| decoded(lines.read(piece).0)).collect();
+        let told: Vec<_> = changes.iter().map(|change| (change.kind(), &*change.place)).collect();
+        use change::Kind::{Expire, Place, Put, Restart};
+        prop_assert_eq!(told, [(Place, "p0"), (Put, "p1"), (Expire, "p2"), (Restart, "p3")]);
+        let (put, deleted) = (changes[1].row.clone().unwrap(), changes[2].row.clone().unwrap());
+        prop_assert_eq!((&put.key[..], &deleted.key[..]), ("é".as_bytes(), &[0xFF][..]));
+        prop_assert_eq!(put.value, Some(crate::proto::row::Value::Data(vec![0, 0xFF].into())));
+        prop_assert_eq!(lines.end().unwrap_err().code(), Code::Unavailable);
+    }
+}
