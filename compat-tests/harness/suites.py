@@ -9,7 +9,7 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 
 from . import (backup, brokers, cluster, compaction, console, engines, exports, files, go, install, java, javascript, keys, logins,
-               mirror, paths, process, programs, redis_clients, schemas, secured, sql, tables)
+               grpc_clients, mirror, paths, process, programs, redis_clients, schemas, secured, sql, tables)
 from .control import Control
 from .suite import RESTART, Run, Suite
 
@@ -139,6 +139,7 @@ SUITES = {suite.name: suite for suite in [
     *engines.SUITES,
     *redis_clients.SUITES,
     *tables.SUITES,
+    *grpc_clients.SUITES,
     *schemas.SUITES,
     *console.SUITES,
     *sql.SUITES,

@@ -1,0 +1,105 @@
+"""The door itself, by the generated code: long streams, what is refused, limits, and the end of connections."""
+
+import json
+import socket
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import grpc
+from grpc import StatusCode
+from weir_kv import Client, Query, Transaction
+from weir_kv import kv_pb2 as pb
+from weir_kv.kv_pb2_grpc import KvStub
+
+from harness.brokers import COMMON, Broker, Weir
+from rig import SECONDS, refused
+
+# More than a page has.
+ROWS = 10_050
+PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes([0, 0, 0, 4, 0, 0, 0, 0, 0])
+GOAWAY = 7
+
+
+def streams(broker: Broker) -> str:
+    """Searches go on over pages, and are computed where the rows are."""
+    with Client(broker.bootstrap) as db:
+        table, keys = db.table("many"), [f"{number:05}".encode() for number in range(ROWS)]
+        for part in (keys[:5_000], keys[5_000:]):
+            table.put_many((key, {"n": int(key), "odd": int(key) % 2}) for key in part)
+        assert [row.key for row in table.find()] == keys
+        assert sorted(row.key for row in table.find(any_order=True)) == keys
+        query = pb.Query(table="many")
+        *_, last = db.stub.Find(pb.FindRequest(query=query, limit=2))
+        [reply] = db.stub.Find(pb.FindRequest(query=query, limit=1, after=last.next))
+        assert [row.key for row in reply.rows] == keys[2:3]
+        summary = db.stub.Summarize(pb.SummarizeRequest(query=query, group="odd", max="n"))
+        assert list(summary.columns) == ["odd", "count", "max(n)"]
+        assert [json.loads(group) for group in summary.groups] == [[0, ROWS // 2, ROWS - 2], [1, ROWS // 2, ROWS - 1]]
+        table.define("n")
+        assert "looks up n" in db.stub.Explain(Query("n = 7").message("many")).plan
+        assert db.stub.Get(pb.GetRequest(table="many", keys=keys[:1], written=True)).rows[0].written_ms > 0
+    return f"{ROWS} rows"
+
+
+def together(broker: Broker) -> str:
+    """Transactions that want the same row lose nothing."""
+    def count(tx: Transaction) -> None:
+        row = tx.get("counted", "n")
+        tx.put("counted", "n", {"n": row.value["n"] + 1 if row else 1})
+
+    with Client(broker.bootstrap) as db, ThreadPoolExecutor(3) as pool:
+        list(pool.map(db.transaction, [count] * 12))
+        assert [row.value for row in db.table("counted").find()] == [{"n": 12}]
+    return "12 transactions"
+
+
+def refusals(broker: Broker) -> str:
+    """What cannot be done says why, and the connection goes on. A client with gRPC's own limits gets large rows."""
+    with grpc.insecure_channel(broker.bootstrap) as channel:
+        stub = KvStub(channel)
+
+        def raw(method: str, message: bytes) -> object:
+            call: grpc.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary(f"/weir.kv.v1.Kv/{method}")
+            return call(message)
+
+        def put(key: str, size: int) -> pb.WriteRequest:
+            return pb.WriteRequest(table="refusals", writes=[pb.RowWrite(key=key.encode(), put_data=bytes(size))])
+
+        refused(StatusCode.UNIMPLEMENTED, "weir proto", lambda: raw("Put", b""))
+        refused(StatusCode.INVALID_ARGUMENT, "weir proto", lambda: raw("Get", b"\xff\xff"))
+        refused(StatusCode.UNIMPLEMENTED, "compress", lambda: stub.Write(put("a", 9_000), compression=grpc.Compression.Gzip))
+        refused(StatusCode.RESOURCE_EXHAUSTED, "in several", lambda: stub.Write(put("a", 18 << 20)))
+        refused(StatusCode.INVALID_ARGUMENT, "10000 rows", lambda: stub.Get(pb.GetRequest(table="refusals", keys=[b"k"] * 10_001)))
+        refused(StatusCode.INVALID_ARGUMENT, "FindReply", lambda: stub.Commit(pb.CommitRequest(searches=[b"{}"])))
+        keys = "abcde"
+        for call in [stub.Write.future(put(key, 1_000_000)) for key in keys]:
+            assert call.result().results[0].revision
+        assert len(stub.Get(pb.GetRequest(table="refusals", keys=[key.encode() for key in keys])).rows) == 3
+        assert sum(len(reply.rows) for reply in stub.Find(pb.FindRequest(query=pb.Query(table="refusals")))) == len(keys)
+        # More than a connection has at a time.
+        for count in [stub.Count.future(pb.Query(table="refusals", prefix=b"z")) for _ in range(200)]:
+            assert count.result().count == 0
+    return "six refusals"
+
+
+def ends(directory: Path) -> str:
+    """A connection without calls is told to go, one with a watch stays; a stop ends that with a status."""
+    with Weir(directory, COMMON | {"connections.max.idle.ms": "500"}) as broker, Client(broker.bootstrap) as db:
+        db.table("t").define()
+        changes = db.stub.Watch(pb.WatchRequest(query=pb.Query(table="t")))
+        assert next(changes).kind == pb.Change.KIND_PLACE
+        host, port = broker.bootstrap.split(":")
+        with socket.create_connection((host, int(port)), SECONDS) as idle, idle.makefile("rb") as frames:
+            idle.sendall(PREFACE)
+            kinds = []
+            while head := frames.read(9):
+                kinds.append(head[3])
+                frames.read(int.from_bytes(head[:3]))
+        assert GOAWAY in kinds, kinds
+        db.table("t").put("a", {})
+        assert next(change for change in changes if change.kind).row.key == b"a"
+        stopped: str = broker.stop()
+        refused(StatusCode.UNAVAILABLE, "go on after the last place", lambda: list(changes))
+    with Weir(directory, COMMON | {"weir.doors": "kafka,http"}) as broker, Client(broker.bootstrap) as db:
+        refused(StatusCode.UNAVAILABLE, "", lambda: db.table("t").get("a"))
+    return stopped
