@@ -2,7 +2,10 @@
 
 import json
 import socket
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from io import BufferedReader
 from pathlib import Path
 
 import grpc
@@ -17,7 +20,7 @@ from rig import SECONDS, refused
 # More than a page has.
 ROWS = 10_050
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes([0, 0, 0, 4, 0, 0, 0, 0, 0])
-GOAWAY = 7
+DATA, HEADERS, RST_STREAM, PING, GOAWAY = 0, 1, 3, 6, 7
 
 
 def streams(broker: Broker) -> str:
@@ -82,6 +85,41 @@ def refusals(broker: Broker) -> str:
     return "six refusals"
 
 
+def _frame(kind: int, flags: int, stream: int, body: bytes) -> bytes:
+    return len(body).to_bytes(3) + bytes([kind, flags]) + stream.to_bytes(4) + body
+
+
+def _kinds(frames: BufferedReader) -> Iterator[int]:
+    """Of the frames that come, until the connection ends."""
+    while head := frames.read(9):
+        frames.read(int.from_bytes(head[:3]))
+        yield head[3]
+
+
+def resets(broker: Broker) -> str:
+    """A client may give up all its calls many times over, but not without end."""
+    fields = {":method": "POST", ":scheme": "http", ":path": "/weir.kv.v1.Kv/Watch", "content-type": "application/grpc"}
+    head = b"".join(bytes([0, len(name)]) + name.encode() + bytes([len(value)]) + value.encode() for name, value in fields.items())
+    host, port = broker.bootstrap.split(":")
+    with Client(broker.bootstrap) as db:
+        db.table("resets").define()
+    request = pb.WatchRequest(query=pb.Query(table="resets")).SerializeToString()
+    message = len(request).to_bytes(5) + request
+    given_up, most, ping = 0, 20_000, _frame(PING, 0, 0, bytes(8))
+    with socket.create_connection((host, int(port)), SECONDS) as client, client.makefile("rb") as frames, suppress(ConnectionError):
+        client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        client.sendall(PREFACE)
+        while given_up < most:
+            calls = range(2 * given_up + 1, 2 * given_up + 200, 2)
+            client.sendall(b"".join(_frame(HEADERS, 4, call, head) + _frame(DATA, 1, call, message) for call in calls) + ping)
+            if PING not in _kinds(frames):
+                break
+            client.sendall(b"".join(_frame(RST_STREAM, 0, call, (8).to_bytes(4)) for call in calls))
+            given_up += len(calls)
+    assert 2_000 <= given_up < most, given_up
+    return f"closed after {given_up}"
+
+
 def ends(directory: Path) -> str:
     """A connection without calls is told to go, one with a watch stays; a stop ends that with a status."""
     with Weir(directory, COMMON | {"connections.max.idle.ms": "500"}) as broker, Client(broker.bootstrap) as db:
@@ -91,10 +129,7 @@ def ends(directory: Path) -> str:
         host, port = broker.bootstrap.split(":")
         with socket.create_connection((host, int(port)), SECONDS) as idle, idle.makefile("rb") as frames:
             idle.sendall(PREFACE)
-            kinds = []
-            while head := frames.read(9):
-                kinds.append(head[3])
-                frames.read(int.from_bytes(head[:3]))
+            kinds = list(_kinds(frames))
         assert GOAWAY in kinds, kinds
         db.table("t").put("a", {})
         assert next(change for change in changes if change.kind).row.key == b"a"

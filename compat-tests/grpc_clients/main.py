@@ -25,7 +25,7 @@ def main() -> None:
         drivers = [started.enter_context(Driver(language, directory)) for language in DRIVERS]
         checks: dict[str, Callable[[], str]] = {"generated": clients.generated}
         checks |= {driver.language: partial(clients.alone, broker, driver) for driver in drivers}
-        checks |= {it.__name__: partial(it, broker) for it in (clients.examples, door.streams, door.together, door.refusals)}
+        checks |= {it.__name__: partial(it, broker) for it in (clients.examples, door.streams, door.together, door.refusals, door.resets)}
         checks |= {it.__name__: partial(it, directory / it.__name__, drivers) for it in (clients.cluster, clients.restarts, guarded.secured)}
         checks["ends"] = partial(door.ends, directory / "ends")
         checks = {f"grpc.{name}": check for name, check in checks.items() if any(text in f"grpc.{name}" for text in wanted)}

@@ -77,7 +77,7 @@ impl Answer {
     pub fn refused(&self, status: u16, body: &[u8]) -> Status {
         let failure = failure::of_answer(status, body);
         match self {
-            // It was written as absent because it was read so.
+            // Nobody has asked for it to be absent: it was read so, and has come since.
             Answer::Whole(Reply(Kind::Commit { missed }))
                 if failure.reason == "exists" && failure.index.is_empty() && missed.contains(&failure.key) =>
             {

@@ -1,7 +1,7 @@
 //! Transactions. The HTTP door wants each row named once, so a row that is read and written becomes a write with a condition.
 
+use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, HashSet};
 
 use bytes::Bytes;
 use prost::Message;
@@ -45,13 +45,14 @@ pub(crate) fn read(request: CommitRequest) -> Result<Call> {
     }
     let searches = request.searches.into_iter().map(|search| reads.add_found(search));
     let searches = searches.collect::<Result<Vec<_>>>()?;
-    let (mut writes, mut missed) = (Vec::new(), HashSet::new());
+    let missed = reads.0.iter().filter(|(_, revision)| revision.is_empty());
+    let missed = missed.map(|((_, key), _)| text(key)).collect();
+    let mut writes = Vec::new();
     for mut write in request.writes {
         if matches!(write.change, Some(Change::Touch(_))) {
             return Err(invalid("Commit takes no touch: merge {} with an end, or put the row"));
         }
         if let Some(revision) = reads.0.remove(&(write.table.clone(), write.key.clone())) {
-            missed.extend(revision.is_empty().then(|| text(&write.key)));
             write.only_if = Some(as_read(&write, revision)?);
         }
         writes.push(write::row(&write, "put")?.with("topic", named(&write.table)?).end());

@@ -31,7 +31,7 @@ pub(crate) enum Kind {
     Explain,
     Write,
     Commit {
-        /// The keys of rows that were read as absent, and are written.
+        /// The keys of rows that were read as absent.
         missed: HashSet<String>,
     },
     Define,

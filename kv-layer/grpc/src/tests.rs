@@ -182,7 +182,10 @@ fn a_row_that_is_read_and_written_is_named_once() {
             .refused(412, json!({"error": "exists", "key": key}).to_string().as_bytes())
             .code()
     };
-    assert_eq!([exists("b"), exists("d")], [Code::Aborted, Code::AlreadyExists]);
+    assert_eq!(
+        ["b", "c", "d"].map(exists),
+        [Code::Aborted, Code::Aborted, Code::AlreadyExists]
+    );
     request.reads.push(read("a", "0:2"));
     assert_eq!(call(Method::Commit, &request).unwrap_err().code(), Code::Aborted);
 }
