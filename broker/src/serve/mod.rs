@@ -349,7 +349,7 @@ async fn serve(
     if config.doors.postgres {
         server.open_postgres(Arc::new(Postgres(sql.clone())));
     }
-    if config.doors.http {
+    if config.doors.http || config.doors.grpc {
         let guard = listen::guard(&config, &listeners);
         let creates = config.topics.auto_create_topics_enable;
         let http = Http::new(
@@ -362,7 +362,13 @@ async fn serve(
             cluster.clone(),
             sql,
         );
-        server.open_http(Arc::new(http.remembering(inside.clone())));
+        let http = Arc::new(http.remembering(inside.clone()));
+        if config.doors.grpc {
+            server.open_grpc(Arc::new(http.grpc()), http.clone());
+        }
+        if config.doors.http {
+            server.open_http(http);
+        }
     }
     if config.doors.redis {
         let creates = config.topics.auto_create_topics_enable;
