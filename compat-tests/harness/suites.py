@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from . import (backup, brokers, cluster, compaction, console, engines, exports, files, go, install, java, javascript, keys, logins,
                mirror, paths, process, programs, redis_clients, schemas, secured, sql, tables)
+from . import databases
 from .control import Control
 from .suite import RESTART, Run, Suite
 
@@ -143,6 +144,7 @@ SUITES = {suite.name: suite for suite in [
     *console.SUITES,
     *sql.SUITES,
     *exports.SUITES,
+    *databases.SUITES,
     *cluster.SUITES,
     *backup.SUITES,
     Suite("tools", "Kafka's command-line tools", install.kafka_version, install.classes, body=_tools,

@@ -1,1 +1,26 @@
 //! Rows in SQL databases: SQLite, PostgreSQL and MySQL.
+//!
+//! A [`Sink`] writes rows to a table of theirs, a [`Source`] reads them. Both go by what the database says of its columns.
+//!
+//! Invariants: rows and the [`Position`] that they are of change in one transaction, and only from the position that their writer has
+//! seen. Users' values reach a database as parameters and their names in quotes. No message has a password.
+
+#![forbid(unsafe_code)]
+
+mod address;
+mod catalog;
+mod dialect;
+mod error;
+mod export;
+mod import;
+mod kind;
+mod link;
+mod value;
+
+#[cfg(test)]
+mod tests;
+
+pub use address::{Address, Theirs};
+pub use error::{Error, Result};
+pub use export::{Extent, Position, Sink, Writing, Written};
+pub use import::{Mark, Marks, Reach, Source, changed, count_missing};

@@ -4,17 +4,17 @@ use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD};
 
 /// The key, as everybody sees it.
-pub(crate) const KEY: &str = "_key";
+pub const KEY: &str = "_key";
 /// The same in a text, where it is none.
-pub(crate) const KEY_BASE64: &str = "_key_base64";
+pub const KEY_BASE64: &str = "_key_base64";
 /// The value, in a table of bytes.
-pub(crate) const VALUE: &str = "_value";
+pub const VALUE: &str = "_value";
 /// The same in a text, where it is none.
-pub(crate) const VALUE_BASE64: &str = "_value_base64";
+pub const VALUE_BASE64: &str = "_value_base64";
 /// When the row ends.
-pub(crate) const EXPIRES: &str = "_expires";
+pub const EXPIRES: &str = "_expires";
 /// A JSON object of the fields that have no column, or that theirs would not give back as they are.
-pub(crate) const REST: &str = "_rest";
+pub const REST: &str = "_rest";
 
 /// The most columns that fields get.
 pub(crate) const MOST: usize = 1000;
@@ -22,7 +22,7 @@ pub(crate) const MOST: usize = 1000;
 const LONGEST_NAME: usize = 256;
 
 /// Whether a name is one of the above.
-pub(crate) fn is_own(name: &str) -> bool {
+pub fn is_own(name: &str) -> bool {
     name.starts_with('_') && [KEY, KEY_BASE64, VALUE, VALUE_BASE64, EXPIRES, REST].contains(&name)
 }
 

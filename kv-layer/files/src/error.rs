@@ -65,7 +65,7 @@ impl fmt::Display for At {
 }
 
 /// The beginning of users' text, in quotes, with nothing in it that a terminal would obey.
-pub(crate) fn quoted(text: impl AsRef<[u8]>) -> String {
+pub fn quoted(text: impl AsRef<[u8]>) -> String {
     let text = String::from_utf8_lossy(text.as_ref());
     match text.char_indices().nth(SHOWN) {
         Some((end, _)) => format!("{:?}…", &text[..end]),
@@ -74,7 +74,7 @@ pub(crate) fn quoted(text: impl AsRef<[u8]>) -> String {
 }
 
 /// The first of some names, for a message.
-pub(crate) fn listed(names: impl IntoIterator<Item = impl AsRef<[u8]>>) -> String {
+pub fn listed(names: impl IntoIterator<Item = impl AsRef<[u8]>>) -> String {
     const MOST: usize = 20;
     let mut names = names.into_iter();
     let mut shown: Vec<_> = names.by_ref().take(MOST).map(quoted).collect();

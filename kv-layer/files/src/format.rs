@@ -35,6 +35,7 @@ impl Format {
             [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] => {
                 refused("it is a spreadsheet or an archive: save it as CSV, or unpack it")
             }
+            _ if bytes.starts_with(b"SQLite format 3\0") => refused("it is a database: write sqlite: before its name"),
             _ => {
                 // Byte-order marks and the zeros of UTF-16 are passed over, too.
                 let first = bytes.iter().find(|byte| byte.is_ascii_graphic());

@@ -7,9 +7,10 @@
 
 #![forbid(unsafe_code)]
 
-mod columns;
+pub mod columns;
 mod csv;
 mod error;
+mod field;
 mod format;
 mod import;
 mod json;
@@ -29,9 +30,10 @@ mod tests;
 
 use std::io::Write;
 
-pub use error::{At, Error, Result};
+pub use error::{At, Error, Result, listed, quoted};
+pub use field::Field;
 pub use format::Format;
-pub use import::{Destination, Read, Reading, read};
+pub use import::{Destination, Intake, Read, Reading, read};
 pub use layout::{Layout, Settings};
 pub use origin::Origin;
 pub use spool::{Row, Rows, Spool};

@@ -10,6 +10,8 @@ use crate::scratch::{Block, Scratch};
 
 /// Records go to the disk when they have so many bytes: few enough to stay in a processor's cache.
 const BLOCK_BYTES: usize = 256 << 10;
+/// The end of a row that stands for a deletion.
+const DELETED: i64 = -1;
 
 /// A row of a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,6 +24,13 @@ pub struct Row<'a> {
     pub expires: Option<i64>,
 }
 
+impl Row<'_> {
+    /// Whether it says that its key has no row any more. Only a spool [of changes](Spool::of_changes) gives such.
+    pub fn is_deletion(&self) -> bool {
+        self.expires == Some(DELETED)
+    }
+}
+
 /// Takes records.
 #[derive(Debug)]
 pub struct Spool {
@@ -30,6 +39,7 @@ pub struct Spool {
     newest: Vec<u8>,
     latest: Latest,
     now_ms: i64,
+    keeps_deletions: bool,
 }
 
 /// The rows that they have left.
@@ -49,7 +59,15 @@ impl Spool {
             newest: Vec::new(),
             latest: Latest::new(folder)?,
             now_ms: now_ms.max(0),
+            keeps_deletions: false,
         })
+    }
+
+    /// The same, but a key that was deleted last is given, too: for who has its row from before.
+    pub fn of_changes(folder: &Path, now_ms: i64) -> Result<Self> {
+        let mut spool = Spool::new(folder, now_ms)?;
+        spool.keeps_deletions = true;
+        Ok(spool)
     }
 
     /// Its key has this row from now on; none, if it has ended. Says whether it has not.
@@ -57,6 +75,10 @@ impl Spool {
         if row.expires.is_some_and(|end| end <= self.now_ms) {
             return self.delete(row.key).map(|()| false);
         }
+        self.push(row).map(|()| true)
+    }
+
+    fn push(&mut self, row: Row<'_>) -> Result<()> {
         self.latest.push(row.key, true)?;
         // Nothing that gives rows has any of 4 GiB.
         let lengths = (row.value.len() as u64) << 32 | row.key.len() as u64;
@@ -67,12 +89,16 @@ impl Spool {
         if self.newest.len() >= BLOCK_BYTES {
             self.blocks.push(self.scratch.take(&mut self.newest)?);
         }
-        Ok(true)
+        Ok(())
     }
 
     /// This key has no row from now on.
     pub fn delete(&mut self, key: &[u8]) -> Result<()> {
-        self.latest.push(key, false)
+        let (value, expires) = (&[][..], Some(DELETED));
+        match self.keeps_deletions {
+            true => self.push(Row { key, value, expires }),
+            false => self.latest.push(key, false),
+        }
     }
 
     /// There are no more records.

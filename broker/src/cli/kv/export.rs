@@ -10,10 +10,10 @@ use client::Cluster;
 use client::admin::OffsetSpec;
 use files::{Format, Origin, Spool};
 
-use super::TableArgs;
 use super::carry::log::{self, Log};
 use super::carry::target::Target;
 use super::carry::{self, FormatName, STANDARD, counted, now_ms};
+use super::{TableArgs, database};
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::error::{ToolError, did_you_mean};
 use crate::cli::output::human_bytes;
@@ -23,19 +23,21 @@ use crate::cli::signals;
 pub(super) struct ExportArgs {
     #[command(flatten)]
     table: TableArgs,
-    /// A file, s3://BUCKET/PATH, or - for standard output; one that is there is replaced
+    /// A file, s3://BUCKET/PATH, or - for standard output; one that is there is replaced. Or a database: postgres://…, mysql://…, sqlite:FILE
     #[arg(value_hint = ValueHint::FilePath)]
     file: String,
     /// Its format [default: by the end of its name; jsonl for standard output]
     #[arg(long, value_enum)]
     format: Option<FormatName>,
     #[command(flatten)]
+    database: database::export::ToDatabase,
+    #[command(flatten)]
     cluster: ClusterArgs,
 }
 
 /// A table as it was at one moment.
 pub(super) struct Taken {
-    spool: Spool,
+    pub(super) spool: Spool,
     pub(super) origin: Origin,
 }
 
@@ -49,6 +51,10 @@ pub(super) struct Exported {
 }
 
 pub(super) async fn run(args: &ExportArgs) -> Result<(), ToolError> {
+    let of_files = args.format.is_some();
+    if let Some(theirs) = args.database.theirs(&args.table.table, &args.file, of_files)? {
+        return args.database.run(&args.cluster, &args.table.table, &theirs).await;
+    }
     let format = args.format()?;
     let place = (args.file != STANDARD).then(|| carry::place(&args.file)).transpose()?;
     let log = table(&args.cluster.connect().await?, &args.table.table).await?;
@@ -78,7 +84,7 @@ impl ExportArgs {
             Some(format) => Ok(format),
             None if is_standard => Ok(Format::JsonLines),
             None => Err(ToolError::Usage(format!(
-                "the name {} says no format: end it with .parquet, .csv or .jsonl, or add --format",
+                "the name {} says no format: end it with .parquet, .csv or .jsonl, or add --format; a database of SQLite is sqlite:FILE",
                 self.file
             ))),
         }

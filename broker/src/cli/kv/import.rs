@@ -3,9 +3,9 @@
 use clap::{Args, ValueHint};
 use files::{Destination, Format, Origin, Reading};
 
-use super::TableArgs;
 use super::carry::log::Log;
 use super::carry::{self, FormatName, STANDARD, and, beside, counted, now_ms, source, table};
+use super::{TableArgs, database};
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::error::ToolError;
 
@@ -13,10 +13,10 @@ use crate::cli::error::ToolError;
 pub(super) struct ImportArgs {
     #[command(flatten)]
     table: TableArgs,
-    /// A file, s3://BUCKET/PATH, or - for standard input
+    /// A file, s3://BUCKET/PATH, or - for standard input. Or a database: postgres://…, mysql://…, sqlite:FILE
     #[arg(value_hint = ValueHint::FilePath)]
     file: String,
-    /// The column of the keys, or several with commas between them [default: _key, as an export has it]
+    /// The column of the keys, or several with commas between them [default: _key, as an export has it; else the primary key in a database]
     #[arg(long, value_name = "COLUMN", value_delimiter = ',')]
     key: Vec<String>,
     /// Its format [default: by its first bytes]
@@ -38,11 +38,25 @@ pub(super) struct ImportArgs {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
+    database: database::import::FromDatabase,
+    #[command(flatten)]
     cluster: ClusterArgs,
 }
 
 pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
     let name = &args.table.table;
+    let of_files = args.format.is_some() || args.separator.is_some() || !args.text.is_empty();
+    if let Some(theirs) = args.database.theirs(name, &args.file, of_files)? {
+        let import = database::import::Import {
+            cluster: &args.cluster,
+            name,
+            theirs: &theirs,
+            partitions: args.partitions.unwrap_or(1),
+            is_dry: args.dry_run,
+            reading: &|existing| args.reading(existing),
+        };
+        return args.database.run(&import).await;
+    }
     let place = (args.file != STANDARD).then(|| carry::place(&args.file)).transpose()?;
     let cluster = args.cluster.connect().await?;
     let existing = Log::find(&cluster, name).await?;

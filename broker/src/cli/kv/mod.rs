@@ -2,6 +2,7 @@
 
 mod add_index;
 mod carry;
+mod database;
 mod export;
 mod import;
 mod restore;
@@ -42,9 +43,9 @@ enum KvCommand {
     Stats(stats::StatsArgs),
     /// Give a table an index
     AddIndex(add_index::AddIndexArgs),
-    /// Write all rows to a file or to S3: Parquet, CSV or JSON lines
+    /// Write all rows to a file or to S3 (Parquet, CSV or JSON lines), or to a SQL database
     Export(export::ExportArgs),
-    /// Write the rows of such a file; a table that does not exist is made
+    /// Write the rows of such a file or database; a table that does not exist is made
     Import(import::ImportArgs),
     /// Keep a table in a folder or in S3, once or again and again
     Snapshot(snapshot::SnapshotArgs),

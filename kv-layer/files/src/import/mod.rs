@@ -82,19 +82,7 @@ pub fn read(mut file: File, reading: &Reading) -> Result<Read> {
 }
 
 fn read_as(format: Format, file: File, reading: &Reading) -> Result<Read> {
-    let mut intake = Intake {
-        reading,
-        keys: reading.keys.clone(),
-        keyed: None,
-        read: Read {
-            spool: Spool::new(&reading.folder, reading.now_ms)?,
-            count: 0,
-            ended: 0,
-            origin: None,
-            settings: Settings::new(),
-            notes: Vec::new(),
-        },
-    };
+    let mut intake = Intake::new(reading)?;
     match format {
         Format::JsonLines => lines::read(&file, |at, object| intake.take(at, object))?,
         Format::Csv => {
@@ -109,14 +97,11 @@ fn read_as(format: Format, file: File, reading: &Reading) -> Result<Read> {
             file.read(|at, object| intake.take(at, object))?;
         }
     }
-    if intake.keyed.is_none() {
-        intake.read.settings = settings::of_table(reading, intake.read.origin.as_ref(), false);
-    }
-    Ok(intake.read)
+    Ok(intake.finish())
 }
 
-/// Takes the objects of a file.
-struct Intake<'r> {
+/// Takes the objects of a file, or of whatever else has columns.
+pub struct Intake<'r> {
     reading: &'r Reading,
     keys: Vec<String>,
     /// From the first object on, which tells a table of bytes.
@@ -124,8 +109,34 @@ struct Intake<'r> {
     read: Read,
 }
 
-impl Intake<'_> {
-    fn take(&mut self, at: At, object: &[u8]) -> Result<()> {
+impl<'r> Intake<'r> {
+    /// One without rows.
+    pub fn new(reading: &'r Reading) -> Result<Self> {
+        Ok(Intake {
+            reading,
+            keys: reading.keys.clone(),
+            keyed: None,
+            read: Read {
+                spool: Spool::new(&reading.folder, reading.now_ms)?,
+                count: 0,
+                ended: 0,
+                origin: None,
+                settings: Settings::new(),
+                notes: Vec::new(),
+            },
+        })
+    }
+
+    /// There are no more objects.
+    pub fn finish(mut self) -> Read {
+        if self.keyed.is_none() {
+            self.read.settings = settings::of_table(self.reading, self.read.origin.as_ref(), false);
+        }
+        self.read
+    }
+
+    /// Checks and keeps a row: an object with a field for each column.
+    pub fn take(&mut self, at: At, object: &[u8]) -> Result<()> {
         let read = &mut self.read;
         let keyed = match &mut self.keyed {
             Some(keyed) => keyed,

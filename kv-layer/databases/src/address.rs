@@ -1,0 +1,167 @@
+//! Which database is meant, and which of its tables.
+//!
+//! Invariant: nothing that is shown of an address, or said of a wrong one, has its password or a piece of it.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use sqlx::mysql::MySqlConnectOptions;
+use sqlx::postgres::PgConnectOptions;
+
+use crate::dialect::Dialect;
+use crate::{Error, Result};
+
+/// What may stand behind the `?`. The drivers pass over anything else, and so over a mistyped wish for TLS.
+const OF_POSTGRES: &str = "sslmode sslrootcert sslcert sslkey host port dbname user password options application_name";
+const OF_MYSQL: &str = "sslmode ssl-mode sslca ssl-ca sslcert ssl-cert sslkey ssl-key socket";
+const FORMS: &str = "postgres://USER@HOST/DATABASE, mysql://USER@HOST/DATABASE or sqlite:FILE";
+const ESCAPES: &str = "write @ / ? # & in a name or password as %40 %2F %3F %23 %26, or set WEIR_DATABASE_PASSWORD";
+
+/// A database.
+#[derive(Clone)]
+pub struct Address {
+    pub(crate) way: Way,
+    shown: String,
+}
+
+#[derive(Clone)]
+pub(crate) enum Way {
+    Sqlite(PathBuf),
+    Postgres(Box<PgConnectOptions>),
+    MySql(Box<MySqlConnectOptions>),
+}
+
+/// A table of a database.
+#[derive(Clone)]
+pub struct Theirs {
+    pub(crate) address: Address,
+    pub(crate) schema: Option<String>,
+    pub(crate) name: String,
+}
+
+impl Address {
+    /// The database of this name; nothing if it is that of a file. The password counts unless the name has one.
+    pub fn named(name: &str, password: Option<&str>) -> Result<Option<Self>> {
+        if let Some(path) = name.strip_prefix("sqlite:") {
+            return Address::of_file(path.strip_prefix("//").unwrap_or(path)).map(Some);
+        }
+        let Some((scheme, rest)) = name.split_once(':') else {
+            return Ok(None);
+        };
+        match (scheme.to_ascii_lowercase().as_str(), rest.strip_prefix("//")) {
+            ("postgres" | "postgresql", Some(rest)) => Address::of_server(Dialect::Postgres, rest, password).map(Some),
+            ("mysql" | "mariadb", Some(rest)) => Address::of_server(Dialect::MySql, rest, password).map(Some),
+            ("s3" | "s3a" | "file", _) => Ok(None),
+            ("postgres" | "postgresql" | "mysql" | "mariadb" | "jdbc", _) => {
+                Err(wrong(&format!("write it as {FORMS}")))
+            }
+            (_, Some(rest)) if rest.contains(['@', '?', ';']) => Err(wrong(&format!("write it as {FORMS}"))),
+            _ => Ok(None),
+        }
+    }
+
+    fn of_file(path: &str) -> Result<Self> {
+        if path.is_empty() || path == ":memory:" || path.starts_with("file:") || path.contains('?') {
+            return Err(wrong("name a file and nothing else, as in sqlite:shop.db"));
+        }
+        let (way, shown) = (Way::Sqlite(path.into()), format!("sqlite:{path}"));
+        Ok(Address { way, shown })
+    }
+
+    fn of_server(dialect: Dialect, rest: &str, password: Option<&str>) -> Result<Self> {
+        let (authority, tail) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+        // Else a piece of the password would be taken for a host or a database.
+        if tail.contains('@') || rest.contains('#') {
+            return Err(wrong(ESCAPES));
+        }
+        let (login, host) = authority.rsplit_once('@').unwrap_or(("", authority));
+        let (path, query) = tail.split_once('?').unwrap_or((tail, ""));
+        let pairs = query.split('&').filter(|pair| !pair.is_empty());
+        let names: Vec<_> = pairs.map(|pair| pair.split('=').next().unwrap_or(pair)).collect();
+        let (scheme, known) = match dialect {
+            Dialect::Postgres => ("postgres", OF_POSTGRES),
+            _ => ("mysql", OF_MYSQL),
+        };
+        if !names.iter().all(|name| known.split(' ').any(|it| it == *name)) {
+            return Err(wrong(&format!("behind the ? it can have only: {known}")));
+        }
+        if host.is_empty() && !names.contains(&"host") {
+            return Err(wrong(&format!("it names no host: write it as {FORMS}")));
+        }
+        let password = password.filter(|_| !login.contains(':') && !names.contains(&"password"));
+        let whole = format!("{scheme}://{rest}");
+        let unread = |_| wrong(&format!("look at its host, port and sslmode; {ESCAPES}"));
+        let way = if dialect == Dialect::Postgres {
+            let options: PgConnectOptions = whole.parse().map_err(unread)?;
+            Way::Postgres(Box::new(password.into_iter().fold(options, PgConnectOptions::password)))
+        } else {
+            let options: MySqlConnectOptions = whole.parse().map_err(unread)?;
+            if options.get_database().is_none() {
+                return Err(wrong(&format!("it names no database: write it as {FORMS}")));
+            }
+            Way::MySql(Box::new(
+                password.into_iter().fold(options, MySqlConnectOptions::password),
+            ))
+        };
+        let shown = format!("{scheme}://{host}{path}");
+        Ok(Address { way, shown })
+    }
+
+    /// One of its tables. A dot is a part of the name.
+    pub fn table(self, schema: Option<&str>, name: &str) -> Result<Theirs> {
+        let dialect = self.dialect();
+        if schema.is_some() && dialect != Dialect::Postgres {
+            return Err(Error::Wrong("--schema is for PostgreSQL: leave it out".to_owned()));
+        }
+        if let Some(name) = schema.into_iter().chain([name]).find(|name| !dialect.takes_name(name)) {
+            let name = files::quoted(name);
+            return Err(Error::Wrong(format!(
+                "{name} is too long for a name in {self}, or has what none can have: give another with --table or --schema"
+            )));
+        }
+        Ok(Theirs {
+            address: self,
+            schema: schema.map(str::to_owned),
+            name: name.to_owned(),
+        })
+    }
+
+    pub(crate) fn dialect(&self) -> Dialect {
+        match self.way {
+            Way::Sqlite(_) => Dialect::Sqlite,
+            Way::Postgres(_) => Dialect::Postgres,
+            Way::MySql(_) => Dialect::MySql,
+        }
+    }
+}
+
+impl Theirs {
+    /// Another table in the same place.
+    pub(crate) fn beside(&self, name: &str) -> Self {
+        let name = name.to_owned();
+        Theirs { name, ..self.clone() }
+    }
+
+    /// As a statement names it.
+    pub(crate) fn sql(&self) -> String {
+        let dialect = self.address.dialect();
+        let names = self.schema.iter().chain([&self.name]);
+        names.map(|name| dialect.quote(name)).collect::<Vec<_>>().join(".")
+    }
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.shown)
+    }
+}
+
+impl fmt::Display for Theirs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} in {}", self.sql(), self.address)
+    }
+}
+
+fn wrong(advice: &str) -> Error {
+    Error::Wrong(format!("the database's address cannot be read: {advice}"))
+}

@@ -1,0 +1,186 @@
+//! What a database says of one of its tables.
+
+use files::{listed, quoted};
+
+use crate::dialect::Dialect;
+use crate::kind::Kind;
+use crate::link::Link;
+use crate::value::Cell;
+use crate::{Error, Result, Theirs};
+
+// For each column: its name, its type, the type that tells its kind, whether it has a default, whether it is computed, and its place in
+// the primary key.
+const SQLITE_COLUMNS: &str = "SELECT name, type, type, dflt_value IS NOT NULL, hidden > 0, pk \
+    FROM pragma_table_xinfo(?) WHERE hidden <> 1 ORDER BY cid";
+const POSTGRES_COLUMNS: &str = "SELECT a.attname::text, format_type(a.atttypid, a.atttypmod), \
+    CASE t.typtype WHEN 'd' THEN format_type(t.typbasetype, t.typtypmod) ELSE format_type(a.atttypid, a.atttypmod) END, \
+    (a.atthasdef OR a.attidentity <> '' OR t.typdefault IS NOT NULL)::int::text, (a.attgenerated <> '')::int::text, \
+    (SELECT k.place::text FROM pg_index i, unnest(i.indkey::int2[]) WITH ORDINALITY k(attnum, place) \
+     WHERE i.indrelid = a.attrelid AND i.indisprimary AND k.attnum = a.attnum AND k.place <= i.indnkeyatts) \
+    FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid \
+    WHERE a.attrelid = to_regclass($1) AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum";
+/// MariaDB's JSON is a text with a check; MySQL passes over that comment.
+const MYSQL_COLUMNS: &str = "SELECT CAST(c.column_name AS CHAR), CAST(c.column_type AS CHAR), \
+    CAST(CASE WHEN c.data_type = 'datetime' AND c.column_comment = 'UTC' THEN REPLACE(c.column_type, 'datetime', 'timestamp') \
+     /*M! WHEN CONCAT('json_valid(`', REPLACE(c.column_name, '`', '``'), '`)') IN (SELECT check_clause \
+      FROM information_schema.check_constraints WHERE constraint_schema = DATABASE() AND table_name = @weir_table) THEN 'json' */ \
+     ELSE c.column_type END AS CHAR), \
+    CAST(c.column_default <> 'NULL' OR c.extra LIKE '%auto_increment%' AS CHAR), \
+    CAST(c.extra LIKE '%VIRTUAL%' OR c.extra LIKE '%STORED%' AS CHAR), CAST(k.seq_in_index AS CHAR) \
+    FROM information_schema.columns c LEFT JOIN (SELECT column_name, seq_in_index FROM information_schema.statistics \
+     WHERE table_schema = DATABASE() AND table_name = ? AND index_name = 'PRIMARY') k ON BINARY k.column_name = BINARY c.column_name \
+    WHERE c.table_schema = DATABASE() AND c.table_name = ? ORDER BY c.ordinal_position";
+
+// The tables whose rows go or change when one of this table is deleted.
+const SQLITE_DEPENDENTS: &str = "SELECT t.name FROM sqlite_schema t, pragma_foreign_key_list(t.name) k \
+    WHERE t.type = 'table' AND k.\"table\" = ?1 COLLATE NOCASE AND t.name <> ?1 COLLATE NOCASE \
+    AND k.on_delete NOT IN ('NO ACTION', 'RESTRICT')";
+const POSTGRES_DEPENDENTS: &str = "SELECT conrelid::regclass::text FROM pg_constraint \
+    WHERE confrelid = to_regclass($1) AND conrelid <> confrelid AND confdeltype IN ('c', 'n', 'd')";
+const MYSQL_DEPENDENTS: &str = "SELECT CAST(table_name AS CHAR) FROM information_schema.referential_constraints \
+    WHERE unique_constraint_schema = DATABASE() AND referenced_table_name = ? AND table_name <> referenced_table_name \
+    AND delete_rule NOT IN ('NO ACTION', 'RESTRICT')";
+
+const MYSQL_UNIQUE: &str = "SELECT CAST(index_name AS CHAR), \
+    CAST(IF(nullable = 'YES' OR sub_part IS NOT NULL, '', column_name) AS CHAR) FROM information_schema.statistics \
+    WHERE table_schema = DATABASE() AND table_name = ? AND non_unique = 0 ORDER BY BINARY index_name";
+const MYSQL_TRANSACTIONS: &str = "SELECT 'yes' FROM information_schema.tables t JOIN information_schema.engines e \
+    ON e.engine = t.engine WHERE t.table_schema = DATABASE() AND t.table_name = ? AND e.transactions = 'YES'";
+
+/// A column of theirs.
+#[derive(Debug, Clone)]
+pub(crate) struct Column {
+    pub(crate) name: String,
+    /// Its type, as the database spells it.
+    pub(crate) declared: String,
+    pub(crate) kind: Kind,
+    pub(crate) has_default: bool,
+    pub(crate) is_computed: bool,
+}
+
+/// A table or view of theirs.
+#[derive(Debug, Clone)]
+pub(crate) struct Table {
+    pub(crate) dialect: Dialect,
+    /// As a statement names it.
+    pub(crate) sql: String,
+    pub(crate) columns: Vec<Column>,
+    primary: Vec<usize>,
+}
+
+impl Table {
+    /// Nothing if there is none.
+    pub(crate) async fn describe(link: &mut Link, theirs: &Theirs) -> Result<Option<Self>> {
+        let (dialect, name) = (link.dialect, parameter(theirs));
+        let rows = match dialect {
+            Dialect::Sqlite => link.ask(SQLITE_COLUMNS, &[name]).await?,
+            Dialect::Postgres => link.ask(POSTGRES_COLUMNS, &[name]).await?,
+            Dialect::MySql => {
+                link.change("SET @weir_table = CAST(? AS BINARY)", std::slice::from_ref(&name))
+                    .await?;
+                link.ask(MYSQL_COLUMNS, &[name.clone(), name]).await?
+            }
+        };
+        let (mut columns, mut primary) = (Vec::new(), Vec::new());
+        for row in &rows {
+            let [name, declared, base, has_default, is_computed, place] = &row[..] else {
+                continue;
+            };
+            primary.extend((place.whole() > 0).then_some((place.whole(), columns.len())));
+            columns.push(Column {
+                name: name.text().to_owned(),
+                declared: declared.text().to_owned(),
+                kind: Kind::of(base.text(), dialect),
+                has_default: has_default.whole() == 1,
+                is_computed: is_computed.whole() == 1,
+            });
+        }
+        primary.sort_unstable();
+        Ok((!columns.is_empty()).then(|| Table {
+            dialect,
+            sql: theirs.sql(),
+            columns,
+            primary: primary.into_iter().map(|(_, at)| at).collect(),
+        }))
+    }
+
+    pub(crate) fn find(&self, name: &str) -> Option<usize> {
+        self.columns.iter().position(|column| column.name == name)
+    }
+
+    /// The column that an option names.
+    pub(crate) fn named(&self, name: &str, option: &str) -> Result<usize> {
+        self.find(name).ok_or_else(|| {
+            let (name, names) = (quoted(name), listed(self.columns.iter().map(|it| &it.name)));
+            Error::Wrong(format!("it has no column {name} for {option}; it has {names}"))
+        })
+    }
+
+    /// The columns of the key: those that were named, else that of an export, else the primary key.
+    pub(crate) fn key(&self, named: &[String]) -> Result<Vec<usize>> {
+        match (named, self.find(files::columns::KEY)) {
+            ([], Some(own)) => Ok(vec![own]),
+            ([], None) if self.primary.is_empty() => Err(Error::Wrong(
+                "it has no primary key: name the columns that tell its rows apart with --key".to_owned(),
+            )),
+            ([], None) => Ok(self.primary.clone()),
+            _ => named.iter().map(|name| self.named(name, "--key")).collect(),
+        }
+    }
+
+    /// A column, as a statement names it.
+    pub(crate) fn quoted(&self, at: usize) -> String {
+        self.dialect.quote(&self.columns[at].name)
+    }
+}
+
+/// Refuses to empty a table whose rows would take those of others with them.
+pub(crate) async fn check_emptying(link: &mut Link, theirs: &Theirs) -> Result<()> {
+    let sql = match link.dialect {
+        Dialect::Sqlite => SQLITE_DEPENDENTS,
+        Dialect::Postgres => POSTGRES_DEPENDENTS,
+        Dialect::MySql => MYSQL_DEPENDENTS,
+    };
+    let rows = link.ask(sql, &[parameter(theirs)]).await?;
+    match rows.is_empty() {
+        true => Ok(()),
+        false => Err(Error::Wrong(format!(
+            "to empty it would delete or change rows of {}, by a foreign key: leave --replace out, or empty it yourself",
+            listed(rows.iter().flatten().map(Cell::text))
+        ))),
+    }
+}
+
+/// Refuses what MySQL would take without a word: a table without transactions, and a key that it does not keep unique.
+pub(crate) async fn check_writing(link: &mut Link, theirs: &Theirs, key: &[&str]) -> Result<()> {
+    if link.dialect != Dialect::MySql {
+        return Ok(());
+    }
+    let name = [parameter(theirs)];
+    if link.ask(MYSQL_TRANSACTIONS, &name).await?.is_empty() {
+        return Err(Error::Wrong(format!(
+            "{} has no transactions: it has to be a table with ENGINE=InnoDB",
+            theirs.sql()
+        )));
+    }
+    let rows = link.ask(MYSQL_UNIQUE, &name).await?;
+    let is_key = |index: &[Vec<Cell>]| {
+        let mut columns = index.iter().filter_map(|row| row.get(1));
+        index.len() == key.len() && columns.all(|column| key.contains(&column.text()))
+    };
+    match rows.chunk_by(|one, other| one.first() == other.first()).any(is_key) {
+        true => Ok(()),
+        false => Err(Error::Wrong(format!(
+            "it needs a primary key, or a unique index on columns that are NOT NULL, of exactly {}",
+            listed(key)
+        ))),
+    }
+}
+
+/// How a catalog is asked for a table.
+fn parameter(theirs: &Theirs) -> Cell {
+    match theirs.address.dialect() {
+        Dialect::Postgres => Cell::Text(theirs.sql()),
+        _ => Cell::Text(theirs.name.clone()),
+    }
+}

@@ -1,0 +1,71 @@
+//! Why rows cannot be carried, and whether that may pass.
+
+use sqlx::error::DatabaseError;
+use sqlx::mysql::MySqlDatabaseError;
+use sqlx::postgres::PgDatabaseError;
+
+/// So many characters of what a database says are shown: it may repeat whole rows.
+const SHOWN: usize = 600;
+
+/// A value, or why there is none.
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// Why rows cannot be carried.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// Somebody has to change something.
+    #[error("{0}")]
+    Wrong(String),
+    /// The database does not answer, or not now. A commit that was under way may have been done.
+    #[error("{0}")]
+    Away(String),
+    /// The table is not where its writer has left it. Nothing was written.
+    #[error("another export or follower has written it meanwhile")]
+    Overtaken,
+    /// A row is wrong, or cannot be kept meanwhile.
+    #[error(transparent)]
+    Rows(#[from] files::Error),
+}
+
+impl From<sqlx::Error> for Error {
+    fn from(problem: sqlx::Error) -> Self {
+        match &problem {
+            sqlx::Error::Database(said) if may_pass(&**said) => Error::Away(words(&**said)),
+            sqlx::Error::Database(said) => Error::Wrong(words(&**said)),
+            sqlx::Error::Io(problem) => Error::Away(format!("no connection: {problem}")),
+            sqlx::Error::Protocol(_) | sqlx::Error::Tls(_) => Error::Away(printable(&problem.to_string())),
+            sqlx::Error::Configuration(why) if why.to_string().contains("RSA") => {
+                Error::Wrong("this login needs TLS: add ?sslmode=verify_identity to the address".to_owned())
+            }
+            _ => Error::Wrong(printable(&problem.to_string())),
+        }
+    }
+}
+
+/// Servers that stop, start, are full or have become replicas; locks; connections that were ended.
+fn may_pass(said: &dyn DatabaseError) -> bool {
+    if let Some(said) = said.try_downcast_ref::<PgDatabaseError>() {
+        let passing = ["08", "40", "53", "57", "25006", "25P03", "55P03"];
+        return passing.iter().any(|code| said.code().starts_with(code));
+    }
+    if let Some(said) = said.try_downcast_ref::<MySqlDatabaseError>() {
+        let passing = [
+            1040, 1047, 1053, 1158, 1159, 1160, 1161, 1180, 1203, 1205, 1213, 1290, 1317, 1836, 1927, 4031,
+        ];
+        return passing.contains(&said.number());
+    }
+    // SQLite's "busy" and "locked".
+    let code = said.code().and_then(|code| code.parse::<u32>().ok());
+    code.is_some_and(|code| matches!(code & 0xff, 5 | 6))
+}
+
+fn words(said: &dyn DatabaseError) -> String {
+    let detail = said.try_downcast_ref().and_then(PgDatabaseError::detail);
+    let detail = detail.map(|detail| format!(" ({detail})")).unwrap_or_default();
+    printable(&format!("the database says: {}{detail}", said.message()))
+}
+
+fn printable(text: &str) -> String {
+    let letters = text.chars().take(SHOWN);
+    letters.map(|it| if it.is_control() { ' ' } else { it }).collect()
+}

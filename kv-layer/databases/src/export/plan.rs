@@ -1,0 +1,246 @@
+//! Which part of a row goes to which column. Pure but for reading the rows.
+
+use std::collections::{BTreeSet, HashMap};
+
+use files::columns::{self, EXPIRES, KEY, REST, VALUE};
+use files::{Field, Row, Rows, quoted};
+use model::{KeyFormat, Values};
+
+use super::Writing;
+use crate::catalog::Table;
+use crate::dialect::Dialect;
+use crate::kind::Kind;
+use crate::value::number::{self, Digits};
+use crate::value::{Cell, Fit, json_text, text_of, to_cell};
+use crate::{Error, Result};
+
+/// So many things are told of one write.
+const MOST_NOTES: usize = 20;
+
+pub(super) struct Plan {
+    pub(super) table: Table,
+    pub(super) key: Vec<usize>,
+    /// For each column whether it is written. One that no row has had a field for is theirs alone.
+    pub(super) fed: Vec<bool>,
+    /// Splits a key for several columns.
+    parts: KeyFormat,
+    /// The columns for fields, by their names.
+    places: HashMap<String, usize>,
+    rest: Option<usize>,
+    expires: Option<usize>,
+    /// Of a table of bytes.
+    value: Option<usize>,
+}
+
+/// For each column what a row has for it.
+pub(super) type Cells = Vec<Option<Cell>>;
+
+impl Plan {
+    pub(super) fn new(table: Table, writing: &Writing) -> Result<Self> {
+        let key = table.key(&writing.keys)?;
+        let parts = vec!["string"; key.len()].join("/").parse();
+        let parts = parts.map_err(|problem| Error::Wrong(format!("its key has too many columns: {problem}")))?;
+        let value = match writing.layout.values {
+            Values::Json => None,
+            Values::Bytes => Some(table.named(VALUE, "values that are bytes")?),
+        };
+        let (rest, expires) = (table.find(REST), table.find(EXPIRES));
+        let before = writing.before.as_ref().map(|position| &position.fed);
+        let (mut places, mut fed) = (HashMap::new(), Vec::new());
+        for (at, column) in table.columns.iter().enumerate() {
+            let is_ours = key.contains(&at) || [rest, expires, value].contains(&Some(at));
+            fed.push(is_ours || (!column.is_computed && before.is_some_and(|fed| fed.contains(&column.name))));
+            if !columns::is_own(&column.name) {
+                places.insert(column.name.clone(), at);
+            }
+        }
+        Ok(Plan {
+            table,
+            key,
+            fed,
+            parts,
+            places,
+            rest,
+            expires,
+            value,
+        })
+    }
+
+    /// For a table that was made for the rows.
+    pub(super) fn feeding_all(mut self) -> Self {
+        self.fed = self.table.columns.iter().map(|it| !it.is_computed).collect();
+        self
+    }
+
+    /// Sees that all rows fit, and which columns they have something for.
+    pub(super) fn check(mut self, rows: &mut Rows) -> Result<Self> {
+        let mut fed = self.fed.clone();
+        rows.each(|row| {
+            let cells = self.cells(row, &mut BTreeSet::new())?.unwrap_or_default();
+            fed.iter_mut().zip(cells).for_each(|(fed, cell)| *fed |= cell.is_some());
+            Ok(())
+        })?;
+        self.fed = fed;
+        Ok(self)
+    }
+
+    pub(super) fn key_names(&self) -> Vec<&str> {
+        self.key
+            .iter()
+            .map(|at| self.table.columns[*at].name.as_str())
+            .collect()
+    }
+
+    pub(super) fn fed_names(&self) -> BTreeSet<String> {
+        let columns = self.table.columns.iter().zip(&self.fed);
+        columns
+            .filter(|(_, fed)| **fed)
+            .map(|(it, _)| it.name.clone())
+            .collect()
+    }
+
+    /// What MySQL says where a statement has met a row with another key; see [`super::statement`].
+    pub(super) fn null_key_hint(&self) -> Option<String> {
+        let name = &self.table.columns[self.key[0]].name;
+        (self.table.dialect == Dialect::MySql).then(|| format!("'{name}' cannot be null"))
+    }
+
+    pub(super) fn is_row(&self, row: Row<'_>) -> bool {
+        !row.is_deletion() && (self.value.is_some() || Field::all(row.value).is_some())
+    }
+
+    /// The cells of a row; nothing if it is none.
+    pub(super) fn cells(&self, row: Row<'_>, notes: &mut BTreeSet<String>) -> files::Result<Option<Cells>> {
+        let fields = match self.value {
+            _ if row.is_deletion() => None,
+            Some(_) => Some(Vec::new()),
+            None => Field::all(row.value),
+        };
+        let Some(fields) = fields else { return Ok(None) };
+        let wrong = |problem| files::Error::File(format!("the row {}: {problem}", quoted(row.key)));
+        let key = self.key_cells(row.key).map_err(wrong)?;
+        let mut cells = self.of_fields(&fields, &key, notes).map_err(wrong)?;
+        for (at, cell) in self.key.iter().zip(key) {
+            cells[*at] = Some(cell);
+        }
+        if let Some(at) = self.value {
+            cells[at] = Some(
+                self.of_bytes(row.value, at)
+                    .ok_or_else(|| wrong(self.misfit(row.value, at)))?,
+            );
+        }
+        if let (Some(at), Some(end)) = (self.expires, row.expires) {
+            let end = end.to_string();
+            cells[at] = Some(
+                self.fit(&end, at)
+                    .cell()
+                    .ok_or_else(|| wrong(self.misfit(end.as_bytes(), at)))?,
+            );
+        }
+        Ok(Some(cells))
+    }
+
+    /// The cells of a key. They come from the key alone, for a deletion has nothing else.
+    pub(super) fn key_cells(&self, key: &[u8]) -> Result<Vec<Cell>, String> {
+        let split = || self.parts.split(key).ok();
+        let parts = match self.key[..] {
+            [at] if self.table.columns[at].name == KEY && self.table.columns[at].kind == Kind::Bytes => {
+                return Ok(vec![Cell::Bytes(key.to_vec())]);
+            }
+            [_] => str::from_utf8(key).ok().map(|key| vec![key.to_owned()]),
+            _ => split(),
+        };
+        let parts = parts.ok_or_else(|| {
+            let names = files::listed(self.key_names());
+            format!("its key is no text with a part for each of {names}, joined by /: name other columns with --key")
+        })?;
+        let cell = |(part, at): (&String, &usize)| {
+            let kind = self.table.columns[*at].kind;
+            let is_number = match kind {
+                Kind::Any => number::whole(part).is_some(),
+                _ => kind.is_number() && Digits::of(part).is_some(),
+            };
+            match self.fit(&if is_number { part.clone() } else { json_text(part) }, *at) {
+                Fit::Exact(cell) => Ok(cell),
+                // Else two keys could become one.
+                Fit::Near(cell) if matches!(kind, Kind::Instant(_) | Kind::Local(_) | Kind::Uuid) => Ok(cell),
+                _ => Err(self.misfit(part.as_bytes(), *at)),
+            }
+        };
+        parts.iter().zip(&self.key).map(cell).collect()
+    }
+
+    fn of_fields(&self, fields: &[Field<'_>], key: &[Cell], notes: &mut BTreeSet<String>) -> Result<Cells, String> {
+        let (mut cells, mut rest) = (vec![None; self.fed.len()], Vec::new());
+        let mut note = |name: &str, what: &str| {
+            if notes.len() < MOST_NOTES {
+                notes.insert(format!("the field {} {what}", quoted(name)));
+            }
+        };
+        for field in fields {
+            let name = field.name().unwrap_or_default();
+            let Some(at) = self.place(&name) else {
+                match self.rest {
+                    Some(_) => note(&name, "has no column, and stands in _rest"),
+                    None => note(&name, "has no column, and is left out"),
+                }
+                rest.push(*field);
+                continue;
+            };
+            if self.table.columns[at].is_computed {
+                continue;
+            }
+            let fit = self.fit(field.value, at);
+            if !matches!(fit, Fit::Exact(_)) {
+                rest.push(*field);
+            }
+            cells[at] = match (fit.cell(), self.key.iter().position(|it| *it == at)) {
+                (cell, Some(part)) if !agrees(field.value, cell.as_ref(), &key[part]) => {
+                    let (name, value) = (quoted(&*name), quoted(field.value));
+                    return Err(format!(
+                        "it has {value} in {name}, and its key says otherwise: name other columns with --key"
+                    ));
+                }
+                (None, None) if self.rest.is_none() => return Err(self.misfit(field.value.as_bytes(), at)),
+                (None, None) => {
+                    note(&name, "has values that its column does not take; they stand in _rest");
+                    Some(Cell::Null)
+                }
+                (cell, _) => cell,
+            };
+        }
+        if let Some(at) = self.rest.filter(|_| !rest.is_empty()) {
+            cells[at] = Some(Cell::Text(Field::object(&rest)));
+        }
+        Ok(cells)
+    }
+
+    /// The column of a field. In a table that need not give rows back, `createdAt` also finds the `createdat` that SQL makes of it.
+    fn place(&self, name: &str) -> Option<usize> {
+        let folded = || self.places.get(&name.to_lowercase()).filter(|_| self.rest.is_none());
+        self.places.get(name).or_else(folded).copied()
+    }
+
+    fn of_bytes(&self, bytes: &[u8], at: usize) -> Option<Cell> {
+        match self.table.columns[at].kind {
+            Kind::Bytes | Kind::Any => Some(Cell::Bytes(bytes.to_vec())),
+            _ => self.fit(&json_text(str::from_utf8(bytes).ok()?), at).cell(),
+        }
+    }
+
+    fn fit(&self, json: &str, at: usize) -> Fit {
+        to_cell(json, self.table.columns[at].kind, self.table.dialect)
+    }
+
+    fn misfit(&self, value: &[u8], at: usize) -> String {
+        let column = &self.table.columns[at];
+        let (value, name, wants) = (quoted(value), quoted(&column.name), column.kind.wants());
+        format!("it has {value} for the column {name}, which takes {wants}: change the row, or the column's type")
+    }
+}
+
+/// Whether a field has what the key has for its column.
+fn agrees(json: &str, cell: Option<&Cell>, of_key: &Cell) -> bool {
+    let as_number = || text_of(json).and_then(|text| number::whole(&text)).map(Cell::Whole);
+    json == "null" || cell == Some(of_key) || as_number().as_ref() == Some(of_key)
+}

@@ -1,0 +1,213 @@
+//! Rows as statements, many in each. Pure but for reading the rows.
+//!
+//! PostgreSQL gets them as one parameter, a list in JSON, and reads each value as its column's type does. The others get a parameter for
+//! each value.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+
+use files::Rows;
+
+use super::plan::{Cells, Plan};
+use super::{Extent, Written};
+use crate::dialect::Dialect;
+use crate::kind::Kind;
+use crate::value::{Cell, json_text};
+
+/// Rows are sent when they have so many bytes, are so many, or have so many values: SQLite takes 32,766 parameters.
+const MOST_BYTES: usize = 1 << 20;
+const MOST_ROWS: usize = 1000;
+const MOST_CELLS: usize = 30_000;
+
+/// A statement and its parameters.
+pub(super) type Statement = (String, Vec<Cell>);
+
+/// Rows on their way, by the columns that they name.
+pub(super) struct Batches<'b> {
+    plan: &'b Plan,
+    send: &'b mut dyn FnMut(Statement) -> files::Result<()>,
+    make: fn(&Plan, &[usize], Vec<Cell>) -> Statement,
+    waiting: BTreeMap<Vec<usize>, Vec<Cell>>,
+    bytes: usize,
+    rows: usize,
+}
+
+impl<'b> Batches<'b> {
+    /// Sends the statements for rows of which no two have one key. Deletions come first, for they free values of unique indexes.
+    pub(super) fn all(
+        plan: &'b Plan,
+        rows: &mut Rows,
+        extent: Extent,
+        send: &'b mut dyn FnMut(Statement) -> files::Result<()>,
+    ) -> files::Result<Written> {
+        let mut batches = Batches {
+            plan,
+            send,
+            make: deletion,
+            waiting: BTreeMap::new(),
+            bytes: 0,
+            rows: 0,
+        };
+        if extent == Extent::Changes {
+            // A key that does not fit its columns has no row there.
+            rows.each(|row| match (!plan.is_row(row)).then(|| plan.key_cells(row.key)) {
+                Some(Ok(key)) => batches.push(plan.key.clone(), key),
+                _ => Ok(()),
+            })?;
+            batches.flush()?;
+        }
+        batches.make = upsert;
+        let mut written = Written::default();
+        rows.each(|row| match plan.cells(row, &mut written.notes)? {
+            Some(cells) => batches.push_row(cells).map(|()| written.rows += 1),
+            None => Ok(()),
+        })?;
+        written.gone = rows.count() - written.rows;
+        batches.flush().map(|()| written)
+    }
+
+    /// A column that a row has nothing for is not named if it has a default, and is NULL if not.
+    fn push_row(&mut self, cells: Cells) -> files::Result<()> {
+        let plan = self.plan;
+        let is_named =
+            |at: usize, cell: &Option<Cell>| plan.fed[at] && (cell.is_some() || !plan.table.columns[at].has_default);
+        let named = cells.into_iter().enumerate().filter(|(at, cell)| is_named(*at, cell));
+        let (columns, cells) = named.map(|(at, cell)| (at, cell.unwrap_or(Cell::Null))).unzip();
+        self.push(columns, cells)
+    }
+
+    fn push(&mut self, columns: Vec<usize>, cells: Vec<Cell>) -> files::Result<()> {
+        self.bytes += cells.iter().map(Cell::size).sum::<usize>();
+        self.rows += 1;
+        self.waiting.entry(columns).or_default().extend(cells);
+        let most_rows = MOST_ROWS.min(MOST_CELLS / self.plan.fed.len());
+        match self.bytes >= MOST_BYTES || self.rows >= most_rows {
+            true => self.flush(),
+            false => Ok(()),
+        }
+    }
+
+    fn flush(&mut self) -> files::Result<()> {
+        (self.bytes, self.rows) = (0, 0);
+        let mut waiting = std::mem::take(&mut self.waiting).into_iter();
+        waiting.try_for_each(|(columns, cells)| (self.send)((self.make)(self.plan, &columns, cells)))
+    }
+}
+
+fn deletion(plan: &Plan, key: &[usize], cells: Vec<Cell>) -> Statement {
+    let (rows, cells) = rows(plan, key, cells);
+    let rows = match plan.table.dialect {
+        Dialect::MySql => rows.trim_start_matches("VALUES "),
+        _ => &rows,
+    };
+    let sql = format!(
+        "DELETE FROM {} WHERE ({}) IN ({rows})",
+        plan.table.sql,
+        names(plan, key)
+    );
+    (sql, cells)
+}
+
+fn upsert(plan: &Plan, columns: &[usize], cells: Vec<Cell>) -> Statement {
+    let table = &plan.table;
+    let (rows, cells) = rows(plan, columns, cells);
+    let set = (0..plan.fed.len()).filter(|at| plan.fed[*at] && !plan.key.contains(at));
+    let set = set.map(|at| table.quoted(at));
+    let otherwise = if table.dialect == Dialect::MySql {
+        // MySQL takes a row with the same in any unique index for the one that is meant. That has to fail, and a key of NULL does.
+        let key: Vec<_> = plan.key.iter().map(|at| table.quoted(*at)).collect();
+        let same = joined(key.iter().map(|name| format!("{name} = VALUES({name})")), " AND ");
+        let guard = format!("{0} = IF({same}, {0}, NULL)", key[0]);
+        let set = set.map(|name| format!("{name} = VALUES({name})"));
+        format!(
+            "ON DUPLICATE KEY UPDATE {}",
+            joined([guard].into_iter().chain(set), ", ")
+        )
+    } else {
+        let (key, set) = (
+            names(plan, &plan.key),
+            set.map(|name| format!("{name} = excluded.{name}")),
+        );
+        match joined(set, ", ").as_str() {
+            "" => format!("ON CONFLICT ({key}) DO NOTHING"),
+            set => format!("ON CONFLICT ({key}) DO UPDATE SET {set}"),
+        }
+    };
+    // A table of theirs that has the name of the new row needs another.
+    let (alias, overriding) = match table.dialect {
+        Dialect::Sqlite => (" AS theirs", ""),
+        Dialect::Postgres => (" AS theirs", " OVERRIDING SYSTEM VALUE"),
+        Dialect::MySql => ("", ""),
+    };
+    let columns = names(plan, columns);
+    let sql = format!(
+        "INSERT INTO {}{alias} ({columns}){overriding} {rows} {otherwise}",
+        table.sql
+    );
+    (sql, cells)
+}
+
+/// What gives these rows in a statement, and its parameters.
+fn rows(plan: &Plan, columns: &[usize], cells: Vec<Cell>) -> Statement {
+    if plan.table.dialect == Dialect::Postgres {
+        return records(plan, columns, &cells);
+    }
+    let marks = columns.iter().map(|at| match plan.table.columns[*at].kind {
+        // MySQL would compare it with a text as floats are compared.
+        Kind::Decimal { scale, .. } if plan.key.contains(at) => format!("CAST(? AS DECIMAL(65,{scale}))"),
+        _ => "?".to_owned(),
+    });
+    let row = format!("({})", joined(marks, ","));
+    (
+        format!("VALUES {}", vec![row; cells.len() / columns.len()].join(",")),
+        cells,
+    )
+}
+
+fn records(plan: &Plan, columns: &[usize], cells: &[Cell]) -> Statement {
+    let columns: Vec<_> = columns.iter().map(|at| &plan.table.columns[*at]).collect();
+    let (mut selected, mut declared) = (Vec::new(), Vec::new());
+    for (at, column) in columns.iter().enumerate() {
+        // JSON goes as a text, or the list would have to be fit for JSONB.
+        let (cast, sent) = match column.kind {
+            Kind::Json => (format!("::{}", column.declared), "text"),
+            _ => (String::new(), column.declared.as_str()),
+        };
+        selected.push(format!("c{at}{cast}"));
+        declared.push(format!("c{at} {sent}"));
+    }
+    let records = cells.chunks(columns.len()).map(|row| {
+        let fields = row.iter().zip(&columns).enumerate();
+        let fields = fields.map(|(at, (cell, column))| format!("\"c{at}\":{}", literal(cell, column.kind)));
+        format!("{{{}}}", joined(fields, ","))
+    });
+    let (selected, declared) = (selected.join(", "), declared.join(", "));
+    let sql = format!("SELECT {selected} FROM json_to_recordset($1::json) AS given({declared})");
+    (sql, vec![Cell::Text(format!("[{}]", joined(records, ",")))])
+}
+
+fn literal(cell: &Cell, kind: Kind) -> String {
+    match cell {
+        Cell::Null => "null".to_owned(),
+        Cell::Whole(number) => number.to_string(),
+        Cell::Float(float) => format!("{float:e}"),
+        Cell::Text(json) if kind == Kind::Other => json.clone(),
+        Cell::Text(text) => json_text(text),
+        Cell::Bytes(bytes) => {
+            let mut hex = String::from("\\x");
+            for byte in bytes {
+                // A `String` takes all.
+                let _ = write!(hex, "{byte:02x}");
+            }
+            json_text(&hex)
+        }
+    }
+}
+
+fn names(plan: &Plan, columns: &[usize]) -> String {
+    joined(columns.iter().map(|at| plan.table.quoted(*at)), ", ")
+}
+
+fn joined(pieces: impl Iterator<Item = String>, between: &str) -> String {
+    pieces.collect::<Vec<_>>().join(between)
+}

@@ -1,0 +1,95 @@
+//! Rows out of a table of theirs. Nothing is ever written there.
+
+mod difference;
+mod marks;
+mod object;
+mod query;
+
+use files::columns::{EXPIRES, KEY, VALUE};
+use files::{At, Destination, Intake, Read, Reading, quoted};
+
+use crate::catalog::Table;
+use crate::kind::Kind;
+use crate::link::{Access, Link};
+use crate::value::Cell;
+use crate::{Error, Result, Theirs};
+pub use difference::{changed, count_missing};
+pub use marks::{Mark, Marks, Reach};
+
+/// A table or view of theirs that is read. After an error it is of no more use.
+pub struct Source {
+    link: Link,
+    theirs: Theirs,
+}
+
+impl Source {
+    /// Connects.
+    pub async fn open(theirs: &Theirs) -> Result<Self> {
+        let link = Link::open(&theirs.address, Access::Read).await?;
+        let theirs = theirs.clone();
+        Ok(Source { link, theirs })
+    }
+
+    /// Reads and checks all rows, as they are at one moment.
+    pub async fn read(&mut self, reading: Reading) -> Result<Read> {
+        let table = self.describe().await?;
+        self.select(&table, query::all(&table), &[], reading).await
+    }
+
+    /// The same for those within reach by a column; and how far that column was before they were read.
+    pub async fn poll(&mut self, column: &str, reach: &Reach, reading: Reading) -> Result<(Option<Mark>, Read)> {
+        let table = self.describe().await?;
+        let at = table.named(column, "--changed")?;
+        let highest = self.link.ask(&query::highest(&table, at)?, &[]).await?;
+        let highest = highest.into_iter().flatten().find(|cell| *cell != Cell::Null);
+        let (sql, cells) = query::within(&table, at, reach);
+        Ok((highest.map(Mark), self.select(&table, sql, &cells, reading).await?))
+    }
+
+    async fn describe(&mut self) -> Result<Table> {
+        self.link.refresh(&self.theirs.address, Access::Read).await?;
+        let table = Table::describe(&mut self.link, &self.theirs).await?;
+        let advice = "there is no such table that this user may see: name it with --table";
+        table.ok_or_else(|| Error::Wrong(advice.to_owned()))
+    }
+
+    async fn select(&mut self, table: &Table, sql: String, cells: &[Cell], mut reading: Reading) -> Result<Read> {
+        let key = table.key(&reading.keys)?;
+        complete(&mut reading, table, &key);
+        let (mut intake, mut number) = (Intake::new(&reading)?, 0);
+        let are_bytes: Vec<_> = table.columns.iter().map(|it| it.kind == Kind::Bytes).collect();
+        let mut take = |row: Vec<Cell>| {
+            number += 1;
+            let taken = intake.take(At::Row(number), object::of(table, &row).as_bytes());
+            taken.map_err(|problem| match problem {
+                files::Error::Row { problem, .. } => {
+                    let key: Vec<_> = key.iter().map(|at| object::shown(table, &row, *at)).collect();
+                    Error::Wrong(format!("the row {}: {problem}", quoted(key.join("/"))))
+                }
+                other => other.into(),
+            })
+        };
+        self.link.each(&sql, cells, &are_bytes, &mut take).await?;
+        Ok(intake.finish())
+    }
+}
+
+/// Adds what the table says of itself: its key, and for a new table what keys and values are.
+fn complete(reading: &mut Reading, table: &Table, key: &[usize]) {
+    let names = key.iter().map(|at| table.columns[*at].name.clone());
+    reading.keys = names.filter(|name| key.len() > 1 || name != KEY).collect();
+    let Destination::New(settings) = &mut reading.destination else {
+        return;
+    };
+    let parts = key.iter().map(|at| table.columns[*at].kind == Kind::Whole);
+    let parts: Vec<_> = parts.map(|is_whole| if is_whole { "int" } else { "string" }).collect();
+    if parts != ["string"] {
+        settings.entry("kv.key".to_owned()).or_insert_with(|| parts.join("/"));
+    }
+    let is_value = |at: usize| key.contains(&at) || [VALUE, EXPIRES].contains(&table.columns[at].name.as_str());
+    if table.find(VALUE).is_some() && (0..table.columns.len()).all(is_value) {
+        settings
+            .entry("kv.value".to_owned())
+            .or_insert_with(|| "bytes".to_owned());
+    }
+}

@@ -1,0 +1,214 @@
+//! A connection to any of the three. All that waits for a database is here, and none of it for ever.
+//!
+//! One that has failed is dropped, and the database takes back its open transaction.
+
+use std::time::{Duration, Instant};
+
+use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
+use sqlx::sqlite::{SqliteConnectOptions, SqliteRow};
+use sqlx::{AssertSqlSafe, Connection, Executor, Row, TypeInfo, ValueRef};
+use sqlx::{MySqlConnection, PgConnection, SqliteConnection};
+
+use crate::address::{Address, Way};
+use crate::dialect::Dialect;
+use crate::value::Cell;
+use crate::{Error, Result};
+
+/// So long a connection may take, or the wait for another's lock on a file; and a statement, or the next of its rows.
+const CONNECT_PATIENCE: Duration = Duration::from_secs(30);
+const PATIENCE: Duration = Duration::from_secs(600);
+/// A connection that was not used for so long is not trusted: the servers are told to end it after twice that, so that a writer who
+/// hangs does not keep his locks.
+const IDLE: Duration = Duration::from_secs(60);
+const POSTGRES_SESSION: &str = "SET TIME ZONE 'UTC'; SET idle_in_transaction_session_timeout = '120s'";
+/// Without the strict mode MySQL cuts what does not fit.
+const MYSQL_SESSION: &str = "SET SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION,NO_AUTO_VALUE_ON_ZERO', \
+                             time_zone = '+00:00', autocommit = 1, wait_timeout = 120";
+
+/// Whether a link may write, and so make a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Access {
+    Read,
+    Write,
+}
+
+pub(crate) struct Link {
+    pub(crate) dialect: Dialect,
+    wire: Wire,
+    used: Instant,
+}
+
+enum Wire {
+    Sqlite(SqliteConnection),
+    Postgres(PgConnection),
+    MySql(MySqlConnection),
+}
+
+/// A statement with its parameters, for the driver that it is given to.
+macro_rules! bound {
+    ($sql:expr, $cells:expr) => {
+        $cells.iter().fold(
+            sqlx::query(AssertSqlSafe($sql)).persistent(false),
+            |query, cell| match cell {
+                Cell::Null => query.bind(None::<&str>),
+                Cell::Whole(number) => query.bind(*number),
+                Cell::Float(number) => query.bind(*number),
+                Cell::Text(text) => query.bind(text.as_str()),
+                Cell::Bytes(bytes) => query.bind(bytes.as_slice()),
+            },
+        )
+    };
+}
+
+impl Link {
+    pub(crate) async fn open(address: &Address, access: Access) -> Result<Self> {
+        let mut link = Link {
+            dialect: address.dialect(),
+            wire: within(CONNECT_PATIENCE, Wire::open(&address.way, access)).await??,
+            used: Instant::now(),
+        };
+        match link.dialect {
+            Dialect::Sqlite => {}
+            Dialect::Postgres => link.command(POSTGRES_SESSION).await?,
+            Dialect::MySql => link.command(MYSQL_SESSION).await?,
+        }
+        Ok(link)
+    }
+
+    /// Connects anew if the server may have ended this one. Not within a transaction.
+    pub(crate) async fn refresh(&mut self, address: &Address, access: Access) -> Result<()> {
+        if self.used.elapsed() >= IDLE {
+            *self = Link::open(address, access).await?;
+        }
+        Ok(())
+    }
+
+    /// Runs statements without parameters.
+    pub(crate) async fn command(&mut self, sql: &str) -> Result<()> {
+        self.used = Instant::now();
+        Ok(within(PATIENCE, self.wire.command(sql)).await??)
+    }
+
+    /// Runs a statement, and says how many rows it has changed.
+    pub(crate) async fn change(&mut self, sql: &str, cells: &[Cell]) -> Result<u64> {
+        self.used = Instant::now();
+        Ok(within(PATIENCE, self.wire.change(sql, cells)).await??)
+    }
+
+    /// Shows the rows of a query as they come. Of a server all columns have to be text, but those for which `are_bytes` says otherwise.
+    pub(crate) async fn each(
+        &mut self,
+        sql: &str,
+        cells: &[Cell],
+        are_bytes: &[bool],
+        take: &mut dyn FnMut(Vec<Cell>) -> Result<()>,
+    ) -> Result<()> {
+        self.used = Instant::now();
+        let mut rows = self.wire.rows(sql, cells, are_bytes);
+        while let Some(row) = within(PATIENCE, rows.next()).await? {
+            take(row?)?;
+        }
+        Ok(())
+    }
+
+    /// The rows of a small query.
+    pub(crate) async fn ask(&mut self, sql: &str, cells: &[Cell]) -> Result<Vec<Vec<Cell>>> {
+        let mut rows = Vec::new();
+        let mut take = |row| {
+            rows.push(row);
+            Ok(())
+        };
+        self.each(sql, cells, &[], &mut take).await?;
+        Ok(rows)
+    }
+}
+
+/// What these give is boxed, so that the drivers' code is made once, here.
+impl Wire {
+    fn open(way: &Way, access: Access) -> BoxFuture<'_, sqlx::Result<Self>> {
+        Box::pin(async move {
+            Ok(match way {
+                Way::Sqlite(path) => {
+                    let options = SqliteConnectOptions::new()
+                        .filename(path)
+                        .read_only(access == Access::Read)
+                        .create_if_missing(access == Access::Write)
+                        .busy_timeout(CONNECT_PATIENCE);
+                    Wire::Sqlite(SqliteConnection::connect_with(&options).await?)
+                }
+                Way::Postgres(options) => Wire::Postgres(PgConnection::connect_with(options).await?),
+                Way::MySql(options) => Wire::MySql(MySqlConnection::connect_with(options).await?),
+            })
+        })
+    }
+
+    fn command<'w>(&'w mut self, sql: &'w str) -> BoxFuture<'w, sqlx::Result<()>> {
+        Box::pin(async move {
+            match self {
+                Wire::Sqlite(wire) => wire.execute(AssertSqlSafe(sql)).await.map(drop),
+                Wire::Postgres(wire) => wire.execute(AssertSqlSafe(sql)).await.map(drop),
+                Wire::MySql(wire) => wire.execute(AssertSqlSafe(sql)).await.map(drop),
+            }
+        })
+    }
+
+    fn change<'w>(&'w mut self, sql: &'w str, cells: &'w [Cell]) -> BoxFuture<'w, sqlx::Result<u64>> {
+        Box::pin(async move {
+            Ok(match self {
+                Wire::Sqlite(wire) => bound!(sql, cells).execute(wire).await?.rows_affected(),
+                Wire::Postgres(wire) => bound!(sql, cells).execute(wire).await?.rows_affected(),
+                Wire::MySql(wire) => bound!(sql, cells).execute(wire).await?.rows_affected(),
+            })
+        })
+    }
+
+    fn rows<'w>(
+        &'w mut self,
+        sql: &'w str,
+        cells: &'w [Cell],
+        are_bytes: &'w [bool],
+    ) -> BoxStream<'w, sqlx::Result<Vec<Cell>>> {
+        macro_rules! of_server {
+            ($wire:expr) => {
+                Box::pin(bound!(sql, cells).fetch($wire).map(move |row| {
+                    let row = row?;
+                    let cell = |at| Ok(cell(row.try_get_unchecked(at)?, are_bytes.get(at) == Some(&true)));
+                    (0..row.len()).map(cell).collect()
+                }))
+            };
+        }
+        match self {
+            Wire::Sqlite(wire) => Box::pin(bound!(sql, cells).fetch(wire).map(|row| of_sqlite(&row?))),
+            Wire::Postgres(wire) => of_server!(wire),
+            Wire::MySql(wire) => of_server!(wire),
+        }
+    }
+}
+
+fn of_sqlite(row: &SqliteRow) -> sqlx::Result<Vec<Cell>> {
+    let one = |at: usize| {
+        let value = row.try_get_raw(at)?;
+        Ok(match value.type_info().name() {
+            _ if value.is_null() => Cell::Null,
+            "INTEGER" => Cell::Whole(row.try_get_unchecked(at)?),
+            "REAL" => Cell::Float(row.try_get_unchecked(at)?),
+            name => cell(row.try_get_unchecked(at)?, name == "BLOB"),
+        })
+    };
+    (0..row.len()).map(one).collect()
+}
+
+fn cell(bytes: Option<Vec<u8>>, is_bytes: bool) -> Cell {
+    match bytes {
+        None => Cell::Null,
+        Some(bytes) if is_bytes => Cell::Bytes(bytes),
+        Some(bytes) => String::from_utf8(bytes).map_or_else(|no_text| Cell::Bytes(no_text.into_bytes()), Cell::Text),
+    }
+}
+
+async fn within<T>(patience: Duration, work: impl Future<Output = T>) -> Result<T> {
+    let done = tokio::time::timeout(patience, work).await;
+    done.map_err(|_| Error::Away(format!("no answer within {} s", patience.as_secs())))
+}

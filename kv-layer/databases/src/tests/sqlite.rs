@@ -1,0 +1,156 @@
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use files::{Destination, Layout, Reading, Row, Rows, Settings, Spool};
+use proptest::prelude::*;
+use serde_json::Value;
+
+use crate::{Address, Error, Extent, Position, Sink, Source, Theirs, Writing, changed, count_missing};
+
+/// A key, and its value unless it is deleted.
+type Record = (String, Option<String>);
+type Table = BTreeMap<String, Value>;
+
+fn theirs(folder: &Path) -> Theirs {
+    let address = Address::named(&format!("sqlite:{}/test.db", folder.display()), None);
+    address.unwrap().unwrap().table(None, "a \"b\".c?").unwrap()
+}
+
+fn spooled(mut spool: Spool, records: &[Record]) -> Rows {
+    for (key, value) in records {
+        let (key, expires) = (key.as_bytes(), None);
+        match value.as_deref().map(str::as_bytes) {
+            Some(value) => drop(spool.put(Row { key, value, expires }).unwrap()),
+            None => spool.delete(key).unwrap(),
+        }
+    }
+    spool.finish().unwrap()
+}
+
+fn table_of(rows: &mut Rows) -> Table {
+    let mut table = Table::new();
+    let each = rows.each(|row| {
+        let value = serde_json::from_slice(row.value).unwrap();
+        table.insert(String::from_utf8(row.key.to_vec()).unwrap(), loosely(value));
+        Ok(())
+    });
+    each.map(|()| table).unwrap()
+}
+
+/// A column of floats gives 1 back as 1.0.
+fn loosely(value: Value) -> Value {
+    match value {
+        Value::Object(fields) => fields.into_iter().map(|(name, it)| (name, loosely(it))).collect(),
+        Value::Number(number) if number.as_f64() == Some(1.0) => 1.into(),
+        other => other,
+    }
+}
+
+async fn read(theirs: &Theirs, folder: &Path) -> Table {
+    let reading = Reading {
+        format: None,
+        keys: Vec::new(),
+        texts: Vec::new(),
+        separator: None,
+        destination: Destination::New(Settings::new()),
+        folder: folder.to_owned(),
+        now_ms: 0,
+    };
+    let read = Source::open(theirs).await.unwrap().read(reading).await.unwrap();
+    table_of(&mut read.spool.finish().unwrap())
+}
+
+/// Writes the log from a position to an offset, as a follower does.
+async fn follow(folder: &Path, log: &[Record], before: Option<Position>, end: usize) -> Result<Position, Error> {
+    let (spool, extent, from) = match &before {
+        Some(before) => (
+            Spool::of_changes(folder, 0),
+            Extent::Changes,
+            before.offsets[0] as usize,
+        ),
+        None => (Spool::new(folder, 0), Extent::Rows, 0),
+    };
+    let writing = Writing {
+        layout: Layout::of(&Settings::new(), 1).unwrap(),
+        keys: Vec::new(),
+        extent,
+        before,
+        after: Some(Position::new("t".into(), "id".into(), vec![end as i64], 0)),
+    };
+    let mut sink = Sink::open(&theirs(folder)).await?;
+    let written = sink.write(spooled(spool.unwrap(), &log[from..end]), writing).await?;
+    Ok(written.position.unwrap())
+}
+
+fn records() -> impl Strategy<Value = Vec<Record>> {
+    let name = prop::sample::select(vec!["a", "A", "b", "_key", "_rest", "", r#"x\"); --"#]);
+    let value = prop::sample::select(vec![
+        "null",
+        "true",
+        "1",
+        "1.5",
+        "9007199254740993",
+        "18446744073709551615",
+        r#""""#,
+        r#""1""#,
+        r#""a\u0000b""#,
+        r#""2030-01-31T08:00:00Z""#,
+        "[1,null]",
+        r#"{"a":{}}"#,
+    ]);
+    let object = prop::collection::btree_map(name, value, 0..4).prop_map(|fields| {
+        let fields: Vec<_> = fields.iter().map(|(name, it)| format!("\"{name}\":{it}")).collect();
+        format!("{{{}}}", fields.join(","))
+    });
+    prop::collection::vec(("[aAb'] ?", prop::option::weighted(0.8, object)), 1..25)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(std::env::var("WEIR_SEEDS").map_or(16, |it| it.parse().unwrap())))]
+
+    /// Two followers take turns, each from the position that it knows; one may not hear that its commit was done.
+    #[test]
+    fn a_table_is_always_its_log_up_to_its_position(
+        log in records(),
+        turns in prop::collection::vec((0..2usize, 0..8usize, any::<bool>()), 1..8),
+    ) {
+        let folder = tempfile::tempdir().unwrap();
+        let (folder, runtime) = (folder.path(), tokio::runtime::Builder::new_current_thread().enable_time().build());
+        runtime.unwrap().block_on(async {
+            let (mut known, mut stored): ([Option<Position>; 2], _) = ([None, None], None);
+            for (who, more, hears) in turns {
+                let from = known[who].as_ref().map_or(0, |it| it.offsets[0] as usize);
+                match follow(folder, &log, known[who].clone(), log.len().min(from + more)).await {
+                    Ok(position) => {
+                        assert_eq!(known[who], stored, "it has written from a position that is past");
+                        stored = Some(position);
+                        if hears {
+                            known[who].clone_from(&stored);
+                        }
+                    }
+                    Err(Error::Overtaken) => {
+                        assert_ne!(known[who], stored);
+                        known[who] = Sink::open(&theirs(folder)).await.unwrap().position().await.unwrap();
+                        assert_eq!(known[who], stored);
+                    }
+                    Err(other) => panic!("{other}"),
+                }
+                let end = stored.as_ref().unwrap().offsets[0] as usize;
+                let expected = table_of(&mut spooled(Spool::new(folder, 0).unwrap(), &log[..end]));
+                assert_eq!(read(&theirs(folder), folder).await, expected);
+            }
+        });
+    }
+
+    #[test]
+    fn differences_are_those_of_maps(new in records(), old in records()) {
+        let folder = std::env::temp_dir();
+        let new = [&old[..old.len() / 2], &new].concat();
+        let [mut new, mut old] = [new, old].map(|records| spooled(Spool::new(&folder, 0).unwrap(), &records));
+        let (mut expected, before) = (table_of(&mut new), table_of(&mut old));
+        let missing = before.keys().filter(|key| !expected.contains_key(*key)).count();
+        expected.retain(|key, value| before.get(key) != Some(value));
+        prop_assert_eq!(table_of(&mut changed(&mut new, &mut old, &folder).unwrap()), expected);
+        prop_assert_eq!(count_missing(&mut new, &mut old, &folder).unwrap(), missing as u64);
+    }
+}

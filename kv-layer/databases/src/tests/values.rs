@@ -1,0 +1,60 @@
+use proptest::prelude::*;
+
+use crate::dialect::Dialect::{MySql, Postgres, Sqlite};
+use crate::kind::Kind;
+use crate::value::{Cell, Fit, json_text, time, to_cell, to_json};
+
+#[test]
+fn values_fit_exactly_nearly_or_not() {
+    let money = Kind::of("numeric(6,2)", Postgres);
+    for (json, kind, fit) in [
+        ("9223372036854775807", Kind::Whole, Fit::Exact(Cell::Whole(i64::MAX))),
+        ("9223372036854775808", Kind::Whole, Fit::No),
+        ("1.5", Kind::Whole, Fit::No),
+        ("1e3", Kind::Whole, Fit::Near(Cell::Whole(1000))),
+        (
+            "9007199254740993",
+            Kind::Float,
+            Fit::Near(Cell::Float(9007199254740992.0)),
+        ),
+        ("0.10", Kind::Float, Fit::Exact(Cell::Float(0.1))),
+        ("1e999", Kind::Float, Fit::No),
+        ("9999.990", money, Fit::Exact("9999.990".into())),
+        ("0.001", money, Fit::Near("0.001".into())),
+        ("\"12.50\"", money, Fit::Near("12.50".into())),
+        ("1e4", money, Fit::No),
+        (r#""a\u0000""#, Kind::Text, Fit::No),
+        (r#""\ud800""#, Kind::Text, Fit::No),
+        (r#"{"a\u0000":1}"#, Kind::Json, Fit::No),
+        ("\"AP8=\"", Kind::Bytes, Fit::Exact(Cell::Bytes(vec![0, 255]))),
+        (
+            "\"2030-01-31T08:00:00+02:00\"",
+            Kind::Instant(0),
+            Fit::Near("2030-01-31T06:00:00".into()),
+        ),
+        (
+            "\"9999-12-31T23:59:59.000Z\"",
+            Kind::Instant(3),
+            Fit::Exact("9999-12-31T23:59:59.000".into()),
+        ),
+        ("\"2030-02-30\"", Kind::Date, Fit::No),
+    ] {
+        assert_eq!(to_cell(json, kind, Postgres), fit, "{json}");
+    }
+}
+
+proptest! {
+    #[test]
+    fn any_text_of_any_column_is_json(
+        text in "\\PC{0,8}|-?[0-9.eE+]{1,8}|[0-9]{4}-0[0-9]-[0-3][0-9]([T ][0-9:é]{0,8}(\\.[0-9]{0,10})?(Z|\\+0[0-9])?)?",
+        declared in "text|boolean|bigint|numeric|real|float|json|uuid|date|bytea|datetime|timestamp with time zone|int\\[\\]",
+        dialect in prop::sample::select(vec![Sqlite, Postgres, MySql]),
+    ) {
+        let kind = Kind::of(&declared, dialect);
+        let json = to_json(&text.as_str().into(), kind);
+        prop_assert!(serde_json::from_str::<&serde_json::value::RawValue>(&json).is_ok(), "{json}");
+        if let (Some(kind), json) = (time::kind_of(&text), json_text(&text)) {
+            prop_assert!(to_cell(&json, kind, dialect) != Fit::No);
+        }
+    }
+}
