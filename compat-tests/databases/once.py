@@ -88,7 +88,8 @@ def their_table(database: Database) -> str:
     """Rows and columns of theirs stay, and what fails writes nothing."""
     name = f"{database.name}-people"
     export = ("kv", "export", name, database.address(), "--table", "people")
-    database.ask("create table people (id int primary key, email varchar(9) unique, age int, plan varchar(9) not null default 'free', note text);"
+    counted = "auto_increment" if database.name == "mariadb" else ""
+    database.ask(f"create table people (id int primary key {counted}, email varchar(9) unique, age int, plan varchar(9) not null default 'free', note text);"
                  "insert into people values (1, 'old', 1, 'gold', 'theirs'), (9, 'nine', 9, 'gold', null)")
     make(name)
     produce(name, {"1": {"id": 1, "email": "a", "hobby": "tea"}, "2": {"email": "b", "age": "44", "plan": "pro"}})
@@ -104,6 +105,9 @@ def their_table(database: Database) -> str:
         produce(name, {key: value})
         has(said(*export, "--replace", status=1).lower(), words)
         produce(name, {key: None})
+    produce(name, {"3": {"email": "nine"}})
+    has(said(*export, status=1).lower(), "unique", "no row was written")
+    produce(name, {"3": None})
     database.ask("create table pets (owner int, foreign key (owner) references people (id) on delete cascade)")
     has(said(*export, "--replace", status=1), '"pets"', "foreign key")
     same(database.ask("select * from people order by id"), expected)

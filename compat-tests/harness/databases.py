@@ -19,7 +19,7 @@ from .suite import Run, Suite
 SOURCES = paths.SOURCES / "databases"
 UNPACKED = paths.TARGET / "databases"
 SETTINGS = COMMON | {"log.cleaner.backoff.ms": "100"}
-MARIADB = ["mariadb-server-core", "mariadb-server", "mariadb-client-core"]
+MARIADB = ["mariadb-server-core", "mariadb-client-core"]
 
 
 def _program(run: Run, group: str, bootstrap: str, variables: dict[str, str]) -> None:

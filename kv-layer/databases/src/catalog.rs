@@ -41,6 +41,8 @@ const MYSQL_DEPENDENTS: &str = "SELECT CAST(table_name AS CHAR) FROM information
     WHERE unique_constraint_schema = DATABASE() AND referenced_table_name = ? AND table_name <> referenced_table_name \
     AND delete_rule NOT IN ('NO ACTION', 'RESTRICT')";
 
+const POSTGRES_SCHEMA: &str = "SELECT COALESCE((SELECT n.nspname FROM pg_class c \
+    JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.oid = to_regclass($1)), current_schema())::text";
 const MYSQL_UNIQUE: &str = "SELECT CAST(index_name AS CHAR), \
     CAST(IF(nullable = 'YES' OR sub_part IS NOT NULL, '', column_name) AS CHAR) FROM information_schema.statistics \
     WHERE table_schema = DATABASE() AND table_name = ? AND non_unique = 0 ORDER BY BINARY index_name";
@@ -132,6 +134,17 @@ impl Table {
     pub(crate) fn quoted(&self, at: usize) -> String {
         self.dialect.quote(&self.columns[at].name)
     }
+}
+
+/// The same table with the schema that it is in, or would be made in. Its position has to lie there too, whoever's `search_path` finds it.
+pub(crate) async fn located(link: &mut Link, theirs: &Theirs) -> Result<Theirs> {
+    let mut theirs = theirs.clone();
+    if link.dialect == Dialect::Postgres && theirs.schema.is_none() {
+        let rows = link.ask(POSTGRES_SCHEMA, &[parameter(&theirs)]).await?;
+        let schema = rows.iter().flatten().find(|cell| **cell != Cell::Null);
+        theirs.schema = schema.map(|cell| cell.text().to_owned());
+    }
+    Ok(theirs)
 }
 
 /// Refuses to empty a table whose rows would take those of others with them.

@@ -74,8 +74,8 @@ impl Sink {
             let advice = "followers keep their offsets under that name: give another with --table";
             return Err(Error::Wrong(advice.to_owned()));
         }
-        let link = Link::open(&theirs.address, Access::Write).await?;
-        let theirs = theirs.clone();
+        let mut link = Link::open(&theirs.address, Access::Write).await?;
+        let theirs = catalog::located(&mut link, theirs).await?;
         Ok(Sink { link, theirs })
     }
 
@@ -155,7 +155,6 @@ impl Sink {
 /// Runs the statements for some rows, which another thread makes meanwhile.
 async fn fill(link: &mut Link, plan: Plan, mut rows: Rows, extent: Extent) -> Result<Written> {
     let (sender, mut statements) = mpsc::channel(WAITING);
-    let hint = plan.null_key_hint();
     let made = tokio::task::spawn_blocking(move || {
         let ended = |_| files::Error::File("the database has failed".to_owned());
         Batches::all(&plan, &mut rows, extent, &mut |it| {
@@ -164,7 +163,7 @@ async fn fill(link: &mut Link, plan: Plan, mut rows: Rows, extent: Extent) -> Re
     });
     while let Some((sql, cells)) = statements.recv().await {
         link.change(&sql, &cells).await.map_err(|problem| match problem {
-            Error::Wrong(said) if hint.as_ref().is_some_and(|hint| said.contains(hint)) => Error::Wrong(
+            Error::Wrong(said) if said.contains(statement::MET_ANOTHER) => Error::Wrong(
                 "two rows with different keys have the same in one of its unique indexes: change one, or drop the index".to_owned(),
             ),
             other => other,

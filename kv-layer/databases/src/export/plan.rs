@@ -8,7 +8,6 @@ use model::{KeyFormat, Values};
 
 use super::Writing;
 use crate::catalog::Table;
-use crate::dialect::Dialect;
 use crate::kind::Kind;
 use crate::value::number::{self, Digits};
 use crate::value::{Cell, Fit, json_text, text_of, to_cell};
@@ -97,12 +96,6 @@ impl Plan {
             .filter(|(_, fed)| **fed)
             .map(|(it, _)| it.name.clone())
             .collect()
-    }
-
-    /// What MySQL says where a statement has met a row with another key; see [`super::statement`].
-    pub(super) fn null_key_hint(&self) -> Option<String> {
-        let name = &self.table.columns[self.key[0]].name;
-        (self.table.dialect == Dialect::MySql).then(|| format!("'{name}' cannot be null"))
     }
 
     pub(super) fn is_row(&self, row: Row<'_>) -> bool {

@@ -18,6 +18,8 @@ use crate::value::{Cell, json_text};
 const MOST_BYTES: usize = 1 << 20;
 const MOST_ROWS: usize = 1000;
 const MOST_CELLS: usize = 30_000;
+/// What MySQL says where a row has met one with another key; see [`upsert`].
+pub(super) const MET_ANOTHER: &str = "out of range in 'exp(";
 
 /// A statement and its parameters.
 pub(super) type Statement = (String, Vec<Cell>);
@@ -114,10 +116,10 @@ fn upsert(plan: &Plan, columns: &[usize], cells: Vec<Cell>) -> Statement {
     let set = (0..plan.fed.len()).filter(|at| plan.fed[*at] && !plan.key.contains(at));
     let set = set.map(|at| table.quoted(at));
     let otherwise = if table.dialect == Dialect::MySql {
-        // MySQL takes a row with the same in any unique index for the one that is meant. That has to fail, and a key of NULL does.
+        // MySQL takes a row with the same in any unique index for the one that is meant. That has to fail, and a number too large does.
         let key: Vec<_> = plan.key.iter().map(|at| table.quoted(*at)).collect();
         let same = joined(key.iter().map(|name| format!("{name} = VALUES({name})")), " AND ");
-        let guard = format!("{0} = IF({same}, {0}, NULL)", key[0]);
+        let guard = format!("{0} = IF(EXP(1000 * (NOT ({same}))), {0}, {0})", key[0]);
         let set = set.map(|name| format!("{name} = VALUES({name})"));
         format!(
             "ON DUPLICATE KEY UPDATE {}",

@@ -12,7 +12,7 @@ use super::{Given, HEADING, TheirTable, tell};
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::error::ToolError;
 use crate::cli::kv::carry::log::{self, Log};
-use crate::cli::kv::carry::{beside, counted};
+use crate::cli::kv::carry::{and, beside, counted};
 use crate::cli::kv::export::{self, Taken};
 
 /// What an export to a database takes.
@@ -64,7 +64,13 @@ impl ToDatabase {
             let taken = take(&log).await?;
             self.fill(&mut sink, theirs, taken, before).await
         };
-        once.await.map(drop).map_err(|setback| setback.ending(theirs))
+        once.await.map(drop).map_err(|setback| {
+            let outcome = match setback {
+                Setback::Database(databases::Error::Away(_)) => "all rows or none were written: it can be run again",
+                _ => "no row was written",
+            };
+            and(setback.ending(theirs), outcome)
+        })
     }
 
     /// Writes a whole table, and its position where one is kept. That from before has to be read before the rows are.
