@@ -101,6 +101,11 @@ def exactly_once(database: Database) -> str:
         counts.write()
         counts.arrive(second)
         second.stop()
+        if database.port:
+            produce(counts.name, {str(2 ** 40): {"n": 0}})
+            has(said(*counts.follow(), status=1).lower(), "out of range")
+            produce(counts.name, {str(2 ** 40): None})
+            Running(stack, *counts.follow()).says("follows").stop()
         has(said(*counts.follow()[:-1], status=1), "a follower keeps its offsets")
 
         # Offsets of a topic that is gone say nothing of the new one.

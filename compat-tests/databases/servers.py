@@ -75,7 +75,7 @@ class Server(Database):
     client: list[str]
 
     def ask(self, sql: str) -> list[list[str]]:
-        done = subprocess.run(self.client, input=sql, capture_output=True, text=True, timeout=SECONDS)
+        done = subprocess.run(self.client, input=sql, capture_output=True, text=True, errors="backslashreplace", timeout=SECONDS)
         assert done.returncode == 0, f"{sql[:200]}: {done.stderr}"
         return [line.split("\t") for line in done.stdout.splitlines()]
 

@@ -44,6 +44,8 @@ def secured() -> str:
     call("acl", "allow", "ana", "create,write", "topic:copy")
     call("kv", "import", "copy", "secret.parquet", *ana)
     same(rows("copy"), SOME)
+    call("kv", "export", "secret", "sqlite:secret.db", *ana)
+    has(said("kv", "import", "secret", "sqlite:secret.db", *ana, status=1), "not allowed")
     done = call("shell", *ana, given="GET secret k1\nPUT secret k1 {}\n", status=1)
     same(done.stdout, b'{"number": 1}\n')
     has(done.stderr.decode(), "line 2")

@@ -8,13 +8,14 @@ use crate::link::Link;
 use crate::value::Cell;
 use crate::{Error, Result, Theirs};
 
-// For each column: its name, its type, the type that tells its kind, whether it has a default, whether it is computed, and its place in
-// the primary key.
+// For each column: its name, its type, the type that tells its kind, whether it has a default (2: one that never changes),
+// whether it is computed, and its place in the primary key.
 const SQLITE_COLUMNS: &str = "SELECT name, type, type, dflt_value IS NOT NULL, hidden > 0, pk \
     FROM pragma_table_xinfo(?) WHERE hidden <> 1 ORDER BY cid";
 const POSTGRES_COLUMNS: &str = "SELECT a.attname::text, format_type(a.atttypid, a.atttypmod), \
     CASE t.typtype WHEN 'd' THEN format_type(t.typbasetype, t.typtypmod) ELSE format_type(a.atttypid, a.atttypmod) END, \
-    (a.atthasdef OR a.attidentity <> '' OR t.typdefault IS NOT NULL)::int::text, (a.attgenerated <> '')::int::text, \
+    CASE a.attidentity WHEN 'a' THEN 2 ELSE (a.atthasdef OR a.attidentity <> '' OR t.typdefault IS NOT NULL)::int END::text, \
+    (a.attgenerated <> '')::int::text, \
     (SELECT k.place::text FROM pg_index i, unnest(i.indkey::int2[]) WITH ORDINALITY k(attnum, place) \
      WHERE i.indrelid = a.attrelid AND i.indisprimary AND k.attnum = a.attnum AND k.place <= i.indnkeyatts) \
     FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid \
@@ -57,6 +58,8 @@ pub(crate) struct Column {
     pub(crate) declared: String,
     pub(crate) kind: Kind,
     pub(crate) has_default: bool,
+    /// A row keeps the value that it was inserted with.
+    pub(crate) is_fixed: bool,
     pub(crate) is_computed: bool,
 }
 
@@ -93,7 +96,8 @@ impl Table {
                 name: name.text().to_owned(),
                 declared: declared.text().to_owned(),
                 kind: Kind::of(base.text(), dialect),
-                has_default: has_default.whole() == 1,
+                has_default: has_default.whole() > 0,
+                is_fixed: has_default.whole() == 2,
                 is_computed: is_computed.whole() == 1,
             });
         }

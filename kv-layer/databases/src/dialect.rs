@@ -54,7 +54,13 @@ impl Dialect {
         let (identity, taken) = match self {
             Dialect::Sqlite => (name.to_ascii_lowercase(), &[][..]),
             Dialect::Postgres => (name.to_owned(), &OF_POSTGRES[..]),
-            Dialect::MySql => (name.to_uppercase().to_lowercase(), &OF_INNODB[..]),
+            Dialect::MySql => {
+                let letters = name.chars().flat_map(char::to_uppercase);
+                (
+                    letters.filter_map(|it| it.to_lowercase().next()).collect(),
+                    &OF_INNODB[..],
+                )
+            }
         };
         (self.takes_name(name) && !taken.contains(&identity.as_str())).then_some(identity)
     }

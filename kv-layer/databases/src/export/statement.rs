@@ -10,6 +10,7 @@ use files::Rows;
 
 use super::plan::{Cells, Plan};
 use super::{Extent, Written};
+use crate::catalog::Column;
 use crate::dialect::Dialect;
 use crate::kind::Kind;
 use crate::value::{Cell, json_text};
@@ -97,7 +98,7 @@ impl<'b> Batches<'b> {
 }
 
 fn deletion(plan: &Plan, key: &[usize], cells: Vec<Cell>) -> Statement {
-    let (rows, cells) = rows(plan, key, cells);
+    let (rows, cells) = rows(plan, key, cells, widest);
     let rows = match plan.table.dialect {
         Dialect::MySql => rows.trim_start_matches("VALUES "),
         _ => &rows,
@@ -112,8 +113,8 @@ fn deletion(plan: &Plan, key: &[usize], cells: Vec<Cell>) -> Statement {
 
 fn upsert(plan: &Plan, columns: &[usize], cells: Vec<Cell>) -> Statement {
     let table = &plan.table;
-    let (rows, cells) = rows(plan, columns, cells);
-    let set = (0..plan.fed.len()).filter(|at| plan.fed[*at] && !plan.key.contains(at));
+    let (rows, cells) = rows(plan, columns, cells, |column| &column.declared);
+    let set = (0..plan.fed.len()).filter(|at| plan.fed[*at] && !plan.key.contains(at) && !table.columns[*at].is_fixed);
     let set = set.map(|at| table.quoted(at));
     let otherwise = if table.dialect == Dialect::MySql {
         // MySQL takes a row with the same in any unique index for the one that is meant. That has to fail, and a number too large does.
@@ -149,10 +150,10 @@ fn upsert(plan: &Plan, columns: &[usize], cells: Vec<Cell>) -> Statement {
     (sql, cells)
 }
 
-/// What gives these rows in a statement, and its parameters.
-fn rows(plan: &Plan, columns: &[usize], cells: Vec<Cell>) -> Statement {
+/// What gives these rows in a statement, and its parameters. PostgreSQL reads them as these types.
+fn rows(plan: &Plan, columns: &[usize], cells: Vec<Cell>, type_of: fn(&Column) -> &str) -> Statement {
     if plan.table.dialect == Dialect::Postgres {
-        return records(plan, columns, &cells);
+        return records(plan, columns, &cells, type_of);
     }
     let marks = columns.iter().map(|at| match plan.table.columns[*at].kind {
         // MySQL would compare it with a text as floats are compared.
@@ -166,14 +167,14 @@ fn rows(plan: &Plan, columns: &[usize], cells: Vec<Cell>) -> Statement {
     )
 }
 
-fn records(plan: &Plan, columns: &[usize], cells: &[Cell]) -> Statement {
+fn records(plan: &Plan, columns: &[usize], cells: &[Cell], type_of: fn(&Column) -> &str) -> Statement {
     let columns: Vec<_> = columns.iter().map(|at| &plan.table.columns[*at]).collect();
     let (mut selected, mut declared) = (Vec::new(), Vec::new());
     for (at, column) in columns.iter().enumerate() {
         // JSON goes as a text, or the list would have to be fit for JSONB.
         let (cast, sent) = match column.kind {
             Kind::Json => (format!("::{}", column.declared), "text"),
-            _ => (String::new(), column.declared.as_str()),
+            _ => (String::new(), type_of(column)),
         };
         selected.push(format!("c{at}{cast}"));
         declared.push(format!("c{at} {sent}"));
@@ -186,6 +187,16 @@ fn records(plan: &Plan, columns: &[usize], cells: &[Cell]) -> Statement {
     let (selected, declared) = (selected.join(", "), declared.join(", "));
     let sql = format!("SELECT {selected} FROM json_to_recordset($1::json) AS given({declared})");
     (sql, vec![Cell::Text(format!("[{}]", joined(records, ",")))])
+}
+
+/// The type for a key that is sought: one that is too large for its column has no row, and is no error.
+fn widest(column: &Column) -> &str {
+    match column.declared.split('(').next() {
+        _ if column.kind == Kind::Whole => "bigint",
+        Some("character varying") if column.kind == Kind::Text => "varchar",
+        Some("character") if column.kind == Kind::Text => "bpchar",
+        _ => &column.declared,
+    }
 }
 
 fn literal(cell: &Cell, kind: Kind) -> String {
