@@ -343,6 +343,9 @@ pub fn check_settings(overrides: &Overrides) -> Result<(), Refusal> {
         Ok(indexes) if !indexes.is_empty() && Layout::said(overrides).values == Values::Bytes => Err(refused(format!(
             "the values are bytes ({VALUES}), which have no fields"
         ))),
+        Ok(indexes) if Layout::said(overrides).by_schema && !indexes.iter().all(is_simple) => Err(refused(format!(
+            "a table with {VALUES}=schema has no unique indexes, nor any of another kind: name the fields alone"
+        ))),
         Ok(indexes) => match indexes.iter().find(|index| index.is_unique()) {
             Some(index) if overrides.get(INVALID).is_some_and(|invalid| invalid != "reject") => Err(refused(format!(
                 "{index} needs {INVALID}=reject: else a record could come in that has no values to compare"
@@ -352,7 +355,12 @@ pub fn check_settings(overrides: &Overrides) -> Result<(), Refusal> {
     }
 }
 
-/// Checks them against the number of the topic's partitions.
+/// Whether an index is nothing but its fields: only such a one can do without a schema for a while.
+fn is_simple(index: &Index) -> bool {
+    *index == Index::over(index.fields().iter().cloned())
+}
+
+/// Refuses what earlier releases would misread of them, with so many partitions.
 pub fn check_partitions(overrides: &Overrides, partitions: usize) -> Result<(), Refusal> {
     let unique = said_indexes(overrides).into_iter().find(Index::is_unique);
     match unique.filter(|_| partitions > 1 && says_table(overrides)) {
@@ -360,8 +368,8 @@ pub fn check_partitions(overrides: &Overrides, partitions: usize) -> Result<(), 
         Some(index) => Err(Refusal::new(
             RefusalKind::Config,
             format!(
-                "Invalid value for {INDEXES}: {index} needs a table of one partition, and this one has {partitions}: rows are \
-                 compared within a partition"
+                "Invalid value for {INDEXES}: {index} needs a table of one partition while a node of an earlier release may be in \
+                 the cluster, and this one has {partitions}: upgrade all nodes, then run `weir cluster upgrade`"
             ),
         )),
     }

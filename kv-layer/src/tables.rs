@@ -3,6 +3,7 @@
 mod commits;
 mod controller;
 mod served;
+mod unled;
 
 use std::collections::HashMap;
 use std::sync::atomic::AtomicBool;
@@ -18,13 +19,15 @@ use node::metadata::topic_name::{TABLE_COMMITS_TOPIC, is_internal_topic};
 use node::{Node, Partition, TopicObserver};
 use parking_lot::Mutex;
 use storage::journal::GroupId;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use uuid::Uuid;
 
 use crate::across::{Commits, Open as OpenCommits};
 use crate::block_on::block_on;
+use crate::by_schema::BySchema;
 use crate::define::{Definer, Definition, Made, checks_producers, indexes_of, no_table, own_topic};
 use crate::index::Over;
+use crate::layout::says_schema;
 use crate::spread::{DECISIONS, Post, Spread, on_own_thread};
 use crate::unique::Shut;
 use crate::worker::Worker;
@@ -52,7 +55,7 @@ pub struct Tables {
     pub(crate) node: Arc<Node>,
     definer: Definer,
     memory: Arc<Memory>,
-    pub(crate) opened: Mutex<HashMap<GroupId, Opened>>,
+    pub(crate) opened: Arc<Mutex<HashMap<GroupId, Opened>>>,
     secret: Arc<OnceLock<[u8; SECRET_LEN]>>,
     /// Those over several partitions, from the first one on.
     commits: tokio::sync::Mutex<Option<Arc<Commits>>>,
@@ -67,7 +70,7 @@ pub struct Tables {
     /// Partitions that take nothing because of that.
     kept: Mutex<Vec<Arc<Partition>>>,
     /// Carries commits to their end.
-    pub(crate) worker: Worker,
+    pub(crate) worker: Arc<Worker>,
     max_decompressed: usize,
 }
 
@@ -84,12 +87,14 @@ pub(crate) struct Opened {
     settings: Overrides,
     layout: Layout,
     /// Those that the topic has. Who changes them tells the table, if it is open, before he lets go of them.
-    indexes: Arc<Mutex<Vec<Index>>>,
+    pub(crate) indexes: Arc<Mutex<Vec<Index>>>,
     pub(crate) begun: Instant,
+    /// Tells who opens it not to wait for one.
+    needs_no_leader: Arc<Notify>,
     pub(crate) table: Opening,
 }
 
-type Opening = watch::Receiver<Option<Result<Arc<Table>>>>;
+pub(crate) type Opening = watch::Receiver<Option<Result<Arc<Table>>>>;
 
 impl Opened {
     /// Whether it is of any use: one that failed, or whose partition has gone out of service, is opened anew; one that found no room
@@ -126,7 +131,7 @@ impl Tables {
             definer: Definer::new(node.meta().node_id, config.settings().clone()),
             node,
             memory: Arc::new(Memory::new(bound.and_then(|bytes| usize::try_from(bytes).ok()))),
-            opened: Mutex::default(),
+            opened: Arc::default(),
             secret: Arc::default(),
             commits: tokio::sync::Mutex::default(),
             open_commits: Arc::default(),
@@ -135,7 +140,7 @@ impl Tables {
             value_check: Arc::default(),
             is_unsure: AtomicBool::new(is_unsure),
             kept: Mutex::default(),
-            worker: Worker::default(),
+            worker: Arc::default(),
             max_decompressed: config.log.max_decompressed_batch_bytes,
         }
     }
@@ -143,6 +148,14 @@ impl Tables {
     /// From now on tables take values that have to fit a schema.
     pub fn set_value_check(&self, check: Arc<dyn ValueCheck>) {
         let _ = self.value_check.set(check);
+    }
+
+    /// The schemas of a topic, if its values have any.
+    pub(crate) fn by_schema(&self, topic: &str) -> Option<BySchema> {
+        says_schema(self.node.image().overrides(ResourceType::Topic, topic)).then(|| BySchema {
+            topic: topic.into(),
+            known: self.value_check.clone(),
+        })
     }
 
     /// The memory that they take.
@@ -250,6 +263,7 @@ impl Tables {
         for table in self.open_tables() {
             // Who waits for a Kafka transaction looks at the clock.
             table.transactions.wake();
+            table.forget_past();
             let begun = Instant::now();
             while !table.end_rows().is_empty() && begun.elapsed() < ENDING_TIME {}
         }
@@ -379,8 +393,11 @@ impl Tables {
             indexes: Arc::new(Mutex::new(setup.indexes.clone())),
             table: table.clone(),
             begun: Instant::now(),
+            needs_no_leader: Arc::default(),
         };
+        let needs_no_leader = known.needs_no_leader.clone();
         let indexes = known.indexes.clone();
+        let (others, worker) = (Arc::downgrade(&self.opened), self.worker.clone());
         let is_checked = checks_producers(image, &partition.topic);
         // Nobody gets past before the table is there to check him, nor where it cannot be opened.
         let shut = {
@@ -394,12 +411,13 @@ impl Tables {
         shut();
         let open = async move {
             setup.secret = *secret.get_or_init(|| secret::of(&node));
-            let opened = open(&node, &partition, setup, post).await;
+            let opened = open(&node, &partition, setup, post, &needs_no_leader).await;
             {
                 let indexes = indexes.lock();
                 match &opened {
                     // Somebody may have shut the partition meanwhile: the table does that itself.
                     Ok(table) => {
+                        table.meet(others, worker);
                         table.guard();
                         table.set_unique(&indexes);
                         table.list_indexes(&indexes);
@@ -512,7 +530,7 @@ fn table_in<'i>(image: &'i Image, topic: &str) -> Result<Option<&'i Topic>> {
     }
 }
 
-async fn when_open(mut opening: Opening, partition: &Partition) -> Result<Arc<Table>> {
+pub(crate) async fn when_open(mut opening: Opening, partition: &Partition) -> Result<Arc<Table>> {
     let table = opening.wait_for(Option::is_some).await;
     let table = table.map_or(None, |table| table.clone());
     let table = table.unwrap_or_else(|| Err(Error::Unavailable(format!("{partition} could not be read"))));
@@ -530,8 +548,9 @@ async fn open(
     partition: &Arc<Partition>,
     setup: Setup,
     post: Option<Arc<Post>>,
+    needs_no_leader: &Notify,
 ) -> Result<Arc<Table>> {
-    if partition.writable().await.is_err() {
+    if !unled::is_due(partition, needs_no_leader).await {
         let reason = partition.out_of_service().unwrap_or_else(|| "it is gone".to_owned());
         return Err(Error::Unavailable(format!("{partition}: {reason}")));
     }

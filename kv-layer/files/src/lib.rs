@@ -30,11 +30,12 @@ mod tests;
 
 use std::io::Write;
 
+pub use csv::needs_guard;
 pub use error::{At, Error, Result, listed, quoted};
 pub use field::Field;
 pub use format::Format;
 pub use import::{Destination, Intake, Read, Reading, read};
-pub use layout::{Layout, Settings};
+pub use layout::{Layout, Settings, has_schemas};
 pub use origin::Origin;
 pub use spool::{Row, Rows, Spool};
 

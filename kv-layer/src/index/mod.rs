@@ -5,6 +5,7 @@
 //! entry comes in the same moment as the row's new place (both under the lock of the indexes).
 
 mod blocks;
+mod late;
 mod same;
 mod saved;
 
@@ -13,7 +14,6 @@ use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::thread::Builder;
 
 use bytes::Bytes;
 use model::{Error, Found, KeyFormat, Picker, Result, encode};
@@ -22,11 +22,13 @@ use storage::planted::{Bug, is_planted};
 use storage::record_batch::Records;
 use tokio::sync::watch;
 
+use crate::by_schema::BySchema;
 use crate::define::indexes_of;
 use crate::keydir::{HASH_LEN, KeyHash, Keydir};
 use crate::table::unavailable;
 use crate::{Row, Table};
 use blocks::Blocks;
+pub(crate) use same::Valued;
 use saved::Saves;
 
 /// Where every search looks: rows whose fields cannot be told, or have too many values. No value begins so.
@@ -93,6 +95,7 @@ struct Definition {
     picker: Picker,
     /// Rows of its filling that it has by now.
     filled: AtomicUsize,
+    by_schema: Option<BySchema>,
 }
 
 impl Definition {
@@ -104,6 +107,7 @@ impl Definition {
                 Over::Fields(index) => index.picker(),
             },
             filled: AtomicUsize::new(0),
+            by_schema: None,
         }
     }
 
@@ -112,7 +116,9 @@ impl Definition {
         let mut entries = match &self.over {
             Over::Keys => vec![encode::key(&keys.place(&keys.shown(key.clone())))],
             Over::Fields(index) => {
-                let found = self.picker.pick(value).unwrap_or_default();
+                // Without its schema no fields are found in it: see [`late`].
+                let json = self.by_schema.as_ref().and_then(|it| it.row_at_once(value));
+                let found = self.picker.pick(json.as_deref().unwrap_or(value)).unwrap_or_default();
                 let mut fields = index.entries(&found).filter(|_| !found.is_empty());
                 let lists = (0..).zip(&found).filter(|(_, found)| matches!(found, Found::List(_)));
                 if let Some(fields) = &mut fields {
@@ -262,7 +268,7 @@ impl Table {
         let (mut built, to_build) = self.begin_index(over)?;
         if let Some(definition) = to_build {
             let (table, defined) = (self.clone(), definition.clone());
-            let build = move || {
+            let build = async move {
                 let filled = catch_unwind(AssertUnwindSafe(|| table.fill_index(&defined)));
                 let broke = |_| {
                     Err(Error::Unavailable(format!(
@@ -272,7 +278,7 @@ impl Table {
                 };
                 table.finish_index(&defined, filled.unwrap_or_else(broke));
             };
-            if let Err(error) = Builder::new().name("weir-index".to_owned()).spawn(build) {
+            if let Err(error) = self.on_own_thread("weir-index", Box::pin(build)) {
                 let error = Error::Unavailable(format!("no thread can be started: {error}"));
                 self.finish_index(&definition, Err(error));
             }
@@ -363,7 +369,10 @@ impl Table {
             return Err(taken_away(over));
         }
         let (tell, built) = watch::channel(None);
-        let definition = Arc::new(Definition::new(over));
+        let definition = Arc::new(Definition {
+            by_schema: self.by_schema().filter(|_| *over != Over::Keys),
+            ..Definition::new(over)
+        });
         list.push(Index {
             definition: definition.clone(),
             blocks: Blocks::default(),
@@ -388,6 +397,9 @@ impl Table {
 
     /// Adds the rows that there are.
     fn fill_index(self: &Arc<Self>, definition: &Arc<Definition>) -> Result<()> {
+        if let Some(by_schema) = &definition.by_schema {
+            by_schema.know_all();
+        }
         let mut rows = self.missing_rows(definition)?;
         while self.fill_some(definition, &mut *rows)? {}
         Ok(())

@@ -6,14 +6,17 @@
 //! `WEIR_SEEDS=10000` runs more seeds, `WEIR_SEED=7` one, with its events printed.
 
 mod across;
+mod by_schema;
 mod cluster;
 mod diary;
 mod history;
 mod kafka;
 pub(crate) mod life;
 mod memory;
+mod past;
 mod turns;
 mod watch;
+mod wide;
 mod world;
 
 use std::panic::catch_unwind;

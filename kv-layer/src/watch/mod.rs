@@ -3,6 +3,7 @@
 //! Invariant: who applies the changes in their order has the table. Where a deletion may have left the log since the place at which
 //! a watcher goes on, he is told to begin anew ([`Change::Restart`]), and gets all rows.
 
+mod by_schema;
 mod place;
 
 use std::collections::VecDeque;
@@ -17,6 +18,7 @@ use tokio::sync::Notify;
 use crate::Table;
 use crate::ends::EXPIRED;
 use crate::table::unavailable;
+pub(crate) use place::place_at;
 
 /// Bytes of the log that are read at once, unless one batch has more.
 const READ_BYTES: u64 = 64 << 10;
@@ -308,6 +310,8 @@ impl Watched {
             }
             (at, self.next) = (end, header.next_offset());
         }
+        // What cannot be told now is read again.
+        by_schema::decode(table, &mut changes).inspect_err(|_| self.next = from)?;
         Ok(changes)
     }
 

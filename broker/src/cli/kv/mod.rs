@@ -5,6 +5,7 @@ mod carry;
 mod database;
 mod export;
 mod import;
+mod reading;
 mod restore;
 mod row;
 mod scan;
