@@ -8,8 +8,8 @@ import shutil
 import sys
 from concurrent.futures import Future, ThreadPoolExecutor
 
-from . import (backup, brokers, cluster, compaction, console, engines, exports, files, go, install, java, javascript, keys, logins,
-               grpc_clients, mirror, paths, process, programs, redis_clients, schemas, secured, sql, tables)
+from . import (backup, brokers, cluster, compaction, console, databases, engines, exports, files, go, grpc_clients, install, java,
+               javascript, keys, logins, mirror, paths, process, programs, redis_clients, schemas, secured, sql, tables)
 from .control import Control
 from .suite import RESTART, Run, Suite
 
@@ -144,6 +144,7 @@ SUITES = {suite.name: suite for suite in [
     *console.SUITES,
     *sql.SUITES,
     *exports.SUITES,
+    *databases.SUITES,
     *cluster.SUITES,
     *backup.SUITES,
     Suite("tools", "Kafka's command-line tools", install.kafka_version, install.classes, body=_tools,
