@@ -3,7 +3,9 @@
 import datetime
 import json
 import socket
+import sqlite3
 import subprocess
+from contextlib import closing
 from decimal import Decimal
 from pathlib import Path
 from typing import Any
@@ -146,7 +148,17 @@ def other_tables(broker: Broker) -> str:
     assert Table(broker, "t-back").consumed("a") == first and Table(broker, "t-back").row("GET", "a") == {"n": 1}
     weir(broker, "kv", "import", "t-json", "-", given=exported.replace('"n":2', '"n":3'))
     assert JSONDeserializer(schema)(notes.consumed("b"), of) == {"n": 3}
-    for arguments, why in [(["import", "t-json", "-"], "at n: "), (["add-index", "t-json", "n:unique"], "no unique indexes")]:
+    file = broker.directory / "notes.db"
+    there = ["t-json", f"sqlite:{file}", "--table=notes"]
+    weir(broker, "kv", "export", *there)
+    with closing(sqlite3.connect(file)) as theirs:
+        assert theirs.execute("select _key, n from notes order by 1").fetchall() == [("a", 1), ("b", 3)]
+        theirs.executescript("update notes set n = 4 where _key = 'b'")
+    weir(broker, "kv", "import", *there)
+    assert JSONDeserializer(schema)(notes.consumed("b"), of) == {"n": 4}
+    for arguments, why in [(["import", "t-json", "-"], "at n: "), (["add-index", "t-json", "n:unique"], "no unique indexes"),
+                           (["export", *there, "--follow"], "leave out --follow"),
+                           (["import", *there, "--follow", "--changed=n"], "leave out --follow")]:
         ran = subprocess.run([str(Weir.binary), "kv", *arguments, "-b", broker.bootstrap], input='{"_key":"c","n":"x"}', capture_output=True,
                              text=True, timeout=SECONDS)
         assert ran.returncode and why in ran.stderr, ran.stderr

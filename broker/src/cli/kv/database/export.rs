@@ -4,7 +4,7 @@
 
 use clap::Args;
 use databases::{Extent, Position, Sink, Theirs, Writing};
-use files::{Layout, Origin, Rows};
+use files::{Layout, Origin, Rows, has_schemas};
 
 use super::follow::Follower;
 use super::persist::{self, Setback};
@@ -61,8 +61,8 @@ impl ToDatabase {
                     "a follower keeps its offsets for it: go on from them with --follow, or fill it anew with --replace",
                 ));
             }
-            let taken = take(&log).await?;
-            self.fill(&mut sink, theirs, taken, before).await
+            let taken = take(&log, cluster).await?;
+            self.fill(&mut sink, theirs, &log, taken, before).await
         };
         once.await.map(drop).map_err(|setback| {
             let outcome = match setback {
@@ -78,6 +78,7 @@ impl ToDatabase {
         &self,
         sink: &mut Sink,
         theirs: &Theirs,
+        log: &Log,
         (rows, origin): (Rows, Origin),
         before: Option<Position>,
     ) -> Result<Option<Position>, Setback> {
@@ -90,9 +91,13 @@ impl ToDatabase {
             0 => String::new(),
             count => format!("; left out: {} with no JSON object", counted(count, "key")),
         };
-        let (rows, offsets) = (counted(written.rows, "row"), log::shown(&origin.offsets));
+        let how = match has_schemas(&log.settings) {
+            true => "by their schemas".to_owned(),
+            false => format!("as it was before the offsets {}", log::shown(&origin.offsets)),
+        };
+        let rows = counted(written.rows, "row");
         tell(format_args!(
-            "exported {rows} of {} to {theirs}, as it was before the offsets {offsets}{left_out}",
+            "exported {rows} of {} to {theirs}, {how}{left_out}",
             origin.table
         ));
         Ok(written.position)
@@ -111,8 +116,8 @@ impl ToDatabase {
     }
 }
 
-/// The rows of a table as it is now.
-pub(super) async fn take(log: &Log) -> Result<(Rows, Origin), ToolError> {
-    let Taken { spool, origin } = Taken::of(log, &std::env::temp_dir()).await?;
+/// The rows of a table as it is now; values that have schemas as JSON.
+pub(super) async fn take(log: &Log, cluster: &ClusterArgs) -> Result<(Rows, Origin), ToolError> {
+    let Taken { spool, origin } = Taken::of_rows(log, cluster, &std::env::temp_dir()).await?;
     Ok((beside(move || spool.finish()).await?, origin))
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use client::admin::OffsetSpec;
 use databases::{Extent, Position, Sink, Theirs};
-use files::{Origin, Spool};
+use files::{Origin, Spool, has_schemas};
 use tokio::time::{Instant, sleep};
 
 use super::export::{ToDatabase, take};
@@ -46,6 +46,12 @@ enum Round {
 impl Attempts for Follower<'_> {
     async fn attempt(&mut self, has_worked: &mut bool) -> Result<Infallible, Setback> {
         let log = export::table(&self.cluster.connect().await?, self.name).await?;
+        if has_schemas(&log.settings) {
+            return Err(Setback::wrong(format!(
+                "{} has kv.value=schema, and such a table cannot be followed: leave out --follow to export it once",
+                self.name
+            )));
+        }
         let mut sink = Sink::open(self.theirs).await?;
         let mut position = self.begin(&log, &mut sink).await?;
         loop {
@@ -53,8 +59,12 @@ impl Attempts for Follower<'_> {
                 Round::At(position) => position,
                 Round::Lost(why) if self.args.replace => {
                     tell(format_args!("weir: {}: {why}; it is filled anew", self.theirs));
-                    let taken = take(&log).await?;
-                    kept(self.args.fill(&mut sink, self.theirs, taken, Some(position)).await?)?
+                    let taken = take(&log, self.cluster).await?;
+                    kept(
+                        self.args
+                            .fill(&mut sink, self.theirs, &log, taken, Some(position))
+                            .await?,
+                    )?
                 }
                 Round::Lost(why) => {
                     return Err(Setback::wrong(format!(
@@ -100,9 +110,9 @@ impl<'f> Follower<'f> {
                 }
                 _ => {}
             }
-            let taken = take(log).await?;
+            let taken = take(log, self.cluster).await?;
             if has_rows.is_some() || taken.0.count() > 0 {
-                return kept(self.args.fill(sink, self.theirs, taken, stored).await?);
+                return kept(self.args.fill(sink, self.theirs, log, taken, stored).await?);
             }
             self.note(format!(
                 "it is made when {} has a row, which tells its columns",

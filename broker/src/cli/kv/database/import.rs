@@ -6,15 +6,16 @@ use clap::Args;
 use client::Cluster;
 use client::admin::Topic;
 use databases::{Source, Theirs};
-use files::{Reading, Rows, Settings};
+use files::{Destination, Reading, Rows, Settings, has_schemas};
 
 use super::persist::{self, Setback};
 use super::poll::Poller;
 use super::{Given, HEADING, TheirTable, tell};
 use crate::cli::cluster_args::ClusterArgs;
+use crate::cli::door::Door;
 use crate::cli::error::ToolError;
 use crate::cli::kv::carry::log::Log;
-use crate::cli::kv::carry::{and, counted, table};
+use crate::cli::kv::carry::{and, by_schema, counted, table};
 use crate::cli::kv::row;
 
 /// Where nothing else is said.
@@ -86,6 +87,7 @@ impl Import<'_> {
         let (cluster, name) = (self.cluster.connect().await?, self.name);
         let existing = Log::find(&cluster, name).await?;
         let reading = (self.reading)(existing.as_ref())?;
+        let wanted = wanted(&reading).clone();
         let read = Source::open(self.theirs).await?.read(reading).await?;
         let rows = read.spool.finish()?;
         self.tell_of_repeats(read.count, &rows);
@@ -96,8 +98,14 @@ impl Import<'_> {
             ));
             return Ok(());
         }
-        let topic = self.topic(&cluster, existing.as_ref(), &read.settings).await?;
-        let written = table::fill(cluster, &topic, &read.settings, rows).await;
+        // Rows for a table with schemas were read as JSON, which a broker has to encode.
+        let mut settings = read.settings;
+        settings.extend(wanted);
+        let topic = self.topic(&cluster, existing.as_ref(), &settings).await?;
+        let written = match has_schemas(&settings) {
+            true => by_schema::fill(&Door::new(self.cluster)?, name, rows).await,
+            false => table::fill(cluster, &topic, &settings, rows).await,
+        };
         let again = "the same import can be run again: it replaces what it has written";
         let written = written.map_err(|problem| and(problem, again))?;
         tell(format_args!("imported {} into {name}", counted(written, "row")));
@@ -125,6 +133,12 @@ impl Import<'_> {
             ));
         }
     }
+}
+
+/// The settings that the table has, or that were given for it.
+pub(super) fn wanted(reading: &Reading) -> &Settings {
+    let (Destination::Existing(settings) | Destination::New(settings)) = &reading.destination;
+    settings
 }
 
 fn period(text: &str) -> Result<Duration, String> {

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use client::Cluster;
 use databases::{Marks, Reach, Source};
-use files::{Rows, Spool};
+use files::{Rows, Spool, has_schemas};
 use tokio::time::{Instant, sleep};
 
 use super::export::take;
-use super::import::Import;
+use super::import::{Import, wanted};
 use super::persist::{Attempts, Setback};
 use super::tell;
 use crate::cli::kv::carry::log::Log;
@@ -80,11 +80,17 @@ impl<'p> Poller<'p> {
         }
         let begun = self.begun.elapsed();
         let (reach, reading) = (self.marks.reach(begun), (import.reading)(existing.as_ref())?);
+        if has_schemas(wanted(&reading)) {
+            return Err(Setback::wrong(format!(
+                "{} has kv.value=schema, and such a table cannot follow it: leave out --follow and --changed to import it once",
+                import.name
+            )));
+        }
         let (mark, read) = source.poll(self.column, &reach, reading).await?;
         let (seen, mut rows) = (self.begun.elapsed(), read.spool.finish()?);
         let old = match (self.last.take(), &existing) {
             (Some(last), _) if reach != Reach::All => last,
-            (_, Some(log)) if rows.count() > 0 => take(log).await?.0,
+            (_, Some(log)) if rows.count() > 0 => take(log, import.cluster).await?.0,
             _ => Spool::new(&std::env::temp_dir(), 0)?.finish()?,
         };
         let is_whole = reach == Reach::All;
