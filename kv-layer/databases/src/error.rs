@@ -6,6 +6,8 @@ use sqlx::postgres::PgDatabaseError;
 
 /// So many characters of what a database says are shown: it may repeat whole rows.
 const SHOWN: usize = 600;
+/// SQLite's code for a file whose writer has died in a commit, at one who only reads.
+const HALF_WRITTEN: &str = "776";
 
 /// A value, or why there is none.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -30,6 +32,10 @@ pub enum Error {
 impl From<sqlx::Error> for Error {
     fn from(problem: sqlx::Error) -> Self {
         match &problem {
+            sqlx::Error::Database(said) if said.code().as_deref() == Some(HALF_WRITTEN) => Error::Away(
+                "a writer has died in a transaction, and the next one takes that back: start it, or read the file once with sqlite3"
+                    .to_owned(),
+            ),
             sqlx::Error::Database(said) if may_pass(&**said) => Error::Away(words(&**said)),
             sqlx::Error::Database(said) => Error::Wrong(words(&**said)),
             sqlx::Error::Io(problem) => Error::Away(format!("no connection: {problem}")),

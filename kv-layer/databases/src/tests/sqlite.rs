@@ -5,6 +5,7 @@ use files::{Destination, Layout, Reading, Row, Rows, Settings, Spool};
 use proptest::prelude::*;
 use serde_json::Value;
 
+use crate::link::{Access, Link};
 use crate::{Address, Error, Extent, Position, Sink, Source, Theirs, Writing, changed, count_missing};
 
 /// A key, and its value unless it is deleted.
@@ -153,4 +154,23 @@ proptest! {
         prop_assert_eq!(table_of(&mut changed(&mut new, &mut old, &folder).unwrap()), expected);
         prop_assert_eq!(count_missing(&mut new, &mut old, &folder).unwrap(), missing as u64);
     }
+}
+
+#[tokio::test]
+async fn a_reader_may_try_again_after_a_writer_has_died() {
+    let (folder, copy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let mut link = Link::open(&theirs(folder.path()).address, Access::Write).await.unwrap();
+    // More than the cache holds, so the file is written before the commit.
+    let half = "CREATE TABLE t (b); PRAGMA cache_size = 1; BEGIN; INSERT INTO t VALUES (randomblob(1000000))";
+    link.command(half).await.unwrap();
+    for name in ["test.db", "test.db-journal"] {
+        std::fs::copy(folder.path().join(name), copy.path().join(name)).unwrap();
+    }
+    let ask = async |access| {
+        let mut link = Link::open(&theirs(copy.path()).address, access).await?;
+        link.ask("SELECT b FROM t", &[]).await
+    };
+    assert!(matches!(ask(Access::Read).await, Err(Error::Away(said)) if said.contains("a writer has died")));
+    assert!(ask(Access::Write).await.unwrap().is_empty());
+    assert!(ask(Access::Read).await.unwrap().is_empty());
 }
