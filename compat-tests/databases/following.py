@@ -4,7 +4,7 @@ import os
 import random
 import signal
 import subprocess
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from itertools import count
 from pathlib import Path
 
@@ -15,7 +15,12 @@ from wire import Wire
 
 KILLS = int(os.environ.get("WEIR_FOLLOWER_KILLS", "3"))
 SEED = int(os.environ.get("WEIR_FOLLOWER_SEED", "1"))
+STARTS = 30
 _numbers = count()
+
+
+class Ended(AssertionError):
+    """A command has ended that was to go on."""
 
 
 class Running:
@@ -27,7 +32,8 @@ class Running:
 
     def said(self) -> str:
         """All so far; it has to run still."""
-        assert self.process.poll() is None, self._log.read_text()
+        if self.process.poll() is not None:
+            raise Ended(self._log.read_text())
         return self._log.read_text()
 
     def says(self, words: str) -> "Running":
@@ -39,6 +45,15 @@ class Running:
         """As a service is stopped."""
         self.process.terminate()
         same(self.process.wait(), 0)
+
+
+def impatient(stack: ExitStack, *words: str) -> Running:
+    """One that follows, and soon misses its broker. A slow first answer ends it, so it is started again."""
+    for _ in range(STARTS - 1):
+        running = Running(stack, *words, "--timeout=1")
+        with suppress(Ended):
+            return running.says("follows")
+    return Running(stack, *words, "--timeout=1").says("follows")
 
 
 class Counts:
@@ -167,16 +182,15 @@ def polling(database: Database) -> str:
 
 def broker_lost() -> str:
     """The broker is killed under a follower and a poller; and deletions leave the log while nobody follows."""
-    database, address = Sqlite(), f"127.0.0.1:{free_port()}"
+    database, address = Sqlite("lost.db"), f"127.0.0.1:{free_port()}"
     at = ("-b", address)
     serve = ("serve", "--listen", address, "--admin-listen", "127.0.0.1:0", "--data-dir", "own", "--set", "log.cleaner.backoff.ms=100")
     with ExitStack() as stack:
         broker = Running(stack, *serve).says("weir ready")
         counts = Counts(database, "lost", *at)
         counts.write()
-        follower = Running(stack, *counts.follow(), "--timeout=1").says("follows")
-        poller = Running(stack, "kv", "import", "echo", database.address(), "--table", "lost", "--follow", "--changed=n", "--every=100ms",
-                         "--timeout=1", *at).says("follows")
+        follower = impatient(stack, *counts.follow())
+        poller = impatient(stack, "kv", "import", "echo", database.address(), "--table", "lost", "--follow", "--changed=n", "--every=100ms", *at)
         broker.process.kill()
         follower.says("it is tried again")
         poller.says("it is tried again")

@@ -58,11 +58,14 @@ class Sqlite(Database):
 
     name = "sqlite"
 
+    def __init__(self, file: str = "theirs.db") -> None:
+        self._file = file
+
     def address(self, port: int = 0) -> str:
-        return "sqlite:theirs.db"
+        return f"sqlite:{self._file}"
 
     def ask(self, sql: str) -> list[list[str]]:
-        with closing(sqlite3.connect("theirs.db", timeout=SECONDS)) as connection:
+        with closing(sqlite3.connect(self._file, timeout=SECONDS)) as connection:
             if not sql.startswith("select"):
                 connection.executescript(sql)
                 return []
@@ -96,10 +99,10 @@ class Postgres(Server):
         self.port, home, nobody = free_port(), Path("postgres").resolve(), pwd.getpwnam("nobody")
         user = [f"--reuid={nobody.pw_uid}", f"--regid={nobody.pw_gid}", "--clear-groups"] if os.geteuid() == 0 else []
         if subprocess.run(["setpriv", *user, "test", "-x", str(unpacked), "-a", "-x", str(home.parent)]).returncode != 0:
-            # The project lies where its user may not look.
-            copy = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+            # The project lies where its user may not look, and so may TMPDIR.
+            copy = Path(stack.enter_context(tempfile.TemporaryDirectory(dir="/tmp")))
             copy.chmod(0o755)
-            for part in ("usr/lib", "usr/share/postgresql"):
+            for part in (it for it in ("lib", "usr/lib", "usr/share/postgresql") if (unpacked / it).exists()):
                 shutil.copytree(unpacked / part, copy / part, symlinks=True, ignore=shutil.ignore_patterns("bitcode", "mysql"))
             home, unpacked = copy / "postgres", copy
         home.mkdir()
@@ -158,4 +161,4 @@ class MariaDb(Server):
 
 def _libraries(unpacked: Path) -> str:
     """The variable by which programs find the libraries that were unpacked."""
-    return "LD_LIBRARY_PATH=" + ":".join(map(str, unpacked.glob("usr/lib/*-linux-gnu")))
+    return "LD_LIBRARY_PATH=" + ":".join(str(it) for folder in ("lib", "usr/lib") for it in unpacked.glob(f"{folder}/*-linux-gnu"))

@@ -8,6 +8,8 @@ import re
 import shutil
 import subprocess
 import sys
+import time
+from contextlib import suppress
 from pathlib import Path
 
 from . import install, paths
@@ -20,6 +22,8 @@ SOURCES = paths.SOURCES / "databases"
 UNPACKED = paths.TARGET / "databases"
 SETTINGS = COMMON | {"log.cleaner.backoff.ms": "100"}
 MARIADB = ["mariadb-server-core", "mariadb-client-core"]
+# For so long another program's apt or dpkg may be in the way.
+APT_SECONDS = 300
 
 
 def _program(run: Run, group: str, bootstrap: str, variables: dict[str, str]) -> None:
@@ -48,15 +52,18 @@ def _run(run: Run, _: Broker) -> None:
 
 
 def _asked(*command: str) -> str:
-    """What one of apt's commands prints that change nothing, and so take no lock."""
-    return subprocess.run(command, capture_output=True, text=True, env=os.environ | {"LC_ALL": "C"}).stdout
+    """What one of apt's commands prints that change nothing, and so take no lock. They fail while another's packages are half installed."""
+    done = subprocess.run(command, capture_output=True, text=True, env=os.environ | {"LC_ALL": "C"})
+    if done.returncode != 0:
+        raise Failure(f"{' '.join(command)} failed:\n{done.stdout}{done.stderr}")
+    return done.stdout
 
 
 def _packages() -> list[str]:
     """The servers, their clients, and the libraries of theirs that this machine lacks, but for PostgreSQL's compiler."""
     version = re.search(r"Depends: postgresql-(\d+)", _asked("apt-cache", "depends", "postgresql"))
     if not version:
-        return []
+        raise Failure("apt does not know PostgreSQL; run apt-get update")
     programs = [f"postgresql-{version[1]}", f"postgresql-client-{version[1]}", *MARIADB]
     planned = _asked("apt-get", "install", "--simulate", "--no-install-recommends", *programs)
     libraries = re.findall(r"^Inst (lib\S+) \(", planned, re.MULTILINE)
@@ -70,15 +77,20 @@ def _unpack() -> None:
     UNPACKED.mkdir(parents=True)
     log = paths.TARGET / "databases-apt.log"
 
-    def download() -> None:
-        run(["apt-get", "download", *(_packages() or ["postgresql"])], log, "fetching PostgreSQL and MariaDB", cwd=UNPACKED)
-
-    try:
-        download()
-    except Failure:
-        # The lists of packages may be missing or old.
-        run(["apt-get", "update"], log, "apt-get update")
-        download()
+    end, is_updated = time.monotonic() + APT_SECONDS, False
+    while True:
+        try:
+            run(["apt-get", "download", *_packages()], log, "fetching PostgreSQL and MariaDB", cwd=UNPACKED)
+            break
+        except Failure:
+            if time.monotonic() > end:
+                raise
+        time.sleep(3)
+        if not is_updated:
+            # The lists of packages may be missing or old, and another may hold their lock.
+            with suppress(Failure):
+                run(["apt-get", "update"], log, "apt-get update")
+                is_updated = True
     for package in UNPACKED.glob("*.deb"):
         run(["dpkg-deb", "-x", str(package), str(UNPACKED)], log, f"unpacking {package.name}")
         package.unlink()
