@@ -3,13 +3,13 @@
 use serde_json::{Value, json};
 
 use super::Table;
-use super::metadata::{MAIN, Metadata, Snapshot};
+use super::metadata::{GC_ENABLED, MAIN, Metadata, Snapshot};
 use super::names::Attempt;
 use crate::{Error, Result};
 
 /// The catalog's users are to delete no files, which the table may need; and the catalog is to delete its own old copies.
 const PROPERTIES: [(&str, &str); 2] = [
-    ("gc.enabled", "false"),
+    (GC_ENABLED, "false"),
     ("write.metadata.delete-after-commit.enabled", "true"),
 ];
 
@@ -26,7 +26,12 @@ impl Table {
         let theirs: Metadata = serde_json::from_value(copy).map_err(unread)?;
         let is_known = |it: &Snapshot| ours.snapshot(it.snapshot_id).is_some();
         let is_foreign = |it: &Snapshot| !is_known(it) && Attempt::of(&it.manifest_list).is_none();
-        if theirs.current().is_some_and(is_foreign) {
+        // Also one that is not current, in a branch or rolled back, has taken a sequence number that ours need.
+        let mut latest = theirs
+            .snapshots
+            .iter()
+            .filter(|it| it.sequence_number >= ours.last_sequence_number);
+        if theirs.current().is_some_and(is_foreign) || latest.any(is_foreign) {
             return Err(Error::Refused(
                 "somebody has written to the table through the catalog, which the table's own versions lack\n  drop it from the \
                  catalog without purging: it is registered anew, without those writes"
@@ -35,6 +40,15 @@ impl Table {
         }
         if theirs.last_sequence_number > ours.last_sequence_number {
             return Ok(None);
+        }
+        if let Some((name, _)) = theirs
+            .named()
+            .find(|(name, id)| *name != MAIN && ours.snapshot(*id).is_none())
+        {
+            return Err(Error::Refused(format!(
+                "the tag or branch {name:?} was made through the catalog, and the files of its snapshot would be deleted now\n  \
+                 drop it there; those that are made through Hadoop's catalog stay"
+            )));
         }
         let mut updates = Vec::new();
         if ours.last_column_id > theirs.last_column_id {

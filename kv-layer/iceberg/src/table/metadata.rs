@@ -13,6 +13,8 @@ use crate::rows::Schema;
 use crate::{Error, Result};
 
 pub(super) const MAIN: &str = "main";
+/// The property that says whether a table's files may be deleted.
+pub(super) const GC_ENABLED: &str = "gc.enabled";
 /// Lists whose entries are about one snapshot each.
 const OF_SNAPSHOTS: [&str; 2] = ["statistics", "partition-statistics"];
 
@@ -105,6 +107,35 @@ impl Metadata {
         notes.find_map(|notes| Reached::of(notes).transpose()).transpose()
     }
 
+    /// Writes the offsets into the snapshots that others have made since our last. The table can be rolled back to one of those when
+    /// ours have expired, and the properties say too much then.
+    pub(super) fn note_offsets(&mut self) -> Result<()> {
+        let Some(reached) = self.reached()? else {
+            return Ok(());
+        };
+        let mut id = self.current_snapshot_id;
+        while let Some(snapshot) = self.snapshots.iter_mut().rfind(|it| Some(it.snapshot_id) == id)
+            && Reached::of(&snapshot.summary)?.is_none()
+        {
+            snapshot.summary.extend(reached.notes());
+            id = snapshot.parent_snapshot_id;
+        }
+        Ok(())
+    }
+
+    /// Not where its owner has said that something else needs them.
+    pub(super) fn lets_files_go(&self) -> bool {
+        self.properties
+            .get(GC_ENABLED)
+            .is_none_or(|it| it.eq_ignore_ascii_case("true"))
+    }
+
+    /// The tags and the branches, each with its snapshot.
+    pub(super) fn named(&self) -> impl Iterator<Item = (&str, i64)> {
+        let refs = self.refs.iter();
+        refs.filter_map(|(name, it)| Some((name.as_str(), it.get("snapshot-id")?.as_i64()?)))
+    }
+
     pub(super) fn current_schema(&self) -> &Value {
         let mut schemas = self.schemas.iter();
         schemas
@@ -157,7 +188,7 @@ impl Metadata {
         let id_of = |entry: &Value| entry["snapshot-id"].as_i64();
         self.snapshots.sort_by_key(|it| it.sequence_number);
         let newest = self.snapshots.iter().rev().take(keep).map(|it| it.snapshot_id);
-        let named = self.refs.values().filter_map(|it| it.get("snapshot-id")?.as_i64());
+        let named = self.named().map(|(_, id)| id);
         let kept: HashSet<i64> = newest.chain(named).collect();
         let is_kept = |entry: &Value| id_of(entry).is_some_and(|id| kept.contains(&id));
         self.snapshots.retain(|it| kept.contains(&it.snapshot_id));

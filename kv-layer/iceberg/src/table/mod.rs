@@ -161,7 +161,8 @@ impl Table {
     /// Writes all that the next version leads to, and gives that.
     async fn prepare(&self, attempt: Attempt, commit: &Commit<'_>) -> Result<Metadata> {
         let (file, parent, mut next) = (commit.file, self.metadata.current(), self.metadata.clone());
-        let (list, added) = (attempt.file("list.avro"), (file.records, file.bytes.len() as u64));
+        let (list, added) = (attempt.file(names::LIST), (file.records, file.bytes.len() as u64));
+        next.note_offsets()?;
         next.evolve(commit.schema);
         let snapshot = Snapshot {
             snapshot_id: attempt.snapshot_id(),
@@ -185,7 +186,7 @@ impl Table {
                 let file = self.get(&listed.path).await?;
                 merged.push((listed, file));
             }
-            let (rows, name) = (attempt.file("parquet"), attempt.file("manifest.avro"));
+            let (rows, name) = (attempt.file(names::ROWS), attempt.file(names::MANIFEST));
             let (path, rows_path) = (self.address_of(METADATA, &name), self.address_of(DATA, &rows));
             let (listed, manifest) = manifest::write(&next, &snapshot, path, (rows_path, file), &merged)?;
             self.put(DATA, &rows, file.bytes.clone()).await?;

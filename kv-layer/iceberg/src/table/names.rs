@@ -12,6 +12,10 @@ pub(super) const HINT: &str = "version-hint.text";
 /// Hadoop's checksum of a hint that it has written.
 pub(super) const HINT_CHECKSUM: &str = ".version-hint.text.crc";
 pub(super) const METADATA_END: &str = ".metadata.json";
+/// The endings of the files of an attempt.
+pub(super) const ROWS: &str = "parquet";
+pub(super) const MANIFEST: &str = "manifest.avro";
+pub(super) const LIST: &str = "list.avro";
 
 /// One try to make a version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,10 +28,12 @@ impl Attempt {
     /// The one that has written a file; nothing for the files of other programs.
     pub(super) fn of(address: &str) -> Option<Self> {
         let (version, rest) = last_part(address).strip_prefix("weir-")?.split_once('-')?;
-        Some(Attempt {
+        let (id, ending) = rest.split_once('.')?;
+        let attempt = Attempt {
             version: version.parse().ok()?,
-            id: rest.split_once('.')?.0.parse().ok()?,
-        })
+            id: id.parse().ok()?,
+        };
+        [ROWS, MANIFEST, LIST].contains(&ending).then_some(attempt)
     }
 
     /// Names are in the order of their versions.

@@ -22,7 +22,8 @@ const AT_ONCE: usize = 8;
 impl Table {
     /// What follows a commit that is the newest, once readers are led to it.
     pub(crate) async fn tidy(&self) -> Result<()> {
-        if !self.version.is_multiple_of(self.keep.get().min(EVERY) as u64) {
+        let is_due = self.version.is_multiple_of(self.keep.get().min(EVERY) as u64);
+        if !is_due || !self.metadata.lets_files_go() {
             return Ok(());
         }
         match self.sweep().await {
@@ -33,6 +34,12 @@ impl Table {
     }
 
     async fn sweep(&self) -> Result<()> {
+        let files = self.metadata_files().await?;
+        // A listing can miss the later versions while they come and go. So this one may have been made a second time, and would take
+        // the rows of the first for lost; but then the one before it is gone too.
+        if !files.contains(&names::of_version(self.version.saturating_sub(1))) {
+            return Ok(());
+        }
         let snapshots = &self.metadata.snapshots;
         let name = |address: &str| names::last_part(address).to_owned();
         let mut needed: HashSet<_> = snapshots.iter().map(|it| name(&it.manifest_list)).collect();
@@ -41,7 +48,7 @@ impl Table {
             needed.extend(manifests.iter().map(|it| name(&it.path)));
         }
         let oldest = self.version.saturating_sub(self.keep.get() as u64);
-        for name in self.metadata_files().await? {
+        for name in files {
             let is_unused = Attempt::of(&name).is_some_and(|it| it.version <= self.version) && !needed.contains(&name);
             if is_unused || names::version_of(&name).is_some_and(|version| version < oldest) {
                 self.delete(METADATA, &name).await?;

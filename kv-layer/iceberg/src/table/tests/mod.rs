@@ -2,6 +2,7 @@
 //!
 //! `WEIR_SEEDS=1000` runs more seeds, `WEIR_SEED=7` one.
 
+mod others;
 mod store;
 
 use std::pin::Pin;
@@ -166,6 +167,8 @@ fn a_writer_that_stood_still_does_not_count_a_version_that_was_deleted() {
         now_ms: 0,
     };
     assert!(!at_once(late.commit(&commit)));
+    // As if its listing had missed the later ones.
+    at_once(late.tidy());
     assert_eq!(check(&place, keep).version, END as u64);
 }
 
