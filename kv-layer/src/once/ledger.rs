@@ -8,11 +8,14 @@ use model::{Error, Result};
 use twox_hash::XxHash3_128;
 
 use super::{Earlier, Once};
+use crate::commit::MOST_TOGETHER;
 
 /// So long an id is kept at least, in milliseconds, unless a generation is full before.
 pub(super) const KEPT_MS: i64 = 600_000;
 /// The ids and rows of a generation, each counted as one.
 const MOST: usize = if cfg!(test) { 2_000 } else { 900_000 };
+/// An id with so many rows gets no more: no request has more, and one that went on growing would never be forgotten, and push out all others.
+const MOST_ROWS: usize = MOST_TOGETHER;
 /// Memory that one of them takes, about, in bytes.
 const BYTES: usize = 64;
 /// So much earlier than its repeat says a first try may seem to be: clocks differ, and requests take time.
@@ -74,7 +77,10 @@ impl Ledger {
             number: number.and_then(|value| str::from_utf8(value).ok()?.parse().ok()),
         };
         self.change(once, written_ms, |request| {
-            if let Err(place) = request.place(row.key, row.turn) {
+            // The last request that is let in can add as many again. More can only be in a producer's records.
+            if request.rows.len() < 2 * MOST_ROWS
+                && let Err(place) = request.place(row.key, row.turn)
+            {
                 request.rows.insert(place, row);
             }
         });
@@ -107,6 +113,9 @@ impl Ledger {
             },
             Err(place) if request.rows.get(place).is_some_and(|row| row.key == key) => Ok(Some(Earlier::Passed)),
             Err(_) if once.age_ms.is_some_and(|age_ms| age_ms < request.age_ms) => Err(Once::overtaken()),
+            Err(_) if request.rows.len() >= MOST_ROWS => Err(Error::invalid(format!(
+                "this Idempotency-Key was used for {MOST_ROWS} other writes: each request has a new one, or a higher Weir-Sequence"
+            ))),
             Err(_) => Ok(None),
         }
     }
@@ -213,6 +222,20 @@ mod tests {
         assert_eq!(ledger.earlier(&at(1, 50), b"k"), Ok(None));
         ledger.note(&at(2, 0), b"other", None, 1, NOW);
         assert_eq!(ledger.earlier(&at(1, 50), b"k"), Err(Once::overtaken()));
+    }
+
+    #[test]
+    fn one_id_for_all_requests_does_not_grow_without_end() {
+        let (mut ledger, once) = (ledger(), Once::new(b"a", 1, None));
+        for row in 0..2 * MOST_ROWS + 9 {
+            let key = row.to_be_bytes();
+            assert_eq!(ledger.earlier(&once, &key).is_ok(), row < MOST_ROWS);
+            ledger.note(&once, &key, None, 7, NOW);
+        }
+        assert_eq!(ledger.size(), (1 + 2 * MOST_ROWS) * BYTES);
+        let first = ledger.earlier(&once, &0_usize.to_be_bytes());
+        assert_eq!(first, Ok(Some(Earlier::Written(7, None))));
+        assert_eq!(ledger.earlier(&Once::new(b"a", 2, None), b"k"), Ok(None));
     }
 
     #[test]
