@@ -17,7 +17,7 @@
 use std::str::FromStr;
 
 use super::{Condition, Scanner, Test, Value};
-use crate::words::MOST_MATCHES;
+use crate::words::{MOST_MATCHES, MOST_SOUGHT_BYTES};
 use crate::{Error, Result, Words};
 
 /// So many brackets and `not` may stand one inside the other. This bounds the stack, too.
@@ -39,6 +39,7 @@ impl Condition {
             depth: 0,
             values: 0,
             matches: 0,
+            sought_bytes: 0,
         };
         if parser.scanner.at_end() {
             return Ok(Condition::All);
@@ -64,6 +65,8 @@ struct Parser<'t> {
     depth: usize,
     values: usize,
     matches: usize,
+    /// Of the texts of all `matches`.
+    sought_bytes: usize,
 }
 
 impl<'t> Parser<'t> {
@@ -189,13 +192,7 @@ impl<'t> Parser<'t> {
             return Ok((Test::Contains(self.text()?), negated));
         }
         if self.scanner.keyword("matches") {
-            self.matches += 1;
-            if self.matches > MOST_MATCHES {
-                return Err(Error::invalid(format!(
-                    "the condition has more than {MOST_MATCHES} 'matches'"
-                )));
-            }
-            return Ok((Test::Matches(Words::new(&self.text()?)), negated));
+            return Ok((Test::Matches(self.words()?), negated));
         }
         if self.scanner.keyword("starts") {
             if self.scanner.keyword("with") {
@@ -269,6 +266,24 @@ impl<'t> Parser<'t> {
             Some(text) => self.count().map(|()| text),
             None => Err(self.scanner.expected("a text in single quotes")),
         }
+    }
+
+    /// What a `matches` looks for.
+    fn words(&mut self) -> Result<Words> {
+        let text = self.text()?;
+        self.matches += 1;
+        self.sought_bytes += text.len();
+        if self.matches > MOST_MATCHES {
+            return Err(Error::invalid(format!(
+                "the condition has more than {MOST_MATCHES} 'matches'"
+            )));
+        }
+        if self.sought_bytes > MOST_SOUGHT_BYTES {
+            return Err(Error::invalid(format!(
+                "the texts behind 'matches' have more than {MOST_SOUGHT_BYTES} bytes together: search for fewer words"
+            )));
+        }
+        Ok(Words::new(&text))
     }
 
     fn argument(&self, number: usize) -> Result<&'t serde_json::Value> {

@@ -14,9 +14,17 @@ const WORD_BYTES: usize = 64;
 pub fn each_word(found: &Found<'_>, tell: &mut impl FnMut(&str)) {
     match found {
         Found::Text(text) if text.is_ascii() => split(text.chars().map(|letter| letter.to_ascii_lowercase()), tell),
-        Found::Text(text) => split(text.nfkd().flat_map(char::to_lowercase), tell),
+        Found::Text(text) => split(text.chars().map(apart).nfkd().flat_map(char::to_lowercase), tell),
         Found::List(elements) => elements.iter().for_each(|element| each_word(element, tell)),
         _ => {}
+    }
+}
+
+/// A blank for signs that Unicode would spell as letters of the word before them.
+fn apart(letter: char) -> char {
+    match letter {
+        '™' | '℠' => ' ',
+        _ => letter,
     }
 }
 

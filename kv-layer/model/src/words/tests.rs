@@ -34,6 +34,7 @@ fn words_are_what_people_would_type() {
             "οδοσ οδοσ istanbul fin rust teekanne",
         ),
         ("हिन्दी भाषा", "हिन्दी भाषा"),
+        ("Weir™ and Tea℠, Rust®", "weir and tea rust"),
         ("in東京都x", "in 東 東京 京 京都 都 x"),
         ("\u{20dd} — 🍵", ""),
     ] {
@@ -51,6 +52,14 @@ fn a_row_matches_that_has_all_words() {
     assert!(!holds("", row("tea")) && !holds("?!", row("?!")));
     let many = vec!["a matches 'x'"; MOST_MATCHES + 1].join(" or ");
     assert!(many.parse::<Condition>().unwrap_err().to_string().contains("'matches'"));
+}
+
+#[test]
+fn an_argument_counts_each_time_that_its_words_are_sought() {
+    let half = [json!("a".repeat(MOST_SOUGHT_BYTES / 2))];
+    let parse = |times| Condition::parse(&vec!["a matches $1"; times].join(" or "), &half);
+    assert!(parse(2).is_ok());
+    assert!(parse(3).unwrap_err().to_string().contains("fewer words"));
 }
 
 #[test]
