@@ -133,7 +133,7 @@ impl ByWords {
             let mut looked = Vec::new();
             for (place, census) in all.iter_mut().enumerate() {
                 if let Some(index) = &self.indexes[place] {
-                    looked.push((place, table.look_for(index, &self.sought[place], census).await?));
+                    looked.push((place, table.look_for_words(index, &self.sought[place], census).await?));
                 }
             }
             partitions.push(Partition {

@@ -192,7 +192,7 @@ impl Table {
         let (found, office) = loop {
             self.in_office().await?;
             self.recall(&[*first]).await?;
-            match self.look_for(first, writes) {
+            match self.look_for_tries(first, writes) {
                 Ok(found) => break found,
                 Err(put) => self.wait_out(put).await?,
             }
@@ -205,7 +205,7 @@ impl Table {
     }
 
     /// The same in memory alone, with the epoch that it is of.
-    fn look_for(&self, first: &Once, writes: &[(Bytes, Once)]) -> Result<(Vec<Option<Earlier>>, i64), Put> {
+    fn look_for_tries(&self, first: &Once, writes: &[(Bytes, Once)]) -> Result<(Vec<Option<Earlier>>, i64), Put> {
         let _gate = self.gate.lock();
         self.take_office_to_check()?;
         // A commit over several partitions that holds one of the rows may be another try.

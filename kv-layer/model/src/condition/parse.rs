@@ -24,6 +24,8 @@ use crate::{Error, Result, Words};
 const DEEPEST: usize = 100;
 /// The most values that a condition can have.
 const MOST_VALUES: usize = 10_000;
+/// The most bytes of text that its arguments can bring, each as often as it is named.
+const MOST_GIVEN_BYTES: usize = 32 << 20;
 
 const A_VALUE: &str = "a value, such as 18, 'Oslo', true, null or $1,";
 
@@ -40,6 +42,7 @@ impl Condition {
             values: 0,
             matches: 0,
             sought_bytes: 0,
+            given_bytes: 0,
         };
         if parser.scanner.at_end() {
             return Ok(Condition::All);
@@ -67,6 +70,7 @@ struct Parser<'t> {
     matches: usize,
     /// Of the texts of all `matches`.
     sought_bytes: usize,
+    given_bytes: usize,
 }
 
 impl<'t> Parser<'t> {
@@ -298,6 +302,12 @@ impl<'t> Parser<'t> {
     /// An argument, or an element of one, as a value.
     fn given(&mut self, number: usize, value: &serde_json::Value) -> Result<Value> {
         self.count()?;
+        self.given_bytes += value.as_str().map_or(0, str::len);
+        if self.given_bytes > MOST_GIVEN_BYTES {
+            return Err(Error::invalid(format!(
+                "the arguments have more than {MOST_GIVEN_BYTES} bytes, each counted as often as the condition names it"
+            )));
+        }
         Value::try_from(value).map_err(|error| Error::invalid(format!("argument ${number}: {error}")))
     }
 

@@ -58,7 +58,7 @@ impl Text {
     fn take_in(&self, table: &Table, state: &mut State, end: i64) -> Result<()> {
         let (picker, mut builder, from) = (self.index.picker(), Builder::default(), state.upto);
         for _ in 0..PIECES_A_STEP {
-            state.upto = table.each_value(state.upto, end, |hash, offset, value| {
+            state.upto = table.each_text(state.upto, end, |hash, offset, value| {
                 // One that is not has a later record, which comes in its turn.
                 match is_latest(&table.keydir, hash, offset) {
                     true => builder.add(
@@ -91,7 +91,7 @@ pub(super) fn field<'v>(picker: &Picker, value: &'v [u8]) -> Found<'v> {
 impl Table {
     /// Tells key, offset and value of the next records from `from` on that lie below `end`, all of which are applied. Answers where the
     /// next ones begin.
-    pub(super) fn each_value(
+    pub(super) fn each_text(
         &self,
         from: i64,
         end: i64,

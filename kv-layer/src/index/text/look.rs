@@ -44,7 +44,7 @@ impl Table {
     }
 
     /// Looks for words, and adds what it learns of them to a census. After [`Table::await_text`].
-    pub(crate) async fn look_for(
+    pub(crate) async fn look_for_words(
         self: &Arc<Self>,
         index: &Index,
         sought: &Sought,
@@ -56,7 +56,7 @@ impl Table {
         let (end, picker) = (self.applied(), index.picker());
         let (mut newer, mut unknown) = (Vec::new(), Vec::new());
         while upto < end {
-            upto = self.each_value(upto, end, |hash, offset, value| {
+            upto = self.each_text(upto, end, |hash, offset, value| {
                 match self.keydir.find(hash).map(|place| place.offset) {
                     Some(latest) if latest >= end => unknown.push(hash),
                     Some(latest) if latest == offset => {

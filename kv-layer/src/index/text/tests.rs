@@ -37,7 +37,7 @@ fn check(life: &Life, seed: u64) {
     let (table, condition) = (&life.table, "body matches 'tea rust'".parse::<Condition>().unwrap());
     let sought = Sought::of(&condition).unwrap();
     let (mut census, mut found) = (Census::new(&sought), Vec::new());
-    let looked = wait(&life.node, table.look_for(&index(), &sought, &mut census)).unwrap();
+    let looked = wait(&life.node, table.look_for_words(&index(), &sought, &mut census)).unwrap();
     let tell = |hash, offset, _| found.extend(is_latest(&table.keydir, hash, offset).then_some(offset));
     wait(&life.node, looked.each(&sought, &census.weights(), tell)).unwrap();
     found.sort_unstable();

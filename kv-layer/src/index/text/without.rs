@@ -45,7 +45,7 @@ impl Table {
         Ok(())
     }
 
-    pub(crate) async fn look_for(&self, index: &Index, _: &Sought, _: &mut Census) -> Result<Looked> {
+    pub(crate) async fn look_for_words(&self, index: &Index, _: &Sought, _: &mut Census) -> Result<Looked> {
         Err(Error::invalid(format!("the index {index} needs the feature `text`")))
     }
 }
