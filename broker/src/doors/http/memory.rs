@@ -135,6 +135,11 @@ impl Client {
         share.room().free().await;
         Room(share)
     }
+
+    /// Room for a piece that is in memory already. To wait would be for ever where the pieces behind it take the room.
+    pub(super) fn room_at_once(&self) -> Room {
+        Room(ResponseShare::new(self.memory.answers.clone(), self.address))
+    }
 }
 
 async fn next<B: Sent>(body: &mut B) -> Option<Result<Frame<Bytes>, B::Error>> {

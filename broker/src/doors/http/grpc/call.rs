@@ -121,14 +121,10 @@ impl Channel {
         outlet: &mut Outlet,
     ) -> Result<(), Status> {
         loop {
-            let next = async {
-                let frame = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await;
-                (frame, self.client.room().await)
-            };
-            let (frame, room) = tokio::select! {
+            let frame = tokio::select! {
                 biased;
                 () = self.ending() => return Err(lines.broken()),
-                next = next => next,
+                frame = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)) => frame,
             };
             let piece = match frame {
                 None => return lines.end(),
@@ -149,7 +145,7 @@ impl Channel {
             })
             .await?;
             lines = back;
-            outlet.send(messages, room).await?;
+            outlet.send(messages, self.client.room_at_once()).await?;
             read?;
         }
     }
