@@ -122,7 +122,7 @@ def resets(broker: Broker) -> str:
 
 def ends(directory: Path) -> str:
     """A connection without calls is told to go, one with a watch stays; a stop ends that with a status."""
-    with Weir(directory, COMMON | {"connections.max.idle.ms": "500"}) as broker, Client(broker.bootstrap) as db:
+    with Weir(directory, COMMON | {"connections.max.idle.ms": "2000"}) as broker, Client(broker.bootstrap) as db:
         db.table("t").define()
         changes = db.stub.Watch(pb.WatchRequest(query=pb.Query(table="t")))
         assert next(changes).kind == pb.Change.KIND_PLACE
