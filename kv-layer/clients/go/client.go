@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/keepalive"
 
 	"weirkv/kvpb"
 )
@@ -41,6 +42,8 @@ func New(address string, config Config, more ...grpc.DialOption) (*Client, error
 		grpc.WithTransportCredentials(transport),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(64 << 20)),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: again, MinConnectTimeout: 20 * time.Second}),
+		// A node that loses its power or its network closes nothing, and a stream would wait for it for ever.
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 30 * time.Second, Timeout: 20 * time.Second}),
 	}
 	if config.Token != "" {
 		options = append(options, grpc.WithPerRPCCredentials(login("Bearer "+config.Token)))

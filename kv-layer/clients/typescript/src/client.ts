@@ -13,6 +13,9 @@ const CHANNEL = {
   'grpc.max_receive_message_length': 64 << 20,
   'grpc.initial_reconnect_backoff_ms': 100,
   'grpc.max_reconnect_backoff_ms': 2000,
+  // A node that loses its power or its network closes nothing, and a stream would wait for it for ever.
+  'grpc.keepalive_time_ms': 30_000,
+  'grpc.keepalive_timeout_ms': 20_000,
 };
 
 export interface ClientOptions {
