@@ -46,7 +46,7 @@ impl Topic {
         let Some((topic_id, layout)) = self.tables.layout_of(&self.name)? else {
             return Ok(found);
         };
-        let mut asked: BTreeMap<i32, (Vec<usize>, Vec<(Bytes, Once)>)> = BTreeMap::new();
+        let mut asked: BTreeMap<i32, (Vec<usize>, Vec<_>)> = BTreeMap::new();
         for (place, (key, once)) in keys.iter().zip(self.ids()).enumerate() {
             // What is no key was not written.
             if let Ok(key) = layout.keys.stored(key) {
