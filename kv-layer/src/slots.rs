@@ -60,7 +60,7 @@ pub(crate) fn page(tables: &[Arc<Table>], cursor: u64, count: usize) -> Result<K
             .in_order(shard, u64::BITS - HASH_BITS, from, wanted, LEAST_SHARE);
         for hash in hashes {
             // It may have been deleted since.
-            let row = table.stored(hash)?.filter(|row| !table.has_ended(row.ends_ms));
+            let row = table.unless_over(hash, table.stored(hash)?)?;
             keys.extend(row.map(|row| table.shown(row).key));
         }
         (number, shard, from) = match next {

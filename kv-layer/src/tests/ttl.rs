@@ -13,6 +13,7 @@ use storage::disk::simulated::CrashOptions;
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 
 use super::life::{Ground, TOPIC, TestClock, clean, wait};
+use crate::slots::page;
 use crate::ttl::TTL;
 use crate::{Memory, OnlyIf, Outcome, Table, Write};
 
@@ -86,6 +87,8 @@ impl World {
         assert_eq!(many, there);
         let count = there.iter().filter(|is_there| **is_there).count();
         assert_eq!((table.len().unwrap(), table.scan().unwrap().count()), (count, count));
+        let listed = page(std::slice::from_ref(table), 0, KEYS.len() + 1).unwrap();
+        assert_eq!(listed.keys.len(), count);
     }
 }
 
