@@ -45,7 +45,7 @@ def streams(broker: Broker) -> str:
 
 
 def together(broker: Broker) -> str:
-    """Transactions that want the same row lose nothing."""
+    """Transactions that want the same row lose nothing, and calls with one id count once."""
     def count(tx: Transaction) -> None:
         row = tx.get("counted", "n")
         tx.put("counted", "n", {"n": row.value["n"] + 1 if row else 1})
@@ -53,6 +53,12 @@ def together(broker: Broker) -> str:
     with Client(broker.bootstrap) as db, ThreadPoolExecutor(3) as pool:
         list(pool.map(db.transaction, [count] * 12))
         assert [row.value for row in db.table("counted").find()] == [{"n": 12}]
+    with grpc.insecure_channel(broker.bootstrap) as channel:
+        stub, add = KvStub(channel), pb.RowWrite(table="once", key=b"n", add=1)
+        each, whole = pb.WriteRequest(table="once", writes=[add]), pb.CommitRequest(writes=[add])
+        written = [stub.Write(each, metadata=(("idempotency-key", "each"),)).results[0].revision for _ in range(2)]
+        committed = [stub.Commit(whole, metadata=(("idempotency-key", "whole"),)).revisions[0] for _ in range(2)]
+        assert written + committed == ["0:0", "0:0", "0:1", "0:1"], (written, committed)
     return "12 transactions"
 
 

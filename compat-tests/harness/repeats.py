@@ -110,6 +110,9 @@ def _answers(nodes: Nodes) -> Callable[[], None]:
                           ({"Idempotency-Key": "k", "Weir-Sequence": "0"}, "from 1"), ({"Weir-Sequence": "1"}, "Idempotency-Key")]:
         status, told = nodes.ask("PUT /kv/once/a", {"n": 9}, headers)
         assert status == 400 and said in told["message"], (headers, status, told)
+    twice = [{"key": "b", "put": {}, "only_if": "absent"}, {"key": "b", "put": {"n": 2}}]
+    _, told = nodes.ask("POST /kv/once", {"writes": twice}, {"Idempotency-Key": "twice"})
+    assert [result.get("error") for result in told["results"]] == ["exists", None], told
 
     def check() -> None:
         for node in range(len(nodes.brokers)):

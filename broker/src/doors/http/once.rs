@@ -41,6 +41,20 @@ pub(super) fn id(headers: &HeaderMap, node: &Node) -> Result<Option<Once>> {
     }
 }
 
+/// Those among all headers that give a request its id.
+pub(super) fn headers_of_id(all: &HeaderMap) -> HeaderMap {
+    let mut headers = HeaderMap::new();
+    for (name, value) in all {
+        if [KEY, SEQUENCE, AGE]
+            .iter()
+            .any(|it| it.eq_ignore_ascii_case(name.as_str()))
+        {
+            headers.append(name.clone(), value.clone());
+        }
+    }
+    headers
+}
+
 /// Tells a client that he can repeat what has an id: an earlier release would do it twice.
 pub(super) fn announce(response: &mut Response, node: &Node) {
     if knows_security(&node.image()) {
@@ -220,6 +234,8 @@ pub(super) async fn each(topic: &Topic, writes: &[Write], id: Option<Once>) -> A
             };
             for (place, earlier) in std::mem::take(&mut open).into_iter().zip(earlier) {
                 match earlier {
+                    // This try has judged it already, and says why it was not done.
+                    Some((_, Earlier::Passed)) if !is_due(&results[place]) => {}
                     Some(earlier) => results[place] = as_before(&writes[place], earlier),
                     None => open.push(place),
                 }

@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::pin::Pin;
 
 use axum::body::{Body, to_bytes};
-use axum::http::{Method, Request, StatusCode};
+use axum::http::{HeaderMap, Method, Request, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
 use grpc::{Answer, Call, Code, Lines, Status, failed};
@@ -18,7 +18,7 @@ use crate::doors::http::answer::Refusal;
 use crate::doors::http::memory::Room;
 use crate::doors::http::request::Path;
 use crate::doors::http::route::Whole;
-use crate::doors::http::{LARGE_BODY, Login, in_time};
+use crate::doors::http::{LARGE_BODY, Login, in_time, once};
 use crate::doors::rights::Need;
 use crate::entrance::Visitor;
 
@@ -32,12 +32,13 @@ impl Channel {
         self.known.set();
         let method = grpc::Method::of(request.uri().path())?;
         self.pay(&visitor).await;
+        let id = once::headers_of_id(request.headers());
         let (message, mut held) = self.message(request).await?;
         let mut call = apart(message.len(), move || Call::read(method, message)).await??;
         loop {
             let Call { path, body, answer } = call;
             let room = self.room().await?;
-            let answered = self.ask(&path, body, &visitor).await?;
+            let answered = self.ask(&path, body, &id, &visitor).await?;
             drop(held.take());
             let (status, answered) = (answered.status(), answered.into_body());
             if !status.is_success() {
@@ -98,10 +99,17 @@ impl Channel {
     }
 
     /// What the HTTP door answers.
-    async fn ask(&self, path: &str, body: Option<Bytes>, visitor: &Visitor) -> Result<Response, Status> {
+    async fn ask(
+        &self,
+        path: &str,
+        body: Option<Bytes>,
+        id: &HeaderMap,
+        visitor: &Visitor,
+    ) -> Result<Response, Status> {
         let method = if body.is_some() { Method::POST } else { Method::GET };
         let request = Request::builder().method(method).uri(path).body(());
-        let (head, ()) = request.map_err(|_| lost())?.into_parts();
+        let (mut head, ()) = request.map_err(|_| lost())?.into_parts();
+        head.headers.clone_from(id);
         let path = Path::read(head.uri.path()).map_err(|_| lost())?;
         let whole = Whole {
             head,
