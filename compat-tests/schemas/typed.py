@@ -156,12 +156,21 @@ def other_tables(broker: Broker) -> str:
         theirs.executescript("update notes set n = 4 where _key = 'b'")
     weir(broker, "kv", "import", *there)
     assert JSONDeserializer(schema)(notes.consumed("b"), of) == {"n": 4}
+    as_json = str(broker.directory / "notes.parquet")
+    weir(broker, "kv", "export", "t-json", as_json)
+    Table(broker, "t-empty").make()
     for arguments, why in [(["import", "t-json", "-"], "at n: "), (["add-index", "t-json", "n:unique"], "no unique indexes"),
+                           (["restore", as_json, "t-empty", "--snapshot-only"], "weir kv import"),
                            (["export", *there, "--follow"], "leave out --follow"),
                            (["import", *there, "--follow", "--changed=n"], "leave out --follow")]:
         ran = subprocess.run([str(Weir.binary), "kv", *arguments, "-b", broker.bootstrap], input='{"_key":"c","n":"x"}', capture_output=True,
                              text=True, timeout=SECONDS)
         assert ran.returncode and why in ran.stderr, ran.stderr
+    backups, restored = str(broker.directory / "backups"), broker.directory / "restored"
+    weir(broker, "backup", backups)
+    subprocess.run([str(Weir.binary), "restore", backups, f"--data-dir={restored}", "--topic=t-json"], capture_output=True, timeout=SECONDS,
+                   check=True)
+    assert (restored / "_schemas-0").is_dir(), "the rows are restored without their schemas"
     return "export, import, snapshot and restore"
 
 

@@ -16,6 +16,9 @@ use super::{Wanted, decisions};
 use crate::manifest::{self, Chain, Others, Settings, began_after};
 use crate::{Error, Manifest, SIDE_BY_SIDE, Store, some_of};
 
+/// The topic of the schema registry.
+const REGISTRY: &str = "_schemas";
+
 const EARLIER: &str = "records from before the moment may be missing: they were deleted before a backup had them";
 const ENDS_EARLY: &str =
     "ends before the moment, where records were compacted away; transactions may be restored in part";
@@ -67,7 +70,10 @@ impl Plan {
             }
         }
         let asked: BTreeSet<&str> = wanted.topics.iter().map(String::as_str).collect();
-        named.retain(|name, _| asked.is_empty() || asked.contains(name) || is_internal_topic(name));
+        let of_asked = asked.iter().filter_map(|name| named.get(*name));
+        let needs_registry = of_asked.flatten().flatten().any(|topic| has_schemas(&topic.settings));
+        let comes_along = |name: &str| is_internal_topic(name) || (needs_registry && name == REGISTRY);
+        named.retain(|name, _| asked.is_empty() || asked.contains(name) || comes_along(name));
         let (mut topics, mut notes) = (Vec::new(), BTreeMap::<&str, Vec<String>>::new());
         for (name, [earlier, later]) in named {
             match around.topic(store, earlier, later).await? {
@@ -251,4 +257,9 @@ async fn check_files(store: &Store, topics: &[Topic]) -> Result<(), Error> {
         }
     }
     Ok(())
+}
+
+/// Whether the rows of a table cannot be read without the registry, which would also give their ids to other schemas.
+fn has_schemas(settings: &Settings) -> bool {
+    settings.get("kv.value").is_some_and(|values| values.trim() == "schema")
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use clap::{Args, ValueHint};
 use client::Cluster;
 use client::admin::OffsetSpec;
-use files::{Destination, Format, Layout, Origin, Reading, Settings, Spool, snapshots};
+use files::{Destination, Format, Layout, Origin, Reading, Settings, Spool, has_schemas, snapshots};
 use objects::Place;
 
 use super::carry::log::{self, Log};
@@ -74,6 +74,11 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), ToolError> {
         return Err(unread(&format!(
             "it is of {}, later than --until",
             show_time(origin.taken_ms)
+        )));
+    }
+    if existing.as_ref().is_some_and(|log| has_schemas(&log.settings)) && !has_schemas(&origin.settings) {
+        return Err(unread(&format!(
+            "{name} has kv.value=schema, and these rows name no schema: `weir kv import {name} {place}` encodes them"
         )));
     }
     if !is_alike(&read.settings, &origin)? {
