@@ -1,7 +1,6 @@
 //! One call: who makes it, its message, and the requests that it stands for.
 
 use std::future::poll_fn;
-use std::pin::Pin;
 
 use axum::body::{Body, to_bytes};
 use axum::http::{HeaderMap, Method, Request, StatusCode};
