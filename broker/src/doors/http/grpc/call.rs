@@ -1,6 +1,7 @@
 //! One call: who makes it, its message, and the requests that it stands for.
 
 use std::future::poll_fn;
+use std::pin::Pin;
 
 use axum::body::{Body, to_bytes};
 use axum::http::{HeaderMap, Method, Request, StatusCode};
@@ -128,10 +129,11 @@ impl Channel {
         outlet: &mut Outlet,
     ) -> Result<(), Status> {
         loop {
+            let next = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx));
             let frame = tokio::select! {
                 biased;
                 () = self.ending() => return Err(lines.broken()),
-                frame = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)) => frame,
+                frame = next => frame,
             };
             let piece = match frame {
                 None => return lines.end(),
