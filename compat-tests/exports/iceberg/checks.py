@@ -53,17 +53,17 @@ def iceberg_columns() -> str:
 def iceberg_registry() -> str:
     """Avro values get columns by their schema."""
     schema = {"type": "record", "name": "U", "fields": [{"name": "name", "type": "string"}, {"name": "age", "type": ["null", "int"]}]}
-    version = {"subject": "people-value", "version": 1}
+    version = {"subject": "persons-value", "version": 1}
     call("topic", "create", "_schemas", "--config=cleanup.policy=compact")
-    call("topic", "create", "people")
+    call("topic", "create", "persons")
     producer = Producer(CLIENT)
     producer.produce("_schemas", json.dumps(version | {"id": 7, "schema": json.dumps(schema), "deleted": False}),
                      json.dumps(version | {"keytype": "SCHEMA", "magic": 1}))
     for value in (b"\0\0\0\0\x07\x06ana\x02\x3e", b"\0\0\0\0\x08unknown"):
-        producer.produce("people", value)
+        producer.produce("persons", value)
     producer.flush()
-    append("people")
-    same([fields(row) for row in rows("people")], [{"name": "ana", "age": 31}, {}])
+    append("persons")
+    same([fields(row) for row in rows("persons")], [{"name": "ana", "age": 31}, {}])
     return "by the registry's topic"
 
 
