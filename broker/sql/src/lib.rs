@@ -9,6 +9,7 @@
 
 #![forbid(unsafe_code)]
 
+mod arithmetic;
 mod catalog;
 mod dialect;
 mod encode;

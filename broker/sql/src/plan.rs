@@ -12,6 +12,7 @@ use datafusion::sql::parser::Statement as Wrapped;
 use datafusion::sql::resolve::resolve_table_references;
 use datafusion::sql::sqlparser::ast::Statement;
 
+use crate::arithmetic::NoWrapping;
 use crate::catalog::{Catalog, functions};
 use crate::job::Job;
 use crate::read::{Relation, columns};
@@ -102,6 +103,7 @@ fn context(job: &Job, catalog: &Arc<Catalog>) -> Result<SessionContext> {
     functions::all(catalog)
         .into_iter()
         .for_each(|it| context.register_udf(it));
+    context.add_analyzer_rule(Arc::new(NoWrapping));
     memory::texts::count(&context);
     Ok(context)
 }

@@ -4,7 +4,7 @@ use std::mem;
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    AccessExpr, BinaryOperator, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList,
+    AccessExpr, BinaryOperator, CastKind, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList,
     FunctionArguments, Ident, ObjectName, Query, SetExpr, SetOperator, SetQuantifier, Subscript, TableFactor,
     UnaryOperator, Value, VisitorMut,
 };
@@ -82,6 +82,17 @@ impl VisitorMut for Forms {
                 _ => None,
             },
             Expr::Cast { expr, data_type, .. } => cast(expr, data_type),
+            // DataFusion's have no sign, so one could not be taken from another.
+            Expr::Function(function)
+                if matches!(&*last(&function.name), "row_number" | "rank" | "dense_rank" | "ntile") =>
+            {
+                Some(Expr::Cast {
+                    kind: CastKind::Cast,
+                    expr: Box::new(take(expression)),
+                    data_type: DataType::BigInt(None),
+                    format: None,
+                })
+            }
             Expr::Function(function) => return adapt(function),
             _ => None,
         };

@@ -70,6 +70,69 @@ async fn what_the_sample_lacks_is_never_summed_wrongly() {
 }
 
 #[tokio::test]
+async fn whole_numbers_never_wrap_around() {
+    let values = [
+        r#"{"n":9223372036854775807,"m":1}"#,
+        r#"{"n":-9223372036854775808,"m":2}"#,
+        "{}",
+    ];
+    let (engine, source) = (Engine::new(LIMITS), Arc::new(Memory::default().table("t", "", values)));
+    for query in [
+        "select n + 1 from t",
+        "select n - 1 from t",
+        "select n * m from t",
+        "select -n from t",
+        "select 9223372036854775807 + 1",
+        "select 2000000000::int + 2000000000::int",
+        "select key from t where n + m < 0",
+        "select sum(n * 2) from t",
+        "select count(*) from t group by n + 1",
+        "select a.key from t a join t b on a.n + 1 = b.n",
+        "select (select max(n + 1) from t)",
+    ] {
+        let refused = ask(&engine, &source, query).await.unwrap_err();
+        assert!(
+            refused.fault == Fault::Data && refused.message.contains("numeric"),
+            "{query}: {refused}"
+        );
+    }
+    for (query, expected) in [
+        (
+            "select m + 1, m - 3, m * 4, -m from t order by m",
+            json!([[2, -2, 4, -1], [3, -1, 8, -2], [null, null, null, null]]),
+        ),
+        ("select n::numeric + 1 > n from t where m = 1", json!([[true]])),
+        (
+            "select case when m = 2 then n + 1 > n end from t where m > 0 order by m",
+            json!([[null], [true]]),
+        ),
+        (
+            "select m + 1, sum(m * 2) from t where m > 0 group by m + 1 having m + 1 > 2",
+            json!([[3, 4]]),
+        ),
+        (
+            "select m + 1, count(*) from t where m = 1 group by rollup (m + 1) order by 1",
+            json!([[2, 1], [null, 1]]),
+        ),
+        (
+            "select x + 1 from (select 1 as x union all select 1.5::float8) order by 1",
+            json!([[2.0], [2.5]]),
+        ),
+        (
+            "select m from t a where exists (select 1 from t b where b.m = a.m + 1)",
+            json!([[1]]),
+        ),
+        ("select m from t order by m limit 2 - 1", json!([[1]])),
+        (
+            "select row_number() over (order by m) - rank() over (order by m desc) from t where m > 0 order by m",
+            json!([[-1], [1]]),
+        ),
+    ] {
+        assert_eq!(rows(&engine, &source, query).await, expected, "{query}");
+    }
+}
+
+#[tokio::test]
 async fn records_show_all_that_they_have() {
     let record = |offset: i64, key: &'static [u8], value: Option<&'static str>| Record {
         offset,
