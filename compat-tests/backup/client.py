@@ -1,17 +1,20 @@
-"""The Kafka client of the suite `backup`: `client.py COMMAND BOOTSTRAP WORD…`."""
+"""The Kafka client of the suites `backup` and `adopt`: `client.py COMMAND BOOTSTRAP WORD…`."""
 
+import contextlib
 import itertools
 import json
 import sys
 from collections.abc import Callable
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient
+from confluent_kafka.admin import AdminClient, NewTopic
 
 SECONDS = 120
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 PARTITIONS = 3
-QUIET = {"log_level": 0, "retry.backoff.ms": 10, "reconnect.backoff.ms": 10, "reconnect.backoff.max.ms": 200}
+# Brokers come back at their addresses. With such short waits a client would begin anew from its list a hundred times a second.
+QUIET = {"log_level": 0, "retry.backoff.ms": 10, "reconnect.backoff.ms": 10, "reconnect.backoff.max.ms": 200,
+         "metadata.recovery.strategy": "none"}
 
 
 def fill(bootstrap: str, topic: str, first: str) -> None:
@@ -101,6 +104,50 @@ def echo(bootstrap: str, topic: str) -> None:
         producer.flush(SECONDS)
 
 
+def hold(bootstrap: str, name: str, topic: str, timeout_ms: str) -> None:
+    """One transaction with its name as a record, and offset 7 for the group of this name. A line of standard input commits it."""
+    producer = Producer({"bootstrap.servers": bootstrap, "transactional.id": name, "transaction.timeout.ms": timeout_ms, **QUIET})
+    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": name, **QUIET})
+    producer.init_transactions(SECONDS)
+    producer.list_topics(topic, SECONDS)
+    producer.begin_transaction()
+    producer.produce(topic, name, partition=0)
+    _insist(lambda: producer.send_offsets_to_transaction([TopicPartition(topic, 0, 7)], consumer.consumer_group_metadata(), SECONDS))
+    producer.flush(SECONDS)
+    print("open", flush=True)
+    sys.stdin.readline()
+    _insist(lambda: producer.commit_transaction(SECONDS))
+    print("committed", flush=True)
+
+
+def member(bootstrap: str, group: str, topic: str) -> None:
+    """Prints the offsets of a topic's records, as a member of a group of KIP-848, and commits each."""
+    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": group, "group.protocol": "consumer", "auto.offset.reset": "earliest",
+                         "enable.auto.commit": False, "fetch.wait.max.ms": 40, **QUIET})
+    consumer.subscribe([topic])
+    while True:
+        if (message := consumer.poll(SECONDS)) is not None and message.error() is None:
+            with contextlib.suppress(KafkaException):
+                consumer.commit(message, asynchronous=False)
+            print(f"Offset:{message.offset()}", flush=True)
+
+
+def spread(bootstrap: str, count: str) -> None:
+    """Makes so many topics `topic-N` with some records, and for each fourth a group that has committed."""
+    names = [f"topic-{number}" for number in range(int(count))]
+    admin = AdminClient({"bootstrap.servers": bootstrap, **QUIET})
+    for made in admin.create_topics([NewTopic(name, 2) for name in names], operation_timeout=SECONDS).values():
+        made.result(SECONDS)
+    producer = Producer({"bootstrap.servers": bootstrap, **QUIET})
+    for name, number in itertools.product(names, range(20)):
+        producer.produce(name, f"{name} {number}", partition=number % 2)
+    assert producer.flush(SECONDS) == 0
+    for name in names[::4]:
+        consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": name, **QUIET})
+        consumer.commit(offsets=[TopicPartition(name, 0, 3)], asynchronous=False)
+        consumer.close()
+
+
 if __name__ == "__main__":
-    commands: dict[str, Callable[..., None]] = {"fill": fill, "forget": forget, "read": read, "transfer": transfer, "echo": echo}
+    commands: dict[str, Callable[..., None]] = {it.__name__: it for it in (fill, forget, read, transfer, echo, hold, member, spread)}
     commands[sys.argv[1]](*sys.argv[2:])

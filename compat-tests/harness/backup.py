@@ -80,7 +80,7 @@ class Tool:
         return {row["key"]: row["value"] for row in self.http(f"/{table}")["rows"]}
 
 
-def _await(what: str, look: Callable[[], object]) -> None:
+def wait_until(what: str, look: Callable[[], object]) -> None:
     end = time.monotonic() + SECONDS
     while not look():
         assert time.monotonic() < end, f"not so after {SECONDS} s: {what}"
@@ -184,7 +184,7 @@ def _moment(directory: Path, s3: dict[str, str]) -> str:
         weir.run("produce", "events", lines=_numbers(3, 5))
         weir.run("kv", "put", "prices", "salt", '{"price":1}')
         moment = time.time_ns() // 1_000_000 + 1
-        _await("the clock goes on", lambda: time.time_ns() // 1_000_000 > moment)
+        wait_until("the clock goes on", lambda: time.time_ns() // 1_000_000 > moment)
         weir.run("produce", "events", lines=_numbers(5, 7))
         weir.run("group", "reset", "late", "--topic=events", "--to-latest", "--execute")
         weir.run("topic", "delete", "remade", "--yes")
@@ -199,7 +199,7 @@ def _moment(directory: Path, s3: dict[str, str]) -> str:
             weir.run("kv", "put", "prices", "tea", '{"price":0}')
             return "rice" not in weir.run("consume", "prices", "-e", "-f", "%k ")
 
-        _await("the tombstone is gone", is_compacted)
+        wait_until("the tombstone is gone", is_compacted)
         weir.run("backup", place)
     with _restored(directory / "then", s3, place, "--until", moment) as then:
         assert then.rows("prices") == {key: {"price": 1} for key in ("tea", "rice", "salt")}, then.rows("prices")
@@ -264,12 +264,12 @@ def _cluster(directory: Path, s3: dict[str, str]) -> str:
         moving = pool.submit(_move_money, weir, ending)
         try:
             with Program(weir.client("transfer", INPUT), directory / "committed.txt") as producer:
-                _await("money moves", lambda: weir.rows("accounts"))
+                wait_until("money moves", lambda: weir.rows("accounts"))
                 for turn in range(BACKUPS):
                     least = int(producer.lines(len(producer.lines(1)) + 3)[-1])
                     taking = pool.submit(weir.json, "backup", place)
                     if turn == 1:
-                        _await("the backup runs", lambda: taking.done() or _count(s3, "cluster/running/"))
+                        wait_until("the backup runs", lambda: taking.done() or _count(s3, "cluster/running/"))
                         old.brokers[3].kill()
                     wanted.append((least, ["--backup", taking.result()["id"]]))
                     if turn == 0:
@@ -307,7 +307,7 @@ def _killed(weir: Tool, log: Path, when: Callable[[], object], *words: object) -
     """Kills a command as soon as something is so."""
     process = start([str(Weir.binary), *map(str, words)], log, env=weir.variables)
     try:
-        _await("it has come so far", lambda: when() or process.poll() is not None)
+        wait_until("it has come so far", lambda: when() or process.poll() is not None)
     finally:
         stop(process, 0)
 

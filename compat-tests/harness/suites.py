@@ -8,8 +8,8 @@ import shutil
 import sys
 from concurrent.futures import Future, ThreadPoolExecutor
 
-from . import (backup, brokers, cluster, compaction, console, databases, engines, exports, files, go, grpc_clients, install, java,
-               javascript, keys, logins, mirror, paths, process, programs, redis_clients, schemas, secured, sql, tables)
+from . import (adopt, backup, brokers, cluster, compaction, console, databases, engines, exports, files, go, grpc_clients, install,
+               java, javascript, keys, logins, mirror, paths, process, programs, redis_clients, schemas, secured, sql, tables)
 from .control import Control
 from .suite import RESTART, Run, Suite
 
@@ -147,6 +147,7 @@ SUITES = {suite.name: suite for suite in [
     *databases.SUITES,
     *cluster.SUITES,
     *backup.SUITES,
+    *adopt.SUITES,
     Suite("tools", "Kafka's command-line tools", install.kafka_version, install.classes, body=_tools,
           profile="tools", restarts=False, is_compared=True),
     Suite("limits", "Request sequences, little room", install.kafka_version, _prepare_python_and_java,

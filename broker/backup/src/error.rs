@@ -106,3 +106,12 @@ pub enum Error {
     #[error(transparent)]
     Seed(#[from] SeedError),
 }
+
+impl From<node::NewDirError> for Error {
+    fn from(error: node::NewDirError) -> Self {
+        match error {
+            node::NewDirError::NotEmpty(path) => Error::NotEmpty(path),
+            node::NewDirError::Io { path, source } => Error::Directory { path, source },
+        }
+    }
+}

@@ -8,6 +8,7 @@
 //! [`error`] (exit statuses, and what to do) and [`cluster_args`] (which cluster).
 
 mod acl;
+mod adopt;
 mod assignment;
 mod backup;
 #[cfg(target_os = "linux")]
@@ -69,6 +70,7 @@ pub(crate) use cluster::judge::{Facts, Finding, Severity, judge, told_together};
 pub(crate) use cluster::status::{Node as NodeStatus, Status};
 pub(crate) use group::progress::{Offset as GroupOffset, Reached, lag_of};
 
+pub use self::adopt::AdoptArgs;
 pub use self::backup::{BackupArgs, RestoreArgs};
 pub use self::iceberg::IcebergArgs;
 pub use acl::AclArgs;
@@ -168,6 +170,11 @@ pub enum Command {
     /// With --key-file or --key-command the directory is encrypted.
     #[command(after_help = EXIT_STATUS)]
     Restore(RestoreArgs),
+    /// Make a new data directory of a stopped Apache Kafka's, with every offset as it is
+    ///
+    /// Kafka's directories are only read. With --key-file or --key-command the new one is encrypted.
+    #[command(after_help = EXIT_STATUS)]
+    Adopt(AdoptArgs),
     /// Say what to change of a cluster and of this machine, worst first
     ///
     /// Run it on a broker's machine, as the broker's user, to have disk, limits, memory and clock looked at too. The exit status is 1
@@ -250,6 +257,7 @@ pub fn run(command: &Command) -> Result<(), ToolError> {
         Command::User(args) => user::run(args),
         Command::Backup(args) => backup::run(args),
         Command::Restore(args) => backup::restore(args),
+        Command::Adopt(args) => adopt::run(args),
         Command::Doctor(args) => doctor::run(args),
         Command::Debug(args) => debug::run(args),
         #[cfg(target_os = "linux")]

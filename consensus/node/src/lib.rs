@@ -42,9 +42,10 @@ pub use partition::{
 };
 pub use repeats::Repeats;
 pub use start::data_dir::{
-    DataDirError, FORMAT, META, Meta, Place, UNFINISHED, note_encryption, read as read_meta, write as write_meta,
+    DataDirError, FORMAT, META, Meta, Place, note_encryption, read as read_meta, write as write_meta,
 };
 pub use start::host_limits;
+pub use start::new_dir::{NewDir, NewDirError};
 pub use start::seed::{Seed, SeedError, SeedLog, SeedTopic};
 pub use start::{OpenNode, RecoverMetadata, StartError, stop_kind};
 pub use threads::NodeThreads;

@@ -42,6 +42,17 @@ pub struct Outline {
     pub stamps: Option<u32>,
 }
 
+impl Outline {
+    fn unannounced(base_offset: i64) -> Self {
+        Outline {
+            base_offset,
+            end_offset: i64::MAX,
+            size: u64::MAX,
+            stamps: Some(0),
+        }
+    }
+}
+
 /// The first bytes of a file, known by their checksum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Beginning {
@@ -101,6 +112,8 @@ struct Current {
     /// Bytes that the file has, and those of them that are synced.
     written: u64,
     synced: u64,
+    /// The file was there whole. It may be another program's, too, so it is neither written nor synced.
+    is_given: bool,
     /// The beginning of the next batch.
     rest: Vec<u8>,
     aborted: Vec<Aborted>,
@@ -160,6 +173,15 @@ impl IncomingLog {
 
     /// The next segment comes, but for so many bytes at its beginning that its file has already.
     pub fn begin_segment(&mut self, outline: Outline, kept: u64) -> Result<(), IncomingError> {
+        let current = self.open_segment(outline, kept, false)?;
+        let (file, path) = (current.file.clone(), current.path.clone());
+        for piece in pieces(&*file, kept) {
+            self.write(&piece.map_err(|error| LogError::io("read", &path, error))?)?;
+        }
+        Ok(())
+    }
+
+    fn open_segment(&mut self, outline: Outline, kept: u64, is_given: bool) -> Result<&Current, IncomingError> {
         let follows = self
             .segments
             .last()
@@ -169,36 +191,32 @@ impl IncomingLog {
         }
         let path = self.files.path(outline.base_offset, LOG);
         let file = match kept {
-            0 => create_or_empty(&*self.files.disk, &path),
+            0 if !is_given => create_or_empty(&*self.files.disk, &path),
             _ => self.files.disk.open(&path),
         };
         let file = file.map_err(|error| LogError::io("create", &path, error))?;
-        self.current = Some(Current {
+        Ok(self.current.insert(Current {
             outline,
-            file: file.clone(),
-            path: path.clone(),
+            file,
+            path,
             place: Place::at(outline.base_offset),
             checked: 0,
             written: kept,
             synced: kept,
+            is_given,
             rest: Vec::new(),
             aborted: Vec::new(),
-        });
-        for piece in pieces(&*file, kept) {
-            self.write(&piece.map_err(|error| LogError::io("read", &path, error))?)?;
-        }
-        Ok(())
+        }))
     }
 
     /// The next segment comes, and nobody knows yet how long it will be. Its offsets may have gaps.
     pub fn begin_unannounced(&mut self, base_offset: i64) -> Result<(), IncomingError> {
-        let outline = Outline {
-            base_offset,
-            end_offset: i64::MAX,
-            size: u64::MAX,
-            stamps: Some(0),
-        };
-        self.begin_segment(outline, 0)
+        self.begin_segment(Outline::unannounced(base_offset), 0)
+    }
+
+    /// The same where its file is in the directory already. Its bytes still come, to be checked; the caller sees to its sync.
+    pub fn begin_given(&mut self, base_offset: i64) -> Result<(), IncomingError> {
+        self.open_segment(Outline::unannounced(base_offset), 0, true).map(drop)
     }
 
     /// Such a segment ends with the batches that have come, and the next one begins at this offset. On return they are synced.
@@ -234,7 +252,9 @@ impl IncomingLog {
             }
             whole += header.size();
         }
-        current.write(&bytes_here[..whole])?;
+        if !current.is_given {
+            current.write(&bytes_here[..whole])?;
+        }
         bytes_here.drain(..whole);
         current.rest = bytes_here;
         Ok(())
@@ -251,7 +271,10 @@ impl IncomingLog {
         if !is_whole || current.checked != outline.size {
             return Err(wrong("other batches than were announced"));
         }
-        current.sync()?;
+        match current.is_given {
+            true => current.check_length()?,
+            false => current.sync()?,
+        }
         if let Some(witness) = Witness::of(outline.base_offset, &current.aborted) {
             let path = self.files.path(outline.base_offset, TXN_INDEX);
             self.write_whole(&path, &txn_index::encode(&current.aborted))?;
@@ -342,6 +365,14 @@ impl Current {
         match self.written - self.synced >= SYNCED_AT_ONCE {
             true => self.sync(),
             false => Ok(()),
+        }
+    }
+
+    fn check_length(&self) -> Result<(), IncomingError> {
+        let len = self.file.len();
+        match len.map_err(|error| LogError::io("measure", &self.path, error))? == self.checked {
+            true => Ok(()),
+            false => Err(wrong("other batches than the file has")),
         }
     }
 

@@ -501,7 +501,10 @@ impl Segment {
             return;
         }
         let path = files.path(self.base_offset, LOG);
-        tracing::warn!(segment = %path.display(), "the indexes of a segment were made anew");
+        // One that came from elsewhere has none at first.
+        if self.cleaned().is_none() || files.disk.open(&files.path(self.base_offset, INDEX)).is_ok() {
+            tracing::warn!(segment = %path.display(), "the indexes of a segment were made anew");
+        }
         for (suffix, content) in [(INDEX, offsets), (TIME_INDEX, times)] {
             let path = files.path(self.base_offset, suffix);
             if let Err(error) = files.put_in_place(&path, content) {

@@ -2,10 +2,9 @@
 //!
 //! [`plan`] says which topics there will be, [`moment`] where each partition ends, and [`decisions`] mends these ends for the
 //! transactions of tables. Then the logs are written side by side ([`log`]), then the groups' [`offsets`], then the [`metadata`]; and
-//! only then the [`directory`] becomes one that starts.
+//! only then the directory becomes one that starts.
 
 mod decisions;
-mod directory;
 mod log;
 mod metadata;
 mod moment;
@@ -20,12 +19,12 @@ use std::sync::Arc;
 use futures_util::{StreamExt, stream};
 use node::metadata::features::finalize;
 use node::metadata::topic_name::CONSUMER_OFFSETS_TOPIC;
-use node::{Seed, SeedTopic};
+use node::{NewDir, Seed, SeedTopic};
 use serde::Serialize;
 use storage::disk::Disk;
+use uuid::Uuid;
 
 use crate::{Error, Progress, SIDE_BY_SIDE, Store};
-use directory::Directory;
 use offsets::Ends;
 use plan::Plan;
 
@@ -83,21 +82,21 @@ pub struct Restored {
 
 /// Makes a data directory. After an error it is as it was.
 pub async fn restore(store: &Store, restore: Restore<'_>) -> Result<Restored, Error> {
-    directory::check_empty(restore.data_dir)?;
+    NewDir::check_empty(restore.data_dir)?;
     let plan = Plan::of(store, &restore.wanted).await?;
-    let directory = Directory::begin(restore.data_dir)?;
+    let directory = NewDir::begin(restore.data_dir)?;
     let restored = write(store, plan, &directory, &restore).await?;
     directory.finish()?;
     Ok(restored)
 }
 
-async fn write(store: &Store, plan: Plan, directory: &Directory, restore: &Restore<'_>) -> Result<Restored, Error> {
+async fn write(store: &Store, plan: Plan, directory: &NewDir, restore: &Restore<'_>) -> Result<Restored, Error> {
     let inner = directory.inner();
     let disk = (restore.disk)(&inner).map_err(|source| Error::Directory {
         path: restore.data_dir.to_owned(),
         source,
     })?;
-    let seed = Seed::begin(disk, inner, restore.node_id)?;
+    let seed = Seed::begin(disk, inner, restore.node_id, Uuid::new_v4())?;
     let is_offsets = |topic: &&plan::Topic| topic.name == CONSUMER_OFFSETS_TOPIC;
     let of_users = || plan.topics.iter().filter(|topic| !is_offsets(topic));
     let stretches = of_users().flat_map(|topic| &topic.stretches);

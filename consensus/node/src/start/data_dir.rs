@@ -26,8 +26,8 @@ const ENCRYPTED: u32 = 100;
 
 /// The file that says whose a directory is.
 pub const META: &str = "weir.meta";
-/// What it has while a directory is being made of a backup. No release starts on that.
-pub const UNFINISHED: &str = "unfinished=restore\n";
+/// What it has while a directory is being made of a backup, or of Kafka's. No release starts on that.
+pub(super) const UNFINISHED: &str = "unfinished=restore\n";
 /// Kafka's file of the same kind.
 const KAFKA_META: &str = "meta.properties";
 
@@ -58,8 +58,7 @@ pub struct Place {
 pub enum DataDirError {
     /// Apache Kafka's.
     #[error(
-        "{0} holds the data of Apache Kafka: choose another --data-dir for Weir, and copy the topics over with a \
-         mirroring tool"
+        "{0} holds the data of Apache Kafka: choose another --data-dir for Weir, which `weir adopt` makes of this one"
     )]
     Kafka(PathBuf),
     /// A newer release's.
@@ -105,7 +104,7 @@ pub enum DataDirError {
     },
     /// It is being made, or that broke off.
     #[error(
-        "{0} is of a restore that has not finished: if `weir restore` runs no more, empty the directory and run it again"
+        "{0} is of a restore that has not finished: if `weir restore` or `weir adopt` runs no more, empty the directory and run it again"
     )]
     Unfinished(PathBuf),
     /// Not Weir's file, or damaged.

@@ -6,6 +6,7 @@
 pub(crate) mod data_dir;
 pub mod host_limits;
 mod metadata;
+pub(crate) mod new_dir;
 pub(crate) mod seed;
 mod strays;
 

@@ -3,19 +3,19 @@
 //! Each log is written as one that another replica sends ([`installed`]), and then the metadata gets its topic. So the node that
 //! makes the directory has opened every partition once.
 //!
-//! Nothing is remembered of producers: one that has outlived its broker goes on at whatever sequence number it has. Terms are skipped,
-//! so that a client which has seen later leaders than the batches tell of takes this one for the newest.
+//! Unless a log is told of them, nothing is remembered of producers: one that has outlived its broker goes on at whatever sequence
+//! number it has. Terms are skipped, so that a client which has seen later leaders than the batches tell of takes this one for the newest.
 //!
-//! Whoever calls this keeps others from the directory until [`Seed::finish`] has returned: before, it looks whole and is not.
+//! Until [`Seed::finish`] has returned the directory looks whole and is not: a [`NewDir`](super::new_dir::NewDir) keeps others from it.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use consensus::{FOUNDER, TERMS_SKIPPED, member_of, sole_voter};
 use storage::disk::Disk;
 use storage::journal::{EpochStart, GroupId, GroupState, HardState, JournalError, Record as JournalRecord};
-use storage::log::{IncomingError, IncomingLog, LogFiles, install_dir};
+use storage::log::{IncomingError, IncomingLog, LOG, LogFiles, install_dir};
 use storage::producer_state::ProducerStates;
 use storage::record_batch::{BatchHeader, PREFIX_LEN, prefix};
 use uuid::Uuid;
@@ -94,19 +94,23 @@ pub struct SeedLog {
     end: i64,
     /// The base offset and size of the segment that is being written.
     segment: Option<(i64, u64)>,
+    /// Its file was given whole, and is only checked.
+    is_given: bool,
+    /// A snapshot of the producers, its offset, and the time.
+    producers: (Vec<u8>, i64, i64),
     epochs: Vec<EpochStart>,
     unwritten: Vec<u8>,
 }
 
 impl Seed {
-    /// Begins in an empty directory, for a cluster with an id of its own.
-    pub fn begin(disk: Arc<dyn Disk>, data_dir: PathBuf, node_id: i32) -> Result<Self, SeedError> {
+    /// Begins in an empty directory.
+    pub fn begin(disk: Arc<dyn Disk>, data_dir: PathBuf, node_id: i32, cluster_id: Uuid) -> Result<Self, SeedError> {
         let open = OpenNode {
             disk,
             data_dir,
             clock: Arc::new(SystemClock::default()),
             node_id,
-            new_cluster_id: topic_id::encode(Uuid::new_v4()),
+            new_cluster_id: topic_id::encode(cluster_id),
             settings: Arc::new(KeepsAll(Arc::new(metadata_partition()))),
             metadata_settings: metadata_partition(),
             reserve_bytes: 0,
@@ -139,6 +143,8 @@ impl Seed {
             start,
             end: start,
             segment: None,
+            is_given: false,
+            producers: (ProducerStates::new(0).encode_snapshot(), i64::MAX, 0),
             epochs: Vec::new(),
             unwritten: Vec::new(),
         }
@@ -205,6 +211,32 @@ impl SeedLog {
         self.end
     }
 
+    /// Before its first segment: producers are remembered as this snapshot has them at this offset, and by the batches from there on.
+    pub fn remember(&mut self, snapshot: Vec<u8>, offset: i64, now_ms: i64) {
+        assert!(self.incoming.is_none(), "producers are told of after a batch");
+        self.producers = (snapshot, offset, now_ms);
+    }
+
+    /// The next segment begins at this offset. `give` may make its file at a path, whole, and says whether it has. Then all its batches
+    /// are still to be appended, with epochs that never go back; they are only checked, and the caller sees to the file's sync.
+    pub fn roll(&mut self, base: i64, give: impl FnOnce(&Path) -> bool) -> Result<(), SeedError> {
+        if self.segment.is_some() {
+            self.end_segment(base)?;
+        }
+        self.incoming()?;
+        let files = LogFiles::new(self.files.disk.clone(), install_dir(&self.files.dir));
+        if !give(&files.path(base, LOG)) {
+            return self.begin_segment(base);
+        }
+        (self.segment, self.is_given) = (Some((base, 0)), true);
+        Ok(self.incoming()?.begin_given(base)?)
+    }
+
+    /// No batch has the offsets from the last one up to this.
+    pub fn skip_to(&mut self, end: i64) {
+        self.end = self.end.max(end);
+    }
+
     /// Adds a batch at the offset that `header` has, which is not below the end; the first one may begin below the start. A leader
     /// epoch that goes back is replaced by the one before.
     pub fn append(&mut self, header: &BatchHeader, batch: &[u8]) -> Result<(), SeedError> {
@@ -215,12 +247,16 @@ impl SeedLog {
         let is_full = |&(first, size): &(i64, u64)| {
             first < base && (size >= SEGMENT_BYTES || header.last_offset() - first > i64::from(i32::MAX))
         };
-        if self.segment.as_ref().is_some_and(is_full) {
+        if !self.is_given && self.segment.as_ref().is_some_and(is_full) {
             self.end_segment(base)?;
             self.begin_segment(base)?;
         }
         let known = self.epochs.last().map(|epoch| epoch.term as i32);
         let epoch = header.leader_epoch.max(known.unwrap_or(0));
+        assert!(
+            !self.is_given || epoch == header.leader_epoch,
+            "a given file has another epoch than its log"
+        );
         if known != Some(epoch) {
             self.incoming()?.begin_epoch(epoch, base);
             let term = epoch as u64;
@@ -283,7 +319,7 @@ impl SeedLog {
 
     fn end_segment(&mut self, end: i64) -> Result<(), SeedError> {
         self.write()?;
-        self.segment = None;
+        (self.segment, self.is_given) = (None, false);
         Ok(self.incoming()?.end_unannounced(end)?)
     }
 
@@ -298,10 +334,8 @@ impl SeedLog {
     }
 
     fn take_incoming(&mut self) -> Result<IncomingLog, IncomingError> {
-        let begin = || {
-            let nobody = ProducerStates::new(0).encode_snapshot();
-            IncomingLog::begin(&self.files, &[], &[], (&nobody, i64::MAX), 0)
-        };
+        let (snapshot, offset, now_ms) = &self.producers;
+        let begin = || IncomingLog::begin(&self.files, &[], &[], (snapshot, *offset), *now_ms);
         self.incoming.take().map_or_else(begin, Ok)
     }
 }

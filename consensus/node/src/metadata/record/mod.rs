@@ -38,7 +38,7 @@ pub use config::ConfigRecord;
 pub use credential::{RemoveUserScramCredentialRecord, UserScramCredentialRecord};
 pub use delegation_token::{DelegationTokenRecord, RemoveDelegationTokenRecord};
 pub use feature::FeatureLevelRecord;
-pub use partition::{PartitionChangeRecord, PartitionRecord, Renewal};
+pub use partition::{PartitionChangeRecord, PartitionRecord, Renewal, eligible_leaders};
 pub use producer_ids::ProducerIdsRecord;
 pub use topic::{RemoveTopicRecord, TopicRecord};
 pub use wire::MAX_STRING_LEN;

@@ -224,6 +224,38 @@ impl Body for PartitionChangeRecord {
     }
 }
 
+/// Of the bytes of either record: the replicas that Kafka may elect though they are not in sync (KIP-966), if it says so.
+pub fn eligible_leaders(record: &[u8]) -> Result<Option<Vec<i32>>, RecordError> {
+    let mut input = Reader::new(record);
+    let (_frame, api_key, version) = (
+        input.unsigned_varint()?,
+        input.unsigned_varint()?,
+        input.unsigned_varint()?,
+    );
+    let _partition = (input.i32()?, input.uuid()?);
+    let is_new = api_key == PartitionRecord::API_KEY;
+    if is_new {
+        let _replicas = (
+            input.i32_array()?,
+            input.i32_array()?,
+            input.i32_array()?,
+            input.i32_array()?,
+        );
+        let _leader_and_epochs = (input.i32()?, input.i32()?, input.i32()?);
+        if version >= 1 {
+            input.skip_array_of(size_of::<Uuid>())?;
+        }
+    }
+    let (wanted, mut found) = (if is_new { 1 } else { 6 }, None);
+    input.tagged_fields(|tag, field| {
+        if tag == wanted {
+            found = field.nullable_i32_array()?;
+        }
+        Ok(())
+    })?;
+    Ok(found)
+}
+
 fn encoded(write: impl FnOnce(&mut Writer)) -> Bytes {
     let mut out = Writer::default();
     write(&mut out);

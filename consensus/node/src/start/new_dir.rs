@@ -1,4 +1,4 @@
-//! The directory that is restored into. It may be where a volume is mounted, so it cannot get its name last; its `weir.meta` can.
+//! The directory that a [seed](super::seed) is made in. It may be where a volume is mounted, so it cannot get its name last; its `weir.meta` can.
 //!
 //! Order: a `weir.meta` that no release starts on is durable before anything else is made. The node's files are written in a folder
 //! inside, and moved up; these names are synced; then their `weir.meta` takes the place of the first.
@@ -7,44 +7,60 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use node::{META, UNFINISHED};
 use storage::disk::DirLock;
 
-use crate::Error;
+use super::data_dir::{META, UNFINISHED};
 
 /// Where the files are until all are there.
 const INNER: &str = "restoring";
 /// What a filesystem has by itself, and what a broker leaves that did not get to start.
 const NO_DATA: [&str; 2] = ["lost+found", ".lock"];
 
+/// Why there is no such directory.
+#[derive(Debug, thiserror::Error)]
+pub enum NewDirError {
+    /// Files of two origins must not mix.
+    #[error("{0} is not empty: name a new or an empty directory")]
+    NotEmpty(PathBuf),
+    /// The disk refused.
+    #[error("cannot write to {path}: {source}")]
+    Io {
+        /// The directory.
+        path: PathBuf,
+        /// The system's answer.
+        source: io::Error,
+    },
+}
+
 /// A directory that is locked, and not whole. What was made in it goes when this is dropped.
-pub(super) struct Directory {
+pub struct NewDir {
     path: PathBuf,
     was_there: bool,
     is_finished: bool,
     _lock: DirLock,
 }
 
-/// An error unless it is empty, or not there.
-pub(super) fn check_empty(path: &Path) -> Result<(), Error> {
-    match names(path) {
-        Ok(names) if names.is_empty() => Ok(()),
-        Ok(_) => Err(Error::NotEmpty(path.to_owned())),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(failed(path, error)),
+impl NewDir {
+    /// An error unless it is empty, or not there.
+    pub fn check_empty(path: &Path) -> Result<(), NewDirError> {
+        match names(path) {
+            Ok(names) if names.is_empty() => Ok(()),
+            Ok(_) => Err(NewDirError::NotEmpty(path.to_owned())),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            Err(error) => Err(failed(path, error)),
+        }
     }
-}
 
-impl Directory {
-    pub(super) fn begin(path: &Path) -> Result<Self, Error> {
+    /// Takes such a one.
+    pub fn begin(path: &Path) -> Result<Self, NewDirError> {
         let path = std::path::absolute(path).map_err(|error| failed(path, error))?;
         let missing: Vec<&Path> = path.ancestors().take_while(|it| !it.exists()).collect();
         let lock = fs::create_dir_all(&path)
             .and_then(|()| missing.iter().filter_map(|made| made.parent()).try_for_each(sync))
             .and_then(|()| DirLock::acquire(&path).map_err(io::Error::other));
         let lock = lock.map_err(|error| failed(&path, error))?;
-        check_empty(&path)?;
-        let directory = Directory {
+        NewDir::check_empty(&path)?;
+        let directory = NewDir {
             was_there: missing.is_empty(),
             path: path.clone(),
             is_finished: false,
@@ -62,12 +78,12 @@ impl Directory {
     }
 
     /// Where the node's files are to be written.
-    pub(super) fn inner(&self) -> PathBuf {
+    pub fn inner(&self) -> PathBuf {
         self.path.join(INNER)
     }
 
     /// They are durable there.
-    pub(super) fn finish(mut self) -> Result<(), Error> {
+    pub fn finish(mut self) -> Result<(), NewDirError> {
         let inner = self.inner();
         let move_up = || {
             for name in names(&inner)?.into_iter().filter(|name| name != META) {
@@ -97,7 +113,7 @@ impl Directory {
     }
 }
 
-impl Drop for Directory {
+impl Drop for NewDir {
     fn drop(&mut self) {
         if !self.is_finished {
             // The error that led here is the one to tell.
@@ -117,8 +133,8 @@ fn sync(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
-fn failed(path: &Path, source: io::Error) -> Error {
-    Error::Directory {
+fn failed(path: &Path, source: io::Error) -> NewDirError {
+    NewDirError::Io {
         path: path.to_owned(),
         source,
     }

@@ -1,0 +1,148 @@
+//! One of a node's `log.dirs`, or its `metadata.log.dir`.
+
+use std::collections::{BTreeMap, HashMap};
+use std::fs::{self, File};
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use node::is_partition_name;
+use rustix::fs::{FlockOperation, fcntl_lock};
+use rustix::io::Errno;
+
+use super::{names, text};
+use crate::Result;
+use crate::error::{reading, unfit};
+
+const META: &str = "meta.properties";
+const LOCK: &str = ".lock";
+const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
+const METADATA: &str = "__cluster_metadata-0";
+const RUNS: &str = "is in use by Kafka: stop it first";
+
+/// A directory on which Kafka does not run.
+pub(crate) struct LogDir {
+    pub(crate) path: PathBuf,
+    pub(crate) cluster_id: String,
+    pub(crate) node: i32,
+    /// Its broker has stopped in order.
+    pub(crate) is_clean: bool,
+    /// By the names of their directories.
+    pub(crate) partitions: BTreeMap<String, Marks>,
+    pub(crate) metadata: Option<PathBuf>,
+    changed: SystemTime,
+    /// Keeps Kafka from starting, where it has left such a file.
+    _lock: Option<File>,
+}
+
+/// What Kafka has noted of a partition; 0 where nothing.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Marks {
+    /// Records below this are deleted.
+    pub(crate) start: i64,
+    /// Those below this are on the disk.
+    pub(crate) synced: i64,
+    /// Those below this are committed.
+    pub(crate) committed: i64,
+}
+
+impl LogDir {
+    pub(crate) fn open(path: &Path) -> Result<Self> {
+        let (changed, names) = (changed(path)?, names(path)?);
+        let Some(meta) = text(&path.join(META))? else {
+            return Err(unfit(
+                path,
+                format!("has no {META}: name the directories of Kafka's log.dirs"),
+            ));
+        };
+        let value = |name: &str| {
+            meta.lines()
+                .find_map(|line| Some(line.strip_prefix(name)?.strip_prefix('=')?.trim()))
+        };
+        if value("broker.id").is_some() {
+            return Err(unfit(
+                path,
+                "is of a Kafka with ZooKeeper: migrate it to KRaft, or copy with MirrorMaker",
+            ));
+        }
+        let node = value("node.id").and_then(|id| id.parse().ok()).filter(|id| *id >= 0);
+        let Some((cluster_id, node)) = value("cluster.id").zip(node) else {
+            return Err(unfit(&path.join(META), "does not name a cluster.id and a node.id"));
+        };
+        let lock = lock(path)?;
+        let starts = checkpoint(&path.join("log-start-offset-checkpoint"))?;
+        let synced = checkpoint(&path.join("recovery-point-offset-checkpoint"))?;
+        let committed = checkpoint(&path.join("replication-offset-checkpoint"))?;
+        let marks = |name: &String| {
+            let of = |offsets: &HashMap<String, i64>| offsets.get(name).copied().unwrap_or(0);
+            let (start, synced, committed) = (of(&starts), of(&synced), of(&committed));
+            (
+                name.clone(),
+                Marks {
+                    start,
+                    synced,
+                    committed,
+                },
+            )
+        };
+        let has = |wanted: &str| names.iter().any(|name| name == wanted);
+        let partitions = names.iter().filter(|name| is_partition_name(name) && *name != METADATA);
+        Ok(LogDir {
+            path: path.to_owned(),
+            cluster_id: cluster_id.to_owned(),
+            node,
+            is_clean: has(CLEAN_SHUTDOWN),
+            partitions: partitions.map(marks).collect(),
+            metadata: has(METADATA).then(|| path.join(METADATA)),
+            changed,
+            _lock: lock,
+        })
+    }
+
+    /// An error if Kafka was started since it was opened: that makes and removes names in it.
+    pub(crate) fn check_unchanged(&self) -> Result<()> {
+        match changed(&self.path)? == self.changed {
+            true => Ok(()),
+            false => Err(unfit(
+                &self.path,
+                "has changed while it was read: keep Kafka stopped, and try again",
+            )),
+        }
+    }
+}
+
+fn changed(path: &Path) -> Result<SystemTime> {
+    fs::metadata(path).and_then(|it| it.modified()).map_err(reading(path))
+}
+
+fn lock(dir: &Path) -> Result<Option<File>> {
+    let path = dir.join(LOCK);
+    let file = match File::open(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        opened => opened.map_err(reading(&path))?,
+    };
+    match fcntl_lock(&file, FlockOperation::NonBlockingLockShared) {
+        Ok(()) => Ok(Some(file)),
+        Err(Errno::AGAIN | Errno::ACCESS) => Err(unfit(dir, RUNS)),
+        Err(error) => Err(reading(&path)(error.into())),
+    }
+}
+
+/// A version, a count, and as many lines of `TOPIC PARTITION OFFSET`; by the names of the partitions' directories.
+fn checkpoint(path: &Path) -> Result<HashMap<String, i64>> {
+    let text = text(path)?.unwrap_or_default();
+    let mut lines = text.lines();
+    let read = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
+        [topic, partition, offset] => Some((format!("{topic}-{partition}"), offset.parse::<i64>().ok()?.max(0))),
+        _ => None,
+    };
+    let offsets = match (lines.next(), lines.next()) {
+        (None, _) => Some(HashMap::new()),
+        (Some("0"), Some(count)) => {
+            let offsets: Option<HashMap<_, _>> = lines.map(read).collect();
+            offsets.filter(|offsets| count.parse() == Ok(offsets.len()))
+        }
+        _ => None,
+    };
+    offsets.ok_or_else(|| unfit(path, "is damaged: have Kafka start and stop in order on this directory"))
+}

@@ -1,0 +1,26 @@
+//! Makes a node's data directory of those of a stopped Apache Kafka.
+//!
+//! `kafka` reads them. A [`Plan`] has, of each partition, the replica that `choose` names, and the `settings` that hold here. It is
+//! carried out by `write`, which checks every batch, and lets `share` spare the copy of a segment where that is safe.
+//!
+//! Invariants: no byte of Kafka's directories is changed. A file has a name on both sides only if neither writes it again. Each record
+//! keeps its offset, or the plan names its loss.
+
+#![forbid(unsafe_code)]
+
+mod choose;
+mod error;
+mod kafka;
+mod plan;
+mod settings;
+mod share;
+mod workers;
+mod write;
+
+#[cfg(test)]
+mod tests;
+
+pub use error::{Error, Result};
+pub use plan::{Found, Plan};
+pub use settings::Judge;
+pub use write::{Target, Written};

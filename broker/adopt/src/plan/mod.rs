@@ -1,0 +1,319 @@
+//! What is adopted, and what its owner has to know before.
+
+mod notes;
+
+use std::collections::{BTreeSet, HashSet};
+use std::path::PathBuf;
+
+use node::metadata::image::{ConfigResource, Image, ResourceType};
+use node::metadata::record::{ConfigRecord, Record};
+use node::metadata::topic_name::is_internal_topic;
+use node::{SeedTopic, topic_id};
+use serde::Serialize;
+use storage::journal::GroupId;
+use uuid::Uuid;
+
+use crate::choose::{Reach, Standing};
+use crate::error::{reading, unfit};
+use crate::kafka::log_dir::LogDir;
+use crate::kafka::metadata::{Cluster, MetadataLog};
+use crate::kafka::replica::{Replica, topic_of};
+use crate::settings::{Judge, sift};
+use crate::{Result, workers};
+use notes::Notes;
+
+/// A data directory that can be made.
+pub struct Plan {
+    /// What it will have.
+    pub found: Found,
+    pub(crate) cluster_id: Uuid,
+    pub(crate) dirs: Vec<LogDir>,
+    pub(crate) topics: Vec<SeedTopic>,
+    pub(crate) partitions: Vec<Partition>,
+    /// What the metadata gets beside the topics.
+    pub(crate) others: Vec<Record>,
+}
+
+/// What Kafka's directories have.
+#[derive(Debug, Clone, Default, Serialize)]
+pub struct Found {
+    /// The cluster's id, which it keeps.
+    pub cluster_id: String,
+    /// The id of the node that will start on the new directory.
+    pub node_id: i32,
+    /// Topics, without the brokers' own.
+    pub topics: usize,
+    /// Their partitions.
+    pub partitions: usize,
+    /// Segments of all topics.
+    pub segments: usize,
+    /// Their bytes.
+    pub bytes: u64,
+    /// Users with a password.
+    pub users: usize,
+    /// Access rules.
+    pub rules: usize,
+    /// What does not come along, and where the directories disagree.
+    pub notes: Vec<String>,
+    /// Where records may be missing that Kafka has acknowledged.
+    pub losses: Vec<String>,
+}
+
+/// One that there will be.
+pub(crate) struct Partition {
+    pub(crate) topic: String,
+    pub(crate) group: GroupId,
+    pub(crate) leader_epoch: i32,
+    /// Without one it is empty.
+    pub(crate) replica: Option<Replica>,
+}
+
+impl Plan {
+    /// Looks at the directories of one cluster's nodes, of which there is one at least. The new node has this id, or the lowest of
+    /// those that have partitions.
+    pub fn of(paths: &[PathBuf], node_id: Option<i32>, judge: Judge<'_>) -> Result<Self> {
+        let dirs = open(paths)?;
+        let Cluster { image, partitions } = newest_metadata(&dirs)?;
+        let lowest = dirs.iter().min_by_key(|dir| (dir.partitions.is_empty(), dir.node));
+        let node_id = node_id.or(lowest.map(|dir| dir.node)).unwrap_or_default();
+        let mut notes = Notes::default();
+        let mut kept = |kind, name: &str| {
+            let resource = ConfigResource {
+                kind,
+                name: name.to_owned(),
+            };
+            let (kept, left) = sift(&resource, image.overrides(kind, name), node_id, judge);
+            for (setting, reason) in left {
+                match setting.as_str() {
+                    "remote.storage.enable" => notes.lose("records in tiered storage do not come along", name),
+                    _ => notes.note(format!("{setting} is left out ({reason})"), &resource),
+                }
+            }
+            kept
+        };
+        let (mut topics, mut wanted) = (Vec::new(), Vec::new());
+        for topic in image.topics() {
+            let standings = (0..).map_while(|index| Some((index, partitions.get(&(topic.id, index))?)));
+            let before = wanted.len();
+            wanted.extend(standings.map(|(partition, standing)| {
+                (
+                    &*topic.name,
+                    GroupId {
+                        topic_id: topic.id,
+                        partition,
+                    },
+                    standing,
+                )
+            }));
+            topics.push(SeedTopic {
+                name: topic.name.to_string(),
+                id: topic.id,
+                settings: kept(ResourceType::Topic, &topic.name),
+                partitions: (wanted.len() - before) as i32,
+            });
+        }
+        let mut others = as_they_are(&image);
+        for kind in [ResourceType::Broker, ResourceType::ClientMetrics, ResourceType::Group] {
+            for (resource, _) in image.resources(kind) {
+                others.extend(kept(kind, resource).into_iter().map(|(name, value)| {
+                    Record::Config(ConfigRecord {
+                        resource_type: kind.code(),
+                        resource_name: resource.to_owned(),
+                        name,
+                        value: Some(value),
+                    })
+                }));
+            }
+        }
+        let replicas = workers::each(&wanted, |(topic, group, standing)| {
+            replicas(&dirs, topic, *group, standing)
+        })?;
+        note_absent(&dirs, partitions.values(), &mut notes);
+        note_strays(&dirs, replicas.iter().flatten().map(|(_, replica)| replica), &mut notes);
+        let partitions = wanted
+            .iter()
+            .zip(replicas)
+            .map(|((topic, group, standing), replicas)| Partition {
+                replica: chosen(&format!("{topic}-{}", group.partition), standing, replicas, &mut notes),
+                topic: (*topic).to_owned(),
+                group: *group,
+                leader_epoch: standing.leader_epoch,
+            });
+        let partitions: Vec<_> = partitions.collect();
+        let taken = || partitions.iter().filter_map(|it| it.replica.as_ref());
+        workers::each(&taken().collect::<Vec<_>>(), |replica| check_formats(replica))?;
+        let said = &dirs[0].cluster_id;
+        let cluster_id = topic_id::decode(said).unwrap_or_else(|| {
+            notes.note(
+                "the cluster gets a new id, for this one is not of 16 bytes in base64",
+                said,
+            );
+            Uuid::new_v4()
+        });
+        let users = image.credentials().iter().map(|credential| &credential.name);
+        let (notes, losses) = notes.told();
+        let found = Found {
+            cluster_id: topic_id::encode(cluster_id),
+            node_id,
+            topics: topics.iter().filter(|it| !is_internal_topic(&it.name)).count(),
+            partitions: partitions.iter().filter(|it| !is_internal_topic(&it.topic)).count(),
+            segments: taken().map(|replica| replica.segments.len()).sum(),
+            bytes: taken().map(Replica::bytes).sum(),
+            users: users.collect::<HashSet<_>>().len(),
+            rules: image.acls().iter().count(),
+            notes,
+            losses,
+        };
+        Ok(Plan {
+            found,
+            cluster_id,
+            dirs,
+            topics,
+            partitions,
+            others,
+        })
+    }
+}
+
+/// Each once, and all of one cluster.
+fn open(paths: &[PathBuf]) -> Result<Vec<LogDir>> {
+    let (mut dirs, mut seen) = (Vec::<LogDir>::new(), HashSet::new());
+    for path in paths {
+        if !seen.insert(path.canonicalize().map_err(reading(path))?) {
+            continue;
+        }
+        let dir = LogDir::open(path)?;
+        if let Some(first) = dirs.first().filter(|first| first.cluster_id != dir.cluster_id) {
+            return Err(unfit(
+                path,
+                format!("is of another cluster than {}: name those of one", first.path.display()),
+            ));
+        }
+        dirs.push(dir);
+    }
+    Ok(dirs)
+}
+
+fn newest_metadata(dirs: &[LogDir]) -> Result<Cluster> {
+    let copies = dirs
+        .iter()
+        .filter_map(|dir| dir.metadata.as_deref())
+        .map(MetadataLog::open);
+    match copies
+        .collect::<Result<Vec<_>>>()?
+        .into_iter()
+        .max_by_key(MetadataLog::reach)
+    {
+        Some(copy) => copy.read(),
+        None => Err(unfit(
+            &dirs[0].path,
+            "has no __cluster_metadata-0: also name the node's other log.dirs, and its metadata.log.dir",
+        )),
+    }
+}
+
+/// Producer ids, users, tokens, access rules and quotas.
+fn as_they_are(image: &Image) -> Vec<Record> {
+    let is_kept = |record: &Record| record.is_of_security() || matches!(record, Record::ProducerIds(_));
+    image.snapshot().filter(is_kept).collect()
+}
+
+/// Those of a partition that are at hand, each with its node.
+fn replicas(dirs: &[LogDir], topic: &str, group: GroupId, standing: &Standing) -> Result<Vec<(i32, Replica)>> {
+    let (name, mut found) = (format!("{topic}-{}", group.partition), Vec::<(i32, Replica)>::new());
+    for dir in dirs.iter().filter(|dir| standing.replicas.contains(&dir.node)) {
+        let Some(marks) = dir.partitions.get(&name) else {
+            continue;
+        };
+        let path = dir.path.join(&name);
+        if topic_of(&path)?.is_some_and(|id| id != group.topic_id) {
+            continue;
+        }
+        if let Some((_, twin)) = found.iter().find(|(node, _)| *node == dir.node) {
+            return Err(unfit(
+                &path,
+                format!(
+                    "is on the same node as {}: name one copy of each directory",
+                    twin.dir.display()
+                ),
+            ));
+        }
+        found.push((dir.node, Replica::open(&path, *marks, dir.is_clean)?));
+    }
+    Ok(found)
+}
+
+fn chosen(name: &str, standing: &Standing, mut replicas: Vec<(i32, Replica)>, notes: &mut Notes) -> Option<Replica> {
+    let reach = |(node, replica): &(i32, Replica)| Reach {
+        node: *node,
+        epoch: replica.epoch,
+        end: replica.end,
+    };
+    let Some(choice) = standing.choose(&replicas.iter().map(reach).collect::<Vec<_>>()) else {
+        notes.lose("no directory has it, so it would be empty", name);
+        return None;
+    };
+    let (node, taken) = replicas.swap_remove(choice.place);
+    if !choice.is_clean {
+        notes.lose("no replica that was in sync is among the directories", name);
+    }
+    let committed = replicas
+        .iter()
+        .map(|(_, other)| other.marks.committed)
+        .fold(taken.marks.committed, i64::max);
+    if taken.end < committed {
+        notes.lose(
+            "records that were committed are gone",
+            format!("{name} from offset {} to {committed}", taken.end),
+        );
+    } else if taken.torn_bytes > 0 {
+        notes.note(
+            "Kafka has not stopped in order, and what it had not written whole is left out",
+            name,
+        );
+    }
+    for (other, replica) in &replicas {
+        let which = format!("{name} ends at {}, not {}", replica.end, taken.end);
+        if replica.end > taken.end || replica.epoch > taken.epoch {
+            notes.note(
+                format!("node {other} has records that node {node} has not, and Kafka would drop them"),
+                which,
+            );
+        } else if replica.end < taken.end {
+            notes.note(format!("node {other} is behind"), which);
+        }
+    }
+    Some(taken)
+}
+
+/// The others may have gone on without the nodes that are at hand, whatever their metadata says.
+fn note_absent<'a>(dirs: &[LogDir], partitions: impl Iterator<Item = &'a Standing>, notes: &mut Notes) {
+    let nodes: BTreeSet<_> = partitions.flat_map(|it| &it.replicas).collect();
+    for node in nodes
+        .into_iter()
+        .filter(|node| dirs.iter().all(|dir| dir.node != **node))
+    {
+        notes.lose(
+            "the directories of a node with replicas are not named, and may have later records",
+            format!("node {node}"),
+        );
+    }
+}
+
+fn note_strays<'a>(dirs: &[LogDir], replicas: impl Iterator<Item = &'a Replica>, notes: &mut Notes) {
+    let known: HashSet<_> = replicas.map(|replica| &replica.dir).collect();
+    let all = dirs
+        .iter()
+        .flat_map(|dir| dir.partitions.keys().map(|name| dir.path.join(name)));
+    for path in all.filter(|path| !known.contains(path)) {
+        notes.note("no replica by the metadata, and left out", path.display());
+    }
+}
+
+/// Messages of old formats stand at the beginning of their segments.
+fn check_formats(replica: &Replica) -> Result<()> {
+    replica
+        .segments
+        .iter()
+        .try_for_each(|segment| segment.check_beginning())
+}

@@ -1,0 +1,57 @@
+//! Which of Kafka's stored settings come along. Pure.
+
+use node::metadata::image::{ConfigResource, Overrides, ResourceType};
+
+/// Says why a resource cannot have these settings in Weir.
+pub type Judge<'a> = &'a dyn Fn(&ConfigResource, &Overrides) -> Result<(), String>;
+
+/// A broker's settings with one of these in their names are of its machine.
+const OF_MACHINE: [&str; 4] = ["listener", "ssl.", "sasl.", "log.dirs"];
+
+/// The settings that a resource keeps on this node, and for each other one its name and why not.
+pub(crate) fn sift(
+    resource: &ConfigResource,
+    all: &Overrides,
+    node_id: i32,
+    judge: Judge<'_>,
+) -> (Overrides, Vec<(String, String)>) {
+    let (mut kept, mut left) = (Overrides::new(), Vec::new());
+    for (name, value) in all {
+        match unwanted(resource, name, value, node_id) {
+            Some(reason) => left.push((name.clone(), reason.to_owned())),
+            None => _ = kept.insert(name.clone(), value.clone()),
+        }
+    }
+    if judge(resource, &kept).is_ok() {
+        return (kept, left);
+    }
+    let mut waiting = std::mem::take(&mut kept);
+    // One may hold only together with a later one.
+    for is_last_turn in [false, true] {
+        waiting.retain(|name, value| {
+            kept.insert(name.clone(), value.clone());
+            let Err(reason) = judge(resource, &kept) else {
+                return false;
+            };
+            kept.remove(name);
+            left.extend(is_last_turn.then(|| (name.clone(), reason)));
+            true
+        });
+    }
+    (kept, left)
+}
+
+fn unwanted(resource: &ConfigResource, name: &str, value: &str, node_id: i32) -> Option<&'static str> {
+    let of_broker = resource.kind == ResourceType::Broker;
+    if of_broker && !resource.name.is_empty() && resource.name != node_id.to_string() {
+        Some("it is of another node")
+    } else if of_broker && OF_MACHINE.iter().any(|part| name.contains(part)) {
+        Some("it is of Kafka's machine, so put it into the file of settings")
+    } else if name.contains("replication.throttled") {
+        Some("it is of a move of replicas, which is over")
+    } else if name == "min.insync.replicas" && value.trim() != "1" {
+        Some("there is one replica, so set it again when there are more")
+    } else {
+        None
+    }
+}

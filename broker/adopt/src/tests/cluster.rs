@@ -1,0 +1,116 @@
+//! The metadata, and the choice among replicas.
+
+use bytes::Bytes;
+
+use super::kafka::{Kafka, TOPIC, batch, of_values, setting, topic};
+use super::{plan, refusal};
+
+/// Nodes from 1 on, each with one batch of this epoch and end.
+fn nodes(metadata: &[Bytes], reaches: &[(i32, i64)]) -> Vec<Kafka> {
+    let node = |(&(epoch, end), id)| {
+        let kafka = Kafka::new(id, metadata);
+        kafka.segment("t-0", 0, &batch(0, end, epoch));
+        kafka
+    };
+    reaches.iter().zip(1..).map(node).collect()
+}
+
+/// Where the partition will end, the notes, and the losses.
+fn outcome(nodes: &[Kafka]) -> (i64, Vec<String>, Vec<String>) {
+    let plan = plan(&nodes.iter().map(Kafka::path).collect::<Vec<_>>()).unwrap();
+    let end = plan.partitions[0].replica.as_ref().map_or(0, |it| it.end);
+    (end, plan.found.notes, plan.found.losses)
+}
+
+/// A record of this type without fields.
+fn bare(kind: u8) -> Bytes {
+    vec![1, kind, 0, 0].into()
+}
+
+#[test]
+fn the_furthest_replica_in_sync_is_taken() {
+    let all = nodes(&topic(&[1, 2, 3], &[1, 2]), &[(2, 5), (2, 6), (1, 9)]);
+    let notes = [
+        "node 1 is behind: t-0 ends at 5, not 6",
+        "node 3 has records that node 2 has not, and Kafka would drop them: t-0 ends at 9, not 6",
+    ];
+    assert_eq!(outcome(&all), (6, notes.map(String::from).into(), vec![]));
+    let (end, _, losses) = outcome(&all[2..]);
+    assert!(
+        end == 9 && losses[0].contains("in sync") && losses[1].ends_with("node 1; node 2"),
+        "{losses:?}"
+    );
+}
+
+#[test]
+fn without_any_in_sync_an_eligible_one_is() {
+    let mut metadata = topic(&[1, 2], &[]);
+    assert_eq!(outcome(&nodes(&metadata, &[(1, 9), (1, 4)])).0, 9);
+    // A change of version 2 whose tag 6 names node 2.
+    metadata.push(
+        [&[1, 5, 2, 0, 0, 0, 0][..], TOPIC.as_bytes(), &[1, 6, 5, 2, 0, 0, 0, 2]]
+            .concat()
+            .into(),
+    );
+    let (end, _, losses) = outcome(&nodes(&metadata, &[(1, 9), (1, 4)]));
+    assert_eq!((end, losses), (4, vec![]));
+}
+
+#[test]
+fn a_directory_of_an_earlier_topic_is_not_this_ones() {
+    let all = nodes(&topic(&[1], &[1]), &[(0, 3)]);
+    all[0].write("t-0/partition.metadata", "version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAAw");
+    let (end, notes, losses) = outcome(&all);
+    assert!(
+        end == 0 && notes[0].starts_with("no replica by the metadata"),
+        "{notes:?}"
+    );
+    assert_eq!(losses, ["no directory has it, so it would be empty: t-0"]);
+}
+
+#[test]
+fn settings_are_those_of_the_newest_metadata() {
+    let (begin, end, abort) = (bare(23), bare(24), bare(25));
+    let (old, new) = (Kafka::new(1, &topic(&[1], &[1])), Kafka::new(2, &[bare(20)]));
+    let snapshot = [
+        topic(&[1], &[1]),
+        vec![setting("a", "snapshot"), setting("unknown", "1")],
+    ]
+    .concat();
+    new.write(
+        "__cluster_metadata-0/00000000000000000011-0000000001.checkpoint",
+        of_values(0, &snapshot),
+    );
+    let log = [
+        [
+            setting("a", "before the snapshot"),
+            setting("min.insync.replicas", "2"),
+            bare(7),
+        ],
+        [begin.clone(), setting("b", "ended"), end],
+        [begin.clone(), setting("c", "aborted"), abort],
+        [bare(20), begin, setting("d", "open")],
+    ];
+    new.segment("__cluster_metadata-0", 10, &of_values(10, &log.concat()));
+    std::fs::remove_dir_all(new.path().join("t-0")).unwrap();
+    let plan = plan(&[old.path(), new.path()]).unwrap();
+    let settings: Vec<_> = plan.topics[0]
+        .settings
+        .iter()
+        .map(|(name, value)| format!("{name}={value}"))
+        .collect();
+    assert_eq!(settings, ["a=snapshot", "b=ended"]);
+    assert!(plan.found.notes[0].starts_with("min.insync.replicas is left out"));
+    assert_eq!(plan.found.notes[1], "unknown is left out (no such): topic 't'");
+}
+
+#[test]
+fn metadata_that_is_not_understood_is_refused() {
+    assert!(refusal(&[Kafka::new(1, &[bare(99)]).path()]).contains("newer Kafka"));
+    let kafka = Kafka::new(1, &topic(&[1], &[1]));
+    kafka.segment("__cluster_metadata-0", 7, &of_values(7, &[bare(20)]));
+    assert!(refusal(&[kafka.path()]).contains("lacks the offsets 2 to 7"));
+    let other = Kafka::new(2, &[]);
+    other.write("meta.properties", "node.id=2\ncluster.id=other\n");
+    assert!(refusal(&[kafka.path(), other.path()]).contains("another cluster"));
+}

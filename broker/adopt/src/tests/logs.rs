@@ -1,0 +1,149 @@
+//! What becomes of a partition's files.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+
+use proptest::collection::vec;
+use proptest::prelude::*;
+
+use super::kafka::{Kafka, batch, topic};
+use super::{adopt, files, log, plan, refusal};
+
+/// Of each batch: the gap before it, its records, and by how much the epoch rises.
+type Segments = Vec<Vec<(i64, i64, i32)>>;
+
+fn alone() -> Kafka {
+    Kafka::new(1, &topic(&[1], &[1]))
+}
+
+fn segments() -> impl Strategy<Value = Segments> {
+    vec(vec((0..3_i64, 1..4_i64, 0..2), 0..4), 1..6)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(48))]
+
+    /// With gaps, empty segments and deleted records; and after a crash, with the beginning of a batch at the end.
+    #[test]
+    fn a_log_comes_as_it_is(segments in segments(), first in 0..3_i64, shares in [0..=100_i64, 0..=100_i64], torn in 0..70_usize, copies: bool) {
+        let (kafka, home) = (alone(), tempfile::tempdir().unwrap());
+        let (mut end, mut epoch, mut written) = (first, 0, Vec::new());
+        for (place, batches) in segments.iter().enumerate() {
+            let (base, mut bytes, is_last) = (end, Vec::new(), place + 1 == segments.len());
+            for (gap, records, rise) in batches {
+                epoch += rise;
+                bytes.extend(batch(end + gap, *records, epoch));
+                end += gap + records;
+            }
+            end += i64::from(batches.is_empty() && !is_last);
+            let beginning = batch(end, 2, epoch).slice(..if is_last { torn } else { 0 });
+            written.push((kafka.segment("t-0", base, &[&bytes[..], &beginning].concat()), end, is_last, bytes));
+        }
+        let [start, committed] = shares.map(|share| end * share / 100);
+        kafka.mark(start, end, committed);
+        if torn > 0 {
+            kafka.crash();
+        }
+        let (before, data) = (files(kafka.path()), home.path().join("data"));
+        let plan = plan(&[kafka.path()]).unwrap();
+        let replica = plan.partitions[0].replica.as_ref().unwrap();
+        prop_assert_eq!((replica.start(), replica.end), (start.max(first), end));
+        prop_assert!(plan.found.losses.is_empty());
+        adopt(plan, &data, copies).unwrap();
+        let kept = written.iter().filter(|(_, end, is_last, _)| *end > start || *is_last);
+        prop_assert_eq!(log(&data.join("t-0")), kept.flat_map(|it| it.3.clone()).collect::<Vec<_>>());
+        prop_assert_eq!(end == 0 || data.join(format!("t-0/{end:020}.log")).exists(), true);
+        prop_assert_eq!(files(kafka.path()), before);
+        for (path, end, is_last, _) in &written {
+            let may_be_written = *is_last || *end > committed || copies;
+            prop_assert!(!may_be_written || fs::metadata(path).unwrap().nlink() == 1, "{path:?} is linked");
+        }
+    }
+}
+
+#[test]
+fn settled_segments_are_not_copied() {
+    let (kafka, home) = (alone(), tempfile::tempdir().unwrap());
+    for base in 0..3 {
+        kafka.segment("t-0", base, &batch(base, 1, 0));
+    }
+    kafka.mark(0, 3, 3);
+    let written = adopt(plan(&[kafka.path()]).unwrap(), home.path(), false).unwrap();
+    assert!(written.shared_bytes >= 2 * batch(0, 1, 0).len() as u64, "{written:?}");
+}
+
+#[test]
+fn damage_is_refused_and_leaves_nothing() {
+    let (kafka, home) = (alone(), tempfile::tempdir().unwrap());
+    let mut damaged = batch(0, 2, 0).to_vec();
+    *damaged.last_mut().unwrap() ^= 1;
+    kafka.segment("t-0", 0, &damaged);
+    kafka.mark(0, 2, 2);
+    let data = home.path().join("data");
+    let refused = adopt(plan(&[kafka.path()]).unwrap(), &data, false).unwrap_err();
+    assert!(
+        refused
+            .to_string()
+            .contains("00000000000000000000.log is damaged at byte 0"),
+        "{refused}"
+    );
+    assert!(!data.exists());
+    // A crash explains it only where it was not synced, and then it is a loss.
+    kafka.crash();
+    assert!(refusal(&[kafka.path()]).contains("is damaged"));
+    kafka.mark(0, 0, 2);
+    assert_eq!(
+        plan(&[kafka.path()]).unwrap().found.losses,
+        ["records that were committed are gone: t-0 from offset 0 to 2"]
+    );
+}
+
+#[test]
+fn an_epoch_that_goes_back_is_mended_only_in_a_copy() {
+    let (kafka, home) = (alone(), tempfile::tempdir().unwrap());
+    kafka.segment("t-0", 0, &[batch(0, 1, 3), batch(1, 1, 2)].concat());
+    kafka.segment("t-0", 2, &[]);
+    kafka.mark(0, 2, 2);
+    let refused = adopt(plan(&[kafka.path()]).unwrap(), home.path(), false).unwrap_err();
+    assert!(refused.to_string().contains("--copy"), "{refused}");
+    adopt(plan(&[kafka.path()]).unwrap(), home.path(), true).unwrap();
+    assert_eq!(log(&home.path().join("t-0")), [batch(0, 1, 3), batch(1, 1, 3)].concat());
+}
+
+#[test]
+fn what_cannot_be_served_is_told_before() {
+    let kafka = alone();
+    // A message of format 1, without key and value.
+    kafka.segment(
+        "t-0",
+        0,
+        &[&[0; 11][..], &[22, 0, 0, 0, 0, 1], &[0; 9], &[255; 8]].concat(),
+    );
+    kafka.segment("t-0", 1, &batch(1, 1, 0));
+    assert!(refusal(&[kafka.path()]).contains("before 0.11"));
+    kafka.write("t-0/00000000000000000000.log.swap", "");
+    assert!(refusal(&[kafka.path()]).contains("being compacted"));
+    kafka.write("log-start-offset-checkpoint", "0\n2\nt 0 1\n");
+    assert!(refusal(&[kafka.path()]).contains("checkpoint is damaged"));
+    kafka.write("meta.properties", "version=0\nbroker.id=1\n");
+    assert!(refusal(&[kafka.path()]).contains("ZooKeeper"));
+}
+
+#[test]
+fn kafkas_directory_is_left_alone() {
+    let (kafka, home) = (alone(), tempfile::tempdir().unwrap());
+    let within = adopt(plan(&[kafka.path()]).unwrap(), &kafka.path().join("a/b"), false).unwrap_err();
+    assert!(within.to_string().contains("lies in Kafka's directory"), "{within}");
+    let plan = plan(&[kafka.path()]).unwrap();
+    fs::File::open(kafka.path())
+        .unwrap()
+        .set_modified(std::time::UNIX_EPOCH)
+        .unwrap();
+    assert!(
+        adopt(plan, home.path(), false)
+            .unwrap_err()
+            .to_string()
+            .contains("has changed")
+    );
+    assert!(files(home.path()).is_empty());
+}

@@ -1,0 +1,53 @@
+//! Directories as Kafka writes them, made here. The suite `adopt` of `compat-tests` has those of Kafka itself.
+
+mod cluster;
+mod kafka;
+mod logs;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use storage::disk::RealDisk;
+
+use crate::{Plan, Result, Target, Written};
+
+fn plan(dirs: &[&Path]) -> Result<Plan> {
+    let dirs: Vec<_> = dirs.iter().map(PathBuf::from).collect();
+    Plan::of(&dirs, None, &|_, settings| match settings.contains_key("unknown") {
+        true => Err("no such".to_owned()),
+        false => Ok(()),
+    })
+}
+
+fn refusal(dirs: &[&Path]) -> String {
+    plan(dirs).err().expect("it is taken").to_string()
+}
+
+fn adopt(plan: Plan, data_dir: &Path, copies: bool) -> Result<Written> {
+    plan.carry_out(&Target {
+        data_dir,
+        copies,
+        disk: &|_| Ok(Arc::new(RealDisk::without_syncs(64))),
+        progress: &|_, _| {},
+    })
+}
+
+/// All below a directory, with their bytes.
+fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    let each = paths.flat_map(|path| match path.is_dir() {
+        true => files(&path),
+        false => BTreeMap::from([(path.clone(), fs::read(path).unwrap())]),
+    });
+    each.collect()
+}
+
+/// The batches of a partition's directory, one behind the other.
+fn log(dir: &Path) -> Vec<u8> {
+    let segments = files(dir)
+        .into_iter()
+        .filter(|(path, _)| path.extension().is_some_and(|it| it == "log"));
+    segments.flat_map(|(_, bytes)| bytes).collect()
+}

@@ -1,0 +1,226 @@
+"""The suite of `weir adopt`: what Apache Kafka has served, Weir serves, to the clients that have outlived it."""
+
+import hashlib
+import os
+import random
+import shutil
+import subprocess
+import time
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+from . import install, java
+from .backup import AUTHORIZER, Tool, wait_until
+from .brokers import CLIENTS, CLUSTER_ID, Broker, Kafka, Weir
+from .cluster import Cluster
+from .process import run, start, stop
+from .suite import Run, Suite
+from .tables import Program
+
+TOPICS = int(os.environ.get("WEIR_ADOPT_TOPICS", "8"))
+KILLS = int(os.environ.get("WEIR_ADOPT_KILLS", "8"))
+# Records have times long past, and a member outlives the change of its broker.
+SETTINGS = CLIENTS | {"log.cleaner.backoff.ms": "100", "log.retention.ms": "-1", "group.consumer.session.timeout.ms": "120000",
+                      "group.consumer.max.session.timeout.ms": "120000"}
+SMALL = "--config=internal.segment.bytes=4000"
+COMPACTED = ["--config=cleanup.policy=compact", "--config=min.cleanable.dirty.ratio=0"]
+NAMES = ["orders", "codecs", "latest", "ledger", "input", *(f"topic-{number}" for number in range(TOPICS))]
+
+
+class _TwoDisks(Kafka):
+    """With a second one among its `log.dirs`."""
+
+    def __init__(self, directory: Path, settings: dict[str, str]):
+        self.dirs = [directory / "data", directory / "more"]
+        super().__init__(directory, settings | {"log.dirs": ",".join(map(str, self.dirs))})
+
+    def _format(self, properties: Path) -> None:
+        run(java.kafka("kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c", str(properties)),
+            self.directory / "format.log", "formatting Kafka's data directories")
+
+
+def _digests(dirs: list[Path]) -> dict[Path, str]:
+    return {path: hashlib.sha256(path.read_bytes()).hexdigest() for top in dirs for path in top.rglob("*") if path.is_file()}
+
+
+def _everything(weir: Tool) -> dict[str, Any]:
+    """All that has to come along."""
+    topics = weir.json("topic", "describe", *NAMES)
+    groups = sorted(group["name"] for group in weir.json("group", "list"))
+    read = weir.ask("read", "bank", *NAMES)
+    return {
+        # The cleaner may be at work: of a compacted topic the last record of each key counts.
+        **{name: {(it[1], it[4] if name == "latest" else it[2]): it for it in read["records"] if it[0] == name} for name in NAMES},
+        "of transactions": read["offsets"],
+        "topics": [(topic["id"], [(it["earliest"], it["latest"]) for it in topic["partitions"]]) for topic in topics],
+        "settings": [[(it["name"], it["value"]) for it in weir.json("config", "list", of)] for of in ("--topic=latest", "--group=bank")],
+        "groups": groups,
+        "offsets": [[(it["topic"], it["partition"], it["committed"]) for it in group["offsets"]]
+                    for group in weir.json("group", "describe", *(name for name in groups if name.startswith("topic-")))],
+        "rules": weir.json("acl", "list"),
+        "quotas": weir.json("quota", "list"),
+        "users": weir.json("user", "list"),
+    }
+
+
+def _compare(expected: dict[str, Any], weir: Tool) -> None:
+    for what, found in _everything(weir).items():
+        assert found == expected[what], f"{what}: {str(expected[what])[:2000]} came as {str(found)[:2000]}"
+
+
+def _overwrite(weir: Tool, turns: int) -> None:
+    """Writes keys of `latest` anew, until the cleaner has been there."""
+    for turn in range(turns):
+        weir.run("produce", "latest", "-K:", lines="".join(f"k{number}:{turn:0100}\n" for number in range(30)))
+    wait_until("it is compacted", lambda: len(weir.values("latest")) <= 60)
+
+
+def _fill(weir: Tool) -> None:
+    weir.run("topic", "create", "orders", "ledger", "--partitions=3", SMALL)
+    weir.run("topic", "create", "latest", *COMPACTED, SMALL)
+    weir.run("topic", "create", "codecs", "--partitions=3")
+    weir.run("topic", "create", "input", "echo", "held", "gone")
+    weir.run("topic", "delete", "gone", "--yes")
+    weir.run("acl", "allow", "shop", "write", "topic:orders*")
+    weir.run("quota", "set", "producer_byte_rate=10MB", "--user=shop")
+    weir.run("user", "add", "shop", lines="a password\n")
+    weir.run("config", "set", "consumer.session.timeout.ms=120000", "--group=bank")
+    weir.ask("spread", TOPICS)
+    weir.ask("transfer", 40)
+    weir.ask("fill", "codecs", 0)
+    for first in range(0, 600, 100):
+        weir.run("produce", "orders", "-K:", lines="".join(f"{number}:{number:050}\n" for number in range(first, first + 100)))
+    weir.ask("forget", "orders", 100)
+    _overwrite(weir, 6)
+
+
+def _read_by(members: list[Program], offsets: list[str]) -> None:
+    """Each has printed these, once, among the lines of its log."""
+    def printed() -> list[list[str]]:
+        return [[line.removeprefix("Offset:") for line in one.lines(0) if line.startswith("Offset:")] for one in members]
+
+    wait_until("the members have read", lambda: all(len(found) >= len(offsets) for found in printed()))
+    assert printed() == [offsets] * len(members), printed()
+
+
+def _kill_adoptions(words: list[object], data: Path, seconds: float) -> int:
+    """Whenever it is killed, a directory is whole or does not start. Says how often it did not."""
+    unfinished = 0
+    for _ in range(KILLS):
+        process = start([str(Weir.binary), *map(str, words), "--data-dir", str(data)], data.with_suffix(".log"))
+        time.sleep(random.uniform(0, seconds))
+        process.kill()
+        stop(process, 0)
+        meta = data / "weir.meta"
+        if meta.exists() and meta.read_text().startswith("format"):
+            Tool().run("log", "verify", data)
+        elif meta.exists():
+            unfinished += 1
+            served = subprocess.run(Weir(data.parent, {}).command(), capture_output=True, timeout=60, check=False)
+            assert served.returncode == 1, served
+        shutil.rmtree(data, ignore_errors=True)
+    return unfinished
+
+
+def _node(directory: Path) -> str:
+    """Kafka stops under producers, transactions and members, which go on with Weir. Afterwards it starts as it was."""
+    settings = SETTINGS | AUTHORIZER | {"super.users": "User:ANONYMOUS"}
+    with _TwoDisks(directory / "kafka", settings) as kafka, ExitStack() as programs:
+        weir, new = Tool(kafka.bootstrap), Weir(directory / "weir", settings)
+        adopt: list[object] = ["adopt", *kafka.dirs, "--config", kafka.directory / "server.properties"]
+
+        def program(name: str, *words: object) -> Program:
+            return programs.enter_context(Program(weir.client(*words), directory / f"{name}.txt"))
+
+        _fill(weir)
+        assert "in use by Kafka" in weir.run(*adopt, "--check", status=1)
+        echo = program("echo", "echo", "echo")
+        classic = java.kafka("org.apache.kafka.tools.consumer.ConsoleConsumer", f"--bootstrap-server={kafka.bootstrap}", "--topic=echo",
+                             "--group=classic", "--from-beginning", "--formatter-property=print.offset=true",
+                             "--formatter-property=print.value=false")
+        members = [program("member", "member", "member", "echo"), programs.enter_context(Program(classic, directory / "classic.txt"))]
+        echo.tell("before\n")
+        program("dead", "hold", "dead", "held", 15_000).lines(1)
+        alive = program("alive", "hold", "alive", "held", 900_000)
+        alive.lines(1)
+        _read_by(members, ["0"])
+        expected = _everything(weir)
+        kafka.stop()
+
+        digests = _digests(kafka.dirs)
+        checked = weir.json(*adopt, "--check")
+        assert (checked["topics"], checked["users"], checked["losses"]) == (len(NAMES) + 2, 1, []), checked
+        begun = time.monotonic()
+        adopted = weir.json(*adopt, "--data-dir", new.data)
+        seconds = time.monotonic() - begun
+        assert adopted["cluster_id"] == CLUSTER_ID and adopted["written"]["shared_bytes"] > 0, adopted
+        weir.run("log", "verify", new.data)
+        new.listens = kafka.listens
+        with new:
+            _compare(expected, weir)
+            echo.tell("after\n")
+            alive.tell("\n")
+            assert (echo.lines(2), alive.lines(2)[1]) == (["0", "1"], "committed")
+            _read_by(members, ["0", "1"])
+            wait_until("the other transaction has ended", lambda: weir.ask("read", "alive", "held")["records"])
+            held, dead = weir.ask("read", "alive", "held"), weir.ask("read", "dead", "held")
+            assert ([record[5] for record in held["records"]], held["offsets"], dead["offsets"]) == (["b'alive'"], {"held-0": 7}, {}), held
+            _overwrite(weir, 3)
+            weir.run("topic", "delete", "orders", "--yes")
+        programs.close()
+
+        (directory / "killed").mkdir()
+        unfinished = _kill_adoptions(adopt, directory / "killed" / "data", 1.2 * seconds)
+        assert _digests(kafka.dirs) == digests, "Kafka's files have changed"
+        kafka.start()
+        _compare(expected, weir)
+    return f"{adopted['segments']} segments in {seconds:.1f} s; {unfinished} of {KILLS} that were killed were unfinished"
+
+
+def _cluster(directory: Path) -> str:
+    """Of three nodes one is behind, and the others are killed under transactions. Two empty nodes join what is made of them."""
+    three = {"offsets.topic.replication.factor": "3", "transaction.state.log.replication.factor": "3"}
+    with Cluster("kafka", directory / "kafka", SETTINGS | three | {"min.insync.replicas": "2"}) as kafka:
+        weir = Tool(kafka.bootstrap())
+        weir.run("topic", "create", "ledger", "input", "--partitions=3", "--replication-factor=3", "--config=min.insync.replicas=2", SMALL)
+        with Program(weir.client("transfer", 1_000_000), directory / "transfer.txt") as bank:
+            bank.lines(20)
+            kafka.brokers[1].stop()
+            bank.lines(len(bank.lines(0)) + 20)
+            for broker in kafka.brokers.values():
+                broker.kill()
+            acknowledged = bank.lines(0)
+    first, *others = [broker.data for broker in kafka.brokers.values()]
+    assert "may have later records" in weir.run("adopt", first, "--data-dir", directory / "none", status=1)
+    new = Cluster("weir", directory / "weir", SETTINGS | three)
+    notes = weir.json("adopt", first, "--from", *others, "--data-dir", new.brokers[1].data)["notes"]
+    assert any("node 1 is behind" in note for note in notes) and any("min.insync.replicas" in note for note in notes), notes
+    with new:
+        weir = Tool(new.bootstrap())
+        # The next producer of that name ends what is open.
+        weir.ask("transfer", 0)
+        read = weir.ask("read", "bank", "ledger", "input")
+        ledgers = [[record[4] for record in read["records"] if record[1] == partition] for partition in range(3)]
+        assert ledgers == [ledgers[0]] * 3 and ledgers[0][:len(acknowledged)] == acknowledged, (ledgers, acknowledged)
+        assert read["offsets"] == {"input-0": int(ledgers[0][-1]) + 1}, read["offsets"]
+        weir.run("cluster", "replicate", "ledger", "input")
+        wait_until("all have it", lambda: all(len(it["isr"]) == 3 for it in weir.json("topic", "describe", "ledger")[0]["partitions"]))
+        new.brokers[1].kill()
+        assert Tool(new.bootstrap()).ask("read", "bank", "ledger", "input") == read
+    return f"{len(acknowledged)} transactions"
+
+
+def _run(run: Run, broker: Broker) -> None:
+    """Each check has brokers of its own."""
+    if run.kind == "weir":
+        run.check("adopt", "adopt.node", lambda: _node(run.directory / "adopt" / "node"))
+        run.check("adopt", "adopt.cluster", lambda: _cluster(run.directory / "adopt" / "cluster"))
+
+
+def _prepare() -> None:
+    install.venv()
+    install.classes()
+
+
+SUITES = [Suite("adopt", "Apache Kafka's directories, adopted", install.kafka_version, _prepare, body=_run, restarts=False)]
