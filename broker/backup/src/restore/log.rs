@@ -1,5 +1,7 @@
 //! Writes the log of one partition: its batches as they were, but for commit markers that do not count; then a marker that aborts each
 //! transaction which is still open; then the rows that are owed to it.
+//!
+//! Invariant: no marker behind a gap between two backups commits a batch from before it. That one's own marker may have been in the gap.
 
 use std::collections::BTreeMap;
 
@@ -17,14 +19,27 @@ pub(super) struct Written {
     pub(super) end: i64,
     pub(super) bytes: u64,
     pub(super) aborted: usize,
+    /// Some of these were aborted because nobody knows how they have ended.
+    pub(super) has_unknown_ends: bool,
 }
 
 struct Writer {
     log: SeedLog,
     undone: Undone,
-    /// The last batch of each producer that has a transaction open.
-    open: BTreeMap<i64, BatchHeader>,
+    /// Where the earlier of two backups ends.
+    seam: i64,
+    /// By their producers.
+    open: BTreeMap<i64, Open>,
     written: Written,
+}
+
+/// A transaction without a marker so far.
+struct Open {
+    last: BatchHeader,
+    /// It began in the earlier backup. Each backup by itself has the markers of all batches that it has, as far as it reaches.
+    is_inherited: bool,
+    /// It was open at a gap that had no offset left for its abort: the next marker of its producer becomes that.
+    is_doomed: bool,
 }
 
 /// `None` where it `is_to_stop` before the end. The next file is read while one is written.
@@ -38,6 +53,7 @@ pub(super) async fn write<'a>(
     let mut writer = Writer {
         log: seed.log(&stretch.topic, stretch.group, stretch.start),
         undone: stretch.undone.clone(),
+        seam: stretch.undone.later.as_ref().map_or(0, |later| later.from),
         open: BTreeMap::new(),
         written: Written::default(),
     };
@@ -71,15 +87,56 @@ impl Writer {
     fn add(&mut self, batch: &Batch) -> Result<(), SeedError> {
         let header = batch.header;
         self.written.bytes += batch.bytes.len() as u64;
-        if header.attributes.is_control() {
-            self.open.remove(&header.producer_id);
-        } else if header.is_of_transaction() {
-            self.open.insert(header.producer_id, header);
+        if header.base_offset > self.log.end().max(self.seam) {
+            self.abort_inherited(header.base_offset)?;
         }
-        match self.undone.marker(batch) {
+        if header.attributes.is_control() {
+            return self.add_marker(batch);
+        }
+        if header.is_of_transaction() {
+            let new = Open {
+                last: header,
+                is_inherited: header.next_offset() <= self.seam,
+                is_doomed: false,
+            };
+            self.open.entry(header.producer_id).or_insert(new).last = header;
+        }
+        self.log.append(&header, &batch.bytes)
+    }
+
+    fn add_marker(&mut self, batch: &Batch) -> Result<(), SeedError> {
+        let header = batch.header;
+        let (marker, ended) = (self.undone.marker(batch), self.open.remove(&header.producer_id));
+        // The cleaner leaves the last marker of a producer as an empty batch.
+        let is_emptied = marker.is_none() && header.base_offset >= self.seam;
+        if ended.is_some_and(|it| it.is_doomed || it.is_inherited && is_emptied) {
+            self.written.has_unknown_ends = true;
+            return self.abort(abort_of(&header), header);
+        }
+        match marker {
             Some(marker) if Some(marker) != Marker::read(&header, &batch.bytes) => self.abort(marker, header),
             _ => self.log.append(&header, &batch.bytes),
         }
+    }
+
+    /// Ends the transactions of the earlier backup in a gap, which reaches up to this offset.
+    fn abort_inherited(&mut self, gap_end: i64) -> Result<(), SeedError> {
+        for (producer, mut open) in std::mem::take(&mut self.open) {
+            self.written.has_unknown_ends |= open.is_inherited;
+            if open.is_inherited && self.log.end() < gap_end {
+                self.abort_at_end(open.last)?;
+            } else {
+                open.is_doomed = open.is_inherited;
+                self.open.insert(producer, open);
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes the marker that aborts a batch behind all others.
+    fn abort_at_end(&mut self, last: BatchHeader) -> Result<(), SeedError> {
+        let base_offset = self.log.end();
+        self.abort(abort_of(&last), BatchHeader { base_offset, ..last })
     }
 
     /// Writes a marker with the offset, the epoch and the time of `like`.
@@ -96,15 +153,8 @@ impl Writer {
 
     fn finish(mut self, owed: &[Batch], leader_epoch: i32) -> Result<Written, SeedError> {
         self.written.end = self.log.end();
-        for last in std::mem::take(&mut self.open).into_values() {
-            let marker = Marker {
-                producer_id: last.producer_id,
-                producer_epoch: last.producer_epoch,
-                coordinator_epoch: 0,
-                commits: false,
-            };
-            let base_offset = self.log.end();
-            self.abort(marker, BatchHeader { base_offset, ..last })?;
+        for open in std::mem::take(&mut self.open).into_values() {
+            self.abort_at_end(open.last)?;
         }
         for rows in owed {
             let base_offset = self.log.end();
@@ -118,5 +168,15 @@ impl Writer {
         }
         self.log.finish(leader_epoch)?;
         Ok(self.written)
+    }
+}
+
+/// The marker that aborts the transaction of a batch.
+fn abort_of(batch: &BatchHeader) -> Marker {
+    Marker {
+        producer_id: batch.producer_id,
+        producer_epoch: batch.producer_epoch,
+        coordinator_epoch: 0,
+        commits: false,
     }
 }

@@ -24,10 +24,13 @@ use node::{Seed, SeedTopic};
 use serde::Serialize;
 use storage::disk::Disk;
 
-use crate::{Error, Progress, SIDE_BY_SIDE, Store};
+use crate::{Error, Progress, SIDE_BY_SIDE, Store, some_of};
 use directory::Directory;
 use offsets::Ends;
 use plan::Plan;
+
+const UNKNOWN_ENDS: &str = "transactions that were open where records are missing are aborted, for no backup has their end; other \
+                            partitions may have their records";
 
 /// What is to be restored.
 #[derive(Debug, Clone, Default)]
@@ -103,7 +106,7 @@ async fn write(store: &Store, plan: Plan, directory: &Directory, restore: &Resto
     let stretches = of_users().flat_map(|topic| &topic.stretches);
     // Nobody is cut off at an error, for a thread may be writing for it: each ends by itself, with its next file.
     let failure = RefCell::new(None);
-    let (mut restored, mut ends) = (Restored::default(), Ends::new());
+    let (mut restored, mut ends, mut in_doubt) = (Restored::default(), Ends::new(), Vec::new());
     let mut writing = stream::iter(stretches)
         .map(|stretch| log::write(store, &seed, stretch, restore.progress, || failure.borrow().is_some()))
         .buffer_unordered(SIDE_BY_SIDE);
@@ -116,6 +119,7 @@ async fn write(store: &Store, plan: Plan, directory: &Directory, restore: &Resto
                 );
                 restored.bytes += written.bytes;
                 restored.aborted += written.aborted;
+                in_doubt.extend(written.has_unknown_ends.then(|| stretch.name()));
             }
             Ok(None) => {}
             Err(error) => _ = failure.borrow_mut().get_or_insert(error),
@@ -142,6 +146,8 @@ async fn write(store: &Store, plan: Plan, directory: &Directory, restore: &Resto
     }
     seed.finish(&topics.collect::<Vec<_>>(), records)?;
     let topics = of_users().count();
+    in_doubt.sort_unstable();
+    let in_doubt = (!in_doubt.is_empty()).then(|| format!("{}: {UNKNOWN_ENDS}", some_of(&in_doubt)));
     Ok(Restored {
         backups: plan.backups,
         as_of_ms: plan.as_of_ms,
@@ -149,7 +155,12 @@ async fn write(store: &Store, plan: Plan, directory: &Directory, restore: &Resto
         partitions: ends.len(),
         rules: plan.others.rules.len(),
         quotas: plan.others.quotas.len(),
-        notes: plan.notes.into_iter().chain(plan.others.left_out).collect(),
+        notes: plan
+            .notes
+            .into_iter()
+            .chain(in_doubt)
+            .chain(plan.others.left_out)
+            .collect(),
         ..restored
     })
 }

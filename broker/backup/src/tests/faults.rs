@@ -5,7 +5,7 @@ use std::num::NonZeroUsize;
 use object_store::ObjectStoreExt;
 use objects::Place;
 
-use super::rig::{Rig, record, rows};
+use super::rig::{Rig, committed, record, rows};
 use super::world::{Step, TOMBSTONE_MS};
 use crate::manifest::new_id;
 use crate::store::{manifest_path, running_path};
@@ -108,6 +108,46 @@ fn deleted_records_are_in_the_moments_before() {
     rig.world.0.borrow_mut().logs[0].start = 18;
     assert!(rig.take().unwrap().notes[0].starts_with("a-0: records were deleted"));
     assert_eq!(rig.values(Wanted::default()), [18, 19]);
+}
+
+#[test]
+fn no_later_commit_counts_for_a_transaction_whose_end_no_backup_has() {
+    // The gap has the abort of producer 1, and so many records more; the other producers' transactions go on behind it.
+    for (producers, more, expected) in [
+        (1, 0, &["next of 1", "last of 1"][..]),
+        (2, 1, &["next of 1", "next of 2", "last of 1", "last of 2"]),
+        // It has room for one marker.
+        (2, 0, &["next of 1", "last of 1", "last of 2"]),
+    ] {
+        let rig = Rig::new();
+        let write = |what: &str, sequence: i32, commits: bool| {
+            let mut state = rig.world.0.borrow_mut();
+            state.now_ms += 1;
+            let now_ms = state.now_ms;
+            for producer in 1..=producers {
+                state.put_as(0, (producer, sequence), format!("{what} of {producer}").as_bytes());
+                if commits {
+                    state.mark(0, producer, true, now_ms);
+                }
+            }
+        };
+        write("open", 0, false);
+        rig.take().unwrap();
+        let now_ms = rig.steps(&[]);
+        rig.world.0.borrow_mut().mark(0, 1, false, now_ms);
+        rig.write(0, 0..more);
+        let end = rig.world.0.borrow().end(0);
+        rig.world.0.borrow_mut().logs[0].start = end;
+        write("next", 1, true);
+        write("last", 2, true);
+        let moment_ms = rig.steps(&[]);
+        rig.take().unwrap();
+        let ([log, ..], notes) = rig.restore_with_notes(until(moment_ms)).unwrap();
+        assert_eq!(committed(&log), expected);
+        assert!(log.is_sorted_by(|one, next| one.header.next_offset() <= next.header.base_offset));
+        let is_told = |note: &String| note.starts_with("a-0: transactions that were open where records are missing");
+        assert!(notes.iter().any(is_told), "{notes:?}");
+    }
 }
 
 #[test]

@@ -59,9 +59,13 @@ impl Rig {
     }
 
     pub(super) fn restore(&self, wanted: Wanted) -> Result<Logs, Error> {
+        Ok(self.restore_with_notes(wanted)?.0)
+    }
+
+    pub(super) fn restore_with_notes(&self, wanted: Wanted) -> Result<(Logs, Vec<String>), Error> {
         let dir = tempfile::tempdir().unwrap();
-        self.restore_into(dir.path(), wanted)?;
-        Ok(std::array::from_fn(|topic| {
+        let notes = self.restore_into(dir.path(), wanted)?.notes;
+        let logs = std::array::from_fn(|topic| {
             let entries = std::fs::read_dir(dir.path().join(format!("{}-0", TOPICS[topic]))).unwrap();
             let paths: BTreeSet<_> = entries.map(|entry| entry.unwrap().path()).collect();
             let segments = paths
@@ -69,7 +73,8 @@ impl Rig {
                 .filter(|path| path.extension().is_some_and(|it| it == "log"));
             let batches = segments.flat_map(|path| split(std::fs::read(path).unwrap().into()));
             batches.map(Result::unwrap).collect()
-        }))
+        });
+        Ok((logs, notes))
     }
 }
 
@@ -92,15 +97,15 @@ pub(super) fn rows<'a>(batches: impl IntoIterator<Item = &'a Batch>) -> BTreeMap
 
 /// The keys of the records that transactions have committed. No transaction is left open.
 pub(super) fn committed(batches: &[Batch]) -> Vec<Bytes> {
-    let (mut committed, mut open) = (Vec::new(), Vec::new());
+    let (mut committed, mut open) = (Vec::new(), BTreeMap::<i64, Vec<Bytes>>::new());
     for batch in batches {
+        let producer = batch.header.producer_id;
         match Marker::read(&batch.header, &batch.bytes) {
-            Some(marker) if marker.commits => committed.append(&mut open),
-            Some(_) => open.clear(),
-            None if batch.header.is_of_transaction() => open.push(record(batch).key.unwrap()),
+            Some(marker) => committed.extend(open.remove(&producer).into_iter().flatten().filter(|_| marker.commits)),
+            None if batch.header.is_of_transaction() => open.entry(producer).or_default().extend(record(batch).key),
             None => {}
         }
     }
-    assert_eq!(open, Vec::<Bytes>::new(), "a transaction is open");
+    assert_eq!(open, BTreeMap::new(), "a transaction is open");
     committed
 }

@@ -102,6 +102,26 @@ impl State {
         self.append(topic, batch);
     }
 
+    /// A record in the transaction of a producer.
+    pub(super) fn put_as(&mut self, topic: usize, (producer, sequence): (i64, i32), key: &[u8]) {
+        let mut batch = BatchBuilder::new(Codec::Lz4)
+            .producer(producer, 0, sequence)
+            .transactional();
+        batch.push(self.now_ms, Some(key), Some(b"v"), &[]);
+        self.append(topic, batch.build());
+    }
+
+    /// The marker of such a transaction, which was decided at this time.
+    pub(super) fn mark(&mut self, topic: usize, producer_id: i64, commits: bool, decided_ms: i64) {
+        let marker = Marker {
+            producer_id,
+            producer_epoch: 0,
+            coordinator_epoch: 0,
+            commits,
+        };
+        self.append(topic, marker.batch(decided_ms).bytes);
+    }
+
     /// Forgets the records from an offset on, as a repair does.
     pub(super) fn cut_back(&mut self, topic: usize, end: i64) {
         self.logs[topic].history.truncate(end as usize);
@@ -125,23 +145,9 @@ impl State {
         // The partitions take turns in being first.
         let stream = STREAMS[((number + phase) % 2) as usize];
         match phase {
-            0 | 1 => {
-                let mut batch = BatchBuilder::new(Codec::Lz4)
-                    .producer(PRODUCER, 0, number as i32)
-                    .transactional();
-                batch.push(self.now_ms, Some(number.to_string().as_bytes()), Some(b"v"), &[]);
-                self.append(stream, batch.build());
-            }
+            0 | 1 => self.put_as(stream, (PRODUCER, number as i32), number.to_string().as_bytes()),
             2 => self.committed_ms.push(self.now_ms),
-            _ => {
-                let marker = Marker {
-                    producer_id: PRODUCER,
-                    producer_epoch: 0,
-                    coordinator_epoch: 0,
-                    commits: true,
-                };
-                self.append(stream, marker.batch(self.committed_ms[number as usize]).bytes);
-            }
+            _ => self.mark(stream, PRODUCER, true, self.committed_ms[number as usize]),
         }
     }
 
