@@ -144,6 +144,7 @@ impl<'r> Intake<'r> {
                 let is_bytes = self.keys.is_empty() && keyed::is_of_bytes(object);
                 read.settings = settings::of_table(self.reading, read.origin.as_ref(), is_bytes);
                 let layout = Layout::of(&read.settings, 1)?;
+                settings::check_values(&layout, read.origin.as_ref(), is_bytes)?;
                 self.keyed.insert(Keyed::new(layout, self.keys.clone()))
             }
         };

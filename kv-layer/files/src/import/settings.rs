@@ -1,7 +1,10 @@
 //! The settings of the table that a file's rows are for.
 
+use model::Values;
+
+use crate::columns::VALUE;
 use crate::layout::{KEYS, VALUES, has_schemas};
-use crate::{Destination, Origin, Reading, Settings};
+use crate::{Destination, Error, Layout, Origin, Reading, Result, Settings};
 
 /// What a broker gives a table that is made by a write to it.
 const NEW_TABLE: [(&str, &str); 4] = [
@@ -25,6 +28,26 @@ pub(super) fn of_table(reading: &Reading, origin: Option<&Origin>, is_bytes: boo
         settings.remove(VALUES);
     }
     settings
+}
+
+/// Refuses values that are bytes for a table that takes JSON: each row would be an object with that column for its only field.
+pub(super) fn check_values(table: &Layout, origin: Option<&Origin>, is_bytes: bool) -> Result<()> {
+    let was = origin.map(|origin| &origin.settings);
+    let was_bytes = was
+        .and_then(|was| was.get(VALUES))
+        .is_some_and(|values| values.trim() == "bytes");
+    Err(Error::File(match table.values {
+        Values::Json if was.is_some_and(has_schemas) => {
+            "it is a snapshot of a table with kv.value=schema, whose values are encoded, and this table takes JSON: restore it as a new \
+             table; `weir kv export` of that gives its rows as JSON"
+                .to_owned()
+        }
+        Values::Json if is_bytes || was_bytes => format!(
+            "it has the bytes of its values in a column {VALUE}, and this table takes JSON: import it into a new table, or one with \
+             kv.value=bytes; if that column is meant as a field, rename it"
+        ),
+        _ => return Ok(()),
+    }))
 }
 
 fn as_given(reading: &Reading, origin: Option<&Origin>, is_bytes: bool) -> Settings {

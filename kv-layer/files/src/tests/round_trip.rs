@@ -7,7 +7,7 @@ use proptest::sample::select;
 use serde_json::value::RawValue;
 
 use super::{NOW_MS, Owned, exported, imported, origin, reading, rows_of, settings};
-use crate::{Format, Settings};
+use crate::{Destination, Format, Reading, Settings};
 
 const FORMATS: [Format; 3] = [Format::Parquet, Format::Csv, Format::JsonLines];
 
@@ -319,4 +319,49 @@ fn a_new_table_gets_the_settings_of_the_old_but_those_of_its_cluster() {
     };
     assert_eq!(names(&[]), [true, true, true, false]);
     assert_eq!(names(&["a"]), [true, true, false, false]);
+}
+
+#[test]
+fn values_that_are_bytes_do_not_become_a_field_of_json() {
+    let rows = numbered(["{\"a\":1}".to_owned()]);
+    let of = |values: &str| settings(&[("kv.value", values)]);
+    let import = |from: &str, format, destination, keys: &[&str]| {
+        let reading = Reading {
+            destination,
+            ..reading(keys)
+        };
+        let read = imported(&exported(&rows, of(from), format), &reading);
+        read.map(|read| rows_of(read.spool)).map_err(|it| it.to_string())
+    };
+    let json = || Destination::Existing(Settings::new());
+    for format in FORMATS {
+        for to in [
+            json(),
+            Destination::New(of("json")),
+            Destination::Existing(of("schema")),
+        ] {
+            let problem = import("bytes", format, to, &[]).unwrap_err();
+            assert!(
+                problem.contains("import it into a new table, or one with kv.value=bytes"),
+                "{problem}"
+            );
+        }
+        assert_eq!(
+            import("bytes", format, Destination::Existing(of("bytes")), &[]),
+            Ok(rows.clone())
+        );
+    }
+    for keys in [&[][..], &["_key"]] {
+        let problem = import("schema", Format::Parquet, json(), keys).unwrap_err();
+        assert!(
+            problem.contains("`weir kv export` of that gives its rows as JSON"),
+            "{problem}"
+        );
+    }
+    assert_eq!(
+        import("schema", Format::Parquet, Destination::Existing(of("schema")), &[]),
+        Ok(rows.clone())
+    );
+    // A field of that name is none of these.
+    check(&numbered(["{\"_value\":\"a\"}".to_owned()]), &Settings::new());
 }
