@@ -3,6 +3,7 @@
 //! [`commands`] lists them. Strings are rows; all other types are a [`collection`], whose records [`layout`] names. [`lua`] runs scripts,
 //! and the [`hub`] knows who waits for messages and elements.
 
+pub mod arrival;
 pub mod blocking;
 pub mod collection;
 pub mod commands;

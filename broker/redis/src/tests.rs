@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use proptest::prelude::*;
 
+use super::arrival::Pass;
 use super::collection::is_abandoned;
 use super::commands::{Command, Does};
 use super::hub::{Listener, Source};
@@ -158,6 +159,41 @@ fn what_an_ended_collection_leaves_is_nobodys_and_is_not_seen_again() {
     for id in ids(&rows) {
         assert_eq!(is_abandoned(&mut rows, &id), Ok(id == old));
     }
+}
+
+#[test]
+fn a_collection_that_arrives_is_never_swept_and_never_seen_in_part() {
+    let (mut from, mut to) = (InMemory::default(), InMemory::default());
+    let members = Vec::from_iter((0..20).map(|member| format!("{member:0>200}"))).join(" ");
+    // The key of that field ends as a head's does.
+    check(&mut from, &[("HSET h f\0k v", ":1"), ("SET text t", "+OK")]);
+    check(
+        &mut from,
+        &[
+            (&format!("RPUSH l {members}"), ":20"),
+            (&format!("SADD s {members}"), ":20"),
+        ],
+    );
+    let reads = ["HGETALL h", "LRANGE l 0 -1", "SMEMBERS s"].map(|read| (read, ask(&mut from, read)));
+    let mut records = Vec::new();
+    for pass in Pass::ALL {
+        for (key, (value, _)) in &from.rows {
+            let written = pass.writes(key, value);
+            records.extend(written.itself.then(|| (key.clone(), value.clone())));
+            records.extend(written.owner);
+        }
+    }
+    for (key, value) in records {
+        to.put(&key, Some(value), None).unwrap();
+        for id in BTreeSet::from_iter(to.rows.keys().filter_map(|key| part_of(key))) {
+            assert_eq!(is_abandoned(&mut to, &id), Ok(false), "after {key:?}");
+        }
+        for (read, whole) in &reads {
+            let found = ask(&mut to, read);
+            assert!(found == "*0" || found == *whole, "after {key:?}: {found}");
+        }
+    }
+    assert_eq!(to.rows, from.rows);
 }
 
 #[test]

@@ -55,6 +55,11 @@ pub fn type_name(head: &[u8]) -> &'static str {
     kind_of(head).map_or("unknown", |(_, name)| name)
 }
 
+/// The id of the collection with this head.
+pub(crate) fn id_in(head: &[u8]) -> Option<Id> {
+    kind_of(head).and(head.get(2..)?.first_chunk().copied())
+}
+
 /// Whether the records with this id are nobody's. The turn rests on its not having been renamed meanwhile.
 pub fn is_abandoned(rows: &mut dyn Rows, id: &Id) -> Result<bool, Halt> {
     let Some(owner) = rows.read(&layout::owner(id), Read::Rests)? else {
@@ -62,7 +67,7 @@ pub fn is_abandoned(rows: &mut dyn Rows, id: &Id) -> Result<bool, Halt> {
     };
     // Both what is committed and what is newest have to say so. Nothing rests on the head: its key may be in use again, and busy.
     for how in [Read::Told, Read::Along] {
-        // What a later release has written is left alone.
+        // What a later release has written is left alone, and so is what an import still writes: see `arrival`.
         let has_it = |head: Row| !head.value.starts_with(&[VERSION]) || head.value.get(2..18) == Some(id);
         if rows.read(&owner.value, how)?.is_some_and(has_it) {
             return Ok(false);

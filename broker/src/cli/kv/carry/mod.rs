@@ -4,6 +4,7 @@
 
 pub(super) mod by_schema;
 pub(super) mod log;
+mod order;
 pub(super) mod source;
 pub(super) mod table;
 pub(super) mod target;

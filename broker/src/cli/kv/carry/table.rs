@@ -13,6 +13,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::log::EXPIRES;
+use super::order::Ordered;
 use super::{MANY, and, beside, counted, now_ms};
 use crate::cli::error::ToolError;
 use crate::cli::progress::Progress;
@@ -60,7 +61,7 @@ pub(in crate::cli::kv) async fn fill(
     cluster: Arc<Cluster>,
     topic: &Topic,
     settings: &Settings,
-    mut rows: Rows,
+    rows: Rows,
 ) -> Result<u64, ToolError> {
     let layout = Layout::of(settings, topic.partitions.len() as i32)?;
     let options = ProducerOptions {
@@ -72,21 +73,25 @@ pub(in crate::cli::kv) async fn fill(
         idempotent: true,
         place: partition_of,
     };
-    let total = rows.count();
+    let (total, of_table) = (rows.count(), layout.clone());
+    let mut rows = beside(move || Ordered::of(rows, &of_table)).await?;
+    let added = rows.added();
     let producer = Producer::new(cluster, topic, options).await;
     let mut producer = producer.map_err(|problem| and(problem.into(), "no row was written"))?;
     let (sender, mut records) = mpsc::channel(WAITING);
     let progress = Progress::records(Some(total), total >= MANY);
     let send = async {
         let sent = producer
-            .run(&mut records, |sent| progress.set(sent.records, sent.bytes))
+            .run(&mut records, |sent| {
+                progress.set(sent.records.saturating_sub(added), sent.bytes)
+            })
             .await;
         records.close();
         sent
     };
     let (sent, read) = tokio::join!(send, beside(move || hand_over(&mut rows, &layout, &sender)));
     progress.finish();
-    let written = producer.sent().records;
+    let written = producer.sent().records.saturating_sub(added);
     let so_far = format!(
         "{written} of {} were written, and some more may have been",
         counted(total, "row")
@@ -95,7 +100,7 @@ pub(in crate::cli::kv) async fn fill(
     done.map(|()| written).map_err(|problem| and(problem, so_far))
 }
 
-fn hand_over(rows: &mut Rows, layout: &Layout, sender: &mpsc::Sender<Vec<NewRecord>>) -> files::Result<()> {
+fn hand_over(rows: &mut Ordered, layout: &Layout, sender: &mpsc::Sender<Vec<NewRecord>>) -> files::Result<()> {
     let send = |piece| {
         sender
             .blocking_send(piece)
