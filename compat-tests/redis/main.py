@@ -12,6 +12,7 @@ sys.path[:0] = [str(HERE.parent), str(HERE.parent / "python")]
 import kills  # noqa: E402
 import randoms  # noqa: E402
 import scripts  # noqa: E402
+import sharing  # noqa: E402
 import waits  # noqa: E402
 from common.checks import Checks, equal, true  # noqa: E402
 from harness import process, redis_clients  # noqa: E402
@@ -51,6 +52,8 @@ def _checks(redis: str, weir: str) -> Checks:
     checks.add("redis.limits", lambda: waits.limits(weir))
     checks.add("redis.waiting", lambda: waits.elements([weir] * 3))
     checks.add("redis.channels", lambda: waits.channels([weir] * 3))
+    checks.add("redis.imported", lambda: sharing.imported(weir))
+    checks.add("redis.readers", sharing.readers)
     checks.add("redis.killed", lambda: kills.alone(redis, SEEDS[::3]))
     checks.add("redis.cluster", lambda: kills.in_cluster(redis))
     return checks

@@ -11,11 +11,24 @@ use super::reply::Replies;
 use super::rows::Done;
 use super::run::{Asked, Runner};
 use super::talk::Client;
+use crate::doors::rights::Need;
 
-/// Places for scripts that run at once, each with its memory: one for each core, and two at least.
-pub(super) fn places() -> Arc<Semaphore> {
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    Arc::new(Semaphore::new(cores.max(2)))
+/// Places for scripts that run at once, each with its memory: one for each core, and two at least. Those who may only read have as many
+/// of their own, so that they hold up nobody who writes.
+pub(super) struct Places {
+    of_writers: Arc<Semaphore>,
+    of_readers: Arc<Semaphore>,
+}
+
+impl Default for Places {
+    fn default() -> Self {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let places = || Arc::new(Semaphore::new(cores.max(2)));
+        Places {
+            of_writers: places(),
+            of_readers: places(),
+        }
+    }
 }
 
 /// Whether a command may compile or run a script.
@@ -31,19 +44,29 @@ impl Asked<'_> {
             Asked::Exec(queue, _) => queue.commands.iter().any(|(command, _)| has_lua(command)),
         }
     }
+
+    /// Whether it takes the right to write.
+    pub(super) fn writes(&self) -> bool {
+        let writes = |command: &Command| command.flags.contains(&"write");
+        match self {
+            Asked::Commands(commands, first) => Command::of(commands.get(*first)).is_ok_and(writes),
+            Asked::Exec(queue, _) => queue.commands.iter().any(|(command, _)| writes(command)),
+        }
+    }
 }
 
 impl Runner {
-    /// Has work done on another thread once there is a place, and puts its answers behind the others.
+    /// Has work done on another thread once there is a place, and puts its answers behind the others. `writes`: it takes the right to.
     pub(super) async fn aside<T: Send + 'static>(
         &mut self,
+        writes: bool,
         out: &mut Replies,
         work: impl FnOnce(&Inner, &mut Client, &mut Replies) -> T + Send + 'static,
     ) -> T {
         let (inner, mut client) = (self.inner.clone(), self.session.client.clone());
         let mut answers = Replies::default();
         answers.is_3 = out.is_3;
-        let place = inner.places.clone().acquire_owned().await;
+        let place = self.places(writes).acquire_owned().await;
         let working = tokio::task::spawn_blocking(move || {
             let done = work(&inner, &mut client, &mut answers);
             drop(place);
@@ -61,10 +84,23 @@ impl Runner {
         }
     }
 
+    fn places(&self, writes: bool) -> Arc<Semaphore> {
+        let Inner { rights, places, .. } = &*self.inner;
+        let only_reads = match self.visitor.as_ref().filter(|visitor| rights.restrict(visitor)) {
+            Some(visitor) => (rights.of_table(visitor, Need::Write, self.session.topic.name(), false)).is_err(),
+            // Another node does not say for whom it asks.
+            None => self.session.is_passed_on && !writes,
+        };
+        match only_reads {
+            true => places.of_readers.clone(),
+            false => places.of_writers.clone(),
+        }
+    }
+
     /// Answers `SCRIPT`.
     pub(super) async fn talk_aside(&mut self, does: Talk, words: &[Bytes], out: &mut Replies) -> Done {
         let words = words.to_vec();
-        self.aside(out, move |inner, client, out| {
+        self.aside(false, out, move |inner, client, out| {
             does(&mut inner.talker(client), &words, out)
         })
         .await

@@ -31,7 +31,6 @@ use redis_commands::hub::Hub;
 use redis_commands::lua::Scripts;
 use redis_commands::{commands, number, reply, rows, talk};
 use tables::{Tables, Topic, Values};
-use tokio::sync::Semaphore;
 
 use crate::connection::Control;
 use crate::connection::handover::{Door, HandedOver};
@@ -58,7 +57,7 @@ struct Inner {
     hub: Arc<Hub>,
     scripts: Scripts,
     /// For scripts that run.
-    places: Arc<Semaphore>,
+    places: aside::Places,
     sweeper: sweep::Sweeper,
     began: Instant,
     connections: AtomicUsize,
@@ -82,7 +81,7 @@ impl Redis {
             node,
             hub: Arc::default(),
             scripts: Scripts::default(),
-            places: aside::places(),
+            places: aside::Places::default(),
             sweeper: sweep::Sweeper::default(),
             began: Instant::now(),
             connections: AtomicUsize::new(0),

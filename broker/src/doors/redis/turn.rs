@@ -141,7 +141,7 @@ impl Runner {
                 Some((Queue::clone(queue), Watched::clone(watched))),
             ),
         };
-        Box::pin(self.aside(out, move |inner, client, out| {
+        Box::pin(self.aside(asked.writes(), out, move |inner, client, out| {
             let asked = match &transaction {
                 Some((queue, watched)) => Asked::Exec(queue, watched),
                 None => Asked::Commands(&command, 0),
