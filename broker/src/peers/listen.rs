@@ -112,6 +112,14 @@ fn greet(cluster: &Arc<Cluster>, socket: TcpStream, place: Place) -> io::Result<
     if purpose == Purpose::Call {
         let (question, body) = call::read(&mut stream)?;
         let is_of_any = matches!(question, Question::State | Question::Join { .. });
+        // It cannot know yet who belongs to its cluster, and who is refused would ask no other node.
+        if !is_of_any && cluster.cluster_id().is_empty() {
+            return call::write(
+                &mut stream,
+                &Answer::Later("it has not joined a cluster yet".to_owned()),
+                &[],
+            );
+        }
         if !is_of_any && let Some(reason) = cluster.is_out(&peer) {
             return call::write(&mut stream, &Answer::Refused(reason), &[]);
         }

@@ -50,6 +50,11 @@ impl Greeting {
         Greeting(bytes)
     }
 
+    /// The same from a node of the cluster with this id.
+    pub fn of_cluster(&self, id: &str) -> Self {
+        Greeting([&self.0[..HEAD - 1], &[id.len() as u8], id.as_bytes()].concat())
+    }
+
     /// Whether a node answers it, when it comes from where real nodes come from.
     pub fn is_answered_at(&self, to: SocketAddr) -> bool {
         let answer = TcpStream::connect(to).and_then(|mut stream| {
@@ -119,6 +124,14 @@ impl Stranger {
     /// Sends as much as the node takes before it closes the connection.
     pub fn send(&mut self, bytes: &[u8]) {
         _ = self.0.write_all(bytes);
+    }
+
+    /// Asks a question, in JSON, and reads what is answered.
+    pub fn ask(&mut self, question: &str) -> io::Result<String> {
+        self.send(&[part(question.as_bytes()), part(&[])].concat());
+        let mut length = [0; 4];
+        self.0.read_exact(&mut length)?;
+        io::read_to_string((&self.0).take(u32::from_be_bytes(length).into()))
     }
 
     /// Waits for the node: whether it closes the connection without another byte.

@@ -118,6 +118,21 @@ fn silent_connections_do_not_keep_a_node_out() {
     });
 }
 
+/// The first node looks for the controller while others are still joining.
+#[test]
+fn a_node_that_has_no_cluster_yet_refuses_nobody() {
+    let cluster = Cluster::new(3, |_| Vec::new());
+    let waiting = cluster.launch(2);
+    let greeting = Greeting::overheard(&cluster, 1).unwrap();
+    let founder = greeting.changed(Purpose::Call, 1).of_cluster("just-founded");
+    let (mut founder, challenge) = Stranger::greet(cluster.peer_address(2), &founder).unwrap();
+    founder.send(&challenge.proof(SECRET));
+    let answer = founder.ask(r#"{"Applied":{"until":0}}"#).unwrap();
+    assert_eq!(answer, r#"{"Later":"it has not joined a cluster yet"}"#);
+    drop(waiting);
+    cluster.stop();
+}
+
 fn rounds() -> u32 {
     from_env("WEIR_PEER_ROUNDS", 20)
 }
