@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use security::Protocol;
 use tokio::net::TcpListener;
@@ -10,7 +11,7 @@ use uuid::Uuid;
 use super::ServeError;
 use super::sockets::{SocketOptions, bind};
 use crate::config::{BrokerConfig, HostPort, Origin};
-use crate::connection::Service;
+use crate::connection::{Limits, Service};
 use crate::doors::http::Guard;
 use crate::entrance::renew::Entrances;
 use crate::front_end::Server;
@@ -65,6 +66,22 @@ fn to_bind(address: &HostPort, origin: &Origin) -> HostPort {
         "localhost".clone_into(&mut address.host);
     }
     address
+}
+
+/// What all connections may use.
+pub(super) fn limits(config: &BrokerConfig) -> Limits {
+    let network = &config.network;
+    Limits {
+        max_frame_bytes: network.socket_request_max_bytes,
+        max_request_bytes: network.max_request_bytes,
+        in_flight_bytes: network.queued_max_request_bytes.unwrap_or(usize::MAX >> 4),
+        max_pipelined: network.max_pipelined_requests,
+        max_connection_response_bytes: network.max_connection_response_bytes as u64,
+        max_response_bytes: network.max_response_bytes as u64,
+        idle_timeout: network.connections_max_idle_ms.map(Duration::from_millis),
+        frame_timeout: Duration::from_millis(network.frame_timeout_ms),
+        cold_reads: network.max_cold_reads,
+    }
 }
 
 /// The names of this server, and the pages that may ask it.

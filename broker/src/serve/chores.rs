@@ -1,0 +1,187 @@
+//! What is done again and again in the background, from the start of the broker to its stop.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use node::Node;
+use node::metadata::topic_name::{
+    CONSUMER_OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC, TABLE_COMMITS_TOPIC, TRANSACTION_STATE_TOPIC,
+};
+use tables::Tables;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+use crate::api::Context;
+use crate::config::BrokerConfig;
+use crate::coordinator::Coordinators;
+use crate::users;
+
+/// How often the node looks for what is due.
+const HOUSEKEEPING_INTERVAL: Duration = Duration::from_millis(20);
+/// How often rows are deleted that have ended.
+const ENDING_INTERVAL: Duration = Duration::from_secs(1);
+/// How often is tried again what the disk has refused.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+/// Between two looks whether there are enough brokers for the replicas of internal topics.
+const GROWTH_INTERVAL: Duration = Duration::from_secs(1);
+/// Into how many portions the scrub's rate is cut.
+const SCRUBS_PER_SECOND: u64 = 10;
+/// At least so long it leaves the disk alone after each.
+const SCRUB_PAUSE: Duration = Duration::from_millis(1);
+
+/// The tasks that do it.
+pub(super) struct Chores {
+    node: Arc<Node>,
+    ending: watch::Sender<bool>,
+    /// Those that a stop waits for.
+    awaited: [JoinHandle<()>; 4],
+}
+
+impl Chores {
+    pub(super) fn start(config: &Arc<BrokerConfig>, context: &Context, tables: &Arc<Tables>) -> Self {
+        let node = context.node.clone();
+        let ending = watch::Sender::new(false);
+        let housekeeping = tokio::spawn(housekeep(
+            node.clone(),
+            context.coordinators.clone(),
+            ending.subscribe(),
+        ));
+        let retries = tokio::spawn(now_and_then(
+            node.clone(),
+            RETRY_INTERVAL,
+            ending.subscribe(),
+            Node::retry_refused,
+        ));
+        if config.users.tokens.is_some() {
+            let each = Duration::from_millis(config.users.token_check_interval_ms);
+            tokio::spawn(now_and_then(
+                node.clone(),
+                each,
+                ending.subscribe(),
+                users::remove_expired_tokens,
+            ));
+        }
+        let tables_kept = tokio::spawn(housekeep_tables(tables.clone(), ending.subscribe()));
+        if let Some(each) = config.cluster.as_ref().and_then(|cluster| cluster.leads_return_each) {
+            tokio::spawn(now_and_then(node.clone(), each, ending.subscribe(), Node::return_leads));
+        }
+        if context.cluster.is_some() {
+            let replicas = config.offsets.topic_replication_factor;
+            let of_transactions = config.transactions.topic_replication_factor;
+            let of_shares = config.shares.topic_replication_factor;
+            let grow = move |node: &Node| {
+                node.grow_internal_topics(&[CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC], replicas);
+                node.grow_internal_topics(&[TRANSACTION_STATE_TOPIC], of_transactions);
+                node.grow_internal_topics(&[SHARE_GROUP_STATE_TOPIC], of_shares);
+                crate::registry::grow(node, replicas);
+            };
+            tokio::spawn(now_and_then(node.clone(), GROWTH_INTERVAL, ending.subscribe(), grow));
+        }
+        let scrub = tokio::spawn(scrub(node.clone(), config.clone(), ending.subscribe()));
+        Chores {
+            node,
+            ending,
+            awaited: [housekeeping, retries, tables_kept, scrub],
+        }
+    }
+
+    /// The pass that runs ends, and no other begins: then the node can be stopped.
+    pub(super) async fn end(self) {
+        self.ending.send_replace(true);
+        self.node.begin_end();
+        for task in self.awaited {
+            let _ = task.await;
+        }
+    }
+}
+
+/// Does what is due for the node alone, until it is registered: its groups need their clock to find their leaders.
+pub(super) async fn housekeep_node(node: Arc<Node>) {
+    let mut interval = tokio::time::interval(HOUSEKEEPING_INTERVAL);
+    interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    while !node.has_observer() {
+        interval.tick().await;
+        let node = node.clone();
+        let _ = tokio::task::spawn_blocking(move || node.housekeep()).await;
+    }
+}
+
+async fn housekeep(node: Arc<Node>, coordinators: Arc<Coordinators>, mut ending: watch::Receiver<bool>) {
+    let mut interval = tokio::time::interval(HOUSEKEEPING_INTERVAL);
+    interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            _ = interval.tick() => {}
+            _ = ending.wait_for(|ending| *ending) => return,
+        }
+        let (node, coordinators) = (node.clone(), coordinators.clone());
+        let work = tokio::task::spawn_blocking(move || {
+            node.housekeep();
+            coordinators.housekeep();
+        });
+        if let Err(error) = work.await {
+            tracing::error!(%error, "housekeeping failed");
+        }
+    }
+}
+
+/// Does something again and again. Apart from the housekeeping, which must not wait for a disk that fails.
+async fn now_and_then(
+    node: Arc<Node>,
+    each: Duration,
+    mut ending: watch::Receiver<bool>,
+    act: impl Fn(&Node) + Copy + Send + 'static,
+) {
+    loop {
+        tokio::select! {
+            () = tokio::time::sleep(each) => {}
+            _ = ending.wait_for(|ending| *ending) => return,
+        }
+        let node = node.clone();
+        if let Err(error) = tokio::task::spawn_blocking(move || act(&node)).await {
+            tracing::error!(%error, "something that is done now and then has failed");
+        }
+    }
+}
+
+/// Does for tables what is due.
+async fn housekeep_tables(tables: Arc<Tables>, mut ending: watch::Receiver<bool>) {
+    loop {
+        tokio::select! {
+            () = tokio::time::sleep(ENDING_INTERVAL) => {}
+            _ = ending.wait_for(|ending| *ending) => return,
+        }
+        let tables = tables.clone();
+        if let Err(error) = tokio::task::spawn_blocking(move || tables.housekeep()).await {
+            tracing::error!(%error, "rows that have ended cannot be deleted, and transactions not be finished");
+        }
+    }
+}
+
+/// Verifies the logs in the background, at the configured rate.
+async fn scrub(node: Arc<Node>, config: Arc<BrokerConfig>, mut ending: watch::Receiver<bool>) {
+    let (rate, interval_ms) = (
+        config.node.log.scrub_bytes_per_second,
+        config.node.log.scrub_interval_ms,
+    );
+    if rate == 0 {
+        return;
+    }
+    let budget = (rate / SCRUBS_PER_SECOND).max(1);
+    loop {
+        let node = node.clone();
+        let work = tokio::task::spawn_blocking(move || node.scrubber().run(budget, interval_ms));
+        let bytes = work.await.unwrap_or_else(|error| {
+            tracing::error!(%error, "the scrub failed");
+            budget
+        });
+        let pause = match bytes {
+            0 => Duration::from_secs(1),
+            bytes => Duration::from_secs_f64(bytes as f64 / rate as f64),
+        };
+        tokio::select! {
+            () = tokio::time::sleep(pause.max(SCRUB_PAUSE)) => {}
+            _ = ending.wait_for(|ending| *ending) => return,
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! Opens what the ports speak beside Kafka's protocol, as far as `weir.doors` has it; and the schema registry and the console.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use axum::Router;
+use tables::Tables;
+
+use super::listen::{self, Bound};
+use crate::api::{Api, Context};
+use crate::config::BrokerConfig;
+use crate::console::Console;
+use crate::doors::Rights;
+use crate::doors::http::{Guard, Http};
+use crate::doors::postgres::Postgres;
+use crate::doors::redis::Redis;
+use crate::doors::sql::Sql;
+use crate::front_end::Server;
+use crate::inside::Inside;
+use crate::registry::{self, Registry};
+
+/// What the doors lead to. No listener accepts connections yet.
+pub(super) struct Doors<'a> {
+    pub(super) config: &'a BrokerConfig,
+    pub(super) context: &'a Arc<Context>,
+    pub(super) server: &'a Arc<Server<Api>>,
+    pub(super) tables: &'a Arc<Tables>,
+    pub(super) rights: &'a Arc<Rights>,
+    pub(super) listeners: &'a [Bound],
+    /// Where the admin listener is.
+    pub(super) admin: SocketAddr,
+}
+
+impl Doors<'_> {
+    /// Opens them for clients and for other nodes. Answers the paths that the admin listener gets.
+    pub(super) fn open(&self) -> Router {
+        let Doors {
+            config,
+            context,
+            server,
+            tables,
+            rights,
+            ..
+        } = *self;
+        server.set_admin(self.admin);
+        let door = server.clone();
+        let inside = Inside::new(config.node_id, context.cluster.clone(), move |stream| {
+            door.take(stream, None)
+        });
+        let registry = Registry::new(context, inside.clone());
+        let _ = context.registry.set(registry.clone());
+        tables.set_value_check(registry.clone());
+        let admin_paths = self.admin_paths(&registry, &inside);
+        let sql = Arc::new(Sql::new(
+            &config.doors,
+            tables.clone(),
+            rights.clone(),
+            inside.clone(),
+            registry,
+        ));
+        if config.doors.postgres {
+            server.open_postgres(Arc::new(Postgres(sql.clone())));
+        }
+        if config.doors.http || config.doors.grpc {
+            self.open_http(sql, inside);
+        }
+        if config.doors.redis {
+            self.open_redis();
+        }
+        if let Some(cluster) = &context.cluster {
+            let door = server.clone();
+            cluster.serve_tables(tables, move |stream, session| door.take(stream, session));
+        }
+        admin_paths
+    }
+
+    fn admin_paths(&self, registry: &Arc<Registry>, inside: &Arc<Inside>) -> Router {
+        let is_wished = self.config.doors.is_registry_open;
+        let is_open = !self.context.access.is_on() && listen::is_registry_open(self.listeners, self.admin, is_wished);
+        let console = Console::new(
+            self.config,
+            self.context.clone(),
+            inside.clone(),
+            self.guard(),
+            self.admin,
+        );
+        registry::router(registry.clone(), self.guard(), is_open).merge(console.router())
+    }
+
+    /// With gRPC, whose calls are requests of that door.
+    fn open_http(&self, sql: Arc<Sql>, inside: Arc<Inside>) {
+        let http = Http::new(
+            self.context.node.clone(),
+            self.tables.clone(),
+            self.guard(),
+            self.rights.clone(),
+            self.config.topics.auto_create_topics_enable,
+            self.admin,
+            self.context.cluster.clone(),
+            sql,
+        );
+        let http = Arc::new(http.remembering(inside));
+        if self.config.doors.grpc {
+            self.server.open_grpc(Arc::new(http.grpc()), http.clone());
+        }
+        if self.config.doors.http {
+            self.server.open_http(http);
+        }
+    }
+
+    fn open_redis(&self) {
+        self.server.open_redis(Arc::new(Redis::new(
+            self.context.node.clone(),
+            self.tables.clone(),
+            self.rights.clone(),
+            self.config.topics.auto_create_topics_enable,
+            self.context.cluster.clone(),
+        )));
+    }
+
+    fn guard(&self) -> Guard {
+        listen::guard(self.config, self.listeners)
+    }
+}

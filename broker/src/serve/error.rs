@@ -1,0 +1,101 @@
+//! Why the broker does not start, in words that say what to do.
+
+use std::path::PathBuf;
+
+use node::StartError;
+use storage::disk::LockError;
+
+use super::{ephemeral, quotas};
+use crate::cli::LoadError;
+use crate::encryption::KeyError;
+use crate::entrance::EntranceError;
+use crate::peers::ClusterError;
+use crate::traces::TraceError;
+use crate::users;
+
+/// Why the broker does not start.
+#[derive(Debug, thiserror::Error)]
+pub enum ServeError {
+    /// The system is another one than Linux.
+    #[error(
+        "serving needs Linux: run `weir serve` there, or in a container. The other commands work here, and so do programs \
+         with tables of their own"
+    )]
+    OtherSystem,
+    /// The configuration.
+    #[error(transparent)]
+    Config(#[from] LoadError),
+    /// The log settings.
+    #[error("{from}: {problem}")]
+    Log {
+        /// The flag or variable that sets it.
+        from: &'static str,
+        /// What is wrong.
+        problem: String,
+    },
+    /// A socket.
+    #[error("cannot listen on {address}: {source}: {}choose another with {flag}", in_use_hint(.source))]
+    Listen {
+        /// The address.
+        address: String,
+        /// The flag that sets it.
+        flag: &'static str,
+        /// The system's answer.
+        source: std::io::Error,
+    },
+    /// The data directory cannot be written.
+    #[error(
+        "cannot use {path} as data directory: {source}: check that this user (uid {}) may write there, or choose another with \
+         --data-dir",
+        rustix::process::geteuid().as_raw()
+    )]
+    DataDir {
+        /// The directory.
+        path: PathBuf,
+        /// The system's answer.
+        source: std::io::Error,
+    },
+    /// The file of the audit log.
+    #[error("cannot write the audit log to {0}: {1}: choose another file with weir.audit.to")]
+    Audit(PathBuf, std::io::Error),
+    /// The folder of `--ephemeral`.
+    #[error(transparent)]
+    Ephemeral(#[from] ephemeral::NoFolder),
+    /// Another process has the data directory.
+    #[error(transparent)]
+    Lock(#[from] LockError),
+    /// The key of the data directory.
+    #[error(transparent)]
+    Key(#[from] KeyError),
+    /// A host in the limits of connections.
+    #[error(transparent)]
+    Host(#[from] quotas::UnknownHost),
+    /// A listener's TLS or login.
+    #[error(transparent)]
+    Entrance(#[from] EntranceError),
+    /// Where traces are to go.
+    #[error(transparent)]
+    Traces(#[from] TraceError),
+    /// The node.
+    #[error(transparent)]
+    Node(#[from] StartError),
+    /// The cluster.
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
+    /// The user of `--admin-user`.
+    #[error(transparent)]
+    FirstUser(#[from] users::first::FirstUserError),
+    /// The broker could not be registered in the metadata.
+    #[error("cannot register this broker in the cluster's metadata: {0}")]
+    Register(String),
+    /// Threads or the runtime.
+    #[error("cannot start threads: {0}")]
+    Threads(std::io::Error),
+}
+
+fn in_use_hint(source: &std::io::Error) -> &'static str {
+    match source.kind() {
+        std::io::ErrorKind::AddrInUse => "stop what uses it, or ",
+        _ => "",
+    }
+}

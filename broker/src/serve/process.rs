@@ -1,0 +1,59 @@
+//! What the process asks of the system: threads, descriptors, pages, and its own end.
+
+use std::time::Duration;
+
+use super::ServeError;
+use crate::front_end::Workers;
+
+/// At least this many threads for connections, so that one append that the kernel throttles stalls few.
+const MIN_WORKERS: usize = 4;
+
+pub(super) fn start_workers() -> Result<Workers, ServeError> {
+    let count = std::thread::available_parallelism().map_or(MIN_WORKERS, usize::from);
+    Workers::start(count.max(MIN_WORKERS)).map_err(ServeError::Threads)
+}
+
+/// Ends the process after this time, whatever it is doing then.
+pub(super) fn end_within(limit: Duration) {
+    let end = move || {
+        std::thread::sleep(limit);
+        tracing::warn!(
+            seconds = limit.as_secs_f64(),
+            "the stop takes too long and is broken off: the next start recovers as after a kill"
+        );
+        std::process::exit(1);
+    };
+    let thread = std::thread::Builder::new().name("weir-stop".to_owned());
+    if let Err(error) = thread.spawn(end) {
+        tracing::warn!(%error, "nothing limits how long the stop takes");
+    }
+}
+
+/// The allocator asks for huge pages, of which the first byte takes 2 MiB: a buffer for each connection, reserved for a
+/// frame that does not arrive, would take a hundred times its use.
+pub(super) fn refuse_huge_pages() {
+    #[cfg(target_os = "linux")]
+    if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
+        tracing::debug!(%error, "transparent huge pages stay as they are");
+    }
+}
+
+/// The soft limit of open files, raised to the hard one: many users have 1,024.
+pub(super) fn raise_descriptor_limit() {
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+    let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
+    if let Err(error) = setrlimit(
+        Resource::Nofile,
+        Rlimit {
+            current: maximum,
+            maximum,
+        },
+    ) {
+        tracing::debug!(%error, "the limit of open files stays as it is");
+    }
+}
+
+pub(super) fn descriptor_limit() -> usize {
+    let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
+    limit.current.map_or(1 << 20, |limit| limit as usize)
+}
