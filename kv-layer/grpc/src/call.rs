@@ -93,13 +93,13 @@ impl Call {
     pub fn read(method: Method, body: Bytes) -> Result<Self> {
         match method {
             Method::Get => get(&frame::read(body, MOST_BYTES)?),
-            Method::Find => find::rows(frame::read(body, MOST_WORDS)?),
+            Method::Find => find::rows(frame::read_search(body, MOST_WORDS)?),
             Method::Count => find::about(&frame::read(body, MOST_WORDS)?, "count", Kind::Count),
-            Method::Summarize => find::summary(frame::read(body, MOST_WORDS)?),
+            Method::Summarize => find::summary(frame::read_search(body, MOST_WORDS)?),
             Method::Explain => find::about(&frame::read(body, MOST_WORDS)?, "explain", Kind::Explain),
             Method::Write => write::each(&frame::read(body, MOST_BYTES)?),
             Method::Commit => commit::read(frame::read(body, MOST_BYTES)?),
-            Method::Watch => find::changes(frame::read(body, MOST_WORDS)?),
+            Method::Watch => find::changes(frame::read_search(body, MOST_WORDS)?),
             Method::Define => define(&frame::read(body, MOST_WORDS)?),
         }
     }

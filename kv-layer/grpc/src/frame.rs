@@ -1,8 +1,8 @@
 //! Messages in a body: each behind a byte that says whether it is compressed, and four with its length.
 
 use bytes::{Buf, BufMut, Bytes};
-use prost::Message;
-use prost::encoding::{DecodeContext, decode_key, skip_field};
+use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
+use prost::{DecodeError, Message};
 use tonic::Code;
 
 use crate::Result;
@@ -14,10 +14,21 @@ pub const MOST_BYTES: usize = 17 << 20;
 pub const PIECE_BYTES: usize = 64 << 10;
 /// The most fields of a message: more than any that is served has. An empty one takes two bytes, and a hundred times that once it is read.
 const MOST_FIELDS: usize = 32 << 10;
+/// The field of a search that has its query, the only message in another one that has a list.
+const QUERY: u32 = 1;
 const PREFIX: usize = 5;
 
 /// The one message of a request's body, which has so many bytes at most.
-pub(crate) fn read<M: Message + Default>(mut body: Bytes, most: usize) -> Result<M> {
+pub(crate) fn read<M: Message + Default>(body: Bytes, most: usize) -> Result<M> {
+    decode(only_message(body, most)?)
+}
+
+/// The same for one with a query in it, whose fields count too.
+pub(crate) fn read_search<M: Message + Default>(body: Bytes, most: usize) -> Result<M> {
+    decode_with(only_message(body, most)?, Some(QUERY))
+}
+
+fn only_message(mut body: Bytes, most: usize) -> Result<Bytes> {
     let not_one = || invalid("a call has one message, and this has none, a part of one, or more");
     if body.len() < PREFIX {
         return Err(not_one());
@@ -32,22 +43,37 @@ pub(crate) fn read<M: Message + Default>(mut body: Bytes, most: usize) -> Result
     if body.len() > most {
         return Err(too_large(&format!("this request is larger than {most} bytes")));
     }
-    decode(body)
+    Ok(body)
 }
 
 /// A message, unless it has too many fields.
 pub(crate) fn decode<M: Message + Default>(body: Bytes) -> Result<M> {
+    decode_with(body, None)
+}
+
+fn decode_with<M: Message + Default>(body: Bytes, inner: Option<u32>) -> Result<M> {
     let unreadable = |error| invalid(&format!("the message is not that of `weir proto`: {error}"));
-    let (mut rest, mut fields) = (&body[..], 0);
-    while !rest.is_empty() {
-        fields += 1;
-        if fields > MOST_FIELDS {
-            return Err(invalid("a request has 10000 rows at most"));
-        }
-        let (tag, kind) = decode_key(&mut rest).map_err(unreadable)?;
-        skip_field(kind, tag, &mut rest, DecodeContext::default()).map_err(unreadable)?;
+    if fields(&body, inner).map_err(unreadable)? > MOST_FIELDS {
+        return Err(invalid("a request has 10000 rows at most, and a query 32000 args"));
     }
     M::decode(body).map_err(unreadable)
+}
+
+/// Counts those of a message, with those of the one in its field `inner`, until they are too many.
+fn fields(mut rest: &[u8], inner: Option<u32>) -> Result<usize, DecodeError> {
+    let mut count = 0;
+    while !rest.is_empty() && count <= MOST_FIELDS {
+        let (tag, kind) = decode_key(&mut rest)?;
+        let whole = rest;
+        skip_field(kind, tag, &mut rest, DecodeContext::default())?;
+        count += 1;
+        if Some(tag) == inner && kind == WireType::LengthDelimited {
+            let mut field = &whole[..whole.len() - rest.len()];
+            decode_varint(&mut field)?;
+            count += fields(field, None)?;
+        }
+    }
+    Ok(count)
 }
 
 /// What is to be sent, in pieces of whole messages. One that is larger than [`PIECE_BYTES`] has a single message.

@@ -118,6 +118,21 @@ fn many_empty_rows_are_refused_before_they_are_read() {
 }
 
 #[test]
+fn the_fields_of_a_query_count_wherever_it_stands() {
+    // Those of a field that comes several times are added up.
+    let query = [&b"\x0a\x01t"[..], &b"\x1a\x011".repeat(5_000)].concat();
+    let mut once = vec![0x0a];
+    prost::encode_length_delimiter(query.len(), &mut once).unwrap();
+    once.extend(query);
+    let body = |message: Vec<u8>| Bytes::from([&[0][..], &(message.len() as u32).to_be_bytes(), &message].concat());
+    for method in [Method::Find, Method::Summarize, Method::Watch] {
+        let refusal = Call::read(method, body(once.repeat(7))).unwrap_err();
+        assert!(refusal.message().contains("32000 args"), "{refusal}");
+    }
+    assert!(Call::read(Method::Find, body(once.repeat(6))).is_ok());
+}
+
+#[test]
 fn pages_follow_each_other_up_to_the_limit() {
     let row = json!({"key": "k", "revision": "0:1", "value": {"text": "x".repeat(100)}});
     let request = FindRequest {
