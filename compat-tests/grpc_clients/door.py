@@ -91,36 +91,42 @@ def refusals(broker: Broker) -> str:
     return "six refusals"
 
 
-def _frame(kind: int, flags: int, stream: int, body: bytes) -> bytes:
+def frame(kind: int, flags: int, stream: int, body: bytes) -> bytes:
+    """One of HTTP/2."""
     return len(body).to_bytes(3) + bytes([kind, flags]) + stream.to_bytes(4) + body
+
+
+def head(method: str) -> bytes:
+    """The headers of a call."""
+    fields = {":method": "POST", ":scheme": "http", ":path": f"/weir.kv.v1.Kv/{method}", "content-type": "application/grpc"}
+    return b"".join(bytes([0, len(name)]) + name.encode() + bytes([len(value)]) + value.encode() for name, value in fields.items())
 
 
 def _kinds(frames: BufferedReader) -> Iterator[int]:
     """Of the frames that come, until the connection ends."""
-    while head := frames.read(9):
-        frames.read(int.from_bytes(head[:3]))
-        yield head[3]
+    while first := frames.read(9):
+        frames.read(int.from_bytes(first[:3]))
+        yield first[3]
 
 
 def resets(broker: Broker) -> str:
     """A client may give up all its calls many times over, but not without end."""
-    fields = {":method": "POST", ":scheme": "http", ":path": "/weir.kv.v1.Kv/Watch", "content-type": "application/grpc"}
-    head = b"".join(bytes([0, len(name)]) + name.encode() + bytes([len(value)]) + value.encode() for name, value in fields.items())
+    watch = head("Watch")
     host, port = broker.bootstrap.split(":")
     with Client(broker.bootstrap) as db:
         db.table("resets").define()
     request = pb.WatchRequest(query=pb.Query(table="resets")).SerializeToString()
     message = len(request).to_bytes(5) + request
-    given_up, most, ping = 0, 20_000, _frame(PING, 0, 0, bytes(8))
+    given_up, most, ping = 0, 20_000, frame(PING, 0, 0, bytes(8))
     with socket.create_connection((host, int(port)), SECONDS) as client, client.makefile("rb") as frames, suppress(ConnectionError):
         client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         client.sendall(PREFACE)
         while given_up < most:
             calls = range(2 * given_up + 1, 2 * given_up + 200, 2)
-            client.sendall(b"".join(_frame(HEADERS, 4, call, head) + _frame(DATA, 1, call, message) for call in calls) + ping)
+            client.sendall(b"".join(frame(HEADERS, 4, call, watch) + frame(DATA, 1, call, message) for call in calls) + ping)
             if PING not in _kinds(frames):
                 break
-            client.sendall(b"".join(_frame(RST_STREAM, 0, call, (8).to_bytes(4)) for call in calls))
+            client.sendall(b"".join(frame(RST_STREAM, 0, call, (8).to_bytes(4)) for call in calls))
             given_up += len(calls)
     assert 2_000 <= given_up < most, given_up
     return f"closed after {given_up}"

@@ -12,6 +12,7 @@ from pathlib import Path
 import clients
 import door
 import guarded
+import malformed
 from cases import Driver
 from harness.brokers import COMMON, Weir
 from harness.grpc_clients import DRIVERS
@@ -28,6 +29,7 @@ def main() -> None:
         checks |= {it.__name__: partial(it, broker) for it in (clients.examples, door.streams, door.together, door.refusals, door.resets)}
         checks |= {it.__name__: partial(it, directory / it.__name__, drivers) for it in (clients.cluster, clients.restarts, guarded.secured)}
         checks["ends"] = partial(door.ends, directory / "ends")
+        checks["malformed"] = partial(malformed.malformed, directory / "malformed")
         checks = {f"grpc.{name}": check for name, check in checks.items() if any(text in f"grpc.{name}" for text in wanted)}
         for name in checks:
             print("PLAN", name, sep="\t", flush=True)

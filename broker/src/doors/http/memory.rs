@@ -41,7 +41,7 @@ pub(super) struct Client {
     memory: SharedMemory,
     /// Whether the server stops.
     ending: watch::Receiver<bool>,
-    /// For a body, and a second more for each 256 KiB of it.
+    /// For each piece of a body; and for the whole, with a second more for each 256 KiB that it may have.
     body_timeout: Duration,
     /// Bodies are counted already.
     is_counted: bool,
@@ -99,7 +99,7 @@ impl Client {
         let mut end = Instant::now() + self.body_timeout + Duration::from_secs(seconds as u64);
         let (mut read, mut held) = (BytesMut::new(), None);
         loop {
-            let frame = tokio::time::timeout_at(end, next(&mut body)).await;
+            let frame = tokio::time::timeout_at(end.min(Instant::now() + self.body_timeout), next(&mut body)).await;
             let Some(frame) = frame.map_err(|_| Refusal::late_body())? else {
                 return Ok((read.freeze(), held));
             };
