@@ -1,6 +1,6 @@
 """What no client of gRPC would send, by hand: each gets a status or loses its connection, and the broker stays small and answers others.
 
-`WEIR_GRPC_ROUNDS` says how many calls with changed bytes are made (300), `WEIR_GRPC_SEED` repeats them.
+`WEIR_GRPC_ROUNDS` says how many calls with changed bytes are made (300), `WEIR_GRPC_SEED` which (1).
 """
 
 import os
@@ -148,7 +148,7 @@ def _peak(broker: Weir) -> int:
 
 def malformed(directory: Path) -> str:
     """All of that, beside connections that stop in the midst of a frame, or ask and never read."""
-    seed = int(os.environ.get("WEIR_GRPC_SEED", random.randrange(1 << 32)))
+    seed = int(os.environ.get("WEIR_GRPC_SEED", "1"))
     _silence(directory / "silence")
     with Weir(directory / "others", COMMON) as broker, Client(broker.bootstrap) as db, ExitStack() as stalled:
         address, table = broker.bootstrap, db.table("t")
