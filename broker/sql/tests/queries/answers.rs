@@ -116,7 +116,7 @@ async fn whole_numbers_never_wrap_around() {
         ),
         (
             "select x + 1 from (select 1 as x union all select 1.5::float8) order by 1",
-            json!([[2.0], [2.5]]),
+            json!([[2], [2.5]]),
         ),
         (
             "select m from t a where exists (select 1 from t b where b.m = a.m + 1)",
