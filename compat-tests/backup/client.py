@@ -12,9 +12,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 SECONDS = 120
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 PARTITIONS = 3
-# Brokers come back at their addresses. With such short waits a client would begin anew from its list a hundred times a second.
-QUIET = {"log_level": 0, "retry.backoff.ms": 10, "reconnect.backoff.ms": 10, "reconnect.backoff.max.ms": 200,
-         "metadata.recovery.strategy": "none"}
+QUIET = {"log_level": 0, "retry.backoff.ms": 10, "reconnect.backoff.ms": 10, "reconnect.backoff.max.ms": 200}
 
 
 def fill(bootstrap: str, topic: str, first: str) -> None:

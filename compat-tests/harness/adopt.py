@@ -4,9 +4,11 @@ import hashlib
 import os
 import random
 import shutil
+import signal
 import subprocess
 import time
-from contextlib import ExitStack
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -95,6 +97,18 @@ def _fill(weir: Tool) -> None:
     _overwrite(weir, 6)
 
 
+@contextmanager
+def _paused(programs: list[Program]) -> Iterator[None]:
+    """The last broker of a Kafka that stops tells of a cluster without brokers, and librdkafka then never connects again."""
+    for program in programs:
+        program.process.send_signal(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        for program in programs:
+            program.process.send_signal(signal.SIGCONT)
+
+
 def _read_by(members: list[Program], offsets: list[str]) -> None:
     """Each has printed these, once, among the lines of its log."""
     def printed() -> list[list[str]]:
@@ -146,7 +160,8 @@ def _node(directory: Path) -> str:
         alive.lines(1)
         _read_by(members, ["0"])
         expected = _everything(weir)
-        kafka.stop()
+        with _paused([echo, alive, members[0]]):
+            kafka.stop()
 
         digests = _digests(kafka.dirs)
         checked = weir.json(*adopt, "--check")
