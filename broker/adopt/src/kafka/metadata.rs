@@ -72,6 +72,11 @@ impl MetadataLog {
         of_snapshot.max((self.log.epoch, self.log.end))
     }
 
+    /// Its directory and the offset from which on it cannot be read, if there is more behind that.
+    pub(crate) fn broken_off(&self) -> Option<(&Path, i64)> {
+        (self.log.torn_bytes > 0).then_some((self.log.dir.as_path(), self.log.end))
+    }
+
     pub(crate) fn read(&self) -> Result<Cluster> {
         let mut replay = Replay {
             image: ImageBuilder::after(&Image::empty("")),

@@ -73,10 +73,10 @@ impl Plan {
     /// those that have partitions.
     pub fn of(paths: &[PathBuf], node_id: Option<i32>, judge: Judge<'_>) -> Result<Self> {
         let dirs = open(paths)?;
-        let Cluster { image, partitions } = newest_metadata(&dirs)?;
+        let mut notes = Notes::default();
+        let Cluster { image, partitions } = newest_metadata(&dirs, &mut notes)?;
         let lowest = dirs.iter().min_by_key(|dir| (dir.partitions.is_empty(), dir.node));
         let node_id = node_id.or(lowest.map(|dir| dir.node)).unwrap_or_default();
-        let mut notes = Notes::default();
         let mut kept = |kind, name: &str| {
             let resource = ConfigResource {
                 kind,
@@ -194,22 +194,23 @@ fn open(paths: &[PathBuf]) -> Result<Vec<LogDir>> {
     Ok(dirs)
 }
 
-fn newest_metadata(dirs: &[LogDir]) -> Result<Cluster> {
-    let copies = dirs
-        .iter()
-        .filter_map(|dir| dir.metadata.as_deref())
-        .map(MetadataLog::open);
-    match copies
-        .collect::<Result<Vec<_>>>()?
-        .into_iter()
-        .max_by_key(MetadataLog::reach)
-    {
-        Some(copy) => copy.read(),
-        None => Err(unfit(
+fn newest_metadata(dirs: &[LogDir], notes: &mut Notes) -> Result<Cluster> {
+    let copies = dirs.iter().filter_map(|dir| dir.metadata.as_deref());
+    let copies = copies.map(MetadataLog::open).collect::<Result<Vec<_>>>()?;
+    let Some(copy) = copies.iter().max_by_key(|it| (it.reach(), it.broken_off().is_none())) else {
+        return Err(unfit(
             &dirs[0].path,
             "has no __cluster_metadata-0: also name the node's other log.dirs, and its metadata.log.dir",
-        )),
+        ));
+    };
+    // Kafka does not note how much of it is synced, so damage looks like a crash.
+    if let Some((dir, offset)) = copy.broken_off() {
+        notes.lose(
+            "the metadata cannot be read to its end, so later topics, settings and rules are unknown",
+            format!("{} from offset {offset} on", dir.display()),
+        );
     }
+    copy.read()
 }
 
 /// Producer ids, users, tokens, access rules and quotas.

@@ -114,3 +114,21 @@ fn metadata_that_is_not_understood_is_refused() {
     other.write("meta.properties", "node.id=2\ncluster.id=other\n");
     assert!(refusal(&[kafka.path(), other.path()]).contains("another cluster"));
 }
+
+#[test]
+fn damage_in_the_metadata_hides_no_topic() {
+    let metadata = [vec![bare(20)], topic(&[1], &[1])].concat();
+    let mut all = nodes(&metadata, &[(0, 3)]);
+    let mut damaged = of_values(0, &metadata);
+    damaged[of_values(0, &metadata[..2]).len() - 1] ^= 1;
+    all[0].segment("__cluster_metadata-0", 0, &damaged);
+    let found = plan(&[all[0].path()]).unwrap().found;
+    assert_eq!((found.topics, found.losses.len()), (0, 1));
+    assert!(
+        found.losses[0].ends_with("__cluster_metadata-0 from offset 1 on"),
+        "{found:?}"
+    );
+    all.push(Kafka::new(2, &metadata));
+    let (end, _, losses) = outcome(&all);
+    assert_eq!((end, losses), (3, vec![]));
+}
