@@ -68,10 +68,18 @@ impl Standing {
             true => found.len() >= self.replicas.len(),
             false => self.in_sync.contains(&node) || self.eligible.contains(&node),
         };
+        // One without batches has no epoch. It has deleted all below its end, so that was committed.
+        let deleted = found
+            .iter()
+            .filter(|it| it.epoch < 0)
+            .map(|it| it.end)
+            .max()
+            .unwrap_or(0);
         let rank = |it: &Reach| {
             let preference = self.replicas.iter().position(|node| *node == it.node);
             (
                 is_clean(it.node),
+                it.end >= deleted,
                 it.epoch,
                 it.end,
                 it.node == self.leader,

@@ -275,7 +275,7 @@ fn chosen(name: &str, standing: &Standing, mut replicas: Vec<(i32, Replica)>, no
     }
     for (other, replica) in &replicas {
         let which = format!("{name} ends at {}, not {}", replica.end, taken.end);
-        if replica.end > taken.end || replica.epoch > taken.epoch {
+        if replica.end > taken.end || (0..replica.epoch).contains(&taken.epoch) {
             notes.note(
                 format!("node {other} has records that node {node} has not, and Kafka would drop them"),
                 which,

@@ -132,3 +132,14 @@ fn damage_in_the_metadata_hides_no_topic() {
     let (end, _, losses) = outcome(&all);
     assert_eq!((end, losses), (3, vec![]));
 }
+
+#[test]
+fn a_replica_whose_records_have_all_expired_can_be_the_furthest() {
+    let all = nodes(&topic(&[1, 2], &[]), &[(3, 5), (3, 9)]);
+    std::fs::remove_file(all[1].segment("t-0", 0, &[])).unwrap();
+    all[1].segment("t-0", 9, &[]);
+    let note = "node 1 is behind: t-0 ends at 5, not 9".to_owned();
+    assert_eq!(outcome(&all), (9, vec![note], vec![]));
+    all[0].segment("t-0", 0, &batch(0, 11, 3));
+    assert_eq!(outcome(&all).0, 11);
+}
