@@ -128,6 +128,7 @@ impl Plan {
         let replicas = workers::each(&wanted, |(topic, group, standing)| {
             replicas(&dirs, topic, *group, standing)
         })?;
+        note_unclean(&dirs, &mut notes);
         note_absent(&dirs, partitions.values(), &mut notes);
         note_strays(&dirs, replicas.iter().flatten().map(|(_, replica)| replica), &mut notes);
         let partitions = wanted
@@ -285,6 +286,16 @@ fn chosen(name: &str, standing: &Standing, mut replicas: Vec<(i32, Replica)>, no
         }
     }
     Some(taken)
+}
+
+/// A copy of a Kafka that runs looks like one that has crashed, and its lock does not show.
+fn note_unclean(dirs: &[LogDir], notes: &mut Notes) {
+    for dir in dirs.iter().filter(|dir| !dir.is_clean && !dir.partitions.is_empty()) {
+        notes.note(
+            "Kafka has crashed, or still ran when this was copied, and then has later records",
+            dir.path.display(),
+        );
+    }
 }
 
 /// The others may have gone on without the nodes that are at hand, whatever their metadata says.

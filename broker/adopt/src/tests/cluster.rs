@@ -143,3 +143,12 @@ fn a_replica_whose_records_have_all_expired_can_be_the_furthest() {
     all[0].segment("t-0", 0, &batch(0, 11, 3));
     assert_eq!(outcome(&all).0, 11);
 }
+
+#[test]
+fn a_copy_of_a_kafka_that_runs_is_told_of() {
+    let all = nodes(&topic(&[1], &[1]), &[(0, 3)]);
+    all[0].crash();
+    let (end, notes, losses) = outcome(&all);
+    assert_eq!((end, notes.len(), losses), (3, 1, vec![]));
+    assert!(notes[0].contains("still ran when this was copied"), "{notes:?}");
+}
