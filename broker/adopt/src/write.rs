@@ -55,7 +55,7 @@ impl Plan {
         let directory = NewDir::begin(target.data_dir)?;
         let inner = directory.inner();
         let disk = (target.disk)(&inner).map_err(writing(&inner))?;
-        let seed = Seed::begin(disk.clone(), inner.clone(), self.found.node_id, self.cluster_id)?;
+        let seed = Seed::begin(disk.clone(), inner.clone(), self.found.node_id, &self.found.cluster_id)?;
         let syncs_whole = match disk.sync_filesystem(&inner) {
             Err(error) if error.kind() == io::ErrorKind::Unsupported => false,
             synced => synced.map(|()| true).map_err(writing(&inner))?,

@@ -22,11 +22,13 @@ use crate::settings::{Judge, sift};
 use crate::{Result, workers};
 use notes::Notes;
 
+/// What the nodes' greeting has room for.
+const MAX_CLUSTER_ID_LEN: usize = 255;
+
 /// A data directory that can be made.
 pub struct Plan {
     /// What it will have.
     pub found: Found,
-    pub(crate) cluster_id: Uuid,
     pub(crate) dirs: Vec<LogDir>,
     pub(crate) topics: Vec<SeedTopic>,
     pub(crate) partitions: Vec<Partition>,
@@ -143,18 +145,11 @@ impl Plan {
         let partitions: Vec<_> = partitions.collect();
         let taken = || partitions.iter().filter_map(|it| it.replica.as_ref());
         workers::each(&taken().collect::<Vec<_>>(), |replica| check_formats(replica))?;
-        let said = &dirs[0].cluster_id;
-        let cluster_id = topic_id::decode(said).unwrap_or_else(|| {
-            notes.note(
-                "the cluster gets a new id, for this one is not of 16 bytes in base64",
-                said,
-            );
-            Uuid::new_v4()
-        });
+        let cluster_id = cluster_id(&dirs[0].cluster_id, &mut notes);
         let users = image.credentials().iter().map(|credential| &credential.name);
         let (notes, losses) = notes.told();
         let found = Found {
-            cluster_id: topic_id::encode(cluster_id),
+            cluster_id,
             node_id,
             topics: topics.iter().filter(|it| !is_internal_topic(&it.name)).count(),
             partitions: partitions.iter().filter(|it| !is_internal_topic(&it.topic)).count(),
@@ -167,7 +162,6 @@ impl Plan {
         };
         Ok(Plan {
             found,
-            cluster_id,
             dirs,
             topics,
             partitions,
@@ -212,6 +206,16 @@ fn newest_metadata(dirs: &[LogDir], notes: &mut Notes) -> Result<Cluster> {
         );
     }
     copy.read()
+}
+
+/// Kafka takes any text for one. A backslash is an escape of its file.
+fn cluster_id(said: &str, notes: &mut Notes) -> String {
+    let is_plain = |byte: u8| byte.is_ascii_graphic() && byte != b'\\';
+    if (1..=MAX_CLUSTER_ID_LEN).contains(&said.len()) && said.bytes().all(is_plain) {
+        return said.to_owned();
+    }
+    notes.note("the cluster gets a new id, for this one is not a plain word", said);
+    topic_id::encode(Uuid::new_v4())
 }
 
 /// Producer ids, users, tokens, access rules and quotas.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::kafka::{Kafka, TOPIC, batch, of_values, setting, topic};
-use super::{plan, refusal};
+use super::{adopt, plan, refusal};
 
 /// Nodes from 1 on, each with one batch of this epoch and end.
 fn nodes(metadata: &[Bytes], reaches: &[(i32, i64)]) -> Vec<Kafka> {
@@ -151,4 +151,18 @@ fn a_copy_of_a_kafka_that_runs_is_told_of() {
     let (end, notes, losses) = outcome(&all);
     assert_eq!((end, notes.len(), losses), (3, 1, vec![]));
     assert!(notes[0].contains("still ran when this was copied"), "{notes:?}");
+}
+
+#[test]
+fn the_cluster_keeps_an_id_that_is_not_exactly_base64() {
+    let kafka = Kafka::new(1, &topic(&[1], &[1]));
+    for (id, is_kept) in [("MkU3OEVBNTcwNTJENDM2Qk", true), ("shop", true), ("a\\=", false)] {
+        let home = tempfile::tempdir().unwrap();
+        kafka.write("meta.properties", format!("node.id=1\ncluster.id={id}\n"));
+        let plan = plan(&[kafka.path()]).unwrap();
+        assert_eq!(plan.found.notes.is_empty(), is_kept);
+        adopt(plan, home.path(), false).unwrap();
+        let meta = std::fs::read_to_string(home.path().join("weir.meta")).unwrap();
+        assert_eq!(meta.contains(&format!("cluster.id={id}\n")), is_kept, "{meta}");
+    }
 }

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use futures_util::{StreamExt, stream};
 use node::metadata::features::finalize;
 use node::metadata::topic_name::CONSUMER_OFFSETS_TOPIC;
-use node::{NewDir, Seed, SeedTopic};
+use node::{NewDir, Seed, SeedTopic, topic_id};
 use serde::Serialize;
 use storage::disk::Disk;
 use uuid::Uuid;
@@ -96,7 +96,7 @@ async fn write(store: &Store, plan: Plan, directory: &NewDir, restore: &Restore<
         path: restore.data_dir.to_owned(),
         source,
     })?;
-    let seed = Seed::begin(disk, inner, restore.node_id, Uuid::new_v4())?;
+    let seed = Seed::begin(disk, inner, restore.node_id, &topic_id::encode(Uuid::new_v4()))?;
     let is_offsets = |topic: &&plan::Topic| topic.name == CONSUMER_OFFSETS_TOPIC;
     let of_users = || plan.topics.iter().filter(|topic| !is_offsets(topic));
     let stretches = of_users().flat_map(|topic| &topic.stretches);

@@ -28,7 +28,7 @@ use crate::metadata::image::{Overrides, Partition, ResourceType};
 use crate::metadata::record::{ConfigRecord, FeatureLevelRecord, Record, TopicRecord};
 use crate::partition::installed;
 use crate::peers::Manifest;
-use crate::{MetadataError, Node, OpenNode, PartitionSettings, StartError, SystemClock, TopicSettings, topic_id};
+use crate::{MetadataError, Node, OpenNode, PartitionSettings, StartError, SystemClock, TopicSettings};
 
 /// A segment takes no batch beyond this size.
 const SEGMENT_BYTES: u64 = 128 << 20;
@@ -104,13 +104,13 @@ pub struct SeedLog {
 
 impl Seed {
     /// Begins in an empty directory.
-    pub fn begin(disk: Arc<dyn Disk>, data_dir: PathBuf, node_id: i32, cluster_id: Uuid) -> Result<Self, SeedError> {
+    pub fn begin(disk: Arc<dyn Disk>, data_dir: PathBuf, node_id: i32, cluster_id: &str) -> Result<Self, SeedError> {
         let open = OpenNode {
             disk,
             data_dir,
             clock: Arc::new(SystemClock::default()),
             node_id,
-            new_cluster_id: topic_id::encode(cluster_id),
+            new_cluster_id: cluster_id.to_owned(),
             settings: Arc::new(KeepsAll(Arc::new(metadata_partition()))),
             metadata_settings: metadata_partition(),
             reserve_bytes: 0,
