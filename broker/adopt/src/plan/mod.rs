@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use node::metadata::image::{ConfigResource, Image, ResourceType};
 use node::metadata::record::{ConfigRecord, Record};
-use node::metadata::topic_name::is_internal_topic;
+use node::metadata::topic_name::{SHARE_GROUP_STATE_TOPIC, is_internal_topic};
 use node::{SeedTopic, topic_id};
 use serde::Serialize;
 use storage::journal::GroupId;
@@ -130,6 +130,7 @@ impl Plan {
         let replicas = workers::each(&wanted, |(topic, group, standing)| {
             replicas(&dirs, topic, *group, standing)
         })?;
+        note_share_states(&image, &mut notes);
         note_unclean(&dirs, &mut notes);
         note_absent(&dirs, partitions.values(), &mut notes);
         note_strays(&dirs, replicas.iter().flatten().map(|(_, replica)| replica), &mut notes);
@@ -290,6 +291,17 @@ fn chosen(name: &str, standing: &Standing, mut replicas: Vec<(i32, Replica)>, no
         }
     }
     Some(taken)
+}
+
+/// Kafka prunes their topic by itself, and Weir compacts it. That would drop Kafka's updates, of which a state needs all, until Weir has
+/// written that state anew.
+fn note_share_states(image: &Image, notes: &mut Notes) {
+    if image.topic(SHARE_GROUP_STATE_TOPIC).is_some() {
+        notes.note(
+            "it grows without end, so set cleanup.policy=compact on it once every share group has consumed from Weir",
+            SHARE_GROUP_STATE_TOPIC,
+        );
+    }
 }
 
 /// A copy of a Kafka that runs looks like one that has crashed, and its lock does not show.

@@ -1,6 +1,7 @@
 //! The metadata, and the choice among replicas.
 
 use bytes::Bytes;
+use node::metadata::record::{Record, TopicRecord};
 
 use super::kafka::{Kafka, TOPIC, batch, of_values, setting, topic};
 use super::{adopt, plan, refusal};
@@ -165,4 +166,12 @@ fn the_cluster_keeps_an_id_that_is_not_exactly_base64() {
         let meta = std::fs::read_to_string(home.path().join("weir.meta")).unwrap();
         assert_eq!(meta.contains(&format!("cluster.id={id}\n")), is_kept, "{meta}");
     }
+}
+
+#[test]
+fn the_states_of_share_groups_are_told_of() {
+    let (name, topic_id) = ("__share_group_state".to_owned(), uuid::Uuid::from_u128(78));
+    let states = Record::Topic(TopicRecord { name, topic_id }).encode().unwrap();
+    let (_, notes, _) = outcome(&nodes(&[topic(&[1], &[1]), vec![states]].concat(), &[(0, 3)]));
+    assert!(notes[0].contains("cleanup.policy=compact"), "{notes:?}");
 }
