@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use node::metadata::image::{ConfigResource, Image, ResourceType};
 use node::metadata::record::{ConfigRecord, Record};
-use node::metadata::topic_name::is_internal_topic;
+use node::metadata::topic_name::{SHARE_GROUP_STATE_TOPIC, is_internal_topic};
 use node::{SeedTopic, topic_id};
 use serde::Serialize;
 use storage::journal::GroupId;
@@ -22,11 +22,13 @@ use crate::settings::{Judge, sift};
 use crate::{Result, workers};
 use notes::Notes;
 
+/// What the nodes' greeting has room for.
+const MAX_CLUSTER_ID_LEN: usize = 255;
+
 /// A data directory that can be made.
 pub struct Plan {
     /// What it will have.
     pub found: Found,
-    pub(crate) cluster_id: Uuid,
     pub(crate) dirs: Vec<LogDir>,
     pub(crate) topics: Vec<SeedTopic>,
     pub(crate) partitions: Vec<Partition>,
@@ -73,10 +75,10 @@ impl Plan {
     /// those that have partitions.
     pub fn of(paths: &[PathBuf], node_id: Option<i32>, judge: Judge<'_>) -> Result<Self> {
         let dirs = open(paths)?;
-        let Cluster { image, partitions } = newest_metadata(&dirs)?;
+        let mut notes = Notes::default();
+        let Cluster { image, partitions } = newest_metadata(&dirs, &mut notes)?;
         let lowest = dirs.iter().min_by_key(|dir| (dir.partitions.is_empty(), dir.node));
         let node_id = node_id.or(lowest.map(|dir| dir.node)).unwrap_or_default();
-        let mut notes = Notes::default();
         let mut kept = |kind, name: &str| {
             let resource = ConfigResource {
                 kind,
@@ -128,6 +130,8 @@ impl Plan {
         let replicas = workers::each(&wanted, |(topic, group, standing)| {
             replicas(&dirs, topic, *group, standing)
         })?;
+        note_share_states(&image, &mut notes);
+        note_unclean(&dirs, &mut notes);
         note_absent(&dirs, partitions.values(), &mut notes);
         note_strays(&dirs, replicas.iter().flatten().map(|(_, replica)| replica), &mut notes);
         let partitions = wanted
@@ -142,18 +146,11 @@ impl Plan {
         let partitions: Vec<_> = partitions.collect();
         let taken = || partitions.iter().filter_map(|it| it.replica.as_ref());
         workers::each(&taken().collect::<Vec<_>>(), |replica| check_formats(replica))?;
-        let said = &dirs[0].cluster_id;
-        let cluster_id = topic_id::decode(said).unwrap_or_else(|| {
-            notes.note(
-                "the cluster gets a new id, for this one is not of 16 bytes in base64",
-                said,
-            );
-            Uuid::new_v4()
-        });
+        let cluster_id = cluster_id(&dirs[0].cluster_id, &mut notes);
         let users = image.credentials().iter().map(|credential| &credential.name);
         let (notes, losses) = notes.told();
         let found = Found {
-            cluster_id: topic_id::encode(cluster_id),
+            cluster_id,
             node_id,
             topics: topics.iter().filter(|it| !is_internal_topic(&it.name)).count(),
             partitions: partitions.iter().filter(|it| !is_internal_topic(&it.topic)).count(),
@@ -166,7 +163,6 @@ impl Plan {
         };
         Ok(Plan {
             found,
-            cluster_id,
             dirs,
             topics,
             partitions,
@@ -194,22 +190,33 @@ fn open(paths: &[PathBuf]) -> Result<Vec<LogDir>> {
     Ok(dirs)
 }
 
-fn newest_metadata(dirs: &[LogDir]) -> Result<Cluster> {
-    let copies = dirs
-        .iter()
-        .filter_map(|dir| dir.metadata.as_deref())
-        .map(MetadataLog::open);
-    match copies
-        .collect::<Result<Vec<_>>>()?
-        .into_iter()
-        .max_by_key(MetadataLog::reach)
-    {
-        Some(copy) => copy.read(),
-        None => Err(unfit(
+fn newest_metadata(dirs: &[LogDir], notes: &mut Notes) -> Result<Cluster> {
+    let copies = dirs.iter().filter_map(|dir| dir.metadata.as_deref());
+    let copies = copies.map(MetadataLog::open).collect::<Result<Vec<_>>>()?;
+    let Some(copy) = copies.iter().max_by_key(|it| (it.reach(), it.broken_off().is_none())) else {
+        return Err(unfit(
             &dirs[0].path,
             "has no __cluster_metadata-0: also name the node's other log.dirs, and its metadata.log.dir",
-        )),
+        ));
+    };
+    // Kafka does not note how much of it is synced, so damage looks like a crash.
+    if let Some((dir, offset)) = copy.broken_off() {
+        notes.lose(
+            "the metadata cannot be read to its end, so later topics, settings and rules are unknown",
+            format!("{} from offset {offset} on", dir.display()),
+        );
     }
+    copy.read()
+}
+
+/// Kafka takes any text for one. A backslash is an escape of its file.
+fn cluster_id(said: &str, notes: &mut Notes) -> String {
+    let is_plain = |byte: u8| byte.is_ascii_graphic() && byte != b'\\';
+    if (1..=MAX_CLUSTER_ID_LEN).contains(&said.len()) && said.bytes().all(is_plain) {
+        return said.to_owned();
+    }
+    notes.note("the cluster gets a new id, for this one is not a plain word", said);
+    topic_id::encode(Uuid::new_v4())
 }
 
 /// Producer ids, users, tokens, access rules and quotas.
@@ -274,7 +281,7 @@ fn chosen(name: &str, standing: &Standing, mut replicas: Vec<(i32, Replica)>, no
     }
     for (other, replica) in &replicas {
         let which = format!("{name} ends at {}, not {}", replica.end, taken.end);
-        if replica.end > taken.end || replica.epoch > taken.epoch {
+        if replica.end > taken.end || (0..replica.epoch).contains(&taken.epoch) {
             notes.note(
                 format!("node {other} has records that node {node} has not, and Kafka would drop them"),
                 which,
@@ -284,6 +291,27 @@ fn chosen(name: &str, standing: &Standing, mut replicas: Vec<(i32, Replica)>, no
         }
     }
     Some(taken)
+}
+
+/// Kafka prunes their topic by itself, and Weir compacts it. That would drop Kafka's updates, of which a state needs all, until Weir has
+/// written that state anew.
+fn note_share_states(image: &Image, notes: &mut Notes) {
+    if image.topic(SHARE_GROUP_STATE_TOPIC).is_some() {
+        notes.note(
+            "it grows without end, so set cleanup.policy=compact on it once every share group has consumed from Weir",
+            SHARE_GROUP_STATE_TOPIC,
+        );
+    }
+}
+
+/// A copy of a Kafka that runs looks like one that has crashed, and its lock does not show.
+fn note_unclean(dirs: &[LogDir], notes: &mut Notes) {
+    for dir in dirs.iter().filter(|dir| !dir.is_clean && !dir.partitions.is_empty()) {
+        notes.note(
+            "Kafka has crashed, or still ran when this was copied, and then has later records",
+            dir.path.display(),
+        );
+    }
 }
 
 /// The others may have gone on without the nodes that are at hand, whatever their metadata says.

@@ -1,9 +1,10 @@
 //! The metadata, and the choice among replicas.
 
 use bytes::Bytes;
+use node::metadata::record::{Record, TopicRecord};
 
 use super::kafka::{Kafka, TOPIC, batch, of_values, setting, topic};
-use super::{plan, refusal};
+use super::{adopt, plan, refusal};
 
 /// Nodes from 1 on, each with one batch of this epoch and end.
 fn nodes(metadata: &[Bytes], reaches: &[(i32, i64)]) -> Vec<Kafka> {
@@ -113,4 +114,64 @@ fn metadata_that_is_not_understood_is_refused() {
     let other = Kafka::new(2, &[]);
     other.write("meta.properties", "node.id=2\ncluster.id=other\n");
     assert!(refusal(&[kafka.path(), other.path()]).contains("another cluster"));
+}
+
+#[test]
+fn damage_in_the_metadata_hides_no_topic() {
+    let metadata = [vec![bare(20)], topic(&[1], &[1])].concat();
+    let mut all = nodes(&metadata, &[(0, 3)]);
+    let mut damaged = of_values(0, &metadata);
+    damaged[of_values(0, &metadata[..2]).len() - 1] ^= 1;
+    all[0].segment("__cluster_metadata-0", 0, &damaged);
+    let found = plan(&[all[0].path()]).unwrap().found;
+    assert_eq!((found.topics, found.losses.len()), (0, 1));
+    assert!(
+        found.losses[0].ends_with("__cluster_metadata-0 from offset 1 on"),
+        "{found:?}"
+    );
+    all.push(Kafka::new(2, &metadata));
+    let (end, _, losses) = outcome(&all);
+    assert_eq!((end, losses), (3, vec![]));
+}
+
+#[test]
+fn a_replica_whose_records_have_all_expired_can_be_the_furthest() {
+    let all = nodes(&topic(&[1, 2], &[]), &[(3, 5), (3, 9)]);
+    std::fs::remove_file(all[1].segment("t-0", 0, &[])).unwrap();
+    all[1].segment("t-0", 9, &[]);
+    let note = "node 1 is behind: t-0 ends at 5, not 9".to_owned();
+    assert_eq!(outcome(&all), (9, vec![note], vec![]));
+    all[0].segment("t-0", 0, &batch(0, 11, 3));
+    assert_eq!(outcome(&all).0, 11);
+}
+
+#[test]
+fn a_copy_of_a_kafka_that_runs_is_told_of() {
+    let all = nodes(&topic(&[1], &[1]), &[(0, 3)]);
+    all[0].crash();
+    let (end, notes, losses) = outcome(&all);
+    assert_eq!((end, notes.len(), losses), (3, 1, vec![]));
+    assert!(notes[0].contains("still ran when this was copied"), "{notes:?}");
+}
+
+#[test]
+fn the_cluster_keeps_an_id_that_is_not_exactly_base64() {
+    let kafka = Kafka::new(1, &topic(&[1], &[1]));
+    for (id, is_kept) in [("MkU3OEVBNTcwNTJENDM2Qk", true), ("shop", true), ("a\\=", false)] {
+        let home = tempfile::tempdir().unwrap();
+        kafka.write("meta.properties", format!("node.id=1\ncluster.id={id}\n"));
+        let plan = plan(&[kafka.path()]).unwrap();
+        assert_eq!(plan.found.notes.is_empty(), is_kept);
+        adopt(plan, home.path(), false).unwrap();
+        let meta = std::fs::read_to_string(home.path().join("weir.meta")).unwrap();
+        assert_eq!(meta.contains(&format!("cluster.id={id}\n")), is_kept, "{meta}");
+    }
+}
+
+#[test]
+fn the_states_of_share_groups_are_told_of() {
+    let (name, topic_id) = ("__share_group_state".to_owned(), uuid::Uuid::from_u128(78));
+    let states = Record::Topic(TopicRecord { name, topic_id }).encode().unwrap();
+    let (_, notes, _) = outcome(&nodes(&[topic(&[1], &[1]), vec![states]].concat(), &[(0, 3)]));
+    assert!(notes[0].contains("cleanup.policy=compact"), "{notes:?}");
 }
