@@ -18,6 +18,8 @@ pub(crate) fn of_append(error: &AppendError) -> ResponseError {
             ResponseError::NotLeaderOrFollower
         }
         AppendError::Record { .. } => ResponseError::InvalidRecord,
+        // No client tries again after this one, and those that can show the message.
+        AppendError::Linked(_) => ResponseError::PolicyViolation,
         // Clients take it for a success without offsets.
         AppendError::WrittenEarlier { .. } => ResponseError::DuplicateSequenceNumber,
         // Retriable, and true: the replicas are behind.

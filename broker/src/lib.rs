@@ -21,6 +21,7 @@ pub mod front_end;
 pub mod group;
 mod hang_up;
 pub mod inside;
+mod links;
 pub mod loggers;
 pub mod machine;
 pub mod metrics;

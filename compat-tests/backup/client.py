@@ -1,8 +1,9 @@
-"""The Kafka client of the suites `backup` and `adopt`: `client.py COMMAND BOOTSTRAP WORD…`."""
+"""The Kafka client of the suites `backup`, `adopt` and `link`: `client.py COMMAND BOOTSTRAP WORD…`."""
 
 import contextlib
 import itertools
 import json
+import signal
 import sys
 from collections.abc import Callable
 
@@ -119,15 +120,17 @@ def hold(bootstrap: str, name: str, topic: str, timeout_ms: str) -> None:
 
 
 def member(bootstrap: str, group: str, topic: str) -> None:
-    """Prints the offsets of a topic's records, as a member of a group of KIP-848, and commits each."""
+    """Prints the offsets of a topic's records, as a member of a group of KIP-848, and commits each. It leaves at SIGTERM."""
     consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": group, "group.protocol": "consumer", "auto.offset.reset": "earliest",
                          "enable.auto.commit": False, "fetch.wait.max.ms": 40, **QUIET})
     consumer.subscribe([topic])
-    while True:
-        if (message := consumer.poll(SECONDS)) is not None and message.error() is None:
-            with contextlib.suppress(KafkaException):
-                consumer.commit(message, asynchronous=False)
-            print(f"Offset:{message.offset()}", flush=True)
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+    with contextlib.closing(consumer):
+        while True:
+            if (message := consumer.poll(0.1)) is not None and message.error() is None:
+                with contextlib.suppress(KafkaException):
+                    consumer.commit(message, asynchronous=False)
+                print(f"Offset:{message.offset()}", flush=True)
 
 
 def spread(bootstrap: str, count: str) -> None:

@@ -10,24 +10,17 @@ import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import Any
 
 from . import install, java
 from .backup import AUTHORIZER, Tool, wait_until
-from .brokers import CLIENTS, CLUSTER_ID, Broker, Kafka, Weir
+from .brokers import CLUSTER_ID, Broker, Kafka, Weir
 from .cluster import Cluster
+from .moving import NAMES, SETTINGS, SMALL, compare, everything, fill, overwrite, read_by
 from .process import run, start, stop
 from .suite import Run, Suite
 from .tables import Program
 
-TOPICS = int(os.environ.get("WEIR_ADOPT_TOPICS", "8"))
 KILLS = int(os.environ.get("WEIR_ADOPT_KILLS", "8"))
-# Records have times long past, and a member outlives the change of its broker.
-SETTINGS = CLIENTS | {"log.cleaner.backoff.ms": "100", "log.retention.ms": "-1", "group.consumer.session.timeout.ms": "120000",
-                      "group.consumer.max.session.timeout.ms": "120000"}
-SMALL = "--config=internal.segment.bytes=4000"
-COMPACTED = ["--config=cleanup.policy=compact", "--config=min.cleanable.dirty.ratio=0"]
-NAMES = ["orders", "codecs", "latest", "ledger", "input", *(f"topic-{number}" for number in range(TOPICS))]
 
 
 class _TwoDisks(Kafka):
@@ -46,57 +39,6 @@ def _digests(dirs: list[Path]) -> dict[Path, str]:
     return {path: hashlib.sha256(path.read_bytes()).hexdigest() for top in dirs for path in top.rglob("*") if path.is_file()}
 
 
-def _everything(weir: Tool) -> dict[str, Any]:
-    """All that has to come along."""
-    topics = weir.json("topic", "describe", *NAMES)
-    groups = sorted(group["name"] for group in weir.json("group", "list"))
-    read = weir.ask("read", "bank", *NAMES)
-    return {
-        # The cleaner may be at work: of a compacted topic the last record of each key counts.
-        **{name: {(it[1], it[4] if name == "latest" else it[2]): it for it in read["records"] if it[0] == name} for name in NAMES},
-        "of transactions": read["offsets"],
-        "topics": [(topic["id"], [(it["earliest"], it["latest"]) for it in topic["partitions"]]) for topic in topics],
-        "settings": [[(it["name"], it["value"]) for it in weir.json("config", "list", of)] for of in ("--topic=latest", "--group=bank")],
-        "groups": groups,
-        "offsets": [[(it["topic"], it["partition"], it["committed"]) for it in group["offsets"]]
-                    for group in weir.json("group", "describe", *(name for name in groups if name.startswith("topic-")))],
-        "rules": weir.json("acl", "list"),
-        "quotas": weir.json("quota", "list"),
-        "users": weir.json("user", "list"),
-    }
-
-
-def _compare(expected: dict[str, Any], weir: Tool) -> None:
-    for what, found in _everything(weir).items():
-        assert found == expected[what], f"{what}: {str(expected[what])[:2000]} came as {str(found)[:2000]}"
-
-
-def _overwrite(weir: Tool, turns: int) -> None:
-    """Writes keys of `latest` anew, until the cleaner has been there."""
-    for turn in range(turns):
-        weir.run("produce", "latest", "-K:", lines="".join(f"k{number}:{turn:0100}\n" for number in range(30)))
-    wait_until("it is compacted", lambda: len(weir.values("latest")) <= 60)
-
-
-def _fill(weir: Tool) -> None:
-    weir.run("topic", "create", "orders", "ledger", "--partitions=3", SMALL)
-    weir.run("topic", "create", "latest", *COMPACTED, SMALL)
-    weir.run("topic", "create", "codecs", "--partitions=3")
-    weir.run("topic", "create", "input", "echo", "held", "gone")
-    weir.run("topic", "delete", "gone", "--yes")
-    weir.run("acl", "allow", "shop", "write", "topic:orders*")
-    weir.run("quota", "set", "producer_byte_rate=10MB", "--user=shop")
-    weir.run("user", "add", "shop", lines="a password\n")
-    weir.run("config", "set", "consumer.session.timeout.ms=120000", "--group=bank")
-    weir.ask("spread", TOPICS)
-    weir.ask("transfer", 40)
-    weir.ask("fill", "codecs", 0)
-    for first in range(0, 600, 100):
-        weir.run("produce", "orders", "-K:", lines="".join(f"{number}:{number:050}\n" for number in range(first, first + 100)))
-    weir.ask("forget", "orders", 100)
-    _overwrite(weir, 6)
-
-
 @contextmanager
 def _paused(programs: list[Program]) -> Iterator[None]:
     """The last broker of a Kafka that stops tells of a cluster without brokers, and librdkafka then never connects again."""
@@ -107,15 +49,6 @@ def _paused(programs: list[Program]) -> Iterator[None]:
     finally:
         for program in programs:
             program.process.send_signal(signal.SIGCONT)
-
-
-def _read_by(members: list[Program], offsets: list[str]) -> None:
-    """Each has printed these, once, among the lines of its log."""
-    def printed() -> list[list[str]]:
-        return [[line.removeprefix("Offset:") for line in one.lines(0) if line.startswith("Offset:")] for one in members]
-
-    wait_until("the members have read", lambda: all(len(found) >= len(offsets) for found in printed()))
-    assert printed() == [offsets] * len(members), printed()
 
 
 def _kill_adoptions(words: list[object], data: Path, seconds: float) -> int:
@@ -147,7 +80,7 @@ def _node(directory: Path) -> str:
         def program(name: str, *words: object) -> Program:
             return programs.enter_context(Program(weir.client(*words), directory / f"{name}.txt"))
 
-        _fill(weir)
+        fill(weir)
         assert "in use by Kafka" in weir.run(*adopt, "--check", status=1)
         echo = program("echo", "echo", "echo")
         classic = java.kafka("org.apache.kafka.tools.consumer.ConsoleConsumer", f"--bootstrap-server={kafka.bootstrap}", "--topic=echo",
@@ -158,8 +91,8 @@ def _node(directory: Path) -> str:
         program("dead", "hold", "dead", "held", 15_000).lines(1)
         alive = program("alive", "hold", "alive", "held", 900_000)
         alive.lines(1)
-        _read_by(members, ["0"])
-        expected = _everything(weir)
+        read_by(members, ["0"])
+        expected = everything(weir)
         with _paused([echo, alive, members[0]]):
             kafka.stop()
 
@@ -173,15 +106,15 @@ def _node(directory: Path) -> str:
         weir.run("log", "verify", new.data)
         new.listens = kafka.listens
         with new:
-            _compare(expected, weir)
+            compare(expected, weir)
             echo.tell("after\n")
             alive.tell("\n")
             assert (echo.lines(2), alive.lines(2)[1]) == (["0", "1"], "committed")
-            _read_by(members, ["0", "1"])
+            read_by(members, ["0", "1"])
             wait_until("the other transaction has ended", lambda: weir.ask("read", "alive", "held")["records"])
             held, dead = weir.ask("read", "alive", "held"), weir.ask("read", "dead", "held")
             assert ([record[5] for record in held["records"]], held["offsets"], dead["offsets"]) == (["b'alive'"], {"held-0": 7}, {}), held
-            _overwrite(weir, 3)
+            overwrite(weir, 3)
             weir.run("topic", "delete", "orders", "--yes")
         programs.close()
 
@@ -189,7 +122,7 @@ def _node(directory: Path) -> str:
         unfinished = _kill_adoptions(adopt, directory / "killed" / "data", 1.2 * seconds)
         assert _digests(kafka.dirs) == digests, "Kafka's files have changed"
         kafka.start()
-        _compare(expected, weir)
+        compare(expected, weir)
     return f"{adopted['segments']} segments in {seconds:.1f} s; {unfinished} of {KILLS} that were killed were unfinished"
 
 

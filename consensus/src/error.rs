@@ -23,6 +23,9 @@ pub enum AppendError {
     /// There is no room for what it brings; deletions are taken.
     #[error("{0}")]
     Full(String),
+    /// The log is a copy, which only the link of this name writes.
+    #[error("the topic is a copy that the link {0} keeps, and takes no writes before `weir link promote {0}`")]
+    Linked(String),
     /// It has a row that a transaction is about to write, which comes first.
     #[error("a transaction is about to write a row that is in it")]
     Held,

@@ -224,6 +224,8 @@ pub enum Bug {
     KeyringUsedUnsynced,
     /// A file that is encrypted or decrypted takes the place of the old one before it is synced.
     ConvertedWithoutSync,
+    /// A link goes on at the end of its copy without a look at the source's batch before it.
+    LinkResumesUnseen,
 }
 
 #[cfg(feature = "planted-bugs")]

@@ -62,6 +62,8 @@ impl ErrorCode {
     pub const CONCURRENT_TRANSACTIONS: Self = Self(51);
     /// A transactional id that there is not.
     pub const TRANSACTIONAL_ID_NOT_FOUND: Self = Self(105);
+    /// The brokers have no authorizer.
+    pub const SECURITY_DISABLED: Self = Self(54);
     /// The request broke a quota; nothing was done.
     pub const THROTTLING_QUOTA_EXCEEDED: Self = Self(89);
 

@@ -1,6 +1,7 @@
 //! DescribeConfigs, versions 1 to 4.
 //!
-//! Topics, this broker, all brokers (the empty name), groups, subscriptions to client metrics, and the broker's loggers. Errors as in Kafka's `ConfigHelper`: a topic that does not exist is 3, another broker 42.
+//! Topics, this broker, all brokers (the empty name), groups, subscriptions to client metrics, links, and the broker's loggers.
+//! Errors as in Kafka's `ConfigHelper`: a topic that does not exist is 3, another broker 42.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,10 +25,12 @@ use crate::config::{BrokerConfig, ConfigEntry};
 use crate::connection::{Outcome, Request};
 use crate::controller::decide::ApiError;
 use crate::controller::describe::BROKER_LOGGER;
-use crate::loggers::{Level, Loggers};
+use crate::loggers::Level;
 use crate::wire::{BodyWriter, EncodeError, Response};
+use link::definition::is_secret;
+use node::config::ConfigSource;
 use node::metadata::decide::Refusal;
-use node::metadata::image::{Image, ResourceType};
+use node::metadata::image::{Image, Overrides, ResourceType};
 use node::metadata::topic_name::{is_internal_topic, validate_topic_name};
 
 /// So many resources are described on the connection's task; more take long.
@@ -77,7 +80,7 @@ fn encode(context: &Context, request: &Request, body: &DescribeConfigsRequest) -
         {
             Err(refused(error, words(error).to_string()))
         } else {
-            describe(&config, &image, &context.loggers, resource)
+            describe(context, &config, &image, resource)
         };
         failed |= entries.is_err();
         let result = match entries {
@@ -94,15 +97,15 @@ fn encode(context: &Context, request: &Request, body: &DescribeConfigsRequest) -
 
 /// The properties of a resource.
 fn describe(
+    context: &Context,
     config: &BrokerConfig,
     image: &Image,
-    loggers: &Loggers,
     resource: &DescribeConfigsResource,
 ) -> Result<Vec<DescribeConfigsResourceResult>, ApiError> {
     let name = resource.resource_name.as_str();
     if resource.resource_type == BROKER_LOGGER {
         check_broker(config, name)?;
-        return Ok(loggers.levels().into_iter().map(logger).collect());
+        return Ok(context.loggers.levels().into_iter().map(logger).collect());
     }
     let Some(kind) = ResourceType::from_code(resource.resource_type) else {
         return Err(invalid(format!(
@@ -137,8 +140,25 @@ fn describe(
         }
         ResourceType::Group => describe_group(config, overrides),
         ResourceType::ClientMetrics => describe_client_metrics(overrides),
+        ResourceType::Link => return Ok(describe_link(context, name, overrides)),
     };
     Ok(entries.into_iter().map(result_of).collect())
+}
+
+/// What is set on it, without secrets, and what this node reports.
+fn describe_link(context: &Context, link: &str, settings: &Overrides) -> Vec<DescribeConfigsResourceResult> {
+    let entry = |name: String, value: Option<String>| {
+        DescribeConfigsResourceResult::default()
+            .with_name(name.into())
+            .with_is_sensitive(value.is_none())
+            .with_value(value.map(StrBytes::from_string))
+            .with_config_source(ConfigSource::DynamicTopic.id())
+    };
+    let shown = |(name, value): (&String, &String)| entry(name.clone(), (!is_secret(name)).then(|| value.clone()));
+    let report = context.links.get().and_then(|links| links.ask(link));
+    let pieces = report.iter().flat_map(link::Report::pieces);
+    let reported = pieces.map(|(name, piece)| entry(name, Some(piece)).with_read_only(true));
+    settings.iter().map(shown).chain(reported).collect()
 }
 
 fn check_broker(config: &BrokerConfig, name: &str) -> Result<(), ApiError> {

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use consensus::BatchEnd;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{ApiKey, InitProducerIdRequest, InitProducerIdResponse, ProducerId};
+use node::metadata::decide::SKIPPED_PRODUCER_IDS;
 use parking_lot::Mutex;
 
 use super::changes::{DEFAULT_TIMEOUT, committed};
@@ -55,7 +56,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         let granted = transactions::ask(context, id, Ask::Init { timeout_ms, known });
         return Outcome::later(async move { respond(&request, granted.await.map(|granted| granted.producer)) });
     }
-    if let Some(id) = context.producer_ids.take() {
+    if let Some(id) = context.producer_ids.take(context) {
         return respond(&request, Ok(Producer::first(id)));
     }
     let context = context.clone();
@@ -127,8 +128,8 @@ struct Blocks {
 
 impl ProducerIds {
     /// An id, if there is one left.
-    fn take(&self) -> Option<i64> {
-        self.0.lock().take()
+    fn take(&self, context: &Context) -> Option<i64> {
+        self.0.lock().take(context)
     }
 
     /// An id, of a new block if need be. All who need it wait for the same one.
@@ -136,7 +137,7 @@ impl ProducerIds {
         loop {
             let (block, end) = {
                 let mut blocks = self.0.lock();
-                if let Some(id) = blocks.take() {
+                if let Some(id) = blocks.take(context) {
                     return Ok(id);
                 }
                 match blocks.appended {
@@ -164,9 +165,13 @@ impl ProducerIds {
 }
 
 impl Blocks {
-    fn take(&mut self) -> Option<i64> {
-        let id = self.next;
-        (id < self.end).then(|| {
+    /// None of a block from before a link was made: its source may have given the same.
+    fn take(&mut self, context: &Context) -> Option<i64> {
+        let (id, is_left_behind) = (
+            self.next,
+            context.node.image().next_producer_id() - self.end >= SKIPPED_PRODUCER_IDS,
+        );
+        (id < self.end && !is_left_behind).then(|| {
             self.next += 1;
             id
         })

@@ -237,6 +237,8 @@ pub struct Context {
     pub entrances: OnceLock<Arc<Entrances>>,
     /// The schema registry, once it is made.
     pub registry: OnceLock<Arc<Registry>>,
+    /// The links from other clusters, once they run.
+    pub links: OnceLock<Arc<link::Links>>,
     /// Ends the waiting of fetches.
     patience: Patience,
     producer_ids: ProducerIds,
@@ -285,6 +287,7 @@ impl Context {
             cluster: None,
             entrances: OnceLock::new(),
             registry: OnceLock::new(),
+            links: OnceLock::new(),
             patience: Patience::default(),
             producer_ids: ProducerIds::default(),
             heavy_batches: Arc::default(),

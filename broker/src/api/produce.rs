@@ -468,6 +468,12 @@ impl Work {
             only_batch(records, zstd_allowed)?;
             return Err(error.into());
         }
+        if settings.link.is_some() {
+            partition.check_not_linked().map_err(|linked| Refusal {
+                message: Some(linked.to_string()),
+                ..Refusal::from(errors::of_append(&linked))
+            })?;
+        }
         let now_ms = node.clock().wall_ms();
         let admitted = admitted.transpose()?.unwrap_or_default();
         let mut batch = heavy::validate(records, &settings.rules, zstd_allowed, now_ms, place)?;

@@ -20,13 +20,21 @@ pub(super) struct CommandConfig {
 
 impl CommandConfig {
     pub(super) fn read(path: &Path) -> Result<Self, ToolError> {
-        let failed = |problem: &dyn Display| ToolError::Failed(format!("{}: {problem}", path.display()));
-        let bytes = std::fs::read(path).map_err(|problem| failed(&client::in_words(&problem)))?;
-        let entries = java_properties::parse(&bytes).map_err(|bad| failed(&format!("line {}: {bad}", bad.line)))?;
-        let properties: Properties = entries.into_iter().map(|entry| (entry.key, entry.value)).collect();
+        let properties = read_properties(path)?;
         Ok(CommandConfig {
             bootstrap: properties.get("bootstrap.servers").map(str::to_owned),
-            security: Settings::new(&properties).map_err(|problem| failed(&problem))?,
+            security: Settings::new(&properties).map_err(|problem| failed(path, &problem))?,
         })
     }
+}
+
+/// All that such a file sets.
+pub(super) fn read_properties(path: &Path) -> Result<Properties, ToolError> {
+    let bytes = std::fs::read(path).map_err(|problem| failed(path, &client::in_words(&problem)))?;
+    let entries = java_properties::parse(&bytes).map_err(|bad| failed(path, &format!("line {}: {bad}", bad.line)))?;
+    Ok(entries.into_iter().map(|entry| (entry.key, entry.value)).collect())
+}
+
+fn failed(path: &Path, problem: &dyn Display) -> ToolError {
+    ToolError::Failed(format!("{}: {problem}", path.display()))
 }

@@ -33,6 +33,7 @@ mod iceberg;
 mod kafka_options;
 mod kv;
 mod leading;
+mod link;
 mod log;
 mod outcomes;
 mod output;
@@ -73,6 +74,7 @@ pub(crate) use group::progress::{Offset as GroupOffset, Reached, lag_of};
 pub use self::adopt::AdoptArgs;
 pub use self::backup::{BackupArgs, RestoreArgs};
 pub use self::iceberg::IcebergArgs;
+pub use self::link::LinkArgs;
 pub use acl::AclArgs;
 #[cfg(target_os = "linux")]
 pub use bench::BenchArgs;
@@ -175,6 +177,9 @@ pub enum Command {
     /// Kafka's directories are only read. With --key-file or --key-command the new one is encrypted.
     #[command(after_help = EXIT_STATUS)]
     Adopt(AdoptArgs),
+    /// Follow topics of another cluster, Kafka's or Weir's, with the same offsets; and switch to them
+    #[command(after_help = EXIT_STATUS)]
+    Link(LinkArgs),
     /// Say what to change of a cluster and of this machine, worst first
     ///
     /// Run it on a broker's machine, as the broker's user, to have disk, limits, memory and clock looked at too. The exit status is 1
@@ -258,6 +263,7 @@ pub fn run(command: &Command) -> Result<(), ToolError> {
         Command::Backup(args) => backup::run(args),
         Command::Restore(args) => backup::restore(args),
         Command::Adopt(args) => adopt::run(args),
+        Command::Link(args) => link::run(args),
         Command::Doctor(args) => doctor::run(args),
         Command::Debug(args) => debug::run(args),
         #[cfg(target_os = "linux")]

@@ -5,8 +5,11 @@ use node::metadata::record::ConfigRecord;
 
 use super::properties::{BrokerName, find_broker_name};
 
-/// Whether a record sets a broker's password, or something unknown that may be one.
+/// Whether a record sets a broker's or a link's password, or something unknown that may be one.
 pub fn is_secret(config: &ConfigRecord) -> bool {
+    if config.resource_type == ResourceType::Link.code() {
+        return link::definition::is_secret(&config.name);
+    }
     config.resource_type == ResourceType::Broker.code()
         && match find_broker_name(&config.name) {
             Some(BrokerName::Property(property) | BrokerName::OfListener(property)) => property.is_sensitive(),

@@ -43,10 +43,7 @@ impl Doors<'_> {
             ..
         } = *self;
         server.set_admin(self.admin);
-        let door = server.clone();
-        let inside = Inside::new(config.node_id, context.cluster.clone(), move |stream| {
-            door.take(stream, None)
-        });
+        let inside = self.inside();
         let registry = Registry::new(context, inside.clone());
         let _ = context.registry.set(registry.clone());
         tables.set_value_check(registry.clone());
@@ -72,6 +69,14 @@ impl Doors<'_> {
             cluster.serve_tables(tables, move |stream, session| door.take(stream, session));
         }
         admin_paths
+    }
+
+    /// The broker's way to its own cluster.
+    pub(super) fn inside(&self) -> Arc<Inside> {
+        let door = self.server.clone();
+        Inside::new(self.config.node_id, self.context.cluster.clone(), move |stream| {
+            door.take(stream, None)
+        })
     }
 
     fn admin_paths(&self, registry: &Arc<Registry>, inside: &Arc<Inside>) -> Router {

@@ -45,7 +45,7 @@ use crate::metrics::{Limit, Metrics};
 use crate::peers::{ByCluster, Cluster};
 use crate::settings::{LiveConfig, Observers};
 use crate::traces::Traces;
-use crate::users;
+use crate::{links, users};
 pub use error::ServeError;
 use node::{Node, NodeThreads, TopicObserver};
 use reachable::Place;
@@ -224,6 +224,7 @@ async fn serve(
         admin: admin.address,
     };
     let admin_paths = doors.open();
+    let links = links::Running::start(&context, doors.inside(), &metrics);
     for listener in listeners {
         listener.serve(&server, &entrances);
     }
@@ -258,6 +259,7 @@ async fn serve(
         tracing::warn!("stopping at once");
         std::process::exit(1);
     });
+    links.end().await;
     if cluster.is_some() {
         hand_over(&node).await;
     }

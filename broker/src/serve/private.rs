@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use node::Node;
+use node::metadata::image::ResourceType;
 use node::metadata::topic_name::CLUSTER_METADATA_TOPIC;
 use rustix::fs::Mode;
 use security::Protocol;
@@ -28,10 +29,10 @@ pub(super) fn at_start(config: &BrokerConfig) {
     }
 }
 
-/// On any other broker: when it has its first user.
+/// On any other broker: when it has its first user, or a link, which may have a password.
 pub(super) async fn with_first_user(node: Arc<Node>, data_dir: PathBuf) {
     let mut applied = node.applied();
-    while node.image().credentials().is_empty() {
+    while node.image().credentials().is_empty() && node.image().resource_count(ResourceType::Link) == 0 {
         if applied.changed().await.is_err() {
             return;
         }

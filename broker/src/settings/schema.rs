@@ -27,6 +27,10 @@ impl BrokerSchema<'_> {
             ResourceType::Broker => self.check_broker(resource, overrides),
             ResourceType::Group => group::validate(self.config.settings(), overrides),
             ResourceType::ClientMetrics => Subscription::new(overrides).map(drop),
+            ResourceType::Link => {
+                let checked = link::definition::check_change(self.image, resource, overrides);
+                return checked.map_err(|problem| Refusal::new(RefusalKind::Config, problem));
+            }
         };
         checked.map_err(|error| Refusal::new(refusal_kind(kind, &error), message(kind, &error)))?;
         match kind {
@@ -50,7 +54,7 @@ impl BrokerSchema<'_> {
 /// the ones that nobody knows, and an interval out of its bounds.
 fn refusal_kind(kind: ResourceType, error: &ConfigError) -> RefusalKind {
     let is_request = match kind {
-        ResourceType::Topic | ResourceType::Group => false,
+        ResourceType::Topic | ResourceType::Group | ResourceType::Link => false,
         ResourceType::Broker => true,
         ResourceType::ClientMetrics => {
             let is_out_of_range = |problem: &InvalidValue| matches!(problem, InvalidValue::OutOfRange { .. });
@@ -75,6 +79,7 @@ fn message(kind: ResourceType, error: &ConfigError) -> String {
                 ResourceType::Topic => "Unknown topic config name",
                 ResourceType::Group => "Unknown group config name",
                 ResourceType::ClientMetrics => "Unknown client metrics configuration",
+                ResourceType::Link => "Unknown link config name",
                 ResourceType::Broker => "Unknown broker config name",
             };
             match nearest.as_str() {
@@ -107,7 +112,7 @@ impl ConfigRules for BrokerSchema<'_> {
             Ok(()) => return Ok(()),
             Err(error) => error,
         };
-        if self.check(kind, resource, current).is_ok() {
+        if kind == ResourceType::Link || self.check(kind, resource, current).is_ok() {
             return Err(error);
         }
         // A stored value that an older release allowed must not stand in the way of changing others.
@@ -134,7 +139,7 @@ impl ConfigSchema for BrokerSchema<'_> {
             ResourceType::Topic => properties::topic_property(property),
             ResourceType::Broker => properties::broker_property(property),
             // As in Kafka, whose controller does not know the types of these.
-            ResourceType::Group | ResourceType::ClientMetrics => None,
+            ResourceType::Group | ResourceType::ClientMetrics | ResourceType::Link => None,
         };
         property.is_some_and(|property| property.kind == ConfigType::List)
     }
@@ -144,6 +149,7 @@ impl ConfigSchema for BrokerSchema<'_> {
         let entries = match kind {
             ResourceType::Topic => return describe::default_of_topic(self.config, property),
             ResourceType::Broker => return self.config.settings().value(property).to_text(),
+            ResourceType::Link => return None,
             ResourceType::Group => describe::describe_group(self.config, &none),
             ResourceType::ClientMetrics => describe::describe_client_metrics(&none),
         };

@@ -162,6 +162,7 @@ fn settings(log: LogConfig) -> PartitionSettings {
         checks_schemas: false,
         is_strict: false,
         ttl_ms: None,
+        link: None,
         durability: Durability::Synced,
         flush_ms: u64::MAX,
         flush_messages: u64::MAX,

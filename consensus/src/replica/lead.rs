@@ -60,7 +60,9 @@ impl Replica {
     ) -> Result<Append, AppendError> {
         if let State::Up(core) = &mut self.state {
             core.check_writable()?;
-            if let Some(repeat) = core.check_sequence((header, bytes), admitted, now_ms)? {
+            if let Admitted::Copied { leader_epoch } = admitted {
+                core.check_place(header, leader_epoch)?;
+            } else if let Some(repeat) = core.check_sequence((header, bytes), admitted, now_ms)? {
                 return Ok(repeat);
             }
         }
@@ -122,6 +124,15 @@ impl Core {
             });
         }
         Ok(())
+    }
+
+    /// A copied batch keeps its offset, or stays out.
+    fn check_place(&self, header: &BatchHeader, leader_epoch: i32) -> Result<(), AppendError> {
+        let place = (self.node.raft.term as i32, self.node.store().log.end().offset);
+        match place == (leader_epoch, header.base_offset) {
+            true => Ok(()),
+            false => Err(AppendError::NotLeader),
+        }
     }
 
     fn check_sequence(

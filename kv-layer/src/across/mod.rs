@@ -271,6 +271,7 @@ impl Part {
             writes,
             ids,
         } = self;
+        table.check_not_linked(writes)?;
         table.check_once(ids, writes)?;
         table.check_no_transaction()?;
         let keys = reads.iter().map(|(key, _)| key);

@@ -259,6 +259,7 @@ impl Table {
 
     /// Whether nothing has to come first.
     fn can_decide(&self, queued: &Queued, unique: &Encoded, room: &Result<()>, ends_now: i64) -> Result<(), Put> {
+        self.check_not_linked(&queued.writes)?;
         self.check_once(&queued.ids, &queued.writes)?;
         self.check_transactions(queued, ends_now)?;
         // A node that has won the lead again looks for what its unique indexes have before it goes by them.
@@ -285,6 +286,14 @@ impl Table {
         match &queued.together {
             Some(rests_on) => self.look_at_last(&rests_on.searches),
             None => Ok(()),
+        }
+    }
+
+    /// A copy that a link keeps is only read.
+    pub(crate) fn check_not_linked(&self, writes: &[Write]) -> Result<(), Put> {
+        match writes {
+            [] => Ok(()),
+            _ => self.partition.check_not_linked().map_err(|linked| self.put(linked)),
         }
     }
 
@@ -371,6 +380,7 @@ impl Table {
         match error {
             AppendError::Backlog { .. } | AppendError::NotReady | AppendError::Held => Put::Off,
             AppendError::Log(error @ LogError::Full { .. }) => Put::Aside(Error::Full(error.to_string())),
+            linked @ AppendError::Linked(_) => Put::Aside(Error::invalid(linked.to_string())),
             AppendError::Full(reason) => Put::Aside(Error::Full(reason)),
             AppendError::NotLeader if self.has_company() => Put::Aside(self.led_elsewhere()),
             AppendError::NotLeader | AppendError::Replica(_) => Put::Aside(self.out_of_service()),

@@ -93,7 +93,7 @@ impl Table {
         appended
     }
 
-    /// Nothing keeps a marker out.
+    /// Nothing keeps a marker out, or what a link copies.
     pub(crate) fn append_marker(&self, batch: &ProducedBatch, now_ms: i64) -> Result<Append, AppendError> {
         let _gate = self.gate.lock();
         let appended = self.append_unwatched(|| self.partition.append_ungated(batch, None, now_ms))?;

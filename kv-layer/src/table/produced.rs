@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use consensus::{Append, AppendError};
 use node::RowCheck;
 use storage::planted::{Bug, is_planted};
-use storage::record_batch::{BatchError, ProducedBatch, Record, Records};
+use storage::record_batch::{Admitted, BatchError, ProducedBatch, Record, Records};
 
 use crate::Table;
 use crate::commit::Put;
@@ -15,6 +15,11 @@ use crate::window::Pending;
 impl Table {
     /// Somebody else's batch, a producer's: its records enter the window before they are written.
     pub(crate) fn append(&self, batch: &ProducedBatch, now_ms: i64) -> Result<Append, AppendError> {
+        if let Admitted::Copied { .. } = batch.admitted {
+            // Its source has checked it, and its records need not lie at offsets that follow each other.
+            self.lets_all_in.store(true, Ordering::Release);
+            return self.append_marker(batch, now_ms);
+        }
         if batch.header.attributes.is_control() {
             return self.append_marker(batch, now_ms);
         }

@@ -32,7 +32,7 @@ impl Guard {
     }
 }
 
-/// What lets a transactional batch in. It means nothing for others.
+/// What lets a transactional batch in. It means nothing for others, unless they are copied.
 ///
 /// A coordinator's own batch (offsets that are committed in a transaction) needs no flag: it is built with the base sequence −1,
 /// which no client's batch has. It is checked like any other, but for its sequence, and is never taken for a repeat.
@@ -47,4 +47,10 @@ pub enum Admitted {
     Unchecked,
     /// Of a marker of transaction version 2: it ends a transaction only if it has a later epoch than that.
     InLaterEpoch,
+    /// Of any batch: another cluster has let it in, and a link copies it. It is appended only at the offset that its header has, and
+    /// only by the leader of this epoch.
+    Copied {
+        /// The epoch in which the link has looked at the log.
+        leader_epoch: i32,
+    },
 }

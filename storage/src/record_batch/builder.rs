@@ -180,7 +180,7 @@ impl BatchBuilder {
 
 /// The batch that has the offsets from `base_offset` up to `next_offset`, at most 2³¹ − 1 of them, and no records, as
 /// compaction leaves some: who reads it goes on behind it.
-pub(crate) fn without_records(base_offset: i64, next_offset: i64, leader_epoch: i32) -> Bytes {
+pub fn without_records(base_offset: i64, next_offset: i64, leader_epoch: i32) -> Bytes {
     let last_offset_delta =
         i32::try_from(next_offset - base_offset - 1).expect("no more offsets than a batch can have");
     assert!(last_offset_delta >= 0, "a batch has an offset at least");

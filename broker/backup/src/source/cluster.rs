@@ -139,7 +139,9 @@ impl Source for ClusterSource {
             return Ok(None);
         };
         let value = |name: &str| entries.iter().find(|it| it.name == name)?.value.as_deref();
-        let own = entries.iter().filter(|it| it.source.is_set(ResourceKind::Topic));
+        // No link is in a backup: what one keeps is restored as a topic like any other.
+        let own =
+            (entries.iter()).filter(|it| it.source.is_set(ResourceKind::Topic) && !it.name.starts_with("weir.link"));
         Ok(Some(Described {
             settings: own
                 .filter_map(|it| Some((it.name.clone(), it.value.clone()?)))

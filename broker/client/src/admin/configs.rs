@@ -29,6 +29,8 @@ pub enum ResourceKind {
     ClientMetrics = 16,
     /// A consumer group.
     Group = 32,
+    /// A link from another cluster; Weir's own.
+    Link = 120,
 }
 
 /// Something with settings.
@@ -49,6 +51,7 @@ impl fmt::Display for Resource {
             ResourceKind::BrokerLogger => "loggers of broker",
             ResourceKind::ClientMetrics => "client metrics",
             ResourceKind::Group => "group",
+            ResourceKind::Link => "link",
         };
         write!(f, "{kind} {}", self.name)
     }
@@ -68,7 +71,7 @@ impl ConfigSource {
     pub fn is_set(self, kind: ResourceKind) -> bool {
         match kind {
             ResourceKind::Broker => (2..=4).contains(&self.0),
-            ResourceKind::Topic => self == Self::TOPIC,
+            ResourceKind::Topic | ResourceKind::Link => self == Self::TOPIC,
             ResourceKind::BrokerLogger => self.0 == 6,
             ResourceKind::ClientMetrics => self.0 == 7,
             ResourceKind::Group => self.0 == 8,
@@ -151,38 +154,42 @@ impl ConfigChange {
     }
 }
 
-impl Cluster {
-    /// The settings of something, by name.
+impl Connection {
+    /// The settings of something as this broker has them, asked once.
     pub async fn configs(&self, resource: &Resource, documentation: bool) -> Result<Vec<ConfigEntry>, ClientError> {
         let asked = DescribeConfigsResource::default()
             .with_resource_type(resource.kind as i8)
             .with_resource_name(text(&resource.name))
             .with_configuration_keys(None);
-        self.retry(Effect::None, async || {
-            let connection = self.keeper(resource).await?;
-            let request = DescribeConfigsRequest::default()
-                .with_resources(vec![asked.clone()])
-                .with_include_documentation(documentation && connection.version::<DescribeConfigsRequest>()? >= 3);
-            let answer = connection.call(&request).await?;
-            let result = answer.results.first();
-            let result = result.ok_or_else(|| lacks(connection.peer(), &resource.to_string()))?;
-            check(result.error_code, result.error_message.as_deref(), || {
-                resource.to_string()
-            })?;
-            let mut entries: Vec<ConfigEntry> = (result.configs.iter())
-                .map(|config| ConfigEntry {
-                    name: config.name.to_string(),
-                    value: config.value.as_ref().map(|value| value.to_string()),
-                    source: ConfigSource(config.config_source),
-                    read_only: config.read_only,
-                    sensitive: config.is_sensitive,
-                    documentation: config.documentation.as_ref().map(|text| text.to_string()),
-                })
-                .collect();
-            entries.sort_unstable_by(|a, b| a.name.cmp(&b.name));
-            Ok(entries)
-        })
-        .await
+        let request = DescribeConfigsRequest::default()
+            .with_resources(vec![asked])
+            .with_include_documentation(documentation && self.version::<DescribeConfigsRequest>()? >= 3);
+        let answer = self.call(&request).await?;
+        let result = answer.results.first();
+        let result = result.ok_or_else(|| lacks(self.peer(), &resource.to_string()))?;
+        check(result.error_code, result.error_message.as_deref(), || {
+            resource.to_string()
+        })?;
+        let mut entries: Vec<ConfigEntry> = (result.configs.iter())
+            .map(|config| ConfigEntry {
+                name: config.name.to_string(),
+                value: config.value.as_ref().map(|value| value.to_string()),
+                source: ConfigSource(config.config_source),
+                read_only: config.read_only,
+                sensitive: config.is_sensitive,
+                documentation: config.documentation.as_ref().map(|text| text.to_string()),
+            })
+            .collect();
+        entries.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+        Ok(entries)
+    }
+}
+
+impl Cluster {
+    /// The settings of something, by name.
+    pub async fn configs(&self, resource: &Resource, documentation: bool) -> Result<Vec<ConfigEntry>, ClientError> {
+        let ask = async || self.keeper(resource).await?.configs(resource, documentation).await;
+        self.retry(Effect::None, ask).await
     }
 
     /// The value of one setting of topics, by topic. A topic whose settings are not told is left out.

@@ -248,6 +248,16 @@ impl Cluster {
         self.commit_in(group, None, offsets).await
     }
 
+    /// The same with the text that goes with each offset.
+    pub async fn commit_with_texts(
+        &self,
+        group: &str,
+        offsets: &BTreeMap<TopicPartition, Committed>,
+    ) -> Result<BTreeMap<TopicPartition, Result<(), ErrorCode>>, ClientError> {
+        let each = offsets.iter().map(|(at, it)| (at, it.offset, it.metadata.as_str()));
+        self.commit_each(group, None, each.collect()).await
+    }
+
     /// The same for a member of the group, or for a group without members.
     pub(crate) async fn commit_in(
         &self,
@@ -255,13 +265,23 @@ impl Cluster {
         generation: Option<&Generation>,
         offsets: &BTreeMap<TopicPartition, i64>,
     ) -> Result<BTreeMap<TopicPartition, Result<(), ErrorCode>>, ClientError> {
+        let each = offsets.iter().map(|(at, offset)| (at, *offset, ""));
+        self.commit_each(group, generation, each.collect()).await
+    }
+
+    async fn commit_each(
+        &self,
+        group: &str,
+        generation: Option<&Generation>,
+        offsets: Vec<(&TopicPartition, i64, &str)>,
+    ) -> Result<BTreeMap<TopicPartition, Result<(), ErrorCode>>, ClientError> {
         let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-        for ((topic, partition), offset) in offsets {
+        for ((topic, partition), offset, metadata) in offsets {
             let one = OffsetCommitRequestPartition::default()
                 .with_partition_index(*partition)
-                .with_committed_offset(*offset)
+                .with_committed_offset(offset)
                 .with_committed_leader_epoch(-1)
-                .with_committed_metadata(Some(text("")));
+                .with_committed_metadata(Some(text(metadata)));
             topics.entry(topic).or_default().push(one);
         }
         let topic = |(name, partitions)| {

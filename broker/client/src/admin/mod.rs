@@ -7,6 +7,7 @@ mod groups;
 mod log_dirs;
 mod offsets;
 mod quotas;
+mod rules;
 mod share_groups;
 mod streams_groups;
 mod topics;

@@ -157,6 +157,10 @@ impl Gate<'_> {
         settings: impl Iterator<Item = (&'n str, Option<&'n str>)>,
     ) -> Result<(), ResponseError> {
         self.configured(kind, name)?;
+        if kind == Configured::Link.code() {
+            // A link makes topics, commits offsets and makes access rules by the broker's right, as its source says.
+            self.as_for(ApiKey::CreateAcls).cluster()?;
+        }
         let of_letters = settings.filter(|(name, _)| kind == Configured::Group.code() && *name == DEAD_LETTER_TOPIC);
         let topics = of_letters.filter_map(|(_, topic)| Some(topic?.trim()).filter(|topic| !topic.is_empty()));
         self.as_for(ApiKey::Produce).topics(topics)

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::BatchEnd;
+use consensus::{AppendError, BatchEnd};
 use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
 
@@ -27,6 +27,8 @@ enum UnderWay {
     Records(Commit, BatchEnd),
     /// The groups' coordinator has pending offsets to end with it.
     Offsets(Answer),
+    /// The partition is a link's copy, and has taken no batch of the transaction. A marker would take an offset of the source's.
+    Needless,
 }
 
 /// Appends a marker to each partition at once; their results come later, in the same order.
@@ -72,6 +74,8 @@ fn append(context: &Context, markers: &Markers, topic: &str, index: i32) -> Resu
             Commit::new(partition.clone(), appended.end()),
             appended.end(),
         )),
+        Err(AppendError::Linked(_)) if partition.leader_epoch().is_some() => Ok(UnderWay::Needless),
+        Err(AppendError::Linked(_)) => Err(ResponseError::NotLeaderOrFollower),
         Err(error) => Err(unless_deleted(of_append(&error), &context.node, partition.id.topic_id)),
     }
 }
@@ -87,6 +91,7 @@ async fn written(marker: UnderWay) -> Result<(), ResponseError> {
                 Committed::Unknown => Err(ResponseError::RequestTimedOut),
             }
         }
+        UnderWay::Needless => Ok(()),
         UnderWay::Offsets(answer) => match answer.await {
             Ok(Response::Marker(Err(ResponseError::NotCoordinator | ResponseError::CoordinatorLoadInProgress)))
             | Err(_) => Err(ResponseError::NotLeaderOrFollower),

@@ -4,8 +4,8 @@ use clap::Args;
 use security::Principal;
 use security::acl::{ALL, Permission, Rule};
 
+use super::AllShown;
 use super::words::{self, Operations, Resources};
-use super::{AllShown, calls};
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::error::ToolError;
 use crate::cli::output::OutputArgs;
@@ -43,6 +43,6 @@ pub(super) async fn run(args: &AddArgs, permission: Permission) -> Result<(), To
             permission,
         }));
     }
-    calls::create(&*args.cluster.connect().await?, &rules).await?;
+    args.cluster.connect().await?.create_rules(&rules).await?;
     args.output.show(&AllShown::of(&rules))
 }

@@ -9,8 +9,8 @@ use security::Principal;
 use security::acl::{Authorizer, CLUSTER, Caller, Operation, Pattern, Policy, ResourceType, Verdict};
 use serde::Serialize;
 
+use super::Shown;
 use super::words::{self, Resources};
-use super::{Shown, calls};
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::error::ToolError;
 use crate::cli::output::{Cell, OutputArgs, Page, Report};
@@ -59,7 +59,7 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), ToolError> {
         ));
     }
     let cluster = args.cluster.connect().await?;
-    let rules = calls::all(&cluster).await?;
+    let rules = cluster.rules().await?;
     let mut authorizer = Authorizer::new(policy(&cluster).await.unwrap_or_else(|| {
         eprintln!("weir: the broker does not show super.users and allow.everyone.if.no.acl.found: only the rules are looked at");
         Policy::default()

@@ -5,8 +5,8 @@ use client::Cluster;
 use security::Principal;
 use security::acl::{Filter, Names, Operation, Permission, Rule};
 
+use super::AllShown;
 use super::words::{self, Resources};
-use super::{AllShown, calls};
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::confirm::confirm;
 use crate::cli::error::ToolError;
@@ -69,7 +69,7 @@ impl ListArgs {
     }
 
     async fn rules(&self, cluster: &Cluster) -> Result<Vec<Rule>, ToolError> {
-        let (mut rules, filter) = (calls::all(cluster).await?, self.filter());
+        let (mut rules, filter) = (cluster.rules().await?, self.filter());
         rules.retain(|rule| filter.chooses(rule));
         Ok(rules)
     }
@@ -101,7 +101,7 @@ pub(super) async fn remove(RemoveArgs { chosen, yes }: &RemoveArgs) -> Result<()
         .map(|rule| format!("{}\n", rule.to_string().escape_debug()))
         .collect();
     confirm(*yes, &format!("remove these?\n{listed}"))?;
-    calls::delete(&cluster, &rules).await?;
+    cluster.delete_rules(&rules).await?;
     chosen.output.tell("removed:");
     chosen.output.show(&AllShown::of(&rules))
 }

@@ -1,7 +1,6 @@
 //! `weir acl …`.
 
 mod add;
-mod calls;
 mod check;
 mod choose;
 mod words;

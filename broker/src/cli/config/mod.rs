@@ -97,6 +97,7 @@ fn option(resource: &Resource) -> String {
         ResourceKind::BrokerLogger => "loggers",
         ResourceKind::ClientMetrics => "client-metrics",
         ResourceKind::Group => "group",
+        ResourceKind::Link => unreachable!("links have a command of their own"),
     };
     format!(" --{name} {}", resource.name)
 }

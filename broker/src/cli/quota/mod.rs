@@ -120,6 +120,18 @@ fn kind(key: &str) -> Result<Kind, String> {
     Kind::of_key(key).ok_or_else(|| format!("there is no quota {key}{}", did_you_mean(key, Kind::ALL.map(Kind::key))))
 }
 
+/// A rate in whole bytes, with one of the units or without.
+pub(super) fn bytes_per_second(text: &str) -> Result<u64, String> {
+    let with_unit = UNITS
+        .iter()
+        .find_map(|(unit, factor)| Some((text.strip_suffix(unit)?, *factor)));
+    let (number, factor) = with_unit.unwrap_or((text, 1.0));
+    let rate = number.trim().parse::<f64>().ok().map(|number| (number * factor).ceil());
+    let rate = rate.filter(|rate| rate.is_finite() && *rate >= 0.0);
+    rate.map(|rate| rate as u64)
+        .ok_or_else(|| "write bytes as 1000000, 1MB or 1MiB".to_owned())
+}
+
 fn assignment(text: &str) -> Result<(Kind, f64), String> {
     let (key, value) = text
         .split_once('=')

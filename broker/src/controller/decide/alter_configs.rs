@@ -253,7 +253,7 @@ fn check_resource_name(context: &Context<'_>, kind: ResourceType, name: &str) ->
         ResourceType::Group if name.is_empty() => Err(ApiError::invalid_request(
             "Default group resources are not allowed: give the group's name.",
         )),
-        ResourceType::ClientMetrics | ResourceType::Group => Ok(()),
+        ResourceType::ClientMetrics | ResourceType::Group | ResourceType::Link => Ok(()),
     }
 }
 

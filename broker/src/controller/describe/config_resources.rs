@@ -12,13 +12,17 @@ use node::metadata::image::{Image, ResourceType};
 /// Kafka's number for the loggers of a broker, which are no resource of the metadata.
 pub const BROKER_LOGGER: i8 = 8;
 
+/// Listed only for who asks for them: Kafka's tools do not know them.
+const LINK: i8 = ResourceType::Link as i8;
+
 /// Every type, in the order of the answer.
-const TYPES: [i8; 5] = [
+const TYPES: [i8; 6] = [
     ResourceType::Group as i8,
     ResourceType::ClientMetrics as i8,
     BROKER_LOGGER,
     ResourceType::Broker as i8,
     ResourceType::Topic as i8,
+    LINK,
 ];
 
 /// Answers a ListConfigResources request of this version: topics and brokers, whether they have configuration or not, and
@@ -30,7 +34,7 @@ pub fn list_config_resources(
 ) -> ListConfigResourcesResponse {
     let asked: BTreeSet<i8> = match version {
         0 => BTreeSet::from([ResourceType::ClientMetrics.code()]),
-        _ if request.resource_types.is_empty() => TYPES.into(),
+        _ if request.resource_types.is_empty() => TYPES.into_iter().filter(|kind| *kind != LINK).collect(),
         _ => request.resource_types.iter().copied().collect(),
     };
     if !asked.iter().all(|kind| TYPES.contains(kind)) {

@@ -99,7 +99,7 @@ impl Metadata {
         let prepared = self.prepare(&mut appended, &log);
         let mut decision = decide(&appended.image);
         prepared?;
-        let is_new = |record: &Record| record.is_of_security() || record.is_of_newer_tables();
+        let is_new = |record: &Record| record.is_of_security() || record.is_of_newer_tables() || record.is_of_links();
         if appended.image.feature_level(WEIR_VERSION) == 0 && decision.records.iter().any(is_new) {
             if !knows_security(&appended.image) {
                 return Err(MetadataError::NotUpgraded);

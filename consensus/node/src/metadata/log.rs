@@ -59,7 +59,7 @@ pub enum MetadataError {
     #[error(transparent)]
     Journal(JournalError),
     /// Some node may not be able to read the records.
-    #[error("{NOT_UPGRADED}. The same holds for text indexes, kv.ttl.ms and kv.value=schema")]
+    #[error("{NOT_UPGRADED}. The same holds for links, text indexes, kv.ttl.ms and kv.value=schema")]
     NotUpgraded,
     /// The data directory cannot note that earlier releases must not open it.
     #[error(transparent)]

@@ -77,6 +77,12 @@ impl Partition {
             if self.closed.load(Ordering::Relaxed) || led.is_some_and(|epoch| self.leader_epoch() != Some(epoch)) {
                 return Err(AppendError::NotLeader);
             }
+            // Settings change under the same lock.
+            match batch.admitted {
+                Admitted::Copied { .. } if self.settings().link.is_none() => return Err(AppendError::NotLeader),
+                Admitted::Copied { .. } => {}
+                _ => self.check_not_linked()?,
+            }
             let was_sound = replica.failure().is_none();
             let result = replica.append_admitted((&batch.header, &batch.bytes), batch.admitted, now_ms);
             if was_sound && matches!(replica.failure(), Some(ReplicaError::Poisoned(_))) {
@@ -97,6 +103,12 @@ impl Partition {
             Err(_) => {}
         }
         result
+    }
+
+    /// An error where only a link writes here.
+    pub fn check_not_linked(&self) -> Result<(), AppendError> {
+        let link = self.settings().link.clone();
+        link.map_or(Ok(()), |link| Err(AppendError::Linked(link)))
     }
 
     /// Who looks at each append from now on, if anybody: those that went before are in the log when this returns.

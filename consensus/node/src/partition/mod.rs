@@ -67,6 +67,8 @@ pub struct PartitionSettings {
     pub is_strict: bool,
     /// How long the rows of a table live that have no end of their own (`kv.ttl.ms`).
     pub ttl_ms: Option<i64>,
+    /// The link that alone writes the log, which is a copy of another cluster's (`weir.link`).
+    pub link: Option<String>,
     /// Whether a batch counts once it is synced, or once it is written (`write.caching`).
     pub durability: Durability,
     /// With caching: how long a written batch may stay unsynced, in milliseconds (`write.caching.flush.ms`, `flush.ms`).

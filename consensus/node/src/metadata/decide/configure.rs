@@ -1,10 +1,13 @@
-//! What is set on a topic, a broker, a group or a subscription.
+//! What is set on a topic, a broker, a group, a subscription or a link.
 
 use super::assignment::check_together;
 use super::{ConfigRoom, Context, Refusal, RefusalKind, says_table};
 use crate::metadata::features::{WEIR_VERSION, finalize, knows_security};
 use crate::metadata::image::{Overrides, ResourceType};
-use crate::metadata::record::{ConfigRecord, MAX_STRING_LEN, Record};
+use crate::metadata::record::{ConfigRecord, MAX_STRING_LEN, ProducerIdsRecord, Record};
+
+/// At least so many producer ids are passed over when a link is made.
+pub const SKIPPED_PRODUCER_IDS: i64 = 1 << 40;
 
 /// The records that give a resource these overrides in place of all that it has, if it may have them. `properties`: those that
 /// may become others.
@@ -27,6 +30,8 @@ pub fn configure<'a>(
             check_together(&topic.partitions)?;
         }
     }
+    let is_new_link = kind == ResourceType::Link && current.is_empty() && !overrides.is_empty();
+    let far_ids = is_new_link.then(|| skip_producer_ids(context)).flatten();
     room.take(kind, name, current, overrides);
 
     let changed = properties.filter(|property| overrides.get(*property) != current.get(*property));
@@ -40,7 +45,25 @@ pub fn configure<'a>(
             })
         })
         .chain(level)
+        .chain(far_ids)
         .collect())
+}
+
+/// A link brings batches of another cluster's producers. One of this cluster with the same id would have its batches taken for repeats
+/// of theirs: so ids go on far from those of Kafka, and from those of any other cluster with a link.
+fn skip_producer_ids(context: &Context<'_>) -> Option<Record> {
+    let image = context.image;
+    let chance = crc32c::crc32c(format!("{} {}", image.cluster_id(), image.offset()).as_bytes());
+    let skipped = SKIPPED_PRODUCER_IDS + (i64::from(chance) << 12);
+    let next_producer_id = image.next_producer_id().checked_add(skipped)?;
+    let broker_id = context.settings.node_id;
+    (next_producer_id < i64::MAX / 2).then(|| {
+        Record::ProducerIds(ProducerIdsRecord {
+            broker_id,
+            broker_epoch: image.broker(broker_id).map_or(-1, |broker| broker.epoch),
+            next_producer_id,
+        })
+    })
 }
 
 /// The record that keeps earlier releases out, where they would misread a topic. It is refused while one may be in the cluster.

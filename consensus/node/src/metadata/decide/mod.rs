@@ -21,7 +21,7 @@ mod topic_ids;
 
 pub use auto_create::{CreatedTopic, auto_create_topics};
 pub use config_room::ConfigRoom;
-pub use configure::{check_lengths, configure};
+pub use configure::{SKIPPED_PRODUCER_IDS, check_lengths, configure};
 pub use create_topic::{MadeTopic, NewTopic, check_name, create_topic, start_of, too_many_partitions};
 pub use give_up::{GivenUp, give_up};
 pub use grow::grow_internal_topics;

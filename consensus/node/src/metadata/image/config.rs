@@ -44,12 +44,14 @@ pub enum ResourceType {
     ClientMetrics = 16,
     /// A group, by id.
     Group = 32,
+    /// A link from another cluster, by name. Weir's own: Kafka's numbers are powers of two.
+    Link = 120,
 }
 
 impl ResourceType {
     /// The kind with that number, if it is one that is kept.
     pub fn from_code(code: i8) -> Option<Self> {
-        [Self::Topic, Self::Broker, Self::ClientMetrics, Self::Group]
+        [Self::Topic, Self::Broker, Self::ClientMetrics, Self::Group, Self::Link]
             .into_iter()
             .find(|kind| kind.code() == code)
     }
@@ -77,6 +79,7 @@ impl fmt::Display for ConfigResource {
             ResourceType::Broker => "broker",
             ResourceType::ClientMetrics => "client metrics",
             ResourceType::Group => "group",
+            ResourceType::Link => "link",
         };
         write!(f, "{kind} '{}'", self.name)
     }

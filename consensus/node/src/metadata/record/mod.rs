@@ -207,6 +207,12 @@ impl Record {
         }
     }
 
+    /// Whether it is of a link, or of a topic that one keeps. A release without `weir.version` knows of neither.
+    pub fn is_of_links(&self) -> bool {
+        let Record::Config(set) = self else { return false };
+        set.resource_type == super::image::ResourceType::Link.code() || set.name.starts_with("weir.link")
+    }
+
     /// The value of the log record. An error means that a string is too long, which the decisions refuse beforehand.
     pub fn encode(&self) -> Result<Bytes, RecordError> {
         let mut out = Writer::default();

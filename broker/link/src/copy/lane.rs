@@ -1,0 +1,116 @@
+//! The fetches from one broker of the source, one after the other, for all partitions that it leads.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use client::{Cluster, ErrorCode};
+use kafka_protocol::messages::FetchResponse;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::followed::Followed;
+use super::session::{Asked, Session};
+use super::{Copier, Key};
+
+/// Bytes of one answer, and of one partition in it. A first batch comes whatever its size.
+const ANSWER_BYTES: u64 = 8 << 20;
+const PARTITION_BYTES: u64 = 2 << 20;
+/// So long the source holds back an answer without records.
+const WAIT: Duration = Duration::from_millis(500);
+/// The same while a partition is left out that will soon be asked for again.
+const SHORT_WAIT: Duration = Duration::from_millis(5);
+/// With a rate, one answer has at most this part of a second's bytes.
+const ANSWERS_A_SECOND: u64 = 10;
+/// FETCH_SESSION_ID_NOT_FOUND and INVALID_FETCH_SESSION_EPOCH.
+const SESSION_LOST: [i16; 2] = [70, 71];
+
+/// Fetches until no partition is that broker's. Where it fails they all begin anew.
+pub(super) async fn run(copier: Rc<Copier>, source: Arc<Cluster>, broker: i32) {
+    if let Err(problem) = fetch(&copier, &source, broker).await {
+        let mut followed = copier.followed.borrow_mut();
+        let routed = followed.values_mut().filter(|it| is_from(it, broker));
+        routed.for_each(|it| it.fail(problem.clone()));
+    }
+}
+
+fn is_from(followed: &Followed, broker: i32) -> bool {
+    followed.route().is_some_and(|route| route.broker == broker)
+}
+
+async fn fetch(copier: &Copier, source: &Cluster, broker: i32) -> Result<(), String> {
+    let connection = source.broker(broker).await.map_err(|it| it.to_string())?;
+    let rate = copier.link.definition.max_rate;
+    let most = rate.map_or(ANSWER_BYTES, |rate| (rate / ANSWERS_A_SECOND).clamp(1, ANSWER_BYTES));
+    let mut session = Session::default();
+    loop {
+        while copier.free_at.get() > Instant::now() {
+            sleep_until(copier.free_at.get()).await;
+        }
+        let (wanted, left_out) = wanted(copier, broker);
+        match (wanted.is_empty(), left_out) {
+            (true, false) => return Ok(()),
+            (true, true) => {
+                sleep(SHORT_WAIT).await;
+                continue;
+            }
+            _ => {}
+        }
+        let wait = if left_out { SHORT_WAIT } else { WAIT };
+        let request = (session.request(wanted, most.min(PARTITION_BYTES) as i32))
+            .with_min_bytes(1)
+            .with_max_bytes(most as i32)
+            .with_max_wait_ms(wait.as_millis() as i32);
+        let began = Instant::now();
+        let answer = connection.call_within(&request, wait).await;
+        let answer = answer.map_err(|it| it.to_string())?;
+        let throttled = Duration::from_millis(answer.throttle_time_ms.max(0) as u64);
+        match answer.error_code {
+            0 => {
+                session.answered(answer.session_id);
+                let bytes = append(copier, &session, answer);
+                if let Some(rate) = rate {
+                    let from = copier.free_at.get().max(began);
+                    (copier.free_at).set(from + Duration::from_secs_f64(bytes as f64 / rate as f64));
+                }
+            }
+            code if SESSION_LOST.contains(&code) && request.session_epoch != 0 => session.answered(0),
+            code => return Err(format!("the source answers {}", ErrorCode(code))),
+        }
+        if !throttled.is_zero() {
+            sleep(throttled.min(source.timeout())).await;
+        }
+    }
+}
+
+/// What is asked of a broker now, and whether a partition of its is left out.
+fn wanted(copier: &Copier, broker: i32) -> (BTreeMap<Key, Asked>, bool) {
+    let (mut wanted, mut left_out) = (BTreeMap::new(), false);
+    let mut followed = copier.followed.borrow_mut();
+    for (key, followed) in followed.iter_mut().filter(|(_, it)| is_from(it, broker)) {
+        match followed.is_ready() {
+            true => wanted.extend(followed.asked().map(|asked| (key.clone(), asked))),
+            false => left_out = true,
+        }
+    }
+    (wanted, left_out)
+}
+
+/// Says how many bytes have come.
+fn append(copier: &Copier, session: &Session, answer: FetchResponse) -> usize {
+    let (mut followed, mut bytes) = (copier.followed.borrow_mut(), 0);
+    for topic in answer.responses {
+        let name: Arc<str> = topic.topic.as_str().into();
+        for partition in topic.partitions {
+            bytes += partition.records.as_ref().map_or(0, |records| records.len());
+            let key = (name.clone(), partition.partition_index);
+            // It may have begun anew meanwhile.
+            if let Some(followed) = followed.get_mut(&key).filter(|it| it.asked() == session.asked(&key)) {
+                let copied = followed.take(&copier.link.node, partition);
+                copier.link.copied_bytes.fetch_add(copied, Ordering::Relaxed);
+            }
+        }
+    }
+    bytes
+}

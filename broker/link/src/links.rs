@@ -1,0 +1,210 @@
+//! The links of a node: their threads begin, and end, as the metadata says. Without a link there is none.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use client::{ClientError, Cluster};
+use futures_util::future::LocalBoxFuture;
+use node::Node;
+use node::config::Settings;
+use node::metadata::image::ResourceType;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
+use tokio::task::LocalSet;
+
+use crate::report::{Report, Survey};
+use crate::{Definition, copy, steward};
+
+/// Between two looks whether a link's threads still run.
+const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+/// So long the end of a thread waits for what it has given to others, such as the look-up of a name.
+const END_WITHIN: Duration = Duration::from_secs(1);
+
+/// The broker that links run in.
+pub trait Home: Send + Sync {
+    /// A client of its own cluster, with a node's rights.
+    fn client(&self) -> LocalBoxFuture<'_, Result<Arc<Cluster>, ClientError>>;
+
+    /// Its settings in force.
+    fn settings(&self) -> Settings;
+}
+
+/// One link on this node, as its threads share it.
+pub(crate) struct Link {
+    pub(crate) definition: Definition,
+    pub(crate) node: Arc<Node>,
+    pub(crate) home: Arc<dyn Home>,
+    /// The copier's part.
+    pub(crate) report: Mutex<Report>,
+    /// The steward's, and when that round began.
+    pub(crate) survey: Mutex<Option<(Survey, Instant)>>,
+    /// Somebody wants to know how it stands now.
+    pub(crate) asked: Notify,
+    pub(crate) copied_bytes: AtomicU64,
+}
+
+impl Link {
+    /// A client of the source.
+    pub(crate) async fn source(&self) -> Result<Arc<Cluster>, String> {
+        let connected = Cluster::connect(self.definition.options()?).await;
+        connected.map_err(|problem| problem.to_string())
+    }
+
+    fn report(&self) -> Report {
+        let survey = self.survey.lock().clone().map(|(survey, began)| Survey {
+            age_ms: began.elapsed().as_millis() as u64,
+            ..survey
+        });
+        Report {
+            survey,
+            ..self.report.lock().clone()
+        }
+    }
+}
+
+/// The threads of a link. They end when this is dropped.
+struct Threads {
+    link: Arc<Link>,
+    alive: watch::Sender<()>,
+    handles: Vec<JoinHandle<()>>,
+}
+
+impl Threads {
+    fn start(link: Link) -> io::Result<Self> {
+        let mut threads = Threads {
+            link: Arc::new(link),
+            alive: watch::Sender::new(()),
+            handles: Vec::new(),
+        };
+        threads.spawn("weir-link", |link| copy::run(Rc::new(copy::Copier::new(link))))?;
+        threads.spawn("weir-steward", steward::run)?;
+        Ok(threads)
+    }
+
+    fn spawn<F: Future<Output = ()> + 'static>(&mut self, name: &str, work: fn(Arc<Link>) -> F) -> io::Result<()> {
+        let (link, mut alive) = (self.link.clone(), self.alive.subscribe());
+        let (started, has_started) = std::sync::mpsc::channel();
+        let run = move || {
+            let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+                Ok(runtime) => runtime,
+                Err(error) => return drop(started.send(error)),
+            };
+            drop(started);
+            LocalSet::new().block_on(&runtime, async {
+                tokio::select! {
+                    () = work(link) => {}
+                    _ = alive.changed() => {}
+                }
+            });
+            runtime.shutdown_timeout(END_WITHIN);
+        };
+        (self.handles).push(std::thread::Builder::new().name(name.to_owned()).spawn(run)?);
+        has_started.recv().map_or(Ok(()), Err)
+    }
+
+    /// After this the link appends nothing more.
+    async fn end(self) {
+        let Threads { alive, handles, .. } = self;
+        drop(alive);
+        let join = move || handles.into_iter().for_each(|handle| drop(handle.join()));
+        let _ = tokio::task::spawn_blocking(join).await;
+    }
+}
+
+/// The links of a node.
+pub struct Links {
+    node: Arc<Node>,
+    home: Arc<dyn Home>,
+    running: Mutex<BTreeMap<String, Threads>>,
+}
+
+impl Links {
+    /// None runs yet.
+    pub fn new(node: Arc<Node>, home: Arc<dyn Home>) -> Self {
+        Links {
+            node,
+            home,
+            running: Mutex::default(),
+        }
+    }
+
+    /// Keeps those running that the metadata has, until `ending`. Then all have ended.
+    pub async fn run(&self, ending: impl Future<Output = ()>) {
+        let mut ending = std::pin::pin!(ending);
+        let mut applied = self.node.applied();
+        loop {
+            let wanted = self.defined();
+            let has_any = !wanted.is_empty();
+            self.keep(wanted).await;
+            tokio::select! {
+                () = &mut ending => return self.keep(Vec::new()).await,
+                _ = applied.changed() => {}
+                () = tokio::time::sleep(LOOK_INTERVAL), if has_any => {}
+            }
+        }
+    }
+
+    /// What this node knows of a link. Its steward looks again soon.
+    pub fn ask(&self, name: &str) -> Option<Report> {
+        let link = self.running.lock().get(name)?.link.clone();
+        link.asked.notify_one();
+        Some(link.report())
+    }
+
+    /// Of each: its name, what is known, and the bytes that this node has copied.
+    pub fn all(&self) -> Vec<(String, Report, u64)> {
+        let one = |(name, Threads { link, .. }): (&String, &Threads)| {
+            (name.clone(), link.report(), link.copied_bytes.load(Ordering::Relaxed))
+        };
+        self.running.lock().iter().map(one).collect()
+    }
+
+    fn defined(&self) -> Vec<Definition> {
+        let image = self.node.image();
+        let links = image.resources(ResourceType::Link);
+        links
+            .flat_map(|(name, settings)| Definition::new(name, settings))
+            .collect()
+    }
+
+    /// One that has changed ends before it begins anew.
+    async fn keep(&self, wanted: Vec<Definition>) {
+        let is_over = |_: &String, threads: &mut Threads| {
+            !wanted.contains(&threads.link.definition) || threads.handles.iter().any(JoinHandle::is_finished)
+        };
+        let over: Vec<_> = self.running.lock().extract_if(.., is_over).collect();
+        futures_util::future::join_all(over.into_iter().map(|(_, threads)| threads.end())).await;
+        for definition in wanted {
+            let name = definition.name.clone();
+            if self.running.lock().contains_key(&name) {
+                continue;
+            }
+            let link = Link {
+                definition,
+                node: self.node.clone(),
+                home: self.home.clone(),
+                report: Mutex::default(),
+                survey: Mutex::default(),
+                asked: Notify::new(),
+                copied_bytes: AtomicU64::new(0),
+            };
+            match Threads::start(link) {
+                Ok(threads) => drop(self.running.lock().insert(name, threads)),
+                Err(error) => {
+                    tracing::error!(link = name, %error, "a link's threads cannot start, which is tried again")
+                }
+            }
+        }
+    }
+}
+
+impl std::fmt::Debug for Links {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_set().entries(self.running.lock().keys()).finish()
+    }
+}

@@ -1,0 +1,48 @@
+//! The settings by which a topic belongs to a link. They are made with the topic, in one change of the metadata.
+
+use client::admin::{Resource, ResourceKind};
+use node::metadata::image::{Image, Overrides, ResourceType};
+use uuid::Uuid;
+
+/// The link's name.
+pub(crate) const LINK: &str = "weir.link";
+/// What the topic is a copy of: see [`origin`].
+pub(crate) const SOURCE: &str = "weir.link.source";
+/// Why it is not followed any more.
+pub(crate) const STOPPED: &str = "weir.link.stopped";
+
+/// The topics of a link, with their settings.
+pub(crate) fn topics_of<'a>(image: &'a Image, link: &'a str) -> impl Iterator<Item = (&'a str, &'a Overrides)> {
+    let is_marked = move |(_, settings): &(&str, &Overrides)| settings.get(LINK).is_some_and(|name| name == link);
+    image.resources(ResourceType::Topic).filter(is_marked)
+}
+
+/// A topic, as something that has settings.
+pub(crate) fn topic_named(name: &str) -> Resource {
+    Resource {
+        kind: ResourceKind::Topic,
+        name: name.to_owned(),
+    }
+}
+
+/// What tells a topic from any other of its name: the cluster's id and its own, where it has one.
+pub(crate) fn origin(cluster_id: &str, topic_id: Uuid) -> String {
+    match topic_id.is_nil() {
+        true => format!("{cluster_id}/"),
+        false => format!("{cluster_id}/{}", node::topic_id::encode(topic_id)),
+    }
+}
+
+/// An error unless a topic with these settings is a copy of that one. A source may have got ids for its topics since.
+pub(crate) fn check_origin(settings: &Overrides, origin: &str) -> Result<(), String> {
+    let noted = settings.get(SOURCE).map_or("", String::as_str);
+    match noted == origin || (noted.ends_with('/') && origin.starts_with(noted)) {
+        true => Ok(()),
+        false => Err(format!(
+            "the source's topic was made anew, or another cluster answers ({origin}, not {noted}): {ANEW}"
+        )),
+    }
+}
+
+/// What helps where a copy cannot go on.
+pub(crate) const ANEW: &str = "keep what you need of the topic here and delete it, then it is copied anew";

@@ -1,0 +1,135 @@
+//! What each node knows of a link, and how it is asked for: as settings that can only be read, in DescribeConfigs.
+
+use std::collections::BTreeMap;
+
+use client::admin::{ConfigEntry, Resource, ResourceKind};
+use client::{ClientError, Cluster, Effect, ErrorCode};
+use futures_util::future::join_all;
+use kafka_protocol::messages::ListConfigResourcesRequest;
+use serde::{Deserialize, Serialize};
+
+/// Before the number of each piece of a report.
+const PIECE: &str = "report.";
+/// Characters of one piece: a value has less than 32 KiB.
+const PIECE_LENGTH: usize = 8_000;
+
+/// What one node knows.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Report {
+    /// Whether its copier has ended for the promotion.
+    pub(crate) is_promoted: bool,
+    /// Of the partitions that it leads, by topic.
+    pub(crate) topics: BTreeMap<String, Copying>,
+    /// Of the controller.
+    pub(crate) survey: Option<Survey>,
+}
+
+/// The partitions of a topic that one node leads.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Copying {
+    /// Those that are known to be the source's, and have no open transaction. After a promotion: that may take writes.
+    pub(crate) settled: usize,
+    pub(crate) in_transaction: usize,
+    pub(crate) failing: usize,
+    /// What one of these has.
+    pub(crate) problem: Option<String>,
+    /// Offsets that are known to be missing.
+    pub(crate) lag: i64,
+}
+
+/// What the steward has found in one round.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Survey {
+    /// Since the round began.
+    pub(crate) age_ms: u64,
+    /// Why it was not finished.
+    pub(crate) failure: Option<String>,
+    pub(crate) topics: BTreeMap<String, Surveyed>,
+    /// For how long the source's topics have had no new record.
+    pub(crate) quiet_ms: u64,
+    pub(crate) groups: usize,
+    pub(crate) rules: usize,
+    /// What speaks against a promotion, beside the topics.
+    pub(crate) obstacles: Vec<String>,
+    /// What differs, and stays so.
+    pub(crate) differences: Vec<String>,
+}
+
+/// One topic of that.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Surveyed {
+    pub(crate) partitions: usize,
+    /// `None` where an end is not known.
+    pub(crate) lag: Option<i64>,
+    pub(crate) problem: Option<String>,
+}
+
+impl Report {
+    /// As names and values.
+    pub fn pieces(&self) -> Vec<(String, String)> {
+        let text: Vec<char> = serde_json::to_string(self).unwrap_or_default().chars().collect();
+        let pieces = text.chunks(PIECE_LENGTH).enumerate();
+        let piece = |(number, piece): (usize, &[char])| (format!("{PIECE}{number:06}"), piece.iter().collect());
+        pieces.map(piece).collect()
+    }
+
+    /// Of settings in the order of their names.
+    pub(crate) fn of(entries: &[ConfigEntry]) -> Option<Self> {
+        let pieces = entries.iter().filter(|entry| entry.name.starts_with(PIECE));
+        let text: String = pieces.filter_map(|entry| entry.value.as_deref()).collect();
+        serde_json::from_str(&text).ok()
+    }
+
+    /// Offsets that are known to be missing, and partitions that are not copied now, by topic.
+    pub fn by_topic(&self) -> impl Iterator<Item = (&str, i64, usize)> {
+        (self.topics.iter()).map(|(name, topic)| (name.as_str(), topic.lag, topic.failing))
+    }
+
+    /// At the controller: what keeps topics from being copied, or the steward from looking.
+    pub fn problems(&self) -> Option<usize> {
+        let survey = self.survey.as_ref()?;
+        let of_topics = survey.topics.values().filter(|topic| topic.problem.is_some());
+        Some(of_topics.count() + usize::from(survey.failure.is_some()))
+    }
+}
+
+/// A link, as something that has settings.
+pub fn resource(link: &str) -> Resource {
+    Resource {
+        kind: ResourceKind::Link,
+        name: link.to_owned(),
+    }
+}
+
+/// The reports of the brokers that answer.
+pub async fn reports(cluster: &Cluster, link: &str) -> Result<Vec<Report>, ClientError> {
+    let brokers = async || cluster.metadata(Some(&[]), false).await;
+    cluster.retry(Effect::None, brokers).await?;
+    let resource = resource(link);
+    let ask = async |id| cluster.broker(id).await?.configs(&resource, false).await;
+    let answers = join_all(cluster.nodes().await.iter().map(|node| ask(node.id))).await;
+    let reports = answers.iter().flatten().filter_map(|entries| Report::of(entries));
+    Ok(reports.collect())
+}
+
+/// The links of a cluster.
+pub async fn names(cluster: &Cluster) -> Result<Vec<String>, ClientError> {
+    let request = ListConfigResourcesRequest::default().with_resource_types(vec![ResourceKind::Link as i8]);
+    let ask = async || cluster.controller().await?.call(&request).await;
+    let answer = cluster.retry(Effect::None, ask).await?;
+    match answer.error_code {
+        0 => Ok((answer.config_resources.iter())
+            .map(|link| link.resource_name.to_string())
+            .collect()),
+        code => Err(ClientError::Refused {
+            subject: "the links".to_owned(),
+            code: ErrorCode(code),
+            message: (code == ErrorCode::UNSUPPORTED_VERSION.0)
+                .then(|| "this cluster has none: name the Weir that is to have the copies".to_owned()),
+        }),
+    }
+}

@@ -1,0 +1,121 @@
+//! Access rules: those of the source that are about the link's names are made here, and go when they go there.
+//!
+//! Invariant: only a rule that the link has made is removed. It is noted in the link's settings before it is made, until after it has gone.
+
+use std::collections::BTreeSet;
+
+use client::admin::ConfigChange;
+use client::{ClientError, Cluster, ErrorCode};
+use node::metadata::image::{Overrides, ResourceType as Configured};
+use security::acl::{Operation, Permission, ResourceType, Rule};
+
+use crate::Definition;
+use crate::definition::COPIED_RULE;
+use crate::links::Link;
+use crate::report::{Survey, resource};
+
+/// So many rules are made, or removed, by one change of the metadata.
+const AT_A_TIME: usize = 1_000;
+
+/// What is to be done. Nobody may do more in between than before or after: rules that deny are made first, and removed last.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Plan {
+    pub(crate) create: Vec<Rule>,
+    pub(crate) delete: Vec<Rule>,
+    /// Notes of rules that are wanted no more.
+    pub(crate) forget: Vec<String>,
+    pub(crate) followed: usize,
+    /// Rules on the source's cluster, users and tokens.
+    pub(crate) left_out: usize,
+}
+
+/// The name under which a rule is noted.
+pub(crate) fn note_of(rule: &Rule) -> String {
+    let words = [
+        rule.permission.name(),
+        rule.operation.name(),
+        rule.resource.name(),
+        rule.pattern.name(),
+    ];
+    let fields = (words.join(" "), &rule.name, &rule.principal, &rule.host);
+    format!("{COPIED_RULE}{}", serde_json::json!(fields))
+}
+
+/// The plan for a link with these settings. Pure.
+pub(crate) fn plan(link: &Definition, settings: &Overrides, theirs: &[Rule], ours: &[Rule]) -> Plan {
+    let mut plan = Plan::default();
+    let is_wanted = |rule: &&Rule| match rule.resource {
+        ResourceType::Topic => link.topics.meets(rule),
+        ResourceType::Group => link.groups.meets(rule),
+        ResourceType::TransactionalId => true,
+        ResourceType::Cluster if rule.operation == Operation::IdempotentWrite => true,
+        _ => {
+            plan.left_out += 1;
+            false
+        }
+    };
+    let wanted: BTreeSet<&Rule> = theirs.iter().filter(is_wanted).collect();
+    let notes: BTreeSet<String> = wanted.iter().map(|rule| note_of(rule)).collect();
+    let is_over = |note: &String| note.starts_with(COPIED_RULE) && settings.contains_key(note) && !notes.contains(note);
+    plan.followed = wanted.len();
+    plan.forget = settings.keys().filter(|note| is_over(note)).cloned().collect();
+    plan.delete = ours.iter().filter(|rule| is_over(&note_of(rule))).cloned().collect();
+    plan.create = wanted.difference(&ours.iter().collect()).copied().cloned().collect();
+    plan.create.sort_by_key(|rule| rule.permission == Permission::Allow);
+    plan.delete.sort_by_key(|rule| rule.permission == Permission::Deny);
+    plan
+}
+
+/// One round.
+pub(super) async fn follow(
+    link: &Link,
+    (source, here): (&Cluster, &Cluster),
+    survey: &mut Survey,
+) -> Result<(), ClientError> {
+    let Some(theirs) = rules_of(source).await? else {
+        return Ok(());
+    };
+    let (ours, name) = (rules_of(here).await?, &link.definition.name);
+    let settings = link.node.image().overrides(Configured::Link, name).clone();
+    let plan = plan(
+        &link.definition,
+        &settings,
+        &theirs,
+        ours.as_deref().unwrap_or_default(),
+    );
+    if ours.is_none() {
+        let (count, advice) = (
+            plan.followed,
+            "set authorizer.class.name, or do without them by --acls false",
+        );
+        let open = format!("the source has {count} access rules, and here everybody may do everything: {advice}");
+        survey.obstacles.extend((count > 0).then_some(open));
+        return Ok(());
+    }
+    for rules in plan.create.chunks(AT_A_TIME) {
+        let notes = rules.iter().map(|rule| ConfigChange::Set(note_of(rule), String::new()));
+        here.alter_configs(&resource(name), &notes.collect::<Vec<_>>(), false)
+            .await?;
+        here.create_rules(rules).await?;
+    }
+    here.delete_rules(&plan.delete).await?;
+    for notes in plan.forget.chunks(AT_A_TIME) {
+        let notes: Vec<_> = notes.iter().cloned().map(ConfigChange::Unset).collect();
+        here.alter_configs(&resource(name), &notes, false).await?;
+    }
+    survey.rules = plan.followed;
+    let left_out = format!(
+        "{} access rules on the source's cluster, users or tokens are not copied",
+        plan.left_out
+    );
+    survey.differences.extend((plan.left_out > 0).then_some(left_out));
+    Ok(())
+}
+
+/// `None` where it has no authorizer.
+async fn rules_of(cluster: &Cluster) -> Result<Option<Vec<Rule>>, ClientError> {
+    match cluster.rules().await {
+        Err(problem) if problem.code() == Some(ErrorCode::SECURITY_DISABLED) => Ok(None),
+        answer => answer.map(Some),
+    }
+}

@@ -1,0 +1,270 @@
+//! What is decided of patterns, settings, groups, rules and sessions, and when it is safe to switch.
+
+use std::collections::BTreeMap;
+
+use client::admin::{Committed, ConfigChange, ConfigEntry, ConfigSource};
+use node::config::Settings;
+use node::metadata::image::Overrides;
+use security::acl::{Operation, Pattern, Permission, ResourceType, Rule};
+
+use crate::copy::session::{Asked, Session};
+use crate::definition::is_secret;
+use crate::patterns::Patterns;
+use crate::report::{Copying, Survey, Surveyed};
+use crate::steward::topics::{self, Here, Theirs};
+use crate::steward::{groups, rules};
+use crate::{Definition, Report, Status};
+
+fn overrides(settings: &[(&str, &str)]) -> Overrides {
+    let owned = |(name, value): &(&str, &str)| (name.to_string(), value.to_string());
+    settings.iter().map(owned).collect()
+}
+
+fn link(more: &[(&str, &str)]) -> Result<Definition, String> {
+    let least = [("bootstrap.servers", "a:1"), ("topics", "orders*"), ("groups", "shop")];
+    Definition::new("prod", &overrides(&[&least, more].concat()))
+}
+
+#[test]
+fn a_star_stands_for_anything_and_a_dot_for_itself() {
+    let patterns = Patterns::new("orders.*, a*b*ab,exact,!*.tmp");
+    let fitting = ["orders.", "orders.eu", "abab", "a-b-ab", "exact"];
+    let others = ["orders", "ordersX", "orders.eu.tmp", "aab", "ab", "exactly", ""];
+    assert!(fitting.iter().all(|name| patterns.has(name)) && !others.iter().any(|name| patterns.has(name)));
+    assert!(!link(&[("topics", "*")]).unwrap().has_topic("__consumer_offsets"));
+}
+
+#[test]
+fn wrong_settings_are_named_and_passwords_are_not() {
+    for (name, value) in [
+        ("bootstrap.servers", "a"),
+        ("topics", "!a"),
+        ("max.rate", "0"),
+        ("acls", "no"),
+        ("pasword", "x"),
+    ] {
+        assert!(link(&[(name, value)]).unwrap_err().contains(name), "{name}");
+    }
+    assert!(
+        ["sasl.jaas.config", "ssl.key.pem", "pasword"]
+            .into_iter()
+            .all(is_secret)
+    );
+    assert!(!format!("{:?}", link(&[("sasl.password", "hidden")])).contains("hidden"));
+}
+
+fn plan(link: &Definition, ours: Option<(usize, &[(&str, &str)])>) -> Result<topics::Plan, String> {
+    let entry = |(name, value, is_set): (&str, &str, bool)| ConfigEntry {
+        name: name.to_owned(),
+        value: Some(value.to_owned()),
+        source: if is_set { ConfigSource::TOPIC } else { ConfigSource(4) },
+        read_only: false,
+        sensitive: false,
+        documentation: None,
+    };
+    let settings = [
+        ("retention.ms", "-1", false),
+        ("cleanup.policy", "delete", false),
+        ("segment.ms", "5000", true),
+        ("segment.bytes", "5000000", false),
+        ("min.insync.replicas", "2", true),
+        ("weir.link", "before", true),
+        ("confluent.placement", "x", true),
+    ];
+    let theirs = Theirs {
+        name: "orders".to_owned(),
+        origin: "cluster/topic".to_owned(),
+        partitions: 4,
+        replicas: 3,
+        settings: settings.map(entry).to_vec(),
+    };
+    let (settings, ours) = (&Settings::default(), ours.map(|(count, set)| (count, overrides(set))));
+    let ours = ours.as_ref().map(|(count, settings)| (*count, settings));
+    topics::plan(link, &theirs, ours, Here { settings, brokers: 2 })
+}
+
+#[test]
+fn a_copy_keeps_its_records_as_long_as_the_sources_brokers_say() {
+    let made = plan(&link(&[]).unwrap(), None).unwrap();
+    let topic = made.create.unwrap();
+    let marked = [("weir.link", "prod"), ("weir.link.source", "cluster/topic")];
+    let expected = overrides(&[&marked[..], &[("retention.ms", "-1"), ("segment.ms", "5000")]].concat());
+    assert_eq!(Overrides::from_iter(topic.configs), expected);
+    assert_eq!((topic.partitions, topic.replication_factor), (Some(4), Some(2)));
+    assert_eq!(made.left_out, ["confluent.placement=x"]);
+
+    let own = [
+        ("segment.ms", "5000"),
+        ("segment.bytes", "9999999"),
+        ("kv.enable", "true"),
+        ("min.insync.replicas", "1"),
+    ];
+    let changed = plan(&link(&[]).unwrap(), Some((3, &[&marked[..], &own].concat()))).unwrap();
+    let set = ConfigChange::Set("retention.ms".into(), "-1".into());
+    assert_eq!(changed.changes, [set, ConfigChange::Unset("segment.bytes".into())]);
+    assert_eq!(changed.grow_to, Some(4));
+}
+
+#[test]
+fn no_other_topic_is_touched() {
+    let (plain, taking) = (link(&[]).unwrap(), link(&[("take.over", "true")]).unwrap());
+    let refusal = |link, count, set: &[(&str, &str)]| plan(link, Some((count, set))).unwrap_err();
+    assert!(refusal(&plain, 4, &[]).contains("--take-over"));
+    assert!(refusal(&taking, 4, &[("weir.link", "other")]).contains("link other"));
+    assert!(
+        refusal(
+            &taking,
+            4,
+            &[("weir.link", "prod"), ("weir.link.source", "cluster/old")]
+        )
+        .contains("made anew")
+    );
+    assert!(refusal(&taking, 5, &[]).contains("5 partitions"));
+    assert!(
+        plan(
+            &plain,
+            Some((4, &[("weir.link", "prod"), ("weir.link.source", "cluster/")]))
+        )
+        .is_ok()
+    );
+    let marked = ConfigChange::Set("weir.link".into(), "prod".into());
+    assert!(plan(&taking, Some((4, &[]))).unwrap().changes.contains(&marked));
+}
+
+#[test]
+fn a_group_is_never_beyond_the_copy_and_goes_back_only_from_where_the_link_has_put_it() {
+    let at = || ("t".to_owned(), 0);
+    let planned = |theirs, ours: Option<i64>, placed: Option<i64>| {
+        let commit = |offset| {
+            (
+                at(),
+                Committed {
+                    offset,
+                    metadata: String::new(),
+                },
+            )
+        };
+        let (ours, mut placed) = (
+            ours.map(commit).into_iter().collect(),
+            placed.map(|it| (at(), it)).into_iter().collect(),
+        );
+        let (commits, is_further) = groups::plan(&[commit(theirs)].into(), &ours, &[(at(), 50)].into(), &mut placed);
+        (commits.get(&at()).map(|it| it.offset), is_further)
+    };
+    assert_eq!(planned(70, None, None), (Some(50), false));
+    assert_eq!(planned(70, Some(50), None), (None, false));
+    assert_eq!(planned(40, Some(30), None), (Some(40), false));
+    assert_eq!(planned(10, Some(30), Some(30)), (Some(10), false));
+    assert_eq!(planned(10, Some(30), Some(10)), (None, true));
+}
+
+#[test]
+fn only_rules_that_the_link_has_made_go_and_none_opens_more_in_between() {
+    let rule = |resource, name: &str, permission| Rule {
+        resource,
+        name: name.trim_end_matches('+').to_owned(),
+        pattern: if name.ends_with('+') {
+            Pattern::Prefixed
+        } else {
+            Pattern::Literal
+        },
+        principal: "User:a".to_owned(),
+        host: "*".to_owned(),
+        operation: Operation::Read,
+        permission,
+    };
+    let allow = |name| rule(ResourceType::Topic, name, Permission::Allow);
+    let deny = |name| rule(ResourceType::Topic, name, Permission::Deny);
+    let others = [
+        rule(ResourceType::Group, "bank", Permission::Allow),
+        rule(ResourceType::Cluster, "kafka-cluster", Permission::Allow),
+        allow("pay+"),
+    ];
+    let theirs = [&[allow("ord+"), deny("orders.secret"), allow("*")][..], &others].concat();
+    let ours = [
+        allow("*"),
+        deny("orders.gone"),
+        allow("orders.gone"),
+        allow("orders.own"),
+    ];
+    let noted = [&ours[1], &ours[2], &allow("orders.never")].map(|it| (rules::note_of(it), String::new()));
+    let plan = rules::plan(&link(&[]).unwrap(), &noted.into(), &theirs, &ours);
+    assert_eq!(plan.create, [deny("orders.secret"), allow("ord+")]);
+    assert_eq!(plan.delete, [allow("orders.gone"), deny("orders.gone")]);
+    assert_eq!((plan.forget.len(), plan.followed, plan.left_out), (3, 3, 1));
+}
+
+#[test]
+fn a_session_names_what_has_changed_and_all_for_a_new_cursor() {
+    let mut session = Session::default();
+    let mut ask = |wanted: &[(i32, i64, u64)], answer| {
+        let one = |&(index, offset, cursor): &(i32, i64, u64)| {
+            (
+                ("t".into(), index),
+                Asked {
+                    offset,
+                    leader_epoch: 0,
+                    cursor,
+                },
+            )
+        };
+        let request = session.request(wanted.iter().map(one).collect(), 1);
+        session.answered(answer);
+        let named = request.topics.iter().map(|it| it.partitions.len()).sum::<usize>();
+        (
+            request.session_id,
+            request.session_epoch,
+            named,
+            request.forgotten_topics_data.len(),
+        )
+    };
+    assert_eq!(ask(&[(0, 0, 0), (1, 0, 1)], 0), (0, 0, 2, 0));
+    assert_eq!(ask(&[(0, 0, 0), (1, 0, 1)], 7), (0, 0, 2, 0));
+    assert_eq!(ask(&[(0, 5, 0), (1, 0, 1)], 7), (7, 1, 1, 0));
+    assert_eq!(ask(&[(0, 5, 0), (2, 0, 2)], 7), (7, 2, 1, 1));
+    assert_eq!(ask(&[(0, 5, 3), (2, 0, 2)], 8), (7, 0, 2, 0));
+}
+
+#[test]
+fn it_is_safe_to_switch_only_when_nothing_is_in_doubt() {
+    let obstacles = |change: fn(&mut Survey, &mut Copying)| {
+        let found = Surveyed {
+            partitions: 2,
+            lag: Some(0),
+            problem: None,
+        };
+        let mut survey = Survey {
+            topics: [("t".to_owned(), found)].into(),
+            quiet_ms: 5_000,
+            ..Survey::default()
+        };
+        let mut copying = Copying {
+            settled: 1,
+            ..Copying::default()
+        };
+        let other = Report {
+            topics: BTreeMap::from([("t".to_owned(), copying.clone())]),
+            ..Report::default()
+        };
+        change(&mut survey, &mut copying);
+        let own = Report {
+            topics: [("t".to_owned(), copying)].into(),
+            survey: Some(survey),
+            is_promoted: false,
+        };
+        Status::of(&[own, other]).obstacles.len()
+    };
+    assert_eq!(obstacles(|_, _| {}), 0);
+    let doubts: [fn(&mut Survey, &mut Copying); 8] = [
+        |survey, _| survey.quiet_ms = 0,
+        |survey, _| survey.failure = Some("gone".into()),
+        |survey, _| survey.topics.clear(),
+        |survey, _| survey.topics.values_mut().for_each(|it| it.lag = None),
+        |survey, _| survey.topics.values_mut().for_each(|it| it.lag = Some(1)),
+        |_, copying| copying.settled = 0,
+        |_, copying| copying.in_transaction = 1,
+        |_, copying| copying.problem = Some("cut back".into()),
+    ];
+    assert_eq!(doubts.map(obstacles), [1; 8]);
+    assert_eq!(Status::of(&[]).obstacles.len(), 1);
+}

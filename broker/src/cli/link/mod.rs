@@ -1,0 +1,172 @@
+//! `weir link …`.
+
+mod define;
+mod promote;
+mod report;
+
+use std::time::{Duration, Instant};
+
+use clap::{Args, Subcommand};
+use client::Cluster;
+use client::admin::ConfigChange;
+use link::Status;
+use link::definition::COPIED_RULE;
+
+use super::cluster_args::{ClusterArgs, block_on};
+use super::error::{ToolError, did_you_mean};
+use super::output::OutputArgs;
+use define::{AlterArgs, CreateArgs};
+use promote::PromoteArgs;
+use report::{Described, Listed, Standing};
+
+/// Between two questions to the brokers.
+const PAUSE: Duration = Duration::from_millis(100);
+/// So long the controller's next look is waited for; then its last one is shown.
+const FRESH_WITHIN: Duration = Duration::from_secs(5);
+/// So many notes of access rules are removed by one request.
+const NOTES_AT_ONCE: usize = 1_000;
+
+/// Arguments of `weir link`.
+#[derive(Debug, Args)]
+pub struct LinkArgs {
+    #[command(subcommand)]
+    command: LinkCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum LinkCommand {
+    /// Begin to follow topics of another cluster, with their offsets, settings, groups and access rules
+    ///
+    /// The copies serve consumers, and take no writes before the link is promoted.
+    Create(CreateArgs),
+    /// Change what a link follows, how fast, or how it gets in
+    Alter(AlterArgs),
+    /// List the links
+    List(Common),
+    /// Say how far each topic is behind, what differs, and whether it is safe to switch
+    Status(Named),
+    /// Wait until all is here and the source is not used any more, then end the link: its topics take writes
+    Promote(PromoteArgs),
+    /// Remove a link that is promoted, or has no topics, with its password
+    Delete(Named),
+}
+
+#[derive(Debug, Args)]
+struct Common {
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+#[derive(Debug, Args)]
+struct Named {
+    /// The link's name
+    name: String,
+    #[command(flatten)]
+    common: Common,
+}
+
+/// Runs `weir link …`.
+pub(super) fn run(args: &LinkArgs) -> Result<(), ToolError> {
+    block_on(async {
+        match &args.command {
+            LinkCommand::Create(args) => define::create(args).await,
+            LinkCommand::Alter(args) => define::alter(args).await,
+            LinkCommand::List(common) => list(common).await,
+            LinkCommand::Status(named) => {
+                let cluster = named.connect().await?;
+                named
+                    .show(&cluster, fresh(&cluster, &named.name, FRESH_WITHIN).await?)
+                    .await
+            }
+            LinkCommand::Promote(args) => promote::run(args).await,
+            LinkCommand::Delete(named) => {
+                delete(&*named.connect().await?, &named.name).await?;
+                named.common.output.tell(&format!("deleted the link {}", named.name));
+                Ok(())
+            }
+        }
+    })
+}
+
+impl Named {
+    /// The cluster, if it has the link.
+    async fn connect(&self) -> Result<std::sync::Arc<Cluster>, ToolError> {
+        let cluster = self.common.cluster.connect().await?;
+        let names = link::names(&cluster).await?;
+        if !names.contains(&self.name) {
+            let (name, near) = (&self.name, did_you_mean(&self.name, names.iter().map(String::as_str)));
+            return Err(ToolError::Failed(format!(
+                "there is no link {name}{near}\n  list the links with `weir link list`"
+            )));
+        }
+        Ok(cluster)
+    }
+
+    async fn show(&self, cluster: &Cluster, status: Status) -> Result<(), ToolError> {
+        let link = Described::of(cluster, &self.name).await?;
+        self.common.output.show(&Standing::new(link, status))
+    }
+}
+
+async fn list(common: &Common) -> Result<(), ToolError> {
+    let cluster = common.cluster.connect().await?;
+    let mut links = Vec::new();
+    for name in link::names(&cluster).await? {
+        links.push(Described::of(&cluster, &name).await?);
+    }
+    if links.is_empty() {
+        common.output.tell("no links");
+    }
+    common.output.show(&Listed(links))
+}
+
+/// Whether the controller has begun its look after a moment.
+fn is_after(status: &Status, moment: Duration) -> bool {
+    status.age_ms.is_some_and(|age| u128::from(age) < moment.as_millis())
+}
+
+/// How a link stands by a look that begins after this call, if that comes in time.
+async fn fresh(cluster: &Cluster, name: &str, within: Duration) -> Result<Status, ToolError> {
+    let began = Instant::now();
+    loop {
+        let asked = began.elapsed();
+        let status = Status::of(&link::reports(cluster, name).await?);
+        if is_after(&status, asked) || asked >= within {
+            return Ok(status);
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+/// The names of all that is set on a link.
+async fn settings_of(cluster: &Cluster, name: &str) -> Result<Vec<String>, ToolError> {
+    let entries = cluster
+        .controller()
+        .await?
+        .configs(&link::resource(name), false)
+        .await?;
+    Ok(entries
+        .into_iter()
+        .filter(|it| !it.read_only)
+        .map(|it| it.name)
+        .collect())
+}
+
+/// The rules that it has made stay.
+async fn delete(cluster: &Cluster, name: &str) -> Result<(), ToolError> {
+    let (resource, mut all) = (link::resource(name), settings_of(cluster, name).await?);
+    // The notes go first, and only those that one request has no room for: whether it may go at all is said at the last.
+    all.sort_by_key(|setting| !setting.starts_with(COPIED_RULE));
+    let all: Vec<_> = all.into_iter().map(ConfigChange::Unset).collect();
+    if all.len() > NOTES_AT_ONCE && !Described::of(cluster, name).await?.promoted {
+        return Err(ToolError::Failed(format!(
+            "promote it first, with `weir link promote {name}`"
+        )));
+    }
+    for some in all.rchunks(NOTES_AT_ONCE).rev() {
+        cluster.alter_configs(&resource, some, false).await?;
+    }
+    Ok(())
+}
