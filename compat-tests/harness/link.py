@@ -64,6 +64,18 @@ def _restart(broker: Broker) -> None:
     broker.start()
 
 
+def _kill_under_transactions(old: Tool, source: Broker, copies: list[Broker]) -> None:
+    for turn in range(KILLS):
+        # A new one each time: librdkafka may hang once it has lost its only broker.
+        with Program(old.client("transfer", 1_000_000), source.directory / "bank.txt") as bank:
+            bank.lines(3)
+            _restart(copies[turn % len(copies)])
+            if turn % 4 == 1:
+                _restart(source)
+    # The next producer of that name ends what is open.
+    old.ask("transfer", 0)
+
+
 def _console_consumer(bootstrap: str) -> list[str]:
     return java.kafka("org.apache.kafka.tools.consumer.ConsoleConsumer", f"--bootstrap-server={bootstrap}", "--topic=echo",
                       "--group=classic", "--from-beginning", "--formatter-property=print.offset=true",
@@ -75,13 +87,17 @@ def _from_kafka(directory: Path) -> str:
     rights = AUTHORIZER | {"super.users": "User:ANONYMOUS"}
     # Weir's own retention would delete most of it.
     here = SETTINGS | rights | {"log.retention.ms": "1000", "log.retention.check.interval.ms": "100"}
-    with Kafka(directory / "kafka", SETTINGS | rights) as kafka, Weir(directory / "weir", here) as new, ExitStack() as programs:
+    # Else a kill brings back Kafka's deleted records.
+    there = SETTINGS | rights | {"log.flush.start.offset.checkpoint.interval.ms": "100", "log.initial.task.delay.ms": "100"}
+    with Kafka(directory / "kafka", there) as kafka, Weir(directory / "weir", here) as new, ExitStack() as programs:
         old, weir = Tool(kafka.bootstrap), Tool(new.bootstrap)
 
         def program(name: str, command: list[str]) -> Program:
             return programs.enter_context(Program(command, directory / f"{name}.txt"))
 
         fill(old)
+        # More than the transactions commit of it.
+        old.run("produce", "input", lines="record\n" * 10_000)
         old.run("topic", "create", "java", "not-this", "--partitions=2")
         old.run("acl", "allow", "gone", "read", "topic:ledger")
         made = weir.json("link", "create", "prod", "--bootstrap", kafka.bootstrap, "--topics=*,!not-*", "--groups=*")
@@ -89,22 +105,15 @@ def _from_kafka(directory: Path) -> str:
         assert "weir link promote prod" in weir.run("produce", "orders", lines="refused\n", status=1)
         assert "promote it first" in weir.run("link", "delete", "prod", status=1)
 
-        bank = program("bank", old.client("transfer", 1_000_000))
         program("java", java.kafka("org.apache.kafka.tools.ProducerPerformance", "--topic=java", "--num-records=100000000",
                                    "--record-size=100", "--throughput=500", "--command-property", f"bootstrap.servers={kafka.bootstrap}"))
         wait_until("Java writes", lambda: weir.json("topic", "describe", "java")[0]["partitions"][0]["latest"])
-        for turn in range(KILLS):
-            bank.lines(len(bank.lines(0)) + 2)
-            _restart(new)
-            if turn % 4 == 1:
-                _restart(kafka)
+        _kill_under_transactions(old, kafka, [new])
         old.run("topic", "add-partitions", "codecs", "--total=5")
         old.run("config", "set", "min.compaction.lag.ms=1", "--topic=latest")
         old.run("acl", "remove", "--user=gone", "--yes")
         overwrite(old, 3)
         programs.close()
-        # The next producer of that name ends what is open.
-        old.ask("transfer", 0)
 
         old.run("produce", "echo", lines="before\n")
         members = [program("member", old.client("member", "member", "echo")), program("classic", _console_consumer(kafka.bootstrap))]
@@ -146,13 +155,7 @@ def _disaster(directory: Path) -> str:
         old.run("topic", "create", "users", *TABLE)
         old.run("kv", "put", "users", "ann", '{"age":1}')
         new.run("link", "create", "prod", "--bootstrap", first.bootstrap, "--topics=*", "--groups=*")
-        with Program(old.client("transfer", 1_000_000), directory / "bank.txt") as bank:
-            for turn in range(KILLS):
-                bank.lines(len(bank.lines(0)) + 10)
-                _restart(second.brokers[turn % 3 + 1])
-                if turn % 4 == 1:
-                    _restart(first)
-        old.ask("transfer", 0)
+        _kill_under_transactions(old, first, list(second.brokers.values()))
         _await_copied(new)
         assert new.rows("users") == {"ann": {"age": 1}}
         old.run("kv", "put", "users", "ann", '{"age":2}')

@@ -94,7 +94,8 @@ fn check_is_other(link: &Link, source: &MetadataResponse) -> Result<(), String> 
             .iter()
             .any(|it| it.host.as_str() == host && it.port == port)
     };
-    match source.cluster_id.as_deref() == Some(image.cluster_id()) && ours.any(|it| is_theirs(&it.host, i32::from(it.port)))
+    match source.cluster_id.as_deref() == Some(image.cluster_id())
+        && ours.any(|it| is_theirs(&it.host, i32::from(it.port)))
     {
         true => {
             Err("it is this very cluster: --bootstrap names the source, -b the cluster that gets the copies".to_owned())

@@ -150,7 +150,10 @@ fn run(seed: u64) -> bool {
         world.source.produce(&mut world.random);
     }
     (0..world.source.batches.len() + 4).for_each(|_| world.fetch(false));
-    assert!(world.has_diverged || world.is_prefix(), "a source that was cut back is not noticed");
+    assert!(
+        world.has_diverged || world.is_prefix(),
+        "a source that was cut back is not noticed"
+    );
     if !world.has_diverged {
         assert_eq!(world.end(), world.source.end);
         assert!(world.cursor.is_some_and(|cursor| cursor.is_compared()));
