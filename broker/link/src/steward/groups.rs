@@ -16,7 +16,8 @@ pub(crate) type Offsets = BTreeMap<TopicPartition, i64>;
 type Commits = BTreeMap<TopicPartition, Committed>;
 
 /// What is to be committed for a group, and whether it is further here than at the source. `ends` has the partitions that are followed;
-/// `placed` where the link has left the group: only from there it is moved back. Pure.
+/// `placed` where the link has left the group: one that has gone on from there is not moved back. Where that is forgotten the source
+/// counts, for to read records again does less harm than to pass over some. Pure.
 pub(crate) fn plan(theirs: &Commits, ours: &Commits, ends: &Offsets, placed: &mut Offsets) -> (Commits, bool) {
     let (mut commits, mut is_further) = (Commits::new(), false);
     for (at, theirs) in theirs {
@@ -27,7 +28,9 @@ pub(crate) fn plan(theirs: &Commits, ours: &Commits, ends: &Offsets, placed: &mu
         };
         match ours.get(at) {
             Some(ours) if *ours == wanted => drop(placed.insert(at.clone(), wanted.offset)),
-            Some(ours) if ours.offset > wanted.offset && placed.get(at) != Some(&ours.offset) => is_further = true,
+            Some(ours) if ours.offset > wanted.offset && placed.get(at).is_some_and(|it| *it != ours.offset) => {
+                is_further = true
+            }
             _ => drop(commits.insert(at.clone(), wanted)),
         }
     }
@@ -112,6 +115,7 @@ async fn follow(
                     ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::ILLEGAL_GENERATION | ErrorCode::REBALANCE_IN_PROGRESS,
                 ) => {
                     has_moved = true;
+                    placed.extend(commits.get(&at).map(|it| (at, it.offset)));
                 }
                 Err(code) => {
                     let (subject, message) = (format!("group {group}, here"), None);

@@ -156,6 +156,11 @@ fn a_group_is_never_beyond_the_copy_and_goes_back_only_from_where_the_link_has_p
     assert_eq!(planned(40, Some(30), None), (Some(40), false));
     assert_eq!(planned(10, Some(30), Some(30)), (Some(10), false));
     assert_eq!(planned(10, Some(30), Some(10)), (None, true));
+    assert_eq!(
+        planned(10, Some(30), None),
+        (Some(10), false),
+        "it was reset while nobody followed"
+    );
 }
 
 #[test]
