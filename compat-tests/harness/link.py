@@ -217,6 +217,7 @@ def _troubles(directory: Path) -> str:
         wait_until("the first has come", lambda: weir.values("slow"))
         time.sleep(1)
         assert len(weir.values("slow")) == 1 and 'weir_link_lag_offsets{link="prod",topic="slow"} 2' in _metrics(copy)
+        assert "there is no link" in weir.run("topic", "create", "marked", "--config=weir.link=none", status=1)
         weir.run("link", "alter", "prod", "--max-rate=0")
         _await_copied(weir)
 

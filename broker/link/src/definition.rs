@@ -29,6 +29,8 @@ pub const PROMOTED: &str = "promoted";
 /// Before each access rule that the link has made.
 pub const COPIED_RULE: &str = "copied.acl.";
 
+/// Where a login gets its token.
+const TOKEN_ENDPOINT: &str = "sasl.oauthbearer.token.endpoint.url";
 /// Links of one cluster, at most: each has two threads on each node.
 const MOST_LINKS: usize = 64;
 /// How long a question to the source may take.
@@ -60,6 +62,11 @@ impl Definition {
             return Err(format!("a link has no setting {unknown}"));
         }
         let text = |name: &str| settings.get(name).map_or("", |value| value.trim());
+        if text(TOKEN_ENDPOINT).to_ascii_lowercase().starts_with("file:") {
+            return Err(format!(
+                "{TOKEN_ENDPOINT} names no file here, for a broker would send that to the source: name a provider"
+            ));
+        }
         let flag = |name: &str, default: bool| match text(name) {
             "" => Ok(default),
             value => value.parse().map_err(|_| format!("{name} is true or false")),
@@ -117,6 +124,25 @@ pub fn is_of_security(name: &str) -> bool {
 pub fn is_secret(name: &str) -> bool {
     let shown = [BOOTSTRAP, TOPICS, GROUPS, ACLS, MAX_RATE, TAKE_OVER, PROMOTED];
     !shown.contains(&name) && !["security.protocol", "sasl.mechanism"].contains(&name)
+}
+
+/// Whether a topic may have these settings in the place of those that it has: it is given to no link that there is not.
+pub fn check_marks(image: &Image, settings: &Overrides, current: &Overrides) -> Result<(), String> {
+    match settings
+        .get(marks::LINK)
+        .filter(|link| current.get(marks::LINK) != Some(*link))
+    {
+        Some(link) if image.overrides(ResourceType::Link, link).is_empty() => Err(format!(
+            "there is no link {link}: {} is set by `weir link create`",
+            marks::LINK
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Whether a setting of a topic is one that its link makes.
+pub fn is_mark(name: &str) -> bool {
+    name.starts_with(marks::LINK)
 }
 
 /// Whether a link may have these settings in the place of those that it has. Without any it is gone.

@@ -35,7 +35,7 @@ pub(crate) fn origin(cluster_id: &str, topic_id: Uuid) -> String {
 
 /// An error unless a topic with these settings is a copy of that one. A source may have got ids for its topics since.
 pub(crate) fn check_origin(settings: &Overrides, origin: &str) -> Result<(), String> {
-    let noted = settings.get(SOURCE).map_or("", String::as_str);
+    let noted = settings.get(SOURCE).map_or("", |it| it.trim_end_matches(UNPROVEN));
     match noted == origin || (noted.ends_with('/') && origin.starts_with(noted)) {
         true => Ok(()),
         false => Err(format!(
@@ -43,6 +43,14 @@ pub(crate) fn check_origin(settings: &Overrides, origin: &str) -> Result<(), Str
         )),
     }
 }
+
+/// Whether a topic was taken over, and is not known yet to have the source's records. Nothing of it is deleted before.
+pub(crate) fn is_unproven(settings: &Overrides) -> bool {
+    settings.get(SOURCE).is_some_and(|origin| origin.ends_with(UNPROVEN))
+}
+
+/// Behind the origin of such a topic.
+pub(crate) const UNPROVEN: char = '?';
 
 /// What helps where a copy cannot go on.
 pub(crate) const ANEW: &str = "keep what you need of the topic here and delete it, then it is copied anew";

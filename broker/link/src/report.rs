@@ -31,6 +31,8 @@ pub struct Report {
 pub(crate) struct Copying {
     /// Those that are known to be the source's, and have no open transaction. After a promotion: that may take writes.
     pub(crate) settled: usize,
+    /// Those that are known to be the source's.
+    pub(crate) compared: usize,
     pub(crate) in_transaction: usize,
     pub(crate) failing: usize,
     /// What one of these has.

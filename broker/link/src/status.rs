@@ -80,6 +80,7 @@ pub(crate) fn copying<'a>(reports: impl IntoIterator<Item = &'a Report>, topic: 
     let mut all = Copying::default();
     for one in reports.into_iter().filter_map(|report| report.topics.get(topic)) {
         all.settled += one.settled;
+        all.compared += one.compared;
         all.in_transaction += one.in_transaction;
         all.problem = all.problem.or_else(|| one.problem.clone());
     }

@@ -107,6 +107,8 @@ impl ConfigRules for BrokerSchema<'_> {
     ) -> Result<(), Refusal> {
         if kind == ResourceType::Topic {
             tables::check_change(current, overrides)?;
+            let marked = link::definition::check_marks(self.image, overrides, current);
+            marked.map_err(|problem| Refusal::new(RefusalKind::Config, problem))?;
         }
         let error = match self.check(kind, resource, overrides) {
             Ok(()) => return Ok(()),

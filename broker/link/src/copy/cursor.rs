@@ -36,6 +36,8 @@ pub(crate) struct Cursor {
     /// The batch that ends there, until it is compared.
     last: Option<BatchHeader>,
     is_compared: bool,
+    /// Only that batch shows that the log is the source's at all.
+    must_match: bool,
     /// The source has nothing below.
     source_start: i64,
 }
@@ -47,7 +49,16 @@ impl Cursor {
             end,
             last: last.filter(|_| !is_planted(Bug::LinkResumesUnseen)),
             is_compared: false,
+            must_match: false,
             source_start: 0,
+        }
+    }
+
+    /// The same for a log that was not copied from this source: it has diverged unless the source has its last batch.
+    pub(crate) fn unproven(self) -> Self {
+        Cursor {
+            must_match: self.last.is_some(),
+            ..self
         }
     }
 
@@ -63,6 +74,9 @@ impl Cursor {
 
     /// The source has refused the offset, and begins at `start`.
     pub(crate) fn refused(&mut self, start: i64) -> Result<(), Fault> {
+        if self.must_match {
+            return Err(Fault::Diverged(self.end));
+        }
         if start <= self.offset() {
             return Err(Fault::Shorter(self.end));
         }
@@ -94,6 +108,9 @@ impl Cursor {
                 Ok(None) | Err(_) => break,
             };
             let header = batch.header;
+            if std::mem::take(&mut self.must_match) && !self.last.is_some_and(|last| is_same(&last, &header)) {
+                return Err(Fault::Diverged(self.end));
+            }
             if header.base_offset >= self.end {
                 self.fill(header.base_offset, &mut aborts, &mut taken)?;
                 self.end = header.next_offset();

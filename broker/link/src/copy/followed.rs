@@ -68,8 +68,12 @@ impl Followed {
     }
 
     /// It is fetched from there, by a new cursor with this number.
-    pub(super) fn begin(&mut self, route: Route, number: u64) {
-        match self.led.cursor() {
+    pub(super) fn begin(&mut self, route: Route, number: u64, is_unproven: bool) {
+        match self
+            .led
+            .cursor()
+            .map(|cursor| if is_unproven { cursor.unproven() } else { cursor })
+        {
             Ok(cursor) => (self.way, self.lacks_start) = (Some((route, cursor, number)), false),
             Err(problem) => self.fail(problem),
         }
@@ -80,6 +84,11 @@ impl Followed {
         (self.way, self.problem, self.lacks_start) = (None, Some(problem), false);
         self.resume = Instant::now() + self.pause;
         self.pause = (self.pause * 2).min(LONGEST_PAUSE);
+    }
+
+    fn fault(&mut self, fault: &Fault) {
+        self.has_diverged = matches!(fault, Fault::Diverged(_));
+        self.fail(fault.to_string());
     }
 
     /// What its cursor asks for.
@@ -101,7 +110,7 @@ impl Followed {
     pub(super) fn found_start(&mut self, start: i64) {
         self.lacks_start = false;
         if let Some(Err(fault)) = self.way.as_mut().map(|(_, cursor, _)| cursor.refused(start)) {
-            self.fail(fault.to_string());
+            self.fault(&fault);
         }
     }
 
@@ -125,8 +134,7 @@ impl Followed {
         let (bytes, appended) = match taken {
             Ok(batches) => self.led.append(node, batches),
             Err(fault) => {
-                self.has_diverged = matches!(fault, Fault::Diverged(_));
-                self.fail(fault.to_string());
+                self.fault(&fault);
                 return 0;
             }
         };

@@ -6,8 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use client::{Cluster, ErrorCode};
-use kafka_protocol::messages::FetchResponse;
+use client::{Cluster, Connection, ErrorCode};
+use kafka_protocol::messages::fetch_response::PartitionData;
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::{FetchResponse, MetadataRequest};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::followed::Followed;
@@ -44,6 +46,8 @@ async fn fetch(copier: &Copier, source: &Cluster, broker: i32) -> Result<(), Str
     let rate = copier.link.definition.max_rate;
     let most = rate.map_or(ANSWER_BYTES, |rate| (rate / ANSWERS_A_SECOND).clamp(1, ANSWER_BYTES));
     let mut session = Session::default();
+    // Since when no fetch has watched all partitions.
+    let mut unwatched: Option<Instant> = None;
     loop {
         while copier.free_at.get() > Instant::now() {
             sleep_until(copier.free_at.get()).await;
@@ -52,6 +56,7 @@ async fn fetch(copier: &Copier, source: &Cluster, broker: i32) -> Result<(), Str
         match (wanted.is_empty(), left_out) {
             (true, false) => return Ok(()),
             (true, true) => {
+                unwatched = None;
                 sleep(SHORT_WAIT).await;
                 continue;
             }
@@ -65,6 +70,11 @@ async fn fetch(copier: &Copier, source: &Cluster, broker: i32) -> Result<(), Str
         let began = Instant::now();
         let answer = connection.call_within(&request, wait).await;
         let answer = answer.map_err(|it| it.to_string())?;
+        let answered = Instant::now();
+        if unwatched.is_none_or(|since| began - since > SHORT_WAIT) {
+            check_origins(copier, &connection, &answer).await?;
+        }
+        unwatched = (!left_out).then_some(answered);
         let throttled = Duration::from_millis(answer.throttle_time_ms.max(0) as u64);
         match answer.error_code {
             0 => {
@@ -82,6 +92,31 @@ async fn fetch(copier: &Copier, source: &Cluster, broker: i32) -> Result<(), Str
             sleep(throttled.min(source.timeout())).await;
         }
     }
+}
+
+/// Fetches name topics, and one may have been made anew between two of them: those that have brought records still have their ids, or fail.
+async fn check_origins(copier: &Copier, connection: &Connection, answer: &FetchResponse) -> Result<(), String> {
+    let has_records = |it: &PartitionData| it.records.as_ref().is_some_and(|records| !records.is_empty());
+    let topics = answer
+        .responses
+        .iter()
+        .filter(|it| it.partitions.iter().any(has_records));
+    let topics: Vec<_> = topics
+        .map(|it| MetadataRequestTopic::default().with_name(Some(it.topic.clone())))
+        .collect();
+    if topics.is_empty() {
+        return Ok(());
+    }
+    let request = MetadataRequest::default()
+        .with_topics(Some(topics))
+        .with_allow_auto_topic_creation(false);
+    let routes = copier.routes(&connection.call(&request).await.map_err(|it| it.to_string())?);
+    for (key, followed) in copier.followed.borrow_mut().iter_mut() {
+        if let Some(Err(problem)) = routes.get(&key.0) {
+            followed.fail(problem.clone());
+        }
+    }
+    Ok(())
 }
 
 /// What is asked of a broker now, and whether a partition of its is left out.

@@ -145,6 +145,7 @@ impl Copier {
                 report.topics.entry(key.0.to_string()).or_default(),
                 one.led.partition.reader(),
             );
+            topic.compared += usize::from(one.is_compared());
             topic.in_transaction += usize::from(reader.is_in_transaction());
             topic.settled += usize::from(one.is_compared() && !reader.is_in_transaction());
             let missing = one.source.end.saturating_sub(reader.committed().max(one.source.start));
@@ -177,7 +178,10 @@ impl Copier {
                 .map(|of_topic| of_topic.as_ref().map(|it| it.get(&key.1)))
             {
                 Some(Ok(Some(route))) if followed.route() == Some(*route) => {}
-                Some(Ok(Some(route))) => followed.begin(*route, self.cursors.replace(self.cursors.get() + 1)),
+                Some(Ok(Some(route))) => {
+                    let is_unproven = marks::is_unproven(self.link.node.image().overrides(ResourceType::Topic, &key.0));
+                    followed.begin(*route, self.cursors.replace(self.cursors.get() + 1), is_unproven);
+                }
                 Some(Err(problem)) => followed.fail(problem.clone()),
                 _ => followed.fail("it has no leader at the source".to_owned()),
             }

@@ -83,6 +83,13 @@ impl Steward {
             None => self.source.insert(link.source().await.map_err(of_source)?).clone(),
         };
         let both = (&*source, &*here);
+        // No copy is made before the rules that deny it to somebody.
+        if link.definition.has_rules {
+            rules::follow(link, both, survey).await.map_err(|problem| match problem.code() {
+                Some(_) => format!("{problem}: allow the link to describe the source's cluster, or do without rules by --acls false"),
+                None => of_source(problem.to_string()),
+            })?;
+        }
         let followed = survey::topics(link, both, survey).await.map_err(of_source)?;
         let asked_at = Instant::now();
         let (theirs, ours) = survey::ends(&followed, both, survey).await.map_err(of_source)?;
@@ -95,11 +102,8 @@ impl Steward {
         {
             survey.obstacles.push(format!("groups are not followed: {problem}"));
         }
-        if link.definition.has_rules
-            && let Err(problem) = rules::follow(link, both, survey).await
-        {
-            let advice = "allow it to describe the source's cluster, or do without them by --acls false";
-            (survey.obstacles).push(format!("access rules are not followed ({problem}): {advice}"));
+        if link.definition.groups.is_empty() {
+            (survey.differences).push("no group's offsets are copied: name groups with --groups".to_owned());
         }
         Ok(())
     }

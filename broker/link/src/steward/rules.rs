@@ -76,13 +76,22 @@ pub(super) async fn follow(
         return Ok(());
     };
     let (ours, name) = (rules_of(here).await?, &link.definition.name);
-    let settings = link.node.image().overrides(Configured::Link, name).clone();
-    let plan = plan(
-        &link.definition,
-        &settings,
-        &theirs,
-        ours.as_deref().unwrap_or_default(),
-    );
+    let image = std::sync::Arc::clone(&link.node.image());
+    let settings = image.overrides(Configured::Link, name);
+    // One that another link has made is noted by both, and goes with the last of them.
+    let is_anothers = |rule: &Rule| {
+        let note = note_of(rule);
+        (image.resources(Configured::Link)).any(|(other, noted)| other != name && noted.contains_key(&note))
+    };
+    let is_to_note = |rule: &&Rule| is_anothers(rule) && !settings.contains_key(&note_of(rule));
+    let there: Vec<Rule> = ours
+        .iter()
+        .flatten()
+        .filter(|rule| !is_to_note(rule))
+        .cloned()
+        .collect();
+    let mut plan = plan(&link.definition, settings, &theirs, &there);
+    plan.delete.retain(|rule| !is_anothers(rule));
     if ours.is_none() {
         let (count, advice) = (
             plan.followed,

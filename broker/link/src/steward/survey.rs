@@ -14,7 +14,7 @@ use super::groups::Offsets;
 use super::topics::{self, Here, Plan, Theirs};
 use crate::links::Link;
 use crate::marks::{self, topic_named};
-use crate::report::{Survey, Surveyed};
+use crate::report::{Survey, Surveyed, reports};
 use crate::status::some_of;
 
 /// Makes the link's topics as the source has them. Answers the partitions that are followed.
@@ -27,7 +27,14 @@ pub(super) async fn topics(
     let answer = source.retry(Effect::None, all).await.map_err(|it| it.to_string())?;
     check_is_other(link, &answer)?;
     let (settings, cluster_id) = (link.home.settings(), answer.cluster_id.as_deref().unwrap_or_default());
+    let has_unproven =
+        marks::topics_of(&link.node.image(), &link.definition.name).any(|(_, it)| marks::is_unproven(it));
+    let reports = match has_unproven {
+        true => reports(here, &link.definition.name).await.unwrap_or_default(),
+        false => Vec::new(),
+    };
     let cluster = Here {
+        reports: &reports,
         settings: &settings,
         brokers: link.node.image().brokers().count(),
     };

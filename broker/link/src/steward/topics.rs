@@ -6,7 +6,7 @@ use node::config::topic::{Effective, TopicKind};
 use node::config::{Origin, Settings, properties};
 use node::metadata::image::Overrides;
 
-use crate::{Definition, marks};
+use crate::{Definition, Report, marks, status};
 
 /// Settings that say which records stay, and which are taken. They are the source's also where it has them of its brokers.
 const DECISIVE: [&str; 11] = [
@@ -49,6 +49,8 @@ pub(crate) struct Theirs {
 pub(crate) struct Here<'a> {
     pub(crate) settings: &'a Settings,
     pub(crate) brokers: usize,
+    /// What its nodes say, where a topic was taken over.
+    pub(crate) reports: &'a [Report],
 }
 
 /// What is to be done for a topic.
@@ -86,7 +88,15 @@ pub(crate) fn plan(
     match settings.get(marks::LINK) {
         Some(other) if *other != link.name => return Err(format!("the link {other} keeps a topic of that name")),
         Some(_) => marks::check_origin(settings, &theirs.origin)?,
-        None if link.takes_over => wanted.extend(marked),
+        None if link.takes_over && partitions <= theirs.partitions => {
+            let unproven = format!("{}{}", theirs.origin, marks::UNPROVEN);
+            let marks = [(marks::LINK, link.name.clone()), (marks::SOURCE, unproven)];
+            plan.changes = marks
+                .map(|(name, value)| ConfigChange::Set(name.to_owned(), value))
+                .into();
+            return Ok(plan);
+        }
+        None if link.takes_over => {}
         None => {
             let advice = "delete it, or leave it out, or have it go on as a copy with --take-over";
             return Err(format!("a topic of that name is here already: {advice}"));
@@ -100,6 +110,13 @@ pub(crate) fn plan(
             "it has {partitions} partitions here: add as many at the source, or {}",
             marks::ANEW
         ));
+    }
+    if marks::is_unproven(settings) {
+        // The source's retention is not for records of others.
+        if status::copying(here.reports, &theirs.name).compared < partitions {
+            return Err("it is being compared with the source's".to_owned());
+        }
+        wanted.extend(marked);
     }
     plan.grow_to = (partitions < theirs.partitions).then_some(theirs.partitions as i32);
     wanted.retain(|(name, value)| settings.get(name) != value.as_ref());

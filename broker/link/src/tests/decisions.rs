@@ -42,6 +42,7 @@ fn wrong_settings_are_named_and_passwords_are_not() {
         ("max.rate", "0"),
         ("acls", "no"),
         ("pasword", "x"),
+        ("sasl.oauthbearer.token.endpoint.url", "file:/a"),
     ] {
         assert!(link(&[(name, value)]).unwrap_err().contains(name), "{name}");
     }
@@ -80,7 +81,16 @@ fn plan(link: &Definition, ours: Option<(usize, &[(&str, &str)])>) -> Result<top
     };
     let (settings, ours) = (&Settings::default(), ours.map(|(count, set)| (count, overrides(set))));
     let ours = ours.as_ref().map(|(count, settings)| (*count, settings));
-    topics::plan(link, &theirs, ours, Here { settings, brokers: 2 })
+    topics::plan(
+        link,
+        &theirs,
+        ours,
+        Here {
+            settings,
+            brokers: 2,
+            reports: &[],
+        },
+    )
 }
 
 #[test]
@@ -127,8 +137,10 @@ fn no_other_topic_is_touched() {
         )
         .is_ok()
     );
-    let marked = ConfigChange::Set("weir.link".into(), "prod".into());
-    assert!(plan(&taking, Some((4, &[]))).unwrap().changes.contains(&marked));
+    let unproven = [("weir.link", "prod"), ("weir.link.source", "cluster/topic?")];
+    let marks = unproven.map(|(name, value)| ConfigChange::Set(name.into(), value.into()));
+    assert_eq!(plan(&taking, Some((4, &[]))).unwrap().changes, marks);
+    assert!(refusal(&taking, 4, &unproven).contains("being compared"));
 }
 
 #[test]

@@ -197,6 +197,16 @@ fn transactions_whose_markers_may_be_gone_unseen_are_ended_in_the_gap() {
 }
 
 #[test]
+fn a_log_that_is_taken_over_goes_on_only_behind_a_batch_of_the_sources() {
+    let last = placed(&records(1, 2, None), 0, 2);
+    let cursor = || Cursor::new(2, Some(last.header)).unproven();
+    assert_eq!(cursor().refused(5), Err(Fault::Diverged(2)));
+    let later = placed(&records(2, 2, None), 5, 2).bytes;
+    assert_eq!(cursor().take(later, 7, Vec::new).unwrap_err(), Fault::Diverged(2));
+    assert!(cursor().take(last.bytes.clone(), 2, Vec::new).is_ok());
+}
+
+#[test]
 fn what_is_no_log_is_not_copied_and_what_comes_before_it_is() {
     let good = placed(&records(1, 2, None), 0, 2).bytes.to_vec();
     let changed = |at: usize, byte: u8| {

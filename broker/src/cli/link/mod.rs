@@ -132,8 +132,13 @@ async fn fresh(cluster: &Cluster, name: &str, within: Duration) -> Result<Status
     let began = Instant::now();
     loop {
         let asked = began.elapsed();
-        let status = Status::of(&link::reports(cluster, name).await?);
-        if is_after(&status, asked) || asked >= within {
+        let mut status = Status::of(&link::reports(cluster, name).await?);
+        if is_after(&status, asked) {
+            return Ok(status);
+        }
+        if asked >= within {
+            (status.obstacles)
+                .push("the controller's look at both clusters takes long: this is an earlier one".to_owned());
             return Ok(status);
         }
         tokio::time::sleep(PAUSE).await;

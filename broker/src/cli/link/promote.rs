@@ -65,8 +65,8 @@ pub(super) async fn run(args: &PromoteArgs) -> Result<(), ToolError> {
 async fn until_safe(cluster: &Cluster, args: &PromoteArgs) -> Result<(), ToolError> {
     let (began, mut told, mut told_at) = (Instant::now(), String::new(), Duration::ZERO);
     loop {
-        let status = fresh(cluster, &args.named.name, FRESH_WITHIN).await?;
-        if status.obstacles.is_empty() && is_after(&status, began.elapsed()) {
+        let status = fresh(cluster, &args.named.name, cluster.timeout()).await?;
+        if status.obstacles.is_empty() {
             return Ok(());
         }
         let obstacles = status.obstacles.join("\n  ");

@@ -178,6 +178,11 @@ fn replace_resource(
     let kind = kind_of(resource.resource_type)?;
     check_resource_name(context, kind, name)?;
     let current = context.image.overrides(kind, name);
+    // Who replaces all that he knows of does not mean to take a copy from its link.
+    let marks = current
+        .iter()
+        .filter(|(name, _)| kind == ResourceType::Topic && link::definition::is_mark(name));
+    overrides.extend(marks.map(|(name, value)| (name.clone(), value.clone())));
     let properties: BTreeSet<&str> = current.keys().chain(overrides.keys()).map(String::as_str).collect();
     let properties = properties.into_iter();
     Ok(configure(&context.plain(), room, kind, name, &overrides, properties)?)
