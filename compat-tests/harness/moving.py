@@ -18,6 +18,9 @@ NAMES = ["orders", "codecs", "latest", "ledger", "input", *(f"topic-{number}" fo
 
 def everything(weir: Tool) -> dict[str, Any]:
     """All that has to come along."""
+    # A Kafka that has just started does not lead all yet.
+    wait_until("all are led", lambda: all(None not in (it["earliest"], it["latest"])
+                                          for topic in weir.json("topic", "describe", *NAMES) for it in topic["partitions"]))
     topics = weir.json("topic", "describe", *NAMES)
     groups = sorted(group["name"] for group in weir.json("group", "list"))
     read = weir.ask("read", "bank", *NAMES)
