@@ -222,6 +222,10 @@ pub enum Bug {
     HeaderOfTheCacheTrusted,
     /// A start uses the keyring that it finds, whose name may not be durable.
     KeyringUsedUnsynced,
+    /// A log has moved to another directory before the last of its copy is synced.
+    MovedBeforeSync,
+    /// The directory that a log has moved out of goes before the journal has synced that.
+    MovedBeforeJournal,
     /// A file that is encrypted or decrypted takes the place of the old one before it is synced.
     ConvertedWithoutSync,
 }

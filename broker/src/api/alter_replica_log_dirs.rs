@@ -1,8 +1,9 @@
-//! AlterReplicaLogDirs, versions 1 and 2 (KIP-113): moves replicas between a broker's data directories. There is one:
-//! what lies in it is where it is to be, and no other directory can be found.
+//! AlterReplicaLogDirs, versions 1 and 2 (KIP-113): moves replicas between a broker's data directories. It is answered
+//! when the wish is durable, and DescribeLogDirs tells how far the move has come. To name the directory in which a replica lies calls its
+//! move off, also where that is cordoned.
 
 use std::collections::BTreeMap;
-use std::path::absolute;
+use std::path::Path;
 use std::sync::Arc;
 
 use kafka_protocol::error::ResponseError;
@@ -14,7 +15,9 @@ use kafka_protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsRe
 use super::answer_budget::check_names;
 use super::{Context, answer};
 use crate::connection::{Outcome, Request};
-use node::TopicKey;
+use node::Node;
+use node::dirs::MoveError;
+use storage::journal::GroupId;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: AlterReplicaLogDirsRequest = match request.decode() {
@@ -25,24 +28,59 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     if let Err(close) = check_names(&context.limits, topics().map(|topic| 1 + topic.partitions.len()).sum()) {
         return close;
     }
-    let own = context.node.data_dir();
-    // As DescribeLogDirs tells it.
-    let own = absolute(own).unwrap_or_else(|_| own.to_owned()).display().to_string();
-    let locator = context.node.locator();
+    if context.node.log_dirs().len() == 1 {
+        return alter(&context.node, &request, &body);
+    }
+    let node = context.node.clone();
+    // It waits for the journal.
+    Outcome::later(async move {
+        let altered = tokio::task::spawn_blocking(move || alter(&node, &request, &body)).await;
+        altered.unwrap_or_else(|error| Outcome::Close(error.to_string().into()))
+    })
+}
+
+fn alter(node: &Node, request: &Request, body: &AlterReplicaLogDirsRequest) -> Outcome {
     // Of a partition that is named more than once the last directory counts, as in Kafka.
-    let mut results: BTreeMap<&TopicName, BTreeMap<i32, i16>> = BTreeMap::new();
+    let mut asked = BTreeMap::new();
     for dir in &body.dirs {
+        // As DescribeLogDirs tells it.
+        let to = node
+            .log_dirs()
+            .iter()
+            .find(|it| it.whole_path() == Path::new(&*dir.path));
         for topic in &dir.topics {
-            for &partition in &topic.partitions {
-                let error = if *dir.path != *own {
-                    ResponseError::LogDirNotFound.code()
-                } else if locator.find(TopicKey::Name(&topic.name), partition).here().is_none() {
-                    ResponseError::UnknownTopicOrPartition.code()
-                } else {
-                    0
-                };
-                results.entry(&topic.name).or_default().insert(partition, error);
+            asked.extend(topic.partitions.iter().map(|&index| ((&topic.name, index), to)));
+        }
+    }
+    let mut results: BTreeMap<&TopicName, BTreeMap<i32, i16>> = BTreeMap::new();
+    let mut note = |(name, index), error: Option<ResponseError>| {
+        let code = error.map_or(0, |error| error.code());
+        results.entry(name).or_default().insert(index, code);
+    };
+    let (mut names, mut wishes) = (Vec::new(), Vec::new());
+    let (image, has_one) = (node.image().clone(), node.log_dirs().len() == 1);
+    for ((name, partition), to) in asked {
+        let group = image.topic(name).map(|topic| GroupId {
+            topic_id: topic.id,
+            partition,
+        });
+        let unknown = ResponseError::UnknownTopicOrPartition;
+        match (to, group.filter(|group| image.partition(*group).is_some())) {
+            (None, _) => note((name, partition), Some(ResponseError::LogDirNotFound)),
+            _ if has_one => note(
+                (name, partition),
+                node.topics().partition(name, partition).is_none().then_some(unknown),
+            ),
+            (_, None) => note((name, partition), Some(unknown)),
+            (Some(to), Some(group)) => {
+                names.push((name, partition));
+                wishes.push((group, to.clone()));
             }
+        }
+    }
+    if !wishes.is_empty() {
+        for (name, moved) in names.into_iter().zip(node.move_partitions(&wishes)) {
+            note(name, moved.err().map(error_of));
         }
     }
     let failed = results.values().flat_map(BTreeMap::values).any(|error| *error != 0);
@@ -57,7 +95,16 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
             .with_partitions(partitions.collect())
     });
     let response = AlterReplicaLogDirsResponse::default().with_results(results.collect());
-    answer(&request, &response, failed)
+    answer(request, &response, failed)
+}
+
+fn error_of(error: MoveError) -> ResponseError {
+    match error {
+        // Kafka's tool asks again, until the reassignment has brought the replica.
+        MoveError::NotHere => ResponseError::ReplicaNotAvailable,
+        MoveError::Cordoned => ResponseError::InvalidReplicaAssignment,
+        MoveError::Storage => ResponseError::KafkaStorageError,
+    }
 }
 
 #[cfg(test)]

@@ -1,12 +1,11 @@
-//! DescribeLogDirs, versions 1 to 5 (KIP-113, KIP-827): the one data directory, with the size of each partition's
+//! DescribeLogDirs, versions 1 to 5 (KIP-113, KIP-827): each data directory, with the size of each partition's
 //! segments. A partition that is not here is left out, as in Kafka; so is the metadata log, which is no topic.
 //!
-//! A partition that is out of service says why, in a tagged field of our own ([`node::trouble`]); the directory has
-//! that field for the metadata log.
+//! A partition that is out of service says why, in a tagged field of our own ([`node::trouble`]); the first directory has
+//! that field for the metadata log. Unlike Kafka's, a directory that is offline lists its partitions. The lag of a copy is counted in
+//! whole segments.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
-use std::path::{Path, absolute};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -21,7 +20,8 @@ use super::Context;
 use super::answer_budget::check_names;
 use crate::connection::{Outcome, Request};
 use crate::wire::codec_gaps::describe_log_dirs;
-use node::{LocalTopic, Node, Trouble, count_strays, tagged_strays, trouble};
+use node::dirs::LogDir;
+use node::{Node, Trouble, tagged_strays, trouble};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body = match describe_log_dirs::decode(&request.body, request.header.api_version) {
@@ -51,78 +51,92 @@ fn answer(context: &Context, request: &Request, body: &DescribeLogDirsRequest) -
     if body.topics.is_some() {
         asked.get_or_insert_default();
     }
-    let result = describe(&context.node, asked.as_ref());
-    let failed = result.error_code != 0;
-    let response = DescribeLogDirsResponse::default().with_results(vec![result]);
-    describe_log_dirs::encode(&request.header, &response)
+    let node = &context.node;
+    let mut topics = contents(node, asked.as_ref());
+    let describe = |dir: &Arc<LogDir>| describe(node, dir, topics.remove(&Arc::as_ptr(dir)).unwrap_or_default());
+    let results: Vec<_> = node.log_dirs().iter().map(describe).collect();
+    let cordoned: Vec<bool> = node.log_dirs().iter().map(|dir| node.is_cordoned(dir)).collect();
+    let failed = results.iter().any(|result| result.error_code != 0);
+    let response = DescribeLogDirsResponse::default().with_results(results);
+    describe_log_dirs::encode(&request.header, &response, &cordoned)
         .map(|response| response.failed(failed))
         .into()
 }
 
-fn describe(node: &Node, asked: Option<&BTreeMap<&str, BTreeSet<i32>>>) -> DescribeLogDirsResult {
-    let dir = absolute(node.data_dir()).unwrap_or_else(|_| node.data_dir().to_owned());
-    let result = DescribeLogDirsResult::default().with_log_dir(StrBytes::from_string(dir.display().to_string()));
-    let (total, usable) = match space(node, &dir) {
+/// The partitions in a directory, by the names of their topics.
+type Content = BTreeMap<Arc<str>, Vec<DescribeLogDirsPartition>>;
+
+fn describe(node: &Node, dir: &LogDir, content: Content) -> DescribeLogDirsResult {
+    let path = StrBytes::from_string(dir.whole_path().display().to_string());
+    let result = DescribeLogDirsResult::default().with_log_dir(path);
+    let topics = content.into_iter().map(|(name, partitions)| {
+        DescribeLogDirsTopic::default()
+            .with_name(TopicName(StrBytes::from_string(name.to_string())))
+            .with_partitions(partitions)
+    });
+    let failed = ResponseError::KafkaStorageError.code();
+    let space = match dir.space() {
         Ok(space) => space,
+        Err(_) if dir.why_offline().is_some() => return result.with_error_code(failed).with_topics(topics.collect()),
         Err(error) => {
-            tracing::warn!(%error, "cannot tell how large the filesystem is");
-            return result.with_error_code(ResponseError::KafkaStorageError.code());
+            tracing::warn!(%error, "cannot look at the data directory");
+            return result.with_error_code(failed);
         }
     };
-    let local = node.topics().load_full();
-    let mut topics: Vec<_> = local.iter().filter_map(|topic| describe_topic(topic, asked)).collect();
-    add_missing(&mut topics, node, asked);
-    topics.sort_by(|one, other| one.name.cmp(&other.name));
-    let mut tagged_dir = tagged(node.metadata_trouble().as_ref());
+    let mut tagged_dir = tagged(node.metadata_trouble().filter(|_| dir.is_first()).as_ref());
     tagged_dir.extend(node.meta().place.map(|_| (client::admin::NODE_TAG, Bytes::new())));
-    match count_strays(&**node.disk(), node.data_dir()) {
-        Ok(strays) => tagged_dir.extend(tagged_strays(strays)),
-        Err(error) => {
-            tracing::warn!(%error, "cannot list the data directory");
-            return result.with_error_code(ResponseError::KafkaStorageError.code());
-        }
-    }
+    tagged_dir.extend(tagged_strays(space.strays));
     result
         .with_unknown_tagged_fields(tagged_dir)
-        .with_topics(topics)
-        .with_total_bytes(total)
-        .with_usable_bytes(usable)
+        .with_topics(topics.collect())
+        .with_total_bytes(bytes(space.total))
+        .with_usable_bytes(bytes(space.free))
 }
 
-fn space(node: &Node, dir: &Path) -> io::Result<(i64, i64)> {
-    let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
-    Ok((
-        bytes(node.disk().total_bytes(dir)?),
-        bytes(node.disk().free_bytes(dir)?),
-    ))
+fn bytes(bytes: u64) -> i64 {
+    i64::try_from(bytes).unwrap_or(i64::MAX)
 }
 
-/// The partitions of a topic that are asked for; `None` where none is.
-fn describe_topic(topic: &LocalTopic, asked: Option<&BTreeMap<&str, BTreeSet<i32>>>) -> Option<DescribeLogDirsTopic> {
-    let wanted = match asked {
-        Some(asked) => Some(asked.get(&*topic.name)?),
-        None => None,
+/// What is asked for of each directory.
+fn contents(node: &Node, asked: Option<&BTreeMap<&str, BTreeSet<i32>>>) -> BTreeMap<*const LogDir, Content> {
+    let is_asked =
+        |topic: &str, index| asked.is_none_or(|asked| asked.get(topic).is_some_and(|it| it.contains(&index)));
+    let mut all: BTreeMap<_, Content> = BTreeMap::new();
+    let mut add = |dir: &Arc<LogDir>, topic: &Arc<str>, told| {
+        let content = all.entry(Arc::as_ptr(dir)).or_default();
+        content.entry(topic.clone()).or_default().push(told);
     };
-    let partitions = topic
-        .partitions
-        .iter()
-        .filter(|(index, _)| wanted.is_none_or(|wanted| wanted.contains(index)));
-    let partitions: Vec<_> = partitions
-        .map(|(index, partition)| {
-            let reader = partition.reader();
-            let lag = (reader.high_watermark().offset - reader.end_offset()).max(0);
-            DescribeLogDirsPartition::default()
-                .with_partition_index(*index)
-                .with_partition_size(i64::try_from(reader.size()).unwrap_or(i64::MAX))
-                .with_offset_lag(lag)
-                .with_unknown_tagged_fields(tagged(partition.trouble().as_ref()))
-        })
-        .collect();
-    (!partitions.is_empty()).then(|| {
-        DescribeLogDirsTopic::default()
-            .with_name(TopicName(StrBytes::from_string(topic.name.to_string())))
-            .with_partitions(partitions)
-    })
+    // In this order: a move that ends in between is not told as one that was given up.
+    let (moves, local) = (node.moves(), node.topics().load_full());
+    for partition in local.partitions().filter(|it| is_asked(&it.topic, it.id.partition)) {
+        let reader = partition.reader();
+        let told = || DescribeLogDirsPartition::default().with_partition_index(partition.id.partition);
+        let here = told()
+            .with_partition_size(bytes(reader.size()))
+            .with_offset_lag((reader.high_watermark().offset - reader.end_offset()).max(0))
+            .with_unknown_tagged_fields(tagged(partition.trouble().as_ref()));
+        add(partition.dir(), &partition.topic, here);
+        if let Some(moving) = moves
+            .get(&partition.id)
+            .filter(|it| !Arc::ptr_eq(&it.to, partition.dir()))
+        {
+            let future = told()
+                .with_partition_size(bytes(moving.bytes))
+                .with_offset_lag((reader.end_offset() - moving.offset.max(reader.start_offset())).max(0))
+                .with_is_future_key(true);
+            add(&moving.to, &partition.topic, future);
+        }
+    }
+    // Those that could never be opened yet have no size, and a reason.
+    for (topic, index, trouble) in node.missing_partitions() {
+        if is_asked(&topic, index) {
+            let told = DescribeLogDirsPartition::default()
+                .with_partition_index(index)
+                .with_unknown_tagged_fields(tagged(Some(&trouble)));
+            add(&node.log_dirs()[0], &topic, told);
+        }
+    }
+    all
 }
 
 fn tagged(trouble: Option<&Trouble>) -> BTreeMap<i32, Bytes> {
@@ -130,27 +144,6 @@ fn tagged(trouble: Option<&Trouble>) -> BTreeMap<i32, Bytes> {
         .map(|trouble| (trouble::TAG, trouble.tagged()))
         .into_iter()
         .collect()
-}
-
-/// Adds the partitions that could never be opened yet: they have no size, and a reason.
-fn add_missing(topics: &mut Vec<DescribeLogDirsTopic>, node: &Node, asked: Option<&BTreeMap<&str, BTreeSet<i32>>>) {
-    for (name, index, trouble) in node.missing_partitions() {
-        let is_asked = |asked: &BTreeMap<&str, BTreeSet<i32>>| asked.get(&*name).is_some_and(|it| it.contains(&index));
-        if !asked.is_none_or(is_asked) {
-            continue;
-        }
-        let partition = DescribeLogDirsPartition::default()
-            .with_partition_index(index)
-            .with_unknown_tagged_fields(tagged(Some(&trouble)));
-        match topics.iter_mut().find(|topic| topic.name.as_str() == &*name) {
-            Some(topic) => topic.partitions.push(partition),
-            None => topics.push(
-                DescribeLogDirsTopic::default()
-                    .with_name(TopicName(StrBytes::from_string(name.to_string())))
-                    .with_partitions(vec![partition]),
-            ),
-        }
-    }
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! A request that changes the TLS or SASL of a broker's listeners is tried by that broker, where the files are, before the controller stores
-//! it. One that cannot be put in force, or has come to another broker, is refused as a whole.
+//! it. One that cannot be put in force, or has come to another broker, is refused as a whole. One that cordons some of a broker's several
+//! directories is checked there too.
 
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use kafka_protocol::messages::{
     alter_configs_response, incremental_alter_configs_response,
 };
 use kafka_protocol::protocol::StrBytes;
-use node::metadata::image::{Overrides, ResourceType};
+use node::metadata::image::{CORDONED, Overrides, ResourceType};
 
 use super::incremental_alter_configs::{APPEND, DELETE, SET, SUBTRACT};
 use super::{Context, Handler, answer, forward};
@@ -36,7 +37,8 @@ pub(super) fn changed_by(context: &Context, request: &Request) -> Option<Change>
     let change = Change::read(request).filter(|_| !forward::is_passed_on(request))?;
     let cluster = access::ResourceType::Cluster;
     let may = || (context.access).may(&request.connection, Operation::AlterConfigs, cluster, CLUSTER);
-    (change.brokers().next().is_some() && may()).then_some(change)
+    let is_tried = change.brokers().next().is_some() || change.wrong_cordon(context).is_some();
+    (is_tried && may()).then_some(change)
 }
 
 /// Refuses the request, or has it go on.
@@ -103,8 +105,21 @@ impl Change {
         brokers.filter_map(|broker| Some((broker.name.parse().ok()?, broker)))
     }
 
+    /// Why this broker's directories cannot be cordoned so.
+    fn wrong_cordon(&self, context: &Context) -> Option<String> {
+        let config = context.config.load();
+        let is_own = |it: &&Resource| it.kind == ResourceType::Broker.code() && it.name.parse() == Ok(config.node_id);
+        let settings = self.resources.iter().filter(is_own).flat_map(|it| &it.settings);
+        let mut added =
+            settings.filter(|(name, operation, _)| **name == *CORDONED && [SET, APPEND].contains(operation));
+        added.find_map(|(_, _, value)| config.refuse_cordon(value.as_deref()?))
+    }
+
     /// Why the listeners cannot be changed so. What else is wrong with the request the controller says.
     fn problem(&self, context: &Context) -> Option<String> {
+        if let Some(problem) = self.wrong_cordon(context) {
+            return Some(problem);
+        }
         let (now, image) = (context.config.load_full(), context.node.image());
         if let Some((other, _)) = self.brokers().find(|(id, _)| *id != now.node_id) {
             return Some(format!(

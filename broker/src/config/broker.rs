@@ -30,8 +30,10 @@ pub struct BrokerConfig {
     pub node_id: i32,
     /// `broker.rack`.
     pub rack: Option<String>,
-    /// `log.dirs`, or `log.dir` where only that is set.
+    /// The first of `log.dirs`, or of `log.dir` where only that is set.
     pub data_dir: PathBuf,
+    /// The others.
+    pub further_dirs: Vec<PathBuf>,
     /// Where its key comes from, if it is encrypted.
     pub encryption: Option<KeySource>,
     /// The other nodes, where there are any.
@@ -251,13 +253,14 @@ impl BrokerConfig {
         let node_id = node_id::of(&settings)?;
         let cluster = ClusterConfig::new(&settings, node_id)?;
         let defaults = TopicConfig::resolve(&settings, &Overrides::new(), TopicKind::User);
-        let data_dir = data_dir(&settings)?;
+        let (data_dir, further_dirs) = super::log_dirs::of(&settings)?;
         let (listeners, admin_listen) = (Listeners::new(&settings, host_name)?, admin_listen(&settings)?);
         let config = BrokerConfig {
             node_id,
             cluster,
             rack: settings.text("broker.rack"),
             data_dir,
+            further_dirs,
             encryption: KeySource::of(&settings)?,
             admin_security: secured::of_admin(&settings, &listeners.clients, &admin_listen)?,
             listeners,
@@ -451,21 +454,6 @@ fn check_values(settings: &Settings) -> Result<(), ConfigError> {
         return conflict(settings, "process.roles", problem);
     }
     Ok(())
-}
-
-fn data_dir(settings: &Settings) -> Result<PathBuf, ConfigError> {
-    let name = if settings.list("log.dirs").is_empty() {
-        "log.dir"
-    } else {
-        "log.dirs"
-    };
-    match settings.list(name).as_slice() {
-        [dir] => Ok(PathBuf::from(dir)),
-        dirs => {
-            let problem = format!("{name} has {} directories, and a node has one: leave one", dirs.len());
-            conflict(settings, name, problem)
-        }
-    }
 }
 
 fn admin_listen(settings: &Settings) -> Result<HostPort, ConfigError> {

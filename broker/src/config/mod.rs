@@ -19,6 +19,7 @@ pub mod group;
 mod hidden;
 pub mod java_properties;
 pub mod listeners;
+mod log_dirs;
 mod lone_node;
 mod node_id;
 mod outdated;

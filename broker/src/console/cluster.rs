@@ -54,8 +54,10 @@ fn node(visit: &Visit, survey: &Survey, node: &NodeStatus) -> Value {
         .disks
         .dirs
         .iter()
-        .find(|it| it.broker == node.id)
-        .and_then(|it| it.space);
+        .filter(|it| it.broker == node.id)
+        .filter_map(|it| it.space)
+        // Of several the fullest.
+        .min_by_key(|(_, free)| *free);
     let named = |partitions: &[String]| {
         let is_seen = |partition: &&String| {
             let topic = partition.rsplit_once('-').map_or("", |(topic, _)| topic);

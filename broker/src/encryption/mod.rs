@@ -11,6 +11,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use node::dirs::roster::Roster;
 use node::{DataDirError, note_encryption, read_meta};
 use storage::disk::Disk;
 use storage::disk::encrypted::{Conversion, Converted, EncryptedDisk, EncryptionError, Entropy, KEYRING};
@@ -50,6 +51,9 @@ pub enum KeyError {
     /// What the directory says of itself.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
+    /// One of the node's directories would be left out; why.
+    #[error("nothing is converted without {0}, one of the node's log.dirs: {1}")]
+    Absent(PathBuf, String),
     /// There is nothing to convert.
     #[error(
         "{0} is no data directory of Weir: name the directory that holds weir.meta. A new one is encrypted from its first start with a key"
@@ -59,19 +63,29 @@ pub enum KeyError {
 
 /// The disk of a node that starts in `dir`, which is locked.
 pub fn for_node(disk: Arc<dyn Disk>, dir: &Path, source: Option<&KeySource>) -> Result<Arc<dyn Disk>, KeyError> {
+    Ok(for_disks(vec![disk], dir, source)?.remove(0))
+}
+
+/// The same for all disks of a node, of which the first has `dir`.
+pub fn for_disks(
+    disks: Vec<Arc<dyn Disk>>,
+    dir: &Path,
+    source: Option<&KeySource>,
+) -> Result<Vec<Arc<dyn Disk>>, KeyError> {
     let Some(source) = source else {
         return match has_keyring(dir) {
             true => Err(DataDirError::Encrypted(dir.to_owned()).into()),
-            false => Ok(disk),
+            false => Ok(disks),
         };
     };
+    let disk = disks[0].clone();
     if !has_keyring(dir) && is_marked(&*disk, dir)? == Some(false) {
         return Err(DataDirError::NotEncrypted(dir.to_owned()).into());
     }
     let masters = keys::load(source, dir)?;
     let disk = EncryptedDisk::open(disk, dir, &masters, Entropy::of_the_system())?;
     tracing::info!(key = masters[0].fingerprint(), "the data directory is encrypted");
-    Ok(Arc::new(disk))
+    Ok(disks.into_iter().map(|below| Arc::new(disk.over(below)) as _).collect())
 }
 
 /// The disk of a tool that looks into the data directory `dir`. A key that is not needed is not asked for.
@@ -83,9 +97,19 @@ pub fn for_tool(disk: Arc<dyn Disk>, dir: &Path, source: Option<&KeySource>) -> 
     Ok(Arc::new(EncryptedDisk::as_it_is(disk, dir, &keys::load(source, dir)?)?))
 }
 
-/// Encrypts, or decrypts, the files of the data directory `dir`, which is locked.
+/// Encrypts, or decrypts, the files of the data directory `dir`, which is locked, and of the node's other directories.
 pub fn convert(disk: Arc<dyn Disk>, dir: &Path, source: &KeySource, encrypts: bool) -> Result<Converted, KeyError> {
+    let mut further = Vec::new();
+    if let Some(roster) = Roster::read(&*disk, dir)? {
+        for listed in &roster.listed {
+            match roster.why_not_of(&*disk, listed, dir) {
+                Some(why) => return Err(KeyError::Absent(listed.path.clone(), why)),
+                None => further.push(listed.path.clone()),
+            }
+        }
+    }
     let conversion = Conversion {
+        further: &further,
         disk: disk.clone(),
         dir,
         is_marked: is_marked(&*disk, dir)?.ok_or_else(|| KeyError::NoData(dir.to_owned()))?,

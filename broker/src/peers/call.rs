@@ -34,6 +34,9 @@ pub(super) enum Question {
         life: Uuid,
         endpoints: Vec<Endpoint>,
         rack: Option<String>,
+        /// Releases before do not say, and have none.
+        #[serde(default)]
+        further_dirs: u32,
     },
     /// The files of a partition that the node leads.
     Files { topic_id: Uuid, partition: i32 },

@@ -127,6 +127,9 @@ impl NodeCollector {
 impl NodeCollector {
     /// Of the filesystem that has the data directory.
     fn collect_space(&self, out: &mut TextWriter) {
+        if self.node.log_dirs().len() > 1 {
+            return super::collect_dirs::collect(&self.node, out);
+        }
         let (disk, dir) = (self.node.disk(), self.node.data_dir());
         for (name, help, bytes) in [
             (
@@ -201,12 +204,19 @@ impl Collector for NodeCollector {
         );
         out.sample(&[], out_of_service as f64);
         self.collect_cleaner(out);
-        let (counters, scrub) = (self.node.flusher().counters(), self.node.scrubber().counters());
+        let (flusher, scrub) = (self.node.flusher(), self.node.scrubber().counters());
+        let counts = [
+            flusher.count(|it| &it.passes),
+            flusher.count(|it| &it.syncs),
+            flusher.count(|it| &it.filesystem_syncs),
+            flusher.count(|it| &it.failures),
+        ];
+        let [passes, syncs, filesystem_syncs, failures] = counts.map(std::sync::atomic::AtomicU64::new);
         for (name, help, counter) in [
-            ("weir_flush_passes_total", "Passes of the flushers", &counters.passes),
-            ("weir_fsyncs_total", "fdatasync and fsync calls", &counters.syncs),
-            ("weir_syncfs_total", "syncfs calls", &counters.filesystem_syncs),
-            ("weir_sync_failures_total", "Syncs that failed", &counters.failures),
+            ("weir_flush_passes_total", "Passes of the flushers", &passes),
+            ("weir_fsyncs_total", "fdatasync and fsync calls", &syncs),
+            ("weir_syncfs_total", "syncfs calls", &filesystem_syncs),
+            ("weir_sync_failures_total", "Syncs that failed", &failures),
             (
                 "weir_scrubbed_bytes_total",
                 "Bytes that the scrub has verified",

@@ -1,17 +1,19 @@
-//! The data directory: made, locked, and opened as a node.
+//! The data directories: made, locked, and opened as a node.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use node::config::{ConfiguredTopics, metadata_partition};
-use node::{Clock, Node, OpenNode, SystemClock, host_limits, topic_id};
-use storage::disk::{DirLock, LockError, RealDisk};
+use node::dirs::{FurtherDirs, whole};
+use node::{Clock, META, Node, OpenNode, StartError, SystemClock, check_first, host_limits, topic_id};
+use storage::disk::{DirLock, Disk, LockError, RealDisk};
 use uuid::Uuid;
 
 use super::ServeError;
 use super::process::descriptor_limit;
-use crate::config::BrokerConfig;
-use crate::encryption;
+use crate::config::{BrokerConfig, KeySource};
+use crate::encryption::{self, KeyError};
 use crate::peers::Cluster;
 
 /// Bytes kept free on the disk for the journal, offsets and deletions.
@@ -19,6 +21,7 @@ const RESERVE_BYTES: u64 = 64 << 20;
 
 pub(super) fn lock(config: &BrokerConfig) -> Result<DirLock, ServeError> {
     let path = config.data_dir.clone();
+    check_first(&RealDisk::to_read(1), &path, &config.further_dirs).map_err(StartError::from)?;
     make_dir(&path).map_err(|source| ServeError::DataDir {
         path: path.clone(),
         source,
@@ -27,6 +30,48 @@ pub(super) fn lock(config: &BrokerConfig) -> Result<DirLock, ServeError> {
         Ok(lock) => Ok(lock),
         Err(LockError::Io { source, .. }) => Err(ServeError::DataDir { path, source }),
         Err(held) => Err(held.into()),
+    }
+}
+
+/// Locks those of the other directories that are a node's, for as long as the process lives, and answers the rest. Nothing is written
+/// where a disk is not mounted; and one that refuses is found to be offline.
+fn lock_further(dirs: Vec<&PathBuf>) -> Result<Vec<&PathBuf>, ServeError> {
+    let (marked, rest): (Vec<_>, Vec<_>) = dirs.into_iter().partition(|dir| dir.join(META).exists());
+    for dir in marked {
+        match DirLock::acquire(dir) {
+            Ok(lock) => std::mem::forget(lock),
+            Err(LockError::Io { .. }) => {}
+            Err(held) => return Err(held.into()),
+        }
+    }
+    Ok(rest)
+}
+
+/// For each directory the number of its filesystem, counted from 0. One that is still to be made lies on that of its parent.
+fn filesystems(config: &BrokerConfig) -> Vec<usize> {
+    let mut devices = Vec::new();
+    let number = |dir: &PathBuf| {
+        let device = whole(dir).ancestors().find_map(|it| Some(it.metadata().ok()?.dev()));
+        devices.iter().position(|it| *it == device).unwrap_or_else(|| {
+            devices.push(device);
+            devices.len() - 1
+        })
+    };
+    std::iter::once(&config.data_dir)
+        .chain(&config.further_dirs)
+        .map(number)
+        .collect()
+}
+
+/// Who takes one of the disks would have the key.
+fn check_key_is_apart(config: &BrokerConfig) -> Result<(), KeyError> {
+    let Some(KeySource::File(file)) = &config.encryption else {
+        return Ok(());
+    };
+    let has_it = |dir: &PathBuf| Some(file.canonicalize().ok()?.starts_with(dir.canonicalize().ok()?));
+    match config.further_dirs.iter().any(|dir| has_it(dir) == Some(true)) {
+        true => Err(KeyError::BesideTheData(file.clone())),
+        false => Ok(()),
     }
 }
 
@@ -55,17 +100,24 @@ pub(super) fn open_node(
 ) -> Result<Arc<Node>, ServeError> {
     let boot_id = std::env::var_os("WEIR_BOOT_ID_FILE").map(PathBuf::from);
     let allowed = descriptor_limit();
-    let descriptors = host_limits::open_files(allowed);
+    // Each has descriptors and locks of its own: none waits for another one's.
+    let filesystems = filesystems(config);
+    let count = filesystems.iter().max().map_or(1, |last| last + 1);
+    let descriptors = host_limits::open_files(allowed) / count;
     if let Some(advice) = host_limits::too_few_descriptors(config.topics.max_partitions, allowed) {
         tracing::warn!("{advice}");
     }
-    let disk = match boot_id {
+    let real = || match boot_id.clone() {
         _ if !syncs => RealDisk::without_syncs(descriptors),
         Some(path) => RealDisk::with_boot_id_path(descriptors, path),
         None => RealDisk::new(descriptors),
     };
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
-    let disk = encryption::for_node(Arc::new(disk), &config.data_dir, config.encryption.as_ref())?;
+    let unmarked = lock_further(config.further_dirs.iter().collect())?;
+    check_key_is_apart(config)?;
+    let disks = (0..count).map(|_| Arc::new(real()) as Arc<dyn Disk>).collect();
+    let disks = encryption::for_disks(disks, &config.data_dir, config.encryption.as_ref())?;
+    let disk = disks[0].clone();
     if let Some(cluster) = cluster {
         cluster.join(&*disk, &config.data_dir)?;
     }
@@ -81,7 +133,13 @@ pub(super) fn open_node(
         retention_interval_ms: config.node.log.retention_check_interval_ms as i64,
         max_cached_bytes: config.node.log.write_caching_flush_bytes,
     };
-    let node = open.run()?;
+    let of_further = filesystems[1..].iter().map(|&number| disks[number].clone());
+    let node = open.run_with(FurtherDirs {
+        dirs: config.further_dirs.iter().cloned().zip(of_further).collect(),
+        cordoned: config.cordoned_at_start(),
+        timeout_ms: config.settings().long("log.dir.failure.timeout.ms").unsigned_abs(),
+    })?;
+    lock_further(unmarked)?;
     if cluster.is_none() {
         node.check_alone()?;
     }

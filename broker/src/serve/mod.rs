@@ -9,6 +9,7 @@ mod chores;
 mod cleaner;
 mod collect;
 mod collect_cluster;
+mod collect_dirs;
 mod data_dir;
 mod doors;
 mod ephemeral;

@@ -44,7 +44,18 @@ impl TestNode {
 
     /// The same, with a clock of the test's own.
     pub(crate) fn open_at(disk: SimulatedDisk, reserve_bytes: u64, clock: Arc<dyn Clock>) -> Self {
-        let node = OpenNode {
+        let node = Self::opening(&disk, reserve_bytes, clock).run().unwrap();
+        let threads = NodeThreads::start(&node).unwrap();
+        TestNode {
+            node,
+            disk,
+            threads: Some(threads),
+        }
+    }
+
+    /// What it is started with.
+    pub(crate) fn opening(disk: &SimulatedDisk, reserve_bytes: u64, clock: Arc<dyn Clock>) -> OpenNode {
+        OpenNode {
             disk: Arc::new(disk.clone()),
             data_dir: "/data".into(),
             clock,
@@ -58,13 +69,6 @@ impl TestNode {
             reserve_bytes,
             retention_interval_ms: 300_000,
             max_cached_bytes: 64 << 20,
-        };
-        let node = node.run().unwrap();
-        let threads = NodeThreads::start(&node).unwrap();
-        TestNode {
-            node,
-            disk,
-            threads: Some(threads),
         }
     }
 

@@ -10,12 +10,15 @@ use storage::disk::Disk;
 use storage::journal::Journal;
 
 use crate::Clock;
+use crate::dirs::Dirs;
 use crate::repeats::Repeats;
 
 /// The disk, the clock and the journal of a node.
 pub(crate) struct Ground {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) data_dir: PathBuf,
+    /// That one, and the others of `log.dirs`.
+    pub(crate) dirs: Dirs,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) journal: Arc<Journal>,
     /// What was logged of things that go wrong again and again.

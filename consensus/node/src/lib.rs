@@ -7,6 +7,7 @@
 
 mod clock;
 pub mod config;
+pub mod dirs;
 mod flush;
 mod follow;
 mod ground;
@@ -29,12 +30,14 @@ mod tests;
 
 pub use clock::watch::{ClockWatch, SettledClock};
 pub use clock::{Clock, SystemClock};
+pub use dirs::find::check_first;
 pub use flush::{FlushCounters, FlushPass, Flusher};
 pub use follow::{Errand, Errands, Follower};
 pub use metadata::log::{
     MetadataError, Proposal, TOPIC as METADATA_TOPIC, TOPIC_ID as METADATA_TOPIC_ID, replay_files,
 };
 pub use node::{Node, TopicObserver, TopicSettings};
+pub use partition::arrival::future_of;
 pub use partition::directory::{count_strays, is_partition_name, strays_of, tagged_strays, topic_id_of};
 pub use partition::{
     CatchUpRules, Commit, Committed, Gate, InSyncRules, Isolation, Leader, LocalTopic, Located, Locator, Partition,

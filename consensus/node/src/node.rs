@@ -13,6 +13,7 @@ use storage::record_batch::{Marker, ProducedBatch};
 use tokio::sync::watch;
 use uuid::Uuid;
 
+use crate::dirs::moves::Moves;
 use crate::flush::{Flusher, Urgency};
 use crate::follow::Errands;
 use crate::ground::Ground;
@@ -25,7 +26,7 @@ use crate::partition::{Held, Locator, Partition, PartitionSettings, TopicMap};
 use crate::peers::{Changes, Installs, Office, Peers, Renewed, Sessions, Strand, TellAll};
 use crate::start::data_dir::Meta;
 use crate::trouble::Trouble;
-use crate::upkeep::{Cleaner, DeleteRecordsError, Idle, Removals, Retention, Room, Schedule, Scrubber};
+use crate::upkeep::{Cleaner, DeleteRecordsError, Idle, Removals, Retention, Rooms, Schedule, Scrubber};
 use crate::{Clock, say};
 
 /// What the configuration means for a topic's partitions.
@@ -54,7 +55,8 @@ pub struct Node {
     pub(crate) errands: Arc<Errands>,
     pub(crate) metadata: Arc<Metadata>,
     pub(crate) reconciler: Arc<Reconciler>,
-    pub(crate) room: Arc<Room>,
+    pub(crate) room: Arc<Rooms>,
+    pub(crate) moves: Moves,
     pub(crate) removals: Arc<Removals>,
     pub(crate) retention: Retention,
     pub(crate) cleaner: Cleaner,
@@ -73,7 +75,7 @@ pub struct Node {
 
 /// Its parts, for who works with one of them.
 impl Node {
-    /// The directory that holds everything.
+    /// The first of its directories, which has the journal and the metadata.
     pub fn data_dir(&self) -> &Path {
         &self.ground.data_dir
     }
@@ -245,7 +247,7 @@ impl Node {
 
     /// An error where only the reserve is left on the disk, which is not for records of users.
     pub fn check_room(&self, partition: &Partition) -> Result<(), LogError> {
-        if !self.is_full() || partition.topic.starts_with("__") {
+        if !self.room.of(partition).is_full() || partition.topic.starts_with("__") {
             return Ok(());
         }
         Err(LogError::Full {
@@ -281,7 +283,7 @@ impl Node {
         };
         // Of a repeat nothing was written.
         if let Append::Written(_) = &append {
-            self.room.take(batch.bytes.len());
+            self.room.of(partition).take(batch.bytes.len());
             self.flusher
                 .written(partition, batch.bytes.len(), append.end(), urgency);
         }
@@ -294,9 +296,9 @@ impl Node {
         self.retention.delete_records(targets)
     }
 
-    /// Whether there is no room but for the reserve: producers are refused.
+    /// Whether there is no room in the first directory but for the reserve: producers are refused there.
     pub fn is_full(&self) -> bool {
-        self.room.is_full()
+        self.room.first().is_full()
     }
 }
 
@@ -343,20 +345,20 @@ impl Node {
 impl Node {
     /// Does what is due. To be called every few tens of milliseconds.
     pub fn housekeep(&self) {
-        let now = self.ground.clock.monotonic_ms();
+        let (now, first) = (self.ground.clock.monotonic_ms(), self.ground.dirs.first());
         if self.schedule.marks.is_due(now) {
             self.flusher.write_marks();
         }
         self.flusher.flush_due(now);
         if self.meta.place.is_some() && self.schedule.members.is_due(now) {
-            self.room.measure();
+            self.room.first().measure();
             self.change_metadata_members();
             self.hurry_changes();
         }
         if self.schedule.slow.is_due(now) {
-            self.room.measure();
-            self.retention.trim();
-            self.removals.run();
+            self.room.first().measure();
+            self.retention.trim(first);
+            self.removals.run(first);
             self.rebuild_metadata();
             self.reconciler.apply_behind();
             self.reconciler.open_missing();
@@ -369,21 +371,24 @@ impl Node {
             }
         }
         if self.schedule.retention.is_due(now) {
-            self.retention.run();
+            self.retention.run(first);
         }
         if self.schedule.idle.is_due(now) {
-            self.idle.release();
+            self.idle.release(first);
         }
     }
 
     /// Tries again what the disk has refused partitions, for those that no client asks. It may have to wait for the disk.
     pub fn retry_refused(&self) {
         self.held.each(|partition| {
+            if partition.dir().is_offline() || partition.dir().is_stalled() {
+                return;
+            }
             self.scrubber.verify_suspected(partition);
             let reader = partition.reader();
             reader.retry_read();
             // Where only the reserve is left, it is not for records.
-            let is_kept_away = self.is_full() && !partition.topic.starts_with("__");
+            let is_kept_away = self.room.of(partition).is_full() && !partition.topic.starts_with("__");
             if reader.refuses_writes() && !is_kept_away {
                 let now_ms = self.ground.clock.wall_ms();
                 partition.with_replica(|replica| replica.retry_write(now_ms));
@@ -394,7 +399,7 @@ impl Node {
 
     /// Removes what has expired, whether it is time for that or not.
     pub fn run_retention(&self) {
-        self.retention.run();
+        self.ground.dirs.online().for_each(|dir| self.retention.run(dir));
     }
 
     /// One pass of the flusher and what follows it, on the caller's thread, for a node without threads of its own; whether there
@@ -416,7 +421,7 @@ impl Node {
         let all = self.held.all();
         self.flusher.checkpoint(&all);
         while self.flusher.pass() {}
-        self.flusher.write_marks();
+        self.flusher.lanes().for_each(Flusher::write_marks);
         let sound = self.out_of_service().is_empty() && !all.iter().any(|partition| partition.needs_flush());
         if !sound {
             say::warn!("some partitions are out of service: the next start verifies all");

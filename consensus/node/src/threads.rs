@@ -8,6 +8,7 @@ use std::thread::{Builder, JoinHandle, sleep};
 use std::time::Duration;
 
 use crate::Node;
+use crate::dirs::tend::DirThreads;
 
 /// Threads that sync: while one waits for the disk, the other takes what came meanwhile.
 const FLUSHERS: usize = 2;
@@ -23,6 +24,7 @@ pub struct NodeThreads {
     followers: Vec<JoinHandle<()>>,
     clock: Option<JoinHandle<()>>,
     is_ending: Arc<AtomicBool>,
+    of_dirs: DirThreads,
 }
 
 impl NodeThreads {
@@ -34,6 +36,7 @@ impl NodeThreads {
             followers: Vec::new(),
             clock: None,
             is_ending: Arc::default(),
+            of_dirs: DirThreads::default(),
         };
         if node.meta().place.is_some() {
             let (node, is_ending) = (node.clone(), threads.is_ending.clone());
@@ -53,12 +56,15 @@ impl NodeThreads {
             let (node, thread) = (node.clone(), Builder::new().name(format!("weir-follow-{number}")));
             threads.followers.push(thread.spawn(move || node.errands().run())?);
         }
+        threads.of_dirs.start(node)?;
         Ok(threads)
     }
 
     /// From here on nothing is synced, or committed, but by [`Flusher::pass`](crate::Flusher::pass).
     pub fn stop_flushers(&mut self) {
+        self.of_dirs.stop_tending();
         self.node.flusher().stop();
+        self.of_dirs.join_flushers();
         self.flushers.drain(..).for_each(join);
     }
 
@@ -74,6 +80,7 @@ impl Drop for NodeThreads {
         self.is_ending.store(true, Ordering::Relaxed);
         self.clock.take().into_iter().for_each(join);
         self.stop_flushers();
+        self.of_dirs.stop();
         self.node.errands().stop();
         self.followers.drain(..).for_each(join);
     }

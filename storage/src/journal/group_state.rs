@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::record::{
-    Anchor, Caching, Checkpoint, CleanedSegment, Decoded, EpochStart, GroupId, HardState, NodeRecord, RaftEntry,
+    Anchor, Caching, Checkpoint, CleanedSegment, Decoded, EpochStart, GroupId, HardState, Home, NodeRecord, RaftEntry,
     Record, SyncedMark, decode,
 };
 
@@ -42,9 +42,21 @@ pub struct GroupState {
     pub member: Option<u64>,
     /// Whether it may lack what it has reported, if it ever reported anything before its sync.
     pub caching: Option<Caching>,
+    /// The directory that has its log.
+    pub home: Home,
 }
 
 impl GroupState {
+    /// Whether its log cannot have a batch yet: none is written before the journal has a term.
+    pub fn is_blank(&self) -> bool {
+        self.hard_state.term == 0 && self.synced_mark.is_none()
+    }
+
+    /// The record of where its log lies, unless that goes without saying.
+    pub fn home_record(&self) -> Option<Record> {
+        (self.home != Home::default()).then_some(Record::Home(self.home))
+    }
+
     fn apply(&mut self, record: &Record) {
         match record {
             Record::HardState(hard_state) => self.hard_state = *hard_state,
@@ -94,6 +106,7 @@ impl GroupState {
             Record::Installed { is_in_place } => self.is_installing = !is_in_place,
             Record::Member(member) => self.member = Some(*member),
             Record::Caching(caching) => self.caching = Some(*caching),
+            Record::Home(home) => self.home = *home,
             Record::GroupRemoved => *self = Self::default(),
             Record::StartOffset { offset } => self.start_offset = Some(*offset),
         }
@@ -174,6 +187,7 @@ impl GroupState {
             .chain(self.start_offset.map(|offset| Record::StartOffset { offset }))
             .chain(self.member.map(Record::Member))
             .chain(self.caching.map(Record::Caching))
+            .chain(self.home_record())
             .chain(self.is_installing.then_some(Record::Installed { is_in_place: false }))
     }
 }
@@ -229,6 +243,7 @@ impl Mirror {
             Record::Installed { .. } => usize::from(state.is_installing) * Record::INSTALLED_SIZE,
             Record::Member(_) => state.member.map_or(0, |_| Record::MEMBER_SIZE),
             Record::Caching(_) => state.caching.map_or(0, |_| Record::CACHING_SIZE),
+            Record::Home(_) => state.home_record().map_or(0, |_| Record::HOME_SIZE),
         };
         let before = measure(state);
         state.apply(record);

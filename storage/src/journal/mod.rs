@@ -71,8 +71,8 @@ use parking_lot::Mutex;
 pub use error::JournalError;
 pub use group_state::GroupState;
 pub use record::{
-    Anchor, Caching, Checkpoint, CleanedSegment, EntryKind, EpochStart, GroupId, HardState, MAX_PAYLOAD, RaftEntry,
-    Record, SyncedMark,
+    Anchor, Caching, Checkpoint, CleanedSegment, EntryKind, EpochStart, GroupId, HardState, Home, MAX_PAYLOAD, Moving,
+    RaftEntry, Record, SyncedMark,
 };
 
 use crate::disk::{Disk, DiskFile, is_full, write_all_at};
@@ -273,6 +273,12 @@ impl Journal {
             state.synced_mark = None;
         }
         state
+    }
+
+    /// Where a group's log lies, as of the last append.
+    pub fn home(&self, group: GroupId) -> Home {
+        let state = self.state.lock();
+        state.mirror.groups.get(&group).map(|it| it.home).unwrap_or_default()
     }
 
     /// How far a group's log was cleaned, as of the last append.

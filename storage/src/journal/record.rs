@@ -23,6 +23,7 @@
 //!  17 Stopped                                              of the node, without group
 //!  18 Complete                                             of the file, without group
 //!  19 Caching         on u8, lost in term u64
+//!  20 Home            directory 16 bytes, moving u8 (0 no, 1 to, 2 arriving), to which directory 16 bytes
 //! ```
 //!
 //! A type that is not known is an error: skipping it could skip a vote.
@@ -156,6 +157,27 @@ pub struct Caching {
     pub lost_in: u64,
 }
 
+/// In which of the node's directories a group's log lies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Home {
+    /// The directory's id; nil for the first, which has the journal.
+    pub dir: Uuid,
+    /// Whether the log is on its way.
+    pub moving: Moving,
+}
+
+/// How far a log has come on its way to another directory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Moving {
+    /// It stays.
+    #[default]
+    No,
+    /// It is to go to this one. What was copied there counts for nothing yet.
+    To(Uuid),
+    /// The copy is the log now. It may not have its name yet, and the old one may still be there.
+    Arriving,
+}
+
 /// A record of a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Record {
@@ -203,6 +225,8 @@ pub enum Record {
     Member(u64),
     /// Replaces what is known of batches that were reported before their sync.
     Caching(Caching),
+    /// Replaces where the log lies. Only a node with several directories says so.
+    Home(Home),
     /// The group is gone, with all its records.
     GroupRemoved,
     /// Replaces the log start offset that was asked for: what lies below it was deleted, though its segment may be there.
@@ -275,6 +299,8 @@ impl Record {
     pub(super) const MEMBER_SIZE: usize = KEY + 8;
     /// Bytes of a [`Record::Caching`].
     pub(super) const CACHING_SIZE: usize = KEY + 9;
+    /// Bytes of a [`Record::Home`].
+    pub(super) const HOME_SIZE: usize = KEY + 33;
 
     /// Bytes that it takes.
     pub(super) fn size(&self) -> usize {
@@ -294,6 +320,7 @@ impl Record {
             Record::Installed { .. } => Record::INSTALLED_SIZE,
             Record::Member(_) => Record::MEMBER_SIZE,
             Record::Caching(_) => Record::CACHING_SIZE,
+            Record::Home(_) => Record::HOME_SIZE,
         }
     }
 
@@ -407,6 +434,17 @@ impl Record {
                 key(19);
                 out.push(u8::from(caching.is_on));
                 put(out, &[caching.lost_in]);
+            }
+            Record::Home(Home { dir, moving }) => {
+                key(20);
+                let (kind, to) = match *moving {
+                    Moving::No => (0, Uuid::nil()),
+                    Moving::To(to) => (1, to),
+                    Moving::Arriving => (2, Uuid::nil()),
+                };
+                out.extend_from_slice(dir.as_bytes());
+                out.push(kind);
+                out.extend_from_slice(to.as_bytes());
             }
         }
     }
@@ -536,6 +574,15 @@ fn decode_fields(kind: u8, fields: &mut Fields<'_>) -> Result<Record, &'static s
         19 => Record::Caching(Caching {
             is_on: fields.u8()? != 0,
             lost_in: fields.term()?,
+        }),
+        20 => Record::Home(Home {
+            dir: Uuid::from_bytes(fields.array()?),
+            moving: match (fields.u8()?, Uuid::from_bytes(fields.array()?)) {
+                (0, _) => Moving::No,
+                (1, to) => Moving::To(to),
+                (2, _) => Moving::Arriving,
+                _ => return Err("a step of a move"),
+            },
         }),
         _ => return Err("a type of record"),
     })

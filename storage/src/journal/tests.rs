@@ -525,6 +525,11 @@ pub(super) fn any_record() -> impl Strategy<Value = Record> {
         }),
         Just(Record::CleanedInPlace),
         small().prop_map(Record::Member),
+        (0u128..3, 0usize..3).prop_map(|(dir, step)| {
+            use super::Moving::{Arriving, No, To};
+            let (dir, moving) = (uuid::Uuid::from_u128(dir), [No, To(uuid::Uuid::max()), Arriving][step]);
+            Record::Home(super::Home { dir, moving })
+        }),
         (any::<bool>(), small()).prop_map(|(is_on, lost_in)| Record::Caching(super::Caching { is_on, lost_in })),
         (0i64..20).prop_map(|offset| Record::DirtyFrom { offset }),
         (small(), 0i64..20).prop_map(|(term, start)| Record::Epoch(EpochStart { term, start })),

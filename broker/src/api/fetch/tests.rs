@@ -392,6 +392,7 @@ async fn who_asks_for_a_partition_of_another_broker_is_told_where_that_is() {
         security_protocol: 0,
     };
     let broker = RegisterBrokerRecord {
+        further_dirs: 0,
         broker_id: 9,
         incarnation_id: Uuid::from_u128(1),
         broker_epoch: 0,

@@ -92,7 +92,7 @@ pub(super) fn alter_replica_log_dirs(context: &Context, request: &Request) -> Re
 pub(super) fn describe_log_dirs(_: &Context, request: &Request) -> Refusal {
     let code = if request.header.api_version >= 3 { CODE } else { 0 };
     let response = DescribeLogDirsResponse::default().with_error_code(code);
-    let encoded = codec_gaps::describe_log_dirs::encode(&request.header, &response);
+    let encoded = codec_gaps::describe_log_dirs::encode(&request.header, &response, &[]);
     Ok(encoded.map(|response| response.failed(true)).into())
 }
 

@@ -187,11 +187,11 @@ async fn uncordoned(cluster: &Cluster, nodes: Vec<Node>) -> Result<Vec<Node>, Cl
     let mut open = Vec::new();
     for node in nodes {
         let settings = cluster.configs(&broker(node.id), false).await?;
-        let dirs = settings
-            .into_iter()
-            .find(|it| it.name == CORDONED)
-            .and_then(|it| it.value);
-        if dirs.is_none_or(|dirs| dirs.is_empty()) {
+        let value = |name: &str| settings.iter().find(|it| it.name == name)?.value.as_deref();
+        let count = value("log.dirs")
+            .or(value("log.dir"))
+            .map_or(1, |all| all.split(',').count());
+        if value(CORDONED).is_none_or(|dirs| !node::dirs::are_all_named(dirs, count)) {
             open.push(node);
         }
     }

@@ -66,6 +66,9 @@ pub(in crate::cli) struct Topic {
 #[derive(Debug, Default, Serialize)]
 pub(in crate::cli) struct Host {
     pub(in crate::cli) data_dir: PathBuf,
+    /// It is one more of a broker whose first was looked at: what is said of the machine is said there.
+    #[serde(skip)]
+    pub(in crate::cli) is_further: bool,
     /// The broker whose it is, if that has answered.
     pub(in crate::cli) broker: Option<i32>,
     /// Its permissions.

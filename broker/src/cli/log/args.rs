@@ -50,6 +50,11 @@ pub enum LogCommand {
     ///
     /// The broker must be stopped. What is broken off goes on when it is run again.
     Decrypt(ConvertArgs),
+    /// Give up one of log.dirs whose disk is lost, and have an empty directory take its place
+    ///
+    /// The broker must be stopped. When it starts, the partitions that lay there are made anew from other nodes' replicas. Those
+    /// without one are damaged until they are restored from a copy, or given up with `weir log repair`.
+    ReplaceDir(ReplaceDirArgs),
 }
 
 /// Arguments of `weir log verify`.
@@ -86,6 +91,23 @@ pub struct ConvertArgs {
     pub path: PathBuf,
     #[command(flatten)]
     pub(super) key: KeyArgs,
+}
+
+/// Arguments of `weir log replace-dir`.
+#[derive(Debug, Args)]
+pub struct ReplaceDirArgs {
+    /// Agree that what was in the directory is never used again
+    #[arg(long, required = true)]
+    pub accept_loss: bool,
+    /// The first of log.dirs
+    #[arg(value_name = "DIR")]
+    pub first: PathBuf,
+    /// The one that is lost
+    #[arg(value_name = "LOST")]
+    pub lost: PathBuf,
+    /// The one that takes its place in log.dirs [default: the same path]
+    #[arg(long, value_name = "NEW")]
+    pub with: Option<PathBuf>,
 }
 
 /// Where the key of an encrypted data directory comes from.

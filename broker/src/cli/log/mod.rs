@@ -6,6 +6,7 @@ mod dump;
 mod foreign;
 mod owner;
 mod repair;
+mod replace_dir;
 mod segment_file;
 mod target;
 mod verify;
@@ -29,6 +30,7 @@ pub(super) fn run_log(args: &LogArgs) -> Result<(), ToolError> {
         LogCommand::Repair(args) => repair::run_repair(args),
         LogCommand::Encrypt(args) => convert::run_convert(args, true),
         LogCommand::Decrypt(args) => convert::run_convert(args, false),
+        LogCommand::ReplaceDir(args) => replace_dir::run_replace_dir(args),
     };
     done.map_err(ToolError::Failed)
 }

@@ -19,9 +19,11 @@ pub(super) fn run_repair(args: &RepairArgs) -> Result<(), String> {
     }
     let target = Target::open_to_repair(&args.path, &args.key)?;
     let repaired = repair_all(&target);
-    let dir = target.data_dir.display();
-    give_to_owner(&target.data_dir)
-        .map_err(|error| format!("cannot give the files that were repaired to the owner of {dir}: {error}"))?;
+    for dir in target.dirs() {
+        let shown = dir.display();
+        give_to_owner(dir)
+            .map_err(|error| format!("cannot give the files that were repaired to the owner of {shown}: {error}"))?;
+    }
     repaired
 }
 
@@ -33,6 +35,11 @@ fn repair_all(target: &Target) -> Result<(), String> {
         ));
     };
     let (partitions, _) = target.partitions(Some(&stopped))?;
+    if let Some((name, why)) = partitions.iter().find_map(|it| Some((&it.name, it.offline.as_ref()?))) {
+        return Err(format!(
+            "nothing is repaired, for {name} cannot be read: {why}. A disk that is lost is given up with `weir log replace-dir`"
+        ));
+    }
     let (journal, _) = Journal::open(target.disk.clone(), &target.data_dir).map_err(|error| error.to_string())?;
     let mut repaired = 0;
     for partition in partitions.iter().filter(|it| !it.is_of_another_topic()) {

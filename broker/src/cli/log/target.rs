@@ -1,19 +1,21 @@
 //! What a command that looks after logs was pointed at: a data directory of a broker that is not running, or a partition
 //! in it; what its journal and the cluster's metadata say of it, read without a change to anything.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use storage::disk::{DirLock, Disk, LockError, RealDisk};
-use storage::journal::{GroupId, GroupState, Journal, RecoveredJournal};
+use storage::journal::{GroupId, GroupState, Journal, Moving, RecoveredJournal};
 use storage::log::verify::{Verified, verify, verify_journaled};
 use storage::log::{LogError, LogFiles, StopKind};
 
 use super::KeyArgs;
 use crate::encryption;
+use node::dirs::roster::{Roster, boot_id_of_stopped};
 use node::{
-    METADATA_TOPIC, METADATA_TOPIC_ID, Meta, is_partition_name, read_meta, replay_files, stop_kind, topic_id_of,
+    METADATA_TOPIC, METADATA_TOPIC_ID, Meta, future_of, is_partition_name, read_meta, replay_files, stop_kind,
+    topic_id_of,
 };
 
 /// Descriptors that a command keeps open at most.
@@ -24,6 +26,8 @@ pub(in crate::cli) struct Target {
     pub(in crate::cli) disk: Arc<dyn Disk>,
     pub(in crate::cli) data_dir: PathBuf,
     pub(in crate::cli) meta: Meta,
+    /// The node's other directories, if it has any.
+    roster: Option<Roster>,
     /// The partition that was named; all of them, where none was.
     only: Option<String>,
     _lock: DirLock,
@@ -44,6 +48,8 @@ pub(super) struct Partition {
     pub(super) nameless: Option<String>,
     /// The metadata does not have it, and is damaged.
     pub(super) may_be_forgotten: bool,
+    /// Why nothing can be said of it: the one of `log.dirs` in which it lies is not there.
+    pub(super) offline: Option<String>,
 }
 
 impl Partition {
@@ -99,20 +105,23 @@ impl Target {
         };
         let said = |error: &dyn std::fmt::Display| error.to_string();
         let read = |dir: &Path| {
+            // Any of a node's directories stands for all.
+            let dir = &Roster::first_beside(&*disk, dir).unwrap_or_else(|| dir.to_owned());
             let disk = encryption::for_tool(disk.clone(), dir, key.source().as_ref()).map_err(|error| said(&error))?;
             let meta = read_meta(&*disk, dir).map_err(|error| said(&error))?;
-            Ok::<_, String>(meta.map(|meta| (disk, meta)))
+            Ok::<_, String>(meta.map(|meta| (dir.clone(), disk, meta)))
         };
-        let (data_dir, (disk, meta), only) = match (read(&path)?, path.parent()) {
-            (Some(found), _) => (path.clone(), found, None),
+        let ((data_dir, disk, meta), only) = match (read(&path)?, path.parent()) {
+            (Some(found), _) => (found, None),
             (None, Some(parent)) => match read(parent)? {
-                Some(found) => (parent.to_path_buf(), found, Some(partition_name(&path)?)),
+                Some(found) => (found, Some(partition_name(&path)?)),
                 None => return Err(no_data(&path)),
             },
             (None, None) => return Err(no_data(&path)),
         };
         let lock = acquire(&data_dir).map_err(|error| said(&error))?;
         Ok(Target {
+            roster: Roster::read(&*disk, &data_dir).map_err(|error| said(&error))?,
             disk,
             data_dir,
             meta,
@@ -125,6 +134,7 @@ impl Target {
     pub(super) fn journal(&self) -> Result<Option<StoppedJournal>, String> {
         let found = Journal::inspect(&*self.disk, &self.data_dir).map_err(|error| error.to_string())?;
         let boot_id = self.disk.boot_id(&self.data_dir).map_err(|error| error.to_string())?;
+        let boot_id = boot_id_of_stopped(&*self.disk, &self.data_dir, boot_id).map_err(|error| error.to_string())?;
         Ok(found.map(|recovered| StoppedJournal {
             stop: stop_kind(&recovered, &boot_id),
             recovered,
@@ -140,11 +150,14 @@ impl Target {
             Ok((expected, is_whole)) => (expected, is_whole, None),
             Err(problem) => (BTreeMap::new(), false, Some(problem)),
         };
-        let entries = self.disk.list(&self.data_dir);
-        let entries = entries.map_err(|error| format!("cannot list {}: {error}", self.data_dir.display()))?;
-        let there = entries.into_iter().filter(|entry| entry.is_dir);
-        let there: Vec<String> = there.map(|entry| entry.name).collect();
-        let mut names: Vec<&String> = there.iter().filter(|name| is_partition_name(name)).collect();
+        let (dirs, mut there) = (self.dirs(), BTreeSet::new());
+        for dir in &dirs {
+            let entries = self.disk.list(dir);
+            let entries = entries.map_err(|error| format!("cannot list {}: {error}", dir.display()))?;
+            there.extend(entries.into_iter().filter(|it| it.is_dir).map(|it| (it.name, *dir)));
+        }
+        let all = there.iter().map(|(name, _)| name);
+        let mut names: Vec<&String> = all.filter(|name| is_partition_name(name)).collect();
         names.extend(expected.keys());
         names.sort_unstable();
         names.dedup();
@@ -155,7 +168,16 @@ impl Target {
         }
         let mut partitions = Vec::with_capacity(names.len());
         for name in names {
-            let files = self.files(name);
+            let (dir, offline) = match expected.get(name).zip(journal) {
+                Some((group, journal)) => self.dir_of(name, *group, journal),
+                None => {
+                    let found = dirs.iter().find(|dir| there.contains(&(name.clone(), **dir)));
+                    (found.map_or(&*self.data_dir, |dir| dir).join(name), None)
+                }
+            };
+            let named = dir.file_name().map(|it| it.to_string_lossy().into_owned());
+            let has_directory = named.zip(dir.parent()).is_some_and(|it| there.contains(&it));
+            let files = LogFiles::new(self.disk.clone(), dir);
             let (topic_id, nameless) = match topic_id_of(&*files.disk, &files.dir) {
                 Ok(topic_id) => (topic_id, None),
                 Err(error) => (None, Some(error.to_string())),
@@ -166,7 +188,8 @@ impl Target {
                     .zip(number)
                     .map(|(topic_id, partition)| GroupId { topic_id, partition }),
                 expected: expected.get(name).copied(),
-                has_directory: there.contains(name),
+                has_directory,
+                offline,
                 nameless,
                 may_be_forgotten: !is_whole && !expected.contains_key(name),
                 name: name.clone(),
@@ -174,6 +197,48 @@ impl Target {
             });
         }
         Ok((partitions, problem))
+    }
+
+    /// Those of the node's directories that are there.
+    pub(super) fn dirs(&self) -> Vec<&Path> {
+        let further = self.roster.iter().flat_map(|roster| {
+            let listed = roster.listed.iter();
+            listed.filter(|it| roster.why_not_of(&*self.disk, it, &self.data_dir).is_none())
+        });
+        std::iter::once(&*self.data_dir)
+            .chain(further.map(|it| &*it.path))
+            .collect()
+    }
+
+    /// Where the journal has a partition's log, and why nothing can be said of that, if so.
+    fn dir_of(&self, name: &str, group: GroupId, journal: &StoppedJournal) -> (PathBuf, Option<String>) {
+        let home = journal
+            .recovered
+            .groups
+            .get(&group)
+            .map(|it| it.home)
+            .unwrap_or_default();
+        let listed = self
+            .roster
+            .as_ref()
+            .and_then(|roster| Some((roster, roster.by_id(home.dir)?)));
+        let (dir, offline) = match listed {
+            Some((roster, listed)) => {
+                let offline = |why| format!("the directory {} is offline: {why}", listed.path.display());
+                (
+                    &listed.path,
+                    roster.why_not_of(&*self.disk, listed, &self.data_dir).map(offline),
+                )
+            }
+            None if home.dir.is_nil() => (&self.data_dir, None),
+            None => (
+                &self.data_dir,
+                Some("weir.dirs does not list the directory that it lies in".to_owned()),
+            ),
+        };
+        let (dir, copy) = (dir.join(name), future_of(&dir.join(name), group));
+        let is_unnamed = home.moving == Moving::Arriving && !dir.exists() && copy.exists();
+        (if is_unnamed { copy } else { dir }, offline)
     }
 
     /// Reads a partition through, beside the journal where there is one.

@@ -156,6 +156,13 @@ impl Report {
 }
 
 fn verified(target: &Target, partition: &Partition, journal: Option<&StoppedJournal>) -> VerifiedLog {
+    if partition.offline.is_some() {
+        return VerifiedLog {
+            name: partition.name.clone(),
+            unread: partition.offline.clone(),
+            ..VerifiedLog::default()
+        };
+    }
     let verified = match target.verify(partition, journal) {
         Ok(verified) => verified,
         Err(error) => {

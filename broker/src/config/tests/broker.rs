@@ -165,7 +165,7 @@ fn all_problems_are_told_at_once_in_the_order_of_the_file() {
         ("authorizer.class.name", "Acl"),
         ("listeners", "OUTSIDE://:9092"),
         ("advertised.listeners", "OUTSIDE://host:9092"),
-        ("log.dirs", "/a,/b"),
+        ("log.dirs", "/a,/a/b"),
         ("num.partitions", "x"),
     ]));
     let said = problems.unwrap_err().to_string();
@@ -196,6 +196,21 @@ fn a_name_with_two_values_is_told() {
         ["server.properties, line 2: num.partitions holds, and not the other value in line 1"]
     );
     assert!(warnings(&[("num.partitions", "1"), ("num.partitions", "1 ")]).is_empty());
+}
+
+#[test]
+fn of_several_directories_only_those_are_cordoned_that_there_are() {
+    let several = broker(&[("log.dirs", "/a, /b,/c"), ("cordoned.log.dirs", "/b/")]);
+    assert_eq!(several.data_dir, PathBuf::from("/a"));
+    assert_eq!(several.further_dirs, ["/b", "/c"].map(PathBuf::from));
+    assert_eq!(several.cordoned_at_start(), ["/b/"]);
+    assert_eq!(
+        ["", "*", "/c, /a"].map(|it| several.refuse_cordon(it)),
+        [None, None, None]
+    );
+    assert!(several.refuse_cordon("/a,/d").is_some_and(|it| it.contains("has /d")));
+    assert!(refusal(&[("log.dirs", "/a,/b"), ("cordoned.log.dirs", "/d")]).contains("none of log.dirs"));
+    assert_eq!(broker(&[("log.dirs", "/a")]).refuse_cordon("yes"), None);
 }
 
 #[test]
@@ -231,7 +246,7 @@ fn a_wrong_value_is_refused_with_what_would_be_right() {
         r#"delete.topic.enable cannot be "yes": give true or false"#
     );
     assert!(said("log.cleanup.policy", "keep").ends_with("give compact, delete"));
-    assert!(said("log.dirs", "a,,b").contains("2 directories"));
+    assert!(said("log.dirs", "/a,,/a/").contains("names /a twice"));
     assert!(said("max.connections.per.ip.overrides", "x").contains("HOST:COUNT"));
 }
 
@@ -243,7 +258,6 @@ fn what_would_give_false_safety_is_refused() {
         ("remote.log.storage.system.enable", "true"),
         ("create.topic.policy.class.name", "Policy"),
         ("config.providers", "file"),
-        ("log.dirs", "/a,/b"),
         ("process.roles", "controller"),
     ] {
         let sentence = refusal(&[(name, value)]);

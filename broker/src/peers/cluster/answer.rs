@@ -6,7 +6,7 @@ use bytes::Bytes;
 use consensus::member_of;
 use model::Error;
 use node::Committed;
-use node::metadata::decide::{Registration, admit, is_out, register_broker};
+use node::metadata::decide::{Registration, admit, is_out, register_with_dirs};
 use node::metadata::features::finalize;
 use node::metadata::image::Image;
 use node::metadata::record::{BrokerEndpoint, Directory};
@@ -41,6 +41,7 @@ impl Cluster {
                 life,
                 endpoints,
                 rack,
+                further_dirs,
             } => {
                 // The committed metadata is the controller's: who is not in it was taken out.
                 if let Some(reason) = self.controlled_here().and_then(|image| {
@@ -67,7 +68,7 @@ impl Cluster {
                     endpoints: endpoints.into_iter().map(endpoint).collect(),
                     rack,
                 };
-                self.runtime.block_on(self.register_here(&registration))
+                self.runtime.block_on(self.register_here(&registration, further_dirs))
             }
             Question::Request(asker) => return self.answer_request(&asker, body),
             Question::Table { topic, change } => return self.runtime.block_on(self.change_here(&topic, change)),
@@ -142,9 +143,9 @@ impl Cluster {
         }
     }
 
-    pub(super) async fn register_here(&self, registration: &Registration) -> Answer {
+    pub(super) async fn register_here(&self, registration: &Registration, further_dirs: u32) -> Answer {
         let register = |image: &Image| {
-            let mut decision = register_broker(image, registration);
+            let mut decision = register_with_dirs(image, registration, further_dirs);
             // A new cluster has no earlier release to go back to.
             let is_new = image.features().next().is_none();
             decision.records.extend(is_new.then(finalize));

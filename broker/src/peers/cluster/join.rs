@@ -146,9 +146,15 @@ impl Cluster {
         let mut said = false;
         let registered_until = loop {
             let answer = match node.is_controller() {
-                true => self.runtime.block_on(self.register_here(&registration)),
+                true => self
+                    .runtime
+                    .block_on(self.register_here(&registration, node.further_dirs())),
                 false => self
-                    .ask_controller(&question_of(&registration, self.identity().directory))
+                    .ask_controller(&question_of(
+                        &registration,
+                        self.identity().directory,
+                        node.further_dirs(),
+                    ))
                     .unwrap_or(Answer::Later(String::new())),
             };
             if let Answer::Done { applied } = answer {
@@ -240,7 +246,7 @@ fn directory_id(disk: &dyn Disk, data_dir: &Path) -> Result<Uuid, DataDirError> 
     }
 }
 
-fn question_of(registration: &Registration, directory: Directory) -> Question {
+fn question_of(registration: &Registration, directory: Directory, further_dirs: u32) -> Question {
     let endpoint = |endpoint: &BrokerEndpoint| Endpoint {
         name: endpoint.name.clone(),
         host: endpoint.host.clone(),
@@ -253,5 +259,6 @@ fn question_of(registration: &Registration, directory: Directory) -> Question {
         life: registration.incarnation_id,
         endpoints: registration.endpoints.iter().map(endpoint).collect(),
         rack: registration.rack.clone(),
+        further_dirs,
     }
 }

@@ -16,8 +16,12 @@ pub fn decode(body: &Bytes, version: i16) -> Result<DescribeLogDirsRequest, Deco
     request::decode(body, version.min(NEWEST_OF_CODEC))
 }
 
-/// Encodes a DescribeLogDirs response, versions 1 to 5. No directory is cordoned.
-pub fn encode(header: &RequestHeader, body: &DescribeLogDirsResponse) -> Result<Response, EncodeError> {
+/// Encodes a DescribeLogDirs response, versions 1 to 5. `cordoned`: whether each directory is.
+pub fn encode(
+    header: &RequestHeader,
+    body: &DescribeLogDirsResponse,
+    cordoned: &[bool],
+) -> Result<Response, EncodeError> {
     if header.api_version <= NEWEST_OF_CODEC {
         return Response::encode(header, body);
     }
@@ -25,7 +29,7 @@ pub fn encode(header: &RequestHeader, body: &DescribeLogDirsResponse) -> Result<
     out.i32(body.throttle_time_ms);
     out.i16(body.error_code);
     out.length(body.results.len());
-    for result in &body.results {
+    for (place, result) in body.results.iter().enumerate() {
         out.i16(result.error_code);
         out.string(&result.log_dir);
         out.length(result.topics.len());
@@ -43,7 +47,7 @@ pub fn encode(header: &RequestHeader, body: &DescribeLogDirsResponse) -> Result<
         }
         out.i64(result.total_bytes);
         out.i64(result.usable_bytes);
-        let is_cordoned = false;
+        let is_cordoned = cordoned.get(place) == Some(&true);
         out.bytes.put_u8(u8::from(is_cordoned));
         out.tagged_fields(&result.unknown_tagged_fields);
     }

@@ -141,7 +141,7 @@ reasons! {
     Metrics = "metrics", "metrics are read at /metrics of the admin listener";
     NodeLogin = "node-login", "brokers know each other by the cluster's secret, and log in nowhere";
     OldAddress = "old-address", "removed in Kafka 3, where listeners and advertised.listeners say it";
-    OneLogDir = "one-log-dir", "a node has one data directory";
+    LogDirMoves = "log-dir-moves", "each directory takes in one partition at a time, at a rate that needs no windows";
     Policy = "policy", "Java classes cannot be loaded, so the policy would not be enforced";
     Preallocate = "preallocate", "segments are never preallocated";
     Purgatory = "purgatory", "a request that waited leaves its queue at once";

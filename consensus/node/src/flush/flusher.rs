@@ -12,6 +12,7 @@ use super::pass::{FlushCounters, FlushPass, Taken, or_abort, sync_log};
 use super::queue::{FlushQueue, Urgency};
 use super::side_by_side::SideBySide;
 use super::whole_sync::WholeSync;
+use crate::dirs::LogDir;
 use crate::ground::Ground;
 use crate::partition::{Held, Partition};
 
@@ -23,12 +24,15 @@ const CHECKPOINT_FILES: usize = 5;
 /// Makes durable what the partitions write.
 pub struct Flusher {
     pub(super) ground: Arc<Ground>,
-    held: Arc<Held>,
+    pub(super) held: Arc<Held>,
+    /// The directory whose partitions it flushes, and the flushers of the others: see [`super::lanes`].
+    pub(super) dir: Arc<LogDir>,
+    pub(super) further: Vec<Flusher>,
     pub(super) queue: Arc<FlushQueue>,
     pub(super) counters: Arc<FlushCounters>,
     /// Set where the flusher has threads of its own.
     pub(super) syncing: OnceLock<SideBySide<Taken>>,
-    pub(super) whole_sync: WholeSync,
+    pub(super) whole_sync: Arc<WholeSync>,
     cached: Cached,
     marks: Marks,
 }
@@ -43,12 +47,14 @@ impl Flusher {
         max_cached_bytes: u64,
     ) -> Self {
         Flusher {
+            dir: ground.dirs.first().clone(),
+            further: Vec::new(),
             ground,
             held,
             queue,
             counters,
             syncing: OnceLock::new(),
-            whole_sync: WholeSync::default(),
+            whole_sync: Arc::default(),
             cached: Cached::new(max_cached_bytes),
             marks: Marks::default(),
         }
@@ -71,7 +77,7 @@ impl Flusher {
 
     /// A partition is to be flushed.
     pub(crate) fn push(&self, partition: &Arc<Partition>, urgency: Urgency) {
-        self.queue.push(partition, urgency);
+        self.of(partition.dir()).queue.push(partition, urgency);
     }
 
     /// What is queued is flushed at once, all in one pass.
@@ -83,7 +89,7 @@ impl Flusher {
     pub(crate) fn written(&self, partition: &Arc<Partition>, bytes: usize, end: BatchEnd, urgency: Urgency) {
         let settings = partition.settings();
         if partition.durability() == Durability::Synced || partition.wants_flush() {
-            self.queue.push(partition, urgency);
+            self.push(partition, urgency);
         } else {
             if !partition.flush_planned.load(Ordering::Acquire) {
                 let due = self.ground.clock.monotonic_ms() + settings.flush_ms;
@@ -95,13 +101,13 @@ impl Flusher {
         }
         // A pass may have come by before it was queued: then nobody waits for what is queued now.
         if urgency == Urgency::WhenAwaited && partition.fate(end) != Fate::Open {
-            self.queue.look_after();
+            self.of(partition.dir()).queue.look_after();
         }
     }
 
     fn push_all(&self, partitions: Vec<Arc<Partition>>) {
         for partition in partitions {
-            self.queue.push(&partition, Urgency::Now);
+            self.push(&partition, Urgency::Now);
         }
     }
 
@@ -112,7 +118,7 @@ impl Flusher {
             self.ground.journal.hurry();
             self.queue.push_journal();
         }
-        self.queue.look_after();
+        self.lanes().for_each(|lane| lane.queue.look_after());
     }
 
     /// Notes in the journal how far the partitions are synced.
@@ -133,7 +139,7 @@ impl Flusher {
 
     /// Lets the threads end once all that is queued is flushed. Nothing may be appended any more.
     pub fn stop(&self) {
-        self.queue.stop();
+        self.lanes().for_each(|lane| lane.queue.stop());
     }
 
     /// Flushes what is queued on the caller's thread, where that has been fast of late.
@@ -147,6 +153,9 @@ impl Flusher {
 
     /// A partition is to be flushed now: on the caller's thread, where that has been fast of late.
     pub(crate) fn flush_here_if_fast(&self, partition: &Arc<Partition>) {
+        if !partition.dir().is_first() {
+            return self.push(partition, Urgency::Now);
+        }
         self.queue.push(partition, Urgency::WhenAwaited);
         self.pass_if_fast();
         if partition.queued.load(Ordering::SeqCst) || partition.wants_flush() {
@@ -156,19 +165,19 @@ impl Flusher {
 
     /// One pass on the caller's thread, if anything is queued; whether there was.
     pub fn pass(&self) -> bool {
-        match self.queue.take() {
-            Some(batch) => {
-                self.flush(batch, false);
-                true
-            }
-            None => false,
-        }
+        let passes = self
+            .lanes()
+            .filter_map(|lane| Some(lane.flush(lane.queue.take()?, false)));
+        passes.count() > 0
     }
 
     /// Writes out what all partitions derive from their logs, so that the next start reads nothing.
     pub(crate) fn checkpoint(&self, partitions: &[Arc<Partition>]) {
         // What is written stays open until it is synced: not all of thousands at once.
-        let at_once = (self.ground.disk.max_dirty_files() / CHECKPOINT_FILES).clamp(1, CHECKPOINTS_AT_ONCE);
+        self.further.iter().for_each(|lane| lane.checkpoint(partitions));
+        let is_own = |it: &&Arc<Partition>| it.dir().place == self.dir.place;
+        let partitions: Vec<_> = partitions.iter().filter(is_own).collect();
+        let at_once = (self.dir.disk.max_dirty_files() / CHECKPOINT_FILES).clamp(1, CHECKPOINTS_AT_ONCE);
         for some in partitions.chunks(at_once) {
             some.iter()
                 .for_each(|partition| self.queue.push(partition, Urgency::Now));
@@ -219,14 +228,18 @@ impl Flusher {
         if failures == failures_before {
             return;
         }
-        self.held.each(|partition| partition.doubt_names());
+        self.held.each(|partition| {
+            if Arc::ptr_eq(&partition.dir().disk, &self.dir.disk) {
+                partition.doubt_names();
+            }
+        });
         self.whole_sync.note_doubted(failures);
     }
 
     /// Syncs the filesystem as a whole; whether it did.
     pub(crate) fn sync_whole(&self) -> bool {
-        let Ground { disk, data_dir, .. } = &*self.ground;
-        self.sync_whole_by(|| disk.sync_filesystem(data_dir))
+        let LogDir { disk, path, .. } = &*self.dir;
+        !self.dir.is_offline() && self.sync_whole_by(|| disk.sync_filesystem(path))
     }
 
     pub(crate) fn sync_whole_by(&self, sync: impl FnOnce() -> io::Result<()>) -> bool {

@@ -2,6 +2,7 @@
 
 mod cached;
 mod flusher;
+mod lanes;
 mod marks;
 mod pass;
 mod queue;

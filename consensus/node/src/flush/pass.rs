@@ -94,13 +94,13 @@ impl FlushPass {
     /// Syncs it.
     pub(crate) fn sync(&mut self, flusher: &Flusher) {
         let journal_result = sync_journal(&self.flushes, flusher);
-        self.is_whole = sync_filesystem(&self.flushes, flusher);
+        self.is_whole = flusher.dir.watched(|| sync_filesystem(&self.flushes, flusher));
         match journal_result {
             Err(error) => self.set_results(|_| Err(poisoned_by(&error))),
             Ok(()) if self.is_whole => {
                 self.set_results(|flush| flush.log.as_ref().map_or(Ok(()), LogFlush::check_sound))
             }
-            Ok(()) => sync_logs(&mut self.flushes, flusher),
+            Ok(()) => flusher.dir.watched(|| sync_logs(&mut self.flushes, flusher)),
         }
     }
 
@@ -199,7 +199,8 @@ fn sync_journal(flushes: &[Taken], flusher: &Flusher) -> Result<(), JournalError
         .filter_map(|(_, flush, _)| flush.as_ref().map(|flush| flush.journal))
         .max()
         .unwrap_or(JournalPosition::default());
-    if needed > journal.synced() || journal.needs_sync() {
+    // Another directory waits for the first one's disk only where it has to.
+    if needed > journal.synced() || (flusher.dir.is_first() && journal.needs_sync()) {
         counters.syncs.fetch_add(1, Ordering::Relaxed);
         return journal.sync().map(|_| ()).inspect_err(|error| {
             counters.failures.fetch_add(1, Ordering::Relaxed);

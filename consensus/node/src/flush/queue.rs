@@ -6,8 +6,8 @@
 //! than [`PATIENCE`] another begins. Where passes are so fast that the threads' switches cost more (tmpfs, a disk whose
 //! cache outlives a power cut), who waits for one of a few does it himself.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
@@ -49,9 +49,18 @@ pub(crate) enum Urgency {
 pub(crate) struct FlushQueue {
     state: Mutex<State<Arc<Partition>>>,
     filled: Condvar,
+    /// Those of all directories, where there are several.
+    all: OnceLock<Vec<Weak<FlushQueue>>>,
 }
 
 impl FlushQueue {
+    /// Who hurries one of these hurries all: what a request has written to several disks is synced at the same time.
+    pub(crate) fn join(all: &[Arc<FlushQueue>]) {
+        for queue in all {
+            queue.all.get_or_init(|| all.iter().map(Arc::downgrade).collect());
+        }
+    }
+
     /// Queues a partition unless it is queued or in a flush; one that is to be flushed now is then flushed again.
     pub(crate) fn push(&self, partition: &Arc<Partition>, urgency: Urgency) {
         if urgency == Urgency::Now {
@@ -95,6 +104,13 @@ impl FlushQueue {
 
     /// Somebody waits for what is queued, if anything is.
     pub(crate) fn hurry(&self) {
+        match self.all.get() {
+            Some(all) => all.iter().filter_map(Weak::upgrade).for_each(|it| it.hurry_own()),
+            None => self.hurry_own(),
+        }
+    }
+
+    fn hurry_own(&self) {
         let mut state = self.state.lock();
         let wakes = !state.queued.is_empty() && state.await_it();
         drop(state);

@@ -3,13 +3,14 @@
 mod remove;
 
 use std::io;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use consensus::{FOUNDER, Replica, Role, member_of};
 use parking_lot::Mutex;
 use storage::journal::{CleanedSegment, GroupId, JournalError};
-use storage::log::{LogError, LogFiles, StopKind};
+use storage::log::{LogError, LogFiles, StopKind, install_dir};
 use storage::planted::{Bug, is_planted};
 
 use super::features::WEIR_VERSION;
@@ -17,6 +18,8 @@ use super::image::{Image, Overrides, Partition as ImagePartition, ResourceType, 
 use super::known::Metadata;
 use super::log::MetadataError;
 use super::topic_name::TRANSACTION_STATE_TOPIC;
+use crate::dirs::LogDir;
+use crate::dirs::place::{Placer, Preferred};
 use crate::flush::{Flusher, Urgency};
 use crate::follow::{Errand, Errands, Follower};
 use crate::ground::Ground;
@@ -59,6 +62,7 @@ pub(crate) struct Reconciler {
     pub(crate) has_predecessors: AtomicBool,
     /// This boot's id, while the journal has an earlier one because some partition could not be read yet.
     pub(crate) boot_to_note: Mutex<Option<String>>,
+    pub(crate) preferred: Preferred,
 }
 
 /// Applies the metadata whenever more of it is committed.
@@ -160,7 +164,7 @@ impl Reconciler {
     /// at it.
     pub(crate) fn install(
         &self,
-        group: GroupId,
+        (group, files): (GroupId, &Path),
         manifest: &Manifest,
         segments: Vec<CleanedSegment>,
     ) -> Result<bool, LogError> {
@@ -168,6 +172,10 @@ impl Reconciler {
         let Some(partition) = self.held.topics.partition_by_id(group.topic_id, group.partition) else {
             return Ok(false);
         };
+        if partition.is_leaving() || install_dir(&partition.reader().files().dir) != files {
+            // It moves to another directory, or has done so since the files came.
+            return Ok(false);
+        }
         // What it has beyond the offer may have been answered already.
         let may_go = |replica: &Replica| {
             manifest.is_for(partition.member)
@@ -187,7 +195,7 @@ impl Reconciler {
         let journal = &self.ground.journal;
         let decided = journal.append(&records).and_then(|_| journal.sync());
         let placed = match &decided {
-            Ok(_) => installed::put_in_place(&self.ground.disk, journal, group, &dir),
+            Ok(_) => installed::put_in_place(&partition.dir().disk, journal, group, &dir),
             Err(error) => Err(LogError::Io {
                 operation: "note",
                 path: dir.clone(),
@@ -198,6 +206,15 @@ impl Reconciler {
         self.tries.lock().note_rebuilt(group);
         self.open_topics(&self.metadata.image_full(), false, None);
         placed.map(|()| true)
+    }
+
+    /// Opens a partition that was closed to be moved, where the journal says. Until then the closed one is found. The caller keeps
+    /// the node's partitions from changing.
+    pub(crate) fn open_again(&self, partition: &Partition) {
+        partition.note_left();
+        // What was opened in this life is as after a kill.
+        self.tries.lock().note_rebuilt(partition.id);
+        self.open_topics(&self.metadata.image_full(), false, None);
     }
 
     /// Applies the committed metadata that could not be read when it was committed.
@@ -280,7 +297,8 @@ impl Reconciler {
         let _nothing_changes = self.applying.lock();
         let topics = self.held.topics.load_full();
         let mut has_closed = false;
-        for partition in topics.partitions().filter(|it| !it.is_stand_in()) {
+        let may_be_asked = |it: &Partition| !it.is_stand_in() && !it.is_leaving() && !it.dir().is_stalled();
+        for partition in topics.partitions().filter(|it| may_be_asked(it)) {
             if self.close_to_rebuild(partition) {
                 self.held.topics.update(|topics| topics.remove_partition(partition.id));
                 has_closed = true;
@@ -323,16 +341,30 @@ impl Reconciler {
             return Ok(false);
         }
         for (topic, index, known) in self.held_here(image) {
-            if self.opening(topic, index, known, image).settle_lengths().is_err() {
+            let opening = self.opening(topic, index, known, image, None);
+            if !opening.dir.is_offline() && opening.settle_lengths().is_err() {
                 // Opening that one will say why.
                 return Ok(false);
             }
         }
-        match self.ground.disk.sync_filesystem(&self.ground.data_dir) {
-            Ok(()) => Ok(true),
-            Err(error) if error.kind() == io::ErrorKind::Unsupported => Ok(false),
-            Err(error) => Err(error),
+        let mut is_synced = true;
+        for dir in self.ground.dirs.online() {
+            let Err(error) = dir.disk.sync_filesystem(&dir.path) else {
+                continue;
+            };
+            let is_beside = |it: &&Arc<LogDir>| Arc::ptr_eq(&it.disk, &dir.disk);
+            match error.kind() {
+                io::ErrorKind::Unsupported => is_synced = false,
+                _ if is_beside(&self.ground.dirs.first()) => return Err(error),
+                _ => self
+                    .ground
+                    .dirs
+                    .online()
+                    .filter(is_beside)
+                    .for_each(|it| it.fail(&error)),
+            }
         }
+        Ok(is_synced)
     }
 
     /// How many partitions of the image have a replica on this node.
@@ -390,8 +422,16 @@ impl Reconciler {
         self.note_format(image);
         let mut opened = Vec::new();
         let mut is_verified = true;
-        let failures = self.flusher.filesystem_failures();
+        let failures = self.flusher.all_filesystem_failures();
         let local = self.held.topics.load_full();
+        let mut placer = Placer {
+            dirs: &self.ground.dirs,
+            preferred: &self.preferred,
+            open: &local,
+            image,
+            node_id: self.node_id,
+            sites: Default::default(),
+        };
         let mut replaced = Vec::new();
         let now = self.ground.clock.monotonic_ms();
         for (topic, index, in_image) in self.held_here(image) {
@@ -401,12 +441,13 @@ impl Reconciler {
             };
             let known = local.by_id(topic.id).and_then(|topic| topic.partitions.get(&index));
             let is_open = known.is_some_and(|known| !known.is_stand_in() || known.to_be_reopened().is_none());
+            let is_open = is_open && !known.is_some_and(|known| known.has_left());
             if is_open || !self.tries.lock().may_open(id, now) {
                 continue;
             }
             let opening = OpenPartition {
                 is_filesystem_synced,
-                ..self.opening(topic, index, in_image, image)
+                ..self.opening(topic, index, in_image, image, Some(&mut placer))
             };
             let (partition, was_read) = opening.run();
             is_verified &= was_read;
@@ -445,7 +486,7 @@ impl Reconciler {
             .topics
             .update(|topics| opened.iter().for_each(|partition| topics.insert(partition.clone())));
         // Until here nobody else found them.
-        self.flusher.doubt_names_after(failures);
+        self.flusher.doubt_all_names_after(&failures);
         for partition in &opened {
             if let Some(observer) = self.observer.get() {
                 observer.opened(partition);
@@ -471,27 +512,45 @@ impl Reconciler {
 
     /// Lets the files of new partitions be closed. Their flushes sync them all the same, and see what failed here.
     fn sync_opened(&self, opened: &[Arc<Partition>]) {
-        let failures = self.flusher.filesystem_failures();
-        self.flusher.sync_whole();
-        if self.flusher.filesystem_failures() != failures {
-            opened.iter().for_each(|partition| partition.doubt_names());
-            self.flusher.doubt_names_after(failures);
+        for dir in self.ground.dirs.online().filter(|dir| !dir.is_stalled()) {
+            let flusher = self.flusher.of(dir);
+            let failures = flusher.filesystem_failures();
+            flusher.sync_whole();
+            if flusher.filesystem_failures() != failures {
+                let there = opened.iter().filter(|it| Arc::ptr_eq(&it.dir().disk, &dir.disk));
+                there.for_each(|partition| partition.doubt_names());
+                flusher.doubt_names_after(failures);
+            }
         }
     }
 
-    fn opening<'a>(&'a self, topic: &Topic, index: i32, in_image: &ImagePartition, image: &Image) -> OpenPartition<'a> {
+    /// Without a `placer` a new partition is taken to lie in the first directory.
+    fn opening<'a>(
+        &'a self,
+        topic: &Topic,
+        index: i32,
+        in_image: &ImagePartition,
+        image: &Image,
+        placer: Option<&mut Placer<'_>>,
+    ) -> OpenPartition<'a> {
         let id = GroupId {
             topic_id: topic.id,
             partition: index,
         };
-        let (flush_queue, counters) = self.flusher.queue_and_counters();
+        let state = self.ground.journal.group(id).unwrap_or_default();
+        let dir = match placer {
+            Some(placer) => placer.dir_of(&topic.name, id, &state),
+            None => self.ground.dirs.by_id(state.home.dir).clone(),
+        };
+        let (flush_queue, counters) = self.flusher.of(&dir).queue_and_counters();
         OpenPartition {
             topic: topic.name.clone(),
             id,
-            files: LogFiles::new(
-                self.ground.disk.clone(),
-                self.ground.data_dir.join(format!("{}-{index}", topic.name)),
-            ),
+            files: LogFiles::new(dir.disk.clone(), dir.of_partition(&topic.name, id)),
+            dir,
+            dirs: self.ground.dirs.all(),
+            removals: Some(&self.removals),
+            is_shared: in_image.replicas.len() > 1,
             settings: self.settings_of(&topic.name, image),
             member: member_of(self.node_id, in_image.replica_epoch(self.node_id).unwrap_or(FOUNDER)),
             founders: in_image
@@ -505,7 +564,7 @@ impl Reconciler {
             flush_queue,
             counters,
             peers: &self.peers,
-            state: self.ground.journal.group(id).unwrap_or_default(),
+            state,
             stop: self.stop_of(id),
             now_ms: self.ground.clock.wall_ms(),
             is_filesystem_synced: false,

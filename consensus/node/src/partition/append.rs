@@ -74,7 +74,8 @@ impl Partition {
         now_ms: i64,
     ) -> Result<Append, AppendError> {
         let result = {
-            if self.closed.load(Ordering::Relaxed) || led.is_some_and(|epoch| self.leader_epoch() != Some(epoch)) {
+            let is_gone = self.closed.load(Ordering::Relaxed) || self.is_leaving();
+            if is_gone || led.is_some_and(|epoch| self.leader_epoch() != Some(epoch)) {
                 return Err(AppendError::NotLeader);
             }
             let was_sound = replica.failure().is_none();

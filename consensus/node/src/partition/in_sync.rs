@@ -199,7 +199,7 @@ impl Partition {
     /// What is to be told of its lead, if that has changed since it was told; everything where `all`. To be called at each tick.
     pub(crate) fn lead_to_tell(&self, own_node: i32, now_ms: u64, all: bool) -> Option<Led> {
         let in_sync = &self.company.in_sync;
-        let epoch = self.leadership.established_epoch().filter(|_| !self.is_closed());
+        let epoch = self.leadership.established_epoch().filter(|_| !self.is_withdrawn());
         let mut seen = in_sync.seen.lock();
         let Some(epoch) = epoch else {
             let told = seen.told.take()?;

@@ -57,6 +57,7 @@ pub(crate) fn records(
     [Record::GroupRemoved, Record::HardState(hard_state)]
         .into_iter()
         .chain(known.member.map(Record::Member))
+        .chain(known.home_record())
         .chain(known.caching.map(|it| Record::Caching(Caching { is_on: false, ..it })))
         .chain(epochs)
         .chain(segments.into_iter().map(Record::Cleaned))

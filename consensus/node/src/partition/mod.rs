@@ -2,12 +2,14 @@
 
 mod announce;
 mod append;
+pub(crate) mod arrival;
 mod commit;
 pub(crate) mod directory;
 mod fetch;
 mod flushing;
 mod for_tables;
 mod held;
+mod housing;
 mod in_sync;
 pub(crate) mod installed;
 mod located;
@@ -166,6 +168,7 @@ pub struct Partition {
     /// It stands for one that could not be opened.
     is_stand_in: bool,
     pub(crate) company: peers::Company,
+    housing: housing::Housing,
 }
 
 /// Of a partition that is not being made: it has led, or has failed, or was there when the node started.
@@ -179,6 +182,7 @@ impl Partition {
         flush_queue: Arc<FlushQueue>,
         counters: Arc<FlushCounters>,
         peers: Arc<Peers>,
+        dir: Arc<crate::dirs::LogDir>,
     ) -> Self {
         replica.set_tells_commits(settings.followers_serve);
         let reader = replica.reader().clone();
@@ -214,6 +218,7 @@ impl Partition {
             made_at: AtomicI32::new(SETTLED),
             is_stand_in,
             company,
+            housing: housing::Housing::new(dir),
         }
     }
 
@@ -307,17 +312,17 @@ impl Partition {
 
     /// The leader epoch, if this node leads.
     pub fn leader_epoch(&self) -> Option<i32> {
-        self.leadership.own_epoch().filter(|_| !self.is_closed())
+        self.leadership.own_epoch().filter(|_| !self.is_withdrawn())
     }
 
     /// The leader epoch, if this node leads, and the first entry of that epoch is committed with all before it.
     pub fn established_epoch(&self) -> Option<i32> {
-        self.leadership.established_epoch().filter(|_| !self.is_closed())
+        self.leadership.established_epoch().filter(|_| !self.is_withdrawn())
     }
 
     /// The node that leads, and its epoch, as this replica knows it.
     pub fn known_leader(&self) -> Option<(i32, i32)> {
-        self.leadership.leader().filter(|_| !self.is_closed())
+        self.leadership.leader().filter(|_| !self.is_withdrawn())
     }
 
     /// Whether it takes batches.

@@ -12,18 +12,27 @@ use storage::planted::{Bug, is_planted};
 use uuid::Uuid;
 
 use super::{Partition, PartitionSettings, directory, installed};
+use crate::dirs::LogDir;
 use crate::flush::FlushCounters;
 use crate::flush::FlushQueue;
 use crate::metadata::image::Refounded;
 use crate::peers::Peers;
 use crate::say;
 use crate::topic_id;
+use crate::upkeep::Removals;
 
 /// What it takes to open a partition.
 pub(crate) struct OpenPartition<'a> {
     pub(crate) topic: Arc<str>,
     pub(crate) id: GroupId,
     pub(crate) files: LogFiles,
+    /// The directory in which they lie, and all of the node.
+    pub(crate) dir: Arc<LogDir>,
+    pub(crate) dirs: &'a [Arc<LogDir>],
+    /// Who removes what it has left in another, if it can move.
+    pub(crate) removals: Option<&'a Removals>,
+    /// Whether other nodes have replicas.
+    pub(crate) is_shared: bool,
     pub(crate) settings: Arc<PartitionSettings>,
     /// The replica here, as Raft knows it.
     pub(crate) member: u64,
@@ -66,7 +75,7 @@ impl OpenPartition<'_> {
     /// Opens the partition. Damage, and a disk that refuses, put it out of service and leave the others alone. Answers as
     /// well whether its log was read, so that what the last stop may have torn is known.
     pub(crate) fn run(mut self) -> (Partition, bool) {
-        let (replica, was_read) = match self.succeed().and_then(|()| self.open()) {
+        let (replica, was_read) = match self.arrive().and_then(|()| self.succeed()).and_then(|()| self.open()) {
             Ok(replica) => (replica, true),
             Err(error) => {
                 let reader = self.recovery().unavailable(reason_of(&error));
@@ -81,6 +90,7 @@ impl OpenPartition<'_> {
             queue,
             counters,
             self.peers.clone(),
+            self.dir,
         );
         (partition, was_read)
     }
@@ -96,7 +106,10 @@ impl OpenPartition<'_> {
             self.journal.sync()?;
         }
         let unreadable = |reason| self.recovery().unreadable(reason);
-        let recovered = self.take_over_directory().and_then(|()| self.recovery().run());
+        let recovered = match self.is_lost() {
+            true => Ok(unreadable("its disk was lost, and is replaced".to_owned())),
+            false => self.take_over_directory().and_then(|()| self.recovery().run()),
+        };
         let mut recovered = match recovered {
             Err(LogError::Damaged(damage)) => unreadable(damage.to_string()),
             Err(error) if is_planted(Bug::RefusalTakenForDamage) => unreadable(error.to_string()),

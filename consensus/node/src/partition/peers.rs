@@ -133,12 +133,12 @@ impl Partition {
     pub(crate) fn lock_replica(&self) -> HeldReplica<'_> {
         HeldReplica {
             partition: self,
-            replica: Some(self.replica.lock()),
+            replica: Some(self.await_replica()),
         }
     }
 
     pub(super) fn try_lock_replica(&self) -> Option<HeldReplica<'_>> {
-        self.replica.try_lock().map(|replica| HeldReplica {
+        self.replica_in_force().try_lock().map(|replica| HeldReplica {
             partition: self,
             replica: Some(replica),
         })
@@ -153,7 +153,18 @@ impl Partition {
             let is_flush_due = partition.tend();
             is_flush_due.then(|| Box::new(move || flusher.flush_here_if_fast(&partition)) as Sequel)
         };
+        let errands = self.dir().errands.as_ref().unwrap_or(errands);
         _ = self.company.errand.set(errands.errand_with_sequel(tend));
+    }
+
+    /// What has come is never stepped.
+    pub(super) fn drop_mail(&self) {
+        let mut inbox = self.company.inbox.lock();
+        for (message, _) in inbox.drain(..) {
+            let bytes: usize = message.batches.iter().map(|batch| batch.len()).sum();
+            self.company.waiting_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        }
+        self.company.waiting.store(0, Ordering::SeqCst);
     }
 
     /// What waits for other nodes leaves now.
@@ -179,7 +190,7 @@ impl Partition {
         }
         {
             let mut inbox = company.inbox.lock();
-            if inbox.len() >= MAX_INBOX {
+            if inbox.len() >= MAX_INBOX || self.dir().is_offline() {
                 return;
             }
             inbox.push_back((message, now_ms));

@@ -71,7 +71,10 @@ impl Partition {
         }
         self.closed.store(true, Ordering::Relaxed);
         drop(replica);
-        self.reader.files().let_go();
+        // Nothing gets a name in a directory that is offline, and who is at it may never end.
+        if !self.dir().is_offline() {
+            self.reader.files().let_go();
+        }
         self.announce_failure();
         true
     }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use consensus::ReplicaError;
 use storage::disk::{Disk, move_dir};
-use storage::journal::Record;
+use storage::journal::{Home, Record};
 use storage::log::StopKind;
 use storage::planted::{Bug, is_planted};
 use uuid::Uuid;
@@ -62,7 +62,9 @@ impl OpenPartition<'_> {
         Ok(())
     }
 
-    fn note(&mut self, records: Vec<Record>) -> Result<(), ReplicaError> {
+    fn note(&mut self, mut records: Vec<Record>) -> Result<(), ReplicaError> {
+        // Whoever's log it is from now on, it lies here.
+        records.extend((self.home() != Home::default()).then(|| Record::Home(self.home())));
         let records: Vec<_> = records.into_iter().map(|record| (self.id, record)).collect();
         self.journal.append(&records)?;
         self.journal.sync()?;

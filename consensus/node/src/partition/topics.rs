@@ -81,6 +81,12 @@ impl Topics {
         self.by_id.values().flat_map(|topic| topic.partitions.values())
     }
 
+    /// Those that lie in one directory.
+    pub(crate) fn partitions_in(&self, dir: &crate::dirs::LogDir) -> impl Iterator<Item = &Arc<Partition>> {
+        let place = dir.place;
+        self.partitions().filter(move |it| it.dir().place == place)
+    }
+
     pub(crate) fn insert(&mut self, partition: Arc<Partition>) {
         let topic = self.by_id.entry(partition.id.topic_id).or_insert_with(|| {
             Arc::new(LocalTopic {

@@ -37,10 +37,11 @@ impl FullDisks {
 impl Node {
     /// Hands over what cannot be written here, and tells the others: to be called each second.
     pub(super) fn tend_full_disk(&self) {
-        let (is_full, now_ms) = (self.is_full(), self.ground.clock.monotonic_ms());
+        let now_ms = self.ground.clock.monotonic_ms();
         let mut is_refused = false;
         self.held.each(|partition| {
-            if partition.has_company() && (is_full || partition.reader().refuses_writes()) {
+            let is_refusing = || self.room.of(partition).is_full() || partition.reader().refuses_writes();
+            if partition.has_company() && !partition.dir().is_offline() && is_refusing() {
                 is_refused = true;
                 if partition.leader_epoch().is_none() {
                     return;
@@ -59,7 +60,7 @@ impl Node {
     /// Whether a replica is to hear nothing and do nothing for now. One whose vote the journal refuses fails and is opened
     /// anew; that of the metadata is spared this, for nothing is applied meanwhile.
     pub(super) fn rests(&self, partition: &Partition) -> bool {
-        partition.id.topic_id == METADATA_TOPIC_ID && self.room.is_down_to(AS_GOOD_AS_NONE)
+        partition.id.topic_id == METADATA_TOPIC_ID && self.room.first().is_down_to(AS_GOOD_AS_NONE)
     }
 
     /// Takes room for what a message brings; `false` where there is none, and it is to be dropped.
@@ -68,9 +69,9 @@ impl Node {
         if bytes == 0 || partition.topic.starts_with("__") {
             return !self.rests(partition);
         }
-        let has_room = !self.room.is_down_to(KEPT_FROM_FOLLOWERS);
+        let has_room = !self.room.of(partition).is_down_to(KEPT_FROM_FOLLOWERS);
         if has_room {
-            self.room.take(bytes);
+            self.room.of(partition).take(bytes);
         }
         has_room
     }

@@ -149,6 +149,7 @@ impl Node {
             .group(partition.id)
             .is_some_and(|it| it.is_installing);
         !is_installing
+            && !partition.dir().is_offline()
             && manifest.is_for(partition.member)
             && partition.with_replica(|replica| Ok(replica.has_entry(index, term))) == Some(false)
     }
@@ -164,7 +165,7 @@ impl Node {
         let mut bytes = 0;
         let outcome = match self.transfer(partition, manifest, source, paused, &mut bytes) {
             // After an error here the journal may have decided for the files: they are not this transfer's any more.
-            Ok(segments) => match self.reconciler.install(group, manifest, segments)? {
+            Ok(segments) => match self.reconciler.install((group, &dir), manifest, segments)? {
                 true => {
                     say::info!(%partition, end = manifest.end, "the replica was taken over from its leader");
                     return Ok(true);
@@ -203,7 +204,11 @@ impl Node {
             .segments
             .iter()
             .fold(0u64, |sum, it| sum.saturating_add(it.size));
-        if !self.room.has_for(all.saturating_sub(paused.map_or(0, |it| it.bytes))) {
+        if !self
+            .room
+            .of(partition)
+            .has_for(all.saturating_sub(paused.map_or(0, |it| it.bytes)))
+        {
             return Err(no_room(partition));
         }
         let kept = paused.map_or(&[][..], |_| &manifest.segments);
@@ -245,13 +250,13 @@ impl Node {
             if partition.is_closed() {
                 return Err(io::Error::other("the replica is gone").into());
             }
-            if self.is_full() {
+            if self.room.of(partition).is_full() {
                 return Err(no_room(partition));
             }
             let piece = &mut piece[..PIECE.min(outline.size - position) as usize];
             let len = source.read(place, position, piece)?;
             incoming.write(&piece[..len])?;
-            self.room.take(len);
+            self.room.of(partition).take(len);
             position += len as u64;
             *bytes += len as u64;
         }
@@ -260,11 +265,17 @@ impl Node {
 
     /// Removes the files of transfers that nobody has gone on with for long, or whose room is needed.
     pub(super) fn drop_paused_installs(&self) {
-        let (now_ms, is_full) = (self.ground.clock.monotonic_ms(), self.is_full());
+        let now_ms = self.ground.clock.monotonic_ms();
+        let is_full = |dir: &PathBuf| {
+            self.ground
+                .dirs
+                .around(dir)
+                .is_some_and(|it| self.room.at(it).is_full())
+        };
         let mut state = self.installs.state.lock();
         let State { paused, under_way, .. } = &mut *state;
         let is_over = |dir: &PathBuf, it: &mut Paused| {
-            (is_full || now_ms >= it.since_ms + PAUSED_MS) && under_way.insert(dir.clone())
+            (is_full(dir) || now_ms >= it.since_ms + PAUSED_MS) && under_way.insert(dir.clone())
         };
         let over: Vec<_> = paused.extract_if(.., is_over).collect();
         drop(state);
@@ -275,7 +286,7 @@ impl Node {
     }
 
     fn drop_incoming(&self, dir: &std::path::Path) {
-        if let Err(error) = self.ground.disk.remove_dir_all(dir) {
+        if let Some(Err(error)) = self.ground.dirs.around(dir).map(|it| it.disk.remove_dir_all(dir)) {
             say::debug!(dir = %dir.display(), %error, "files of a replica stay until the next start");
         }
     }

@@ -278,6 +278,7 @@ mod tests {
         let topic_id = Uuid::from_u128(9);
         let broker = |broker_id| {
             Record::RegisterBroker(RegisterBrokerRecord {
+                further_dirs: 0,
                 broker_id,
                 incarnation_id: Uuid::nil(),
                 broker_epoch: 1,

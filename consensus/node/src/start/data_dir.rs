@@ -11,7 +11,9 @@ use storage::disk::{Disk, read_file, replace_file};
 use uuid::Uuid;
 
 /// The newest format that this release reads.
-pub const FORMAT: u32 = WITH_SECURITY;
+pub const FORMAT: u32 = WITH_SEVERAL_DIRS;
+/// The format of a node whose partitions may lie in other directories, where older releases would miss them.
+pub(crate) const WITH_SEVERAL_DIRS: u32 = 5;
 /// The format of metadata that may have users, access rules and quotas, whose records older releases would take for damage.
 pub(crate) const WITH_SECURITY: u32 = 4;
 /// The format of logs with transactions. Older releases would show aborted records as committed, and let them take the place of others
@@ -29,7 +31,7 @@ pub const META: &str = "weir.meta";
 /// What it has while a directory is being made of a backup, or of Kafka's. No release starts on that.
 pub(super) const UNFINISHED: &str = "unfinished=restore\n";
 /// Kafka's file of the same kind.
-const KAFKA_META: &str = "meta.properties";
+pub(crate) const KAFKA_META: &str = "meta.properties";
 
 /// Whose data it is.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -102,6 +104,18 @@ pub enum DataDirError {
         /// What else is there.
         found: String,
     },
+    /// One of a node's directories beyond the first.
+    #[error("{0} is one of a node's log.dirs, and not the first, which has the journal: that was {1}")]
+    NotFirst(PathBuf, PathBuf),
+    /// The first directory has nothing, and the other one has.
+    #[error(
+        "{0}, the first of log.dirs, has no data, and {1} has partitions of a node: mount its disk. If that is lost, and the \
+         journal with it, the other directories cannot be used either: see docs/disks.md"
+    )]
+    FirstLost(PathBuf, PathBuf),
+    /// It cannot be one of the directories beyond the first, or be given up as one; and why.
+    #[error("{0} does not fit among the node's log.dirs: {1}")]
+    Unfit(PathBuf, String),
     /// It is being made, or that broke off.
     #[error(
         "{0} is of a restore that has not finished: if `weir restore` or `weir adopt` runs no more, empty the directory and run it again"
@@ -266,6 +280,9 @@ fn parse(text: &str, dir: &Path, path: &Path) -> Result<(Meta, bool), DataDirErr
             dir: dir.to_path_buf(),
             found,
         });
+    }
+    if let Some(first) = value("first") {
+        return Err(DataDirError::NotFirst(dir.to_path_buf(), first.into()));
     }
     let meta = Meta {
         cluster_id: value("cluster.id").ok_or_else(unreadable)?.to_string(),

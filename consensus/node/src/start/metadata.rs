@@ -14,6 +14,7 @@ use uuid::Uuid;
 use super::data_dir::Meta;
 use super::{StartError, stop_kind};
 use crate::config::metadata_partition;
+use crate::dirs::Dirs;
 use crate::flush::{FlushCounters, FlushQueue, Urgency};
 use crate::ground::Ground;
 use crate::metadata::log::{TOPIC, TOPIC_ID};
@@ -50,6 +51,10 @@ impl OpenMetadata {
             topic: TOPIC.into(),
             id,
             files: LogFiles::new(ground.disk.clone(), ground.data_dir.join(format!("{TOPIC}-0"))),
+            dir: ground.dirs.first().clone(),
+            dirs: ground.dirs.all(),
+            removals: None,
+            is_shared: meta.place.is_some(),
             settings: Arc::new(settings),
             member,
             founders: vec![first],
@@ -136,7 +141,9 @@ impl RecoverMetadata {
             path: "the boot id".into(),
             source,
         })?;
+        let boot_id = crate::dirs::roster::boot_id_of_stopped(&*disk, &data_dir, boot_id)?;
         let ground = Ground {
+            dirs: Dirs::one(disk.clone(), data_dir.clone()),
             disk,
             data_dir,
             clock: Arc::new(SystemClock::default()),

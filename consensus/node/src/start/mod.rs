@@ -19,6 +19,7 @@ use storage::disk::Disk;
 use storage::journal::{Journal, JournalError, RecoveredJournal};
 use storage::log::{LogError, StopKind};
 
+use crate::dirs::{Dirs, FurtherDirs};
 use crate::flush::{Flusher, Urgency};
 use crate::follow::Errands;
 use crate::ground::Ground;
@@ -28,7 +29,7 @@ use crate::metadata::reconcile::Reconciler;
 use crate::partition::{Held, PartitionSettings};
 use crate::peers::{Changes, Installs, Renewed, Sessions, Strand, TellAll};
 use crate::trouble::{Trouble, TroubleKind};
-use crate::upkeep::{Cleaner, Idle, Removals, Retention, Room, Schedule, Scrubber, Segments};
+use crate::upkeep::{Cleaner, Idle, Removals, Retention, Rooms, Schedule, Scrubber, Segments};
 use crate::{Clock, Node, TopicSettings, say};
 use data_dir::{DataDirError, Meta};
 use metadata::OpenMetadata;
@@ -155,16 +156,21 @@ const MAX_PASSES_TO_LEAD: usize = 8;
 impl OpenNode {
     /// Starts the node: on return every partition that is not quarantined takes batches.
     pub fn run(self) -> Result<Arc<Node>, StartError> {
+        self.run_with(FurtherDirs::default())
+    }
+
+    /// The same with further directories. The caller has asked [`check_first`](crate::check_first) before anything was written.
+    pub fn run_with(self, further: FurtherDirs) -> Result<Arc<Node>, StartError> {
         let meta = data_dir::open(&*self.disk, &self.data_dir, self.node_id, &self.new_cluster_id)?;
         let (node_id, is_in_cluster) = (meta.node_id, meta.place.is_some());
-        self.start(meta)
+        self.start(meta, further)
             .map_err(|error| match error.damage().filter(|_| is_in_cluster) {
                 Some(reason) => StartError::ToBeReplaced { node_id, reason },
                 None => error,
             })
     }
 
-    fn start(self, meta: Meta) -> Result<Arc<Node>, StartError> {
+    fn start(self, meta: Meta, further: FurtherDirs) -> Result<Arc<Node>, StartError> {
         let (journal, recovered) = Journal::open(self.disk.clone(), &self.data_dir)?;
         let boot_id = self.disk.boot_id(&self.data_dir).map_err(|source| StartError::Io {
             path: "the boot id".into(),
@@ -176,7 +182,11 @@ impl OpenNode {
         if meta.place.is_some() {
             journal.keep_witness()?;
         }
+        let dirs = Dirs::open((&self.disk, &self.data_dir), &meta, further, &recovered)?;
+        dirs.online().skip(1).for_each(|dir| dir.probe());
+        let boot_id = dirs.boot_id(boot_id);
         let ground = Arc::new(Ground {
+            dirs,
             disk: self.disk.clone(),
             data_dir: self.data_dir.clone(),
             clock: self.clock.clone(),
@@ -184,7 +194,8 @@ impl OpenNode {
             repeats: Mutex::default(),
         });
         let node = Arc::new(self.assemble(ground, meta, stop_kind(&recovered, &boot_id))?);
-        node.room.measure();
+        node.ground.dirs.online().for_each(|dir| node.room.at(dir).measure());
+        node.moves.recall(&node.ground.dirs, &recovered);
         // Among several it follows, or is elected, once it hears the others; until then its own disk says what it has.
         if node.held.metadata().is_alone() {
             node.lead_metadata()?;
@@ -208,7 +219,7 @@ impl OpenNode {
         }
         let held = Arc::new(Held::new(metadata));
         let flusher = Flusher::new(ground.clone(), held.clone(), queue, counters, self.max_cached_bytes);
-        let flusher = Arc::new(flusher);
+        let flusher = Arc::new(flusher.with_further());
         if meta.place.is_some() {
             held.metadata().keep_company(&errands, &flusher);
         }
@@ -216,7 +227,7 @@ impl OpenNode {
         let removals = Arc::new(Removals::new(ground.clone()));
         let retention_ms = self.retention_interval_ms.max(0) as u64;
         let segments = Arc::new(Segments::new(ground.clone(), retention_ms));
-        let room = Arc::new(Room::new(ground.clone(), self.reserve_bytes));
+        let room = Arc::new(Rooms::new(&ground, self.reserve_bytes));
         let reconciler = Reconciler {
             ground: ground.clone(),
             held: held.clone(),
@@ -234,6 +245,7 @@ impl OpenNode {
             tries: Mutex::default(),
             has_predecessors: meta.place.is_some().into(),
             boot_to_note: Mutex::default(),
+            preferred: Mutex::default(),
         };
         Ok(Node {
             errands,
@@ -245,6 +257,7 @@ impl OpenNode {
             office: Arc::default(),
             strand: Strand::default(),
             renewed: Renewed::default(),
+            moves: Default::default(),
             meta,
             reconciler: Arc::new(reconciler),
             retention: Retention::new(held.clone(), flusher.clone(), removals.clone(), segments.clone()),
@@ -328,7 +341,7 @@ impl Node {
         while self.flusher.pass() {}
         let last_boot_id = recovered.last_boot_id.as_deref().unwrap_or_default();
         topics.begin_boot(is_verified, boot_id, last_boot_id)?;
-        self.flusher.write_marks();
+        self.flusher.lanes().for_each(Flusher::write_marks);
         self.ground.journal.sync()?;
         self.idle.watch_clock();
         self.cleaner.watch_clock();

@@ -1,16 +1,18 @@
 //! What a start does with directories that the metadata does not name.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use storage::journal::{GroupId, Record, RecoveredJournal};
+use storage::journal::{GroupId, Moving, Record, RecoveredJournal};
 use storage::log::{INSTALL, install_dir};
 use uuid::Uuid;
 
 use super::StartError;
+use crate::dirs::LogDir;
 use crate::ground::Ground;
 use crate::metadata::image::{Image, Topic};
 use crate::metadata::log::{TOPIC, TOPIC_ID};
+use crate::partition::arrival::group_of_future;
 use crate::partition::directory::{has_no_records, is_deleted_name, is_partition_name, move_aside, topic_id_of};
 use crate::say;
 
@@ -29,19 +31,39 @@ pub(super) fn remove(
         image.topics().flat_map(of_topic)
     };
     let is_here = |topic: &Topic, index: usize| topic.partitions[index].replicas.contains(&node_id);
-    let expected: BTreeSet<String> = partitions()
+    let group_of = |topic_id, index: usize| GroupId {
+        topic_id,
+        partition: index as i32,
+    };
+    let expected: BTreeMap<String, GroupId> = partitions()
         .filter(|(topic, index)| is_here(topic, *index))
-        .map(|(topic, index)| format!("{}-{index}", topic.name))
-        .chain([format!("{TOPIC}-0")])
+        .map(|(topic, index)| (format!("{}-{index}", topic.name), group_of(topic.id, index)))
+        .chain([(format!("{TOPIC}-0"), group_of(TOPIC_ID, 0))])
         .collect();
-    let entries = ground.disk.list(&ground.data_dir).map_err(|source| StartError::Io {
-        path: ground.data_dir.clone(),
-        source,
-    })?;
-    for entry in entries
-        .iter()
-        .filter(|entry| entry.is_dir && !expected.contains(&entry.name))
-    {
+    let mut entries = Vec::new();
+    for dir in ground.dirs.online() {
+        match dir.disk.list(&dir.path) {
+            Ok(found) => entries.extend(found.into_iter().filter(|it| it.is_dir).map(|it| (dir, it))),
+            Err(error) if !dir.is_first() => dir.fail(&error),
+            Err(source) => {
+                let path = dir.path.clone();
+                return Err(StartError::Io { path, source });
+            }
+        }
+    }
+    for (within, entry) in entries {
+        if let Some(group) = expected.get(&entry.name) {
+            clear_up_elsewhere(ground, (within, &entry.name), *group, deleted);
+            continue;
+        }
+        if let Some(group) = group_of_future(&entry.name) {
+            let home = ground.journal.home(group);
+            let is_the_log = home.moving == Moving::Arriving && home.dir == within.id;
+            if !is_the_log && let Err(error) = within.disk.remove_dir_all(&within.path.join(&entry.name)) {
+                say::warn!(dir = entry.name, %error, "cannot remove the copy of a partition that was to move");
+            }
+            continue;
+        }
         if entry.name.strip_suffix(INSTALL).is_some_and(|name| name.ends_with('.')) {
             // One that has decided is put in its place when its partition is opened.
             let is_wanted = recovered.groups.iter().any(|(group, state)| {
@@ -49,7 +71,7 @@ pub(super) fn remove(
                 let dir = topic.map(|topic| format!("{}-{}", topic.name, group.partition));
                 state.is_installing && dir.is_some_and(|dir| install_dir(Path::new(&dir)) == Path::new(&entry.name))
             });
-            if !is_wanted && let Err(error) = ground.disk.remove_dir_all(&ground.data_dir.join(&entry.name)) {
+            if !is_wanted && let Err(error) = within.disk.remove_dir_all(&within.path.join(&entry.name)) {
                 say::warn!(dir = entry.name, %error, "cannot remove what was sent for a replica");
             }
             continue;
@@ -69,7 +91,7 @@ pub(super) fn remove(
         let left = left
             .filter(|(topic, index)| !is_left_out(topic, *index))
             .map(|(topic, _)| topic.id);
-        clear_up(ground, &entry.name, &|id| deleted.contains(&id) || left == Some(id));
+        clear_up(within, &entry.name, &|id| deleted.contains(&id) || left == Some(id));
     }
     let gone: Vec<_> = recovered
         .groups
@@ -88,25 +110,53 @@ pub(super) fn remove(
     Ok(())
 }
 
+/// A directory with the name of a partition, which may lie in another one of the node's directories.
+fn clear_up_elsewhere(ground: &Ground, (within, name): (&LogDir, &str), group: GroupId, deleted: &BTreeSet<Uuid>) {
+    let home = ground.journal.home(group);
+    let right = ground.dirs.by_id(home.dir);
+    // What a move has left goes when the partition is opened.
+    if right.id == within.id || home.moving == Moving::Arriving {
+        return;
+    }
+    let dir = within.path.join(name);
+    if has_no_records(&*within.disk, &dir).is_ok_and(|is_so| is_so) {
+        // It was being made here, and the journal had not kept that.
+        let _ = within.disk.remove_dir_all(&dir);
+    } else if is_right_missing(right, name)
+        && topic_id_of(&*within.disk, &dir).is_ok_and(|id| id == Some(group.topic_id))
+    {
+        say::warn!(
+            dir = %dir.display(), expected_in = %right.path.display(),
+            "a partition's directory lies in another one of log.dirs than the journal says, and is left alone: if it was moved by hand, move it back"
+        );
+    } else {
+        clear_up(within, name, &|id| deleted.contains(&id));
+    }
+}
+
+fn is_right_missing(right: &LogDir, name: &str) -> bool {
+    right.is_offline() || right.disk.list(&right.path.join(name)).is_err()
+}
+
 /// A directory that no topic has. A failure leaves it to the next start.
-fn clear_up(ground: &Ground, name: &str, is_gone: &dyn Fn(Uuid) -> bool) {
-    let dir = ground.data_dir.join(name);
+fn clear_up(within: &LogDir, name: &str, is_gone: &dyn Fn(Uuid) -> bool) {
+    let dir = within.path.join(name);
     let done = if is_deleted_name(name) {
-        ground.disk.remove_dir_all(&dir)
+        within.disk.remove_dir_all(&dir)
     } else if !is_partition_name(name) {
         return;
     } else {
-        match topic_id_of(&*ground.disk, &dir) {
+        match topic_id_of(&*within.disk, &dir) {
             Ok(Some(id)) if is_gone(id) => {
                 say::info!(dir = %dir.display(), "removing what a deleted topic, or a replica that others hold now, has left");
-                move_aside(&*ground.disk, &dir, Some(id), true)
+                move_aside(&*within.disk, &dir, Some(id), true)
             }
-            Ok(Some(id)) => move_aside(&*ground.disk, &dir, Some(id), false),
+            Ok(Some(id)) => move_aside(&*within.disk, &dir, Some(id), false),
             // It may be where a disk is to be mounted.
-            Ok(None) if ground.disk.list(&dir).is_ok_and(|entries| entries.is_empty()) => Ok(()),
+            Ok(None) if within.disk.list(&dir).is_ok_and(|entries| entries.is_empty()) => Ok(()),
             // A partition that could not be made.
-            Ok(None) if has_no_records(&*ground.disk, &dir).is_ok_and(|is_so| is_so) => {
-                ground.disk.remove_dir_all(&dir)
+            Ok(None) if has_no_records(&*within.disk, &dir).is_ok_and(|is_so| is_so) => {
+                within.disk.remove_dir_all(&dir)
             }
             Ok(None) => {
                 say::warn!(dir = %dir.display(), "this directory is of no topic: it is left alone");

@@ -23,7 +23,7 @@ use storage::log::{HeaderWalk, LogError, Replacement, Step};
 use storage::planted::{Bug, is_planted};
 
 use super::removals::Removals;
-use super::room::Room;
+use super::room::Rooms;
 use super::segments::Segments;
 use crate::flush::{Flusher, Urgency};
 use crate::ground::Ground;
@@ -88,7 +88,7 @@ pub struct Cleaner {
     flusher: Arc<Flusher>,
     removals: Arc<Removals>,
     segments: Arc<Segments>,
-    room: Arc<Room>,
+    room: Arc<Rooms>,
     work: Mutex<Work>,
     counters: CleanerCounters,
 }
@@ -138,7 +138,7 @@ impl Cleaner {
         flusher: Arc<Flusher>,
         removals: Arc<Removals>,
         segments: Arc<Segments>,
-        room: Arc<Room>,
+        room: Arc<Rooms>,
     ) -> Self {
         Cleaner {
             ground: flusher.ground().clone(),
@@ -236,7 +236,7 @@ impl Cleaner {
         }
         let partition = round.partition.clone();
         let needed = round.clean.next_writes(budget);
-        if needed > 0 && !self.room.has_for(needed) {
+        if needed > 0 && !self.room.of(&partition).has_for(needed) {
             self.leave_out_for_room(&partition, needed);
             self.abandon(round);
             return (None, 0);
@@ -294,6 +294,7 @@ impl Cleaner {
         let mut max_dirty: f64 = 0.0;
         let topics = self.held.topics.load_full();
         let compacted = topics.partitions().filter(|it| it.settings().log.compact);
+        let compacted = compacted.filter(|it| !it.dir().is_offline() && !it.dir().is_stalled());
         for partition in compacted.filter(|it| !it.is_closed() && it.reader().damage().is_none()) {
             if !self.may_be_tried(partition) {
                 continue;
@@ -360,12 +361,13 @@ impl Cleaner {
     fn is_ready(&self, candidate: &Candidate) -> bool {
         let Candidate { partition, choice } = candidate;
         // Who is away gets entries when it is back, and not all files. A disk that would be full before long does not wait for that.
-        if partition.awaits_replica(self.ground.clock.monotonic_ms()) && self.room.has_for(partition.reader().size()) {
+        let room = self.room.of(partition);
+        if partition.awaits_replica(self.ground.clock.monotonic_ms()) && room.has_for(partition.reader().size()) {
             return false;
         }
         let segment_bytes = partition.settings().log.segment_bytes;
         let needed = (choice.clean_bytes + choice.cleanable_bytes).min(segment_bytes);
-        if !self.room.has_for(needed) {
+        if !room.has_for(needed) {
             self.leave_out_for_room(partition, needed);
             return false;
         }
@@ -381,7 +383,7 @@ impl Cleaner {
 
     /// Puts a segment in the place of those that it replaces; whether it is there. Retention waits meanwhile.
     fn replace(&self, partition: &Arc<Partition>, replacement: &Replacement) -> Result<bool, String> {
-        let _no_removal = self.segments.change();
+        let _no_removal = self.segments.change(partition.dir());
         let noted = partition.with_replica(|replica| replica.note_replacement(replacement));
         match noted {
             Some(Readiness::Ready) => {}
@@ -481,7 +483,7 @@ impl Cleaner {
             say::debug!(%partition, needed, "still not cleaned: there is no room on the disk for it");
             return;
         }
-        let (room, reserve) = self.room.left_and_reserve();
+        let (room, reserve) = self.room.of(partition).left_and_reserve();
         say::warn!(
             %partition, needed, room, reserve, again_in_ms = RETRY_MS,
             "not cleaned: the disk has no room for it beside the reserve; it goes on by itself once there is"

@@ -48,10 +48,10 @@ impl Idle {
         wall
     }
 
-    /// Lets go of all that is idle.
-    pub(crate) fn release(&self) {
+    /// Lets go of all that is idle in a directory.
+    pub(crate) fn release(&self, dir: &crate::dirs::LogDir) {
         let wall = self.producers_follow_clock();
-        for partition in self.held.topics.load_full().partitions() {
+        for partition in self.held.topics.load_full().partitions_in(dir) {
             partition.reader().release_idle_indexes();
             partition.prune_waiters();
             partition.age();

@@ -17,6 +17,6 @@ pub use scrub::{ScrubCounters, Scrubber};
 pub(crate) use idle::Idle;
 pub(crate) use removals::Removals;
 pub(crate) use retention::Retention;
-pub(crate) use room::Room;
+pub(crate) use room::Rooms;
 pub(crate) use schedule::{Schedule, TICK_MS};
 pub(crate) use segments::Segments;

@@ -7,12 +7,15 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use storage::log::LogFiles;
 
+use crate::dirs::LogDir;
 use crate::ground::Ground;
 use crate::partition::Partition;
 use crate::say;
 
 /// What cannot be removed is tried again after this.
 const AGAIN_MS: u64 = 60_000;
+/// So long answers that are under way have the files of a partition that has moved. Its room is often what it was moved for.
+const LEFT_MS: u64 = 5_000;
 
 /// What is to be removed, and when.
 pub(crate) struct Removals {
@@ -51,6 +54,12 @@ impl Removals {
         self.waiting.lock().dirs.push((due_ms, dir));
     }
 
+    /// The same of one that has moved to another.
+    pub(crate) fn remove_left(&self, dir: PathBuf) {
+        let due_ms = self.ground.clock.monotonic_ms() + LEFT_MS;
+        self.waiting.lock().dirs.push((due_ms, dir));
+    }
+
     /// Files of a partition that goes on are out of use.
     pub(crate) fn remove_files(&self, partition: &Partition, paths: Vec<PathBuf>) {
         let due_ms = self.due_ms(partition);
@@ -58,13 +67,13 @@ impl Removals {
         self.waiting.lock().files.push((due_ms, files, paths));
     }
 
-    /// Removes what is due.
-    pub(crate) fn run(&self) {
+    /// Removes what is due in one of the node's directories.
+    pub(crate) fn run(&self, within: &LogDir) {
         let now_ms = self.ground.clock.monotonic_ms();
         let again_ms = now_ms + AGAIN_MS;
-        let (dirs, files) = self.waiting.lock().take_due(now_ms);
+        let (dirs, files) = self.waiting.lock().take_due(now_ms, &within.path);
         for dir in dirs {
-            if !is_removed(&dir, self.ground.disk.remove_dir_all(&dir)) {
+            if !is_removed(&dir, within.disk.remove_dir_all(&dir)) {
                 self.waiting.lock().dirs.push((again_ms, dir));
             }
         }
@@ -81,9 +90,10 @@ impl Removals {
 }
 
 impl Waiting {
-    fn take_due(&mut self, now_ms: u64) -> (Vec<PathBuf>, Vec<(LogFiles, Vec<PathBuf>)>) {
-        let dirs = self.dirs.extract_if(.., |(at, _)| *at <= now_ms);
-        let files = self.files.extract_if(.., |(at, ..)| *at <= now_ms);
+    fn take_due(&mut self, now_ms: u64, within: &Path) -> (Vec<PathBuf>, Vec<(LogFiles, Vec<PathBuf>)>) {
+        let is_due = |at: u64, dir: &Path| at <= now_ms && dir.starts_with(within);
+        let dirs = self.dirs.extract_if(.., |(at, dir)| is_due(*at, dir));
+        let files = self.files.extract_if(.., |(at, files, _)| is_due(*at, &files.dir));
         (
             dirs.map(|(_, dir)| dir).collect(),
             files.map(|(_, files, paths)| (files, paths)).collect(),

@@ -10,6 +10,7 @@ use storage::journal::{GroupId, Record};
 
 use super::removals::Removals;
 use super::segments::Segments;
+use crate::dirs::LogDir;
 use crate::flush::{Flusher, Urgency};
 use crate::ground::Ground;
 use crate::partition::{Held, Partition};
@@ -50,23 +51,24 @@ impl Retention {
         *decided = (partition.clone(), base.max(decided.1));
     }
 
-    /// Decides which segments have expired. They go once the log is synced into the segment that stays.
-    pub(crate) fn run(&self) {
+    /// Decides which segments have expired in a directory. They go once the log is synced into the segment that stays.
+    pub(crate) fn run(&self, dir: &LogDir) {
         let now = self.segments.settled_wall_ms();
-        for partition in self.held.topics.load_full().partitions() {
+        for partition in self.held.topics.load_full().partitions_in(dir) {
             let base = partition.with_replica(|replica| replica.expired_before(now)).flatten();
             if let Some(base) = base {
                 self.flusher.push(partition, Urgency::Now);
                 self.trim_later(partition, base);
             }
         }
-        self.trim();
+        self.trim(dir);
     }
 
     /// Removes expired segments where the successor is durable: one sync of the journal for all.
-    pub(crate) fn trim(&self) {
-        let _no_replacement = self.segments.change();
-        let waiting = std::mem::take(&mut *self.to_trim.lock());
+    pub(crate) fn trim(&self, dir: &LogDir) {
+        let _no_replacement = self.segments.change(dir);
+        let is_there = |_: &GroupId, (it, _): &mut (Arc<Partition>, i64)| it.dir().place == dir.place;
+        let waiting: BTreeMap<_, _> = self.to_trim.lock().extract_if(.., is_there).collect();
         let mut noted = Vec::new();
         for (partition, base) in waiting.into_values() {
             match self.note_removal(&partition, base) {

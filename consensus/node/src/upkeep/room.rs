@@ -3,12 +3,38 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
+use crate::dirs::LogDir;
 use crate::ground::Ground;
+use crate::partition::Partition;
 use crate::say;
+
+/// That of each directory.
+pub(crate) struct Rooms(Vec<Room>);
+
+impl Rooms {
+    pub(crate) fn new(ground: &Arc<Ground>, reserve_bytes: u64) -> Self {
+        let room = |dir: &Arc<LogDir>| Room::new(ground.clone(), dir.clone(), reserve_bytes);
+        Rooms(ground.dirs.all().iter().map(room).collect())
+    }
+
+    /// Where the journal is.
+    pub(crate) fn first(&self) -> &Room {
+        &self.0[0]
+    }
+
+    pub(crate) fn at(&self, dir: &LogDir) -> &Room {
+        &self.0[dir.place]
+    }
+
+    pub(crate) fn of(&self, partition: &Partition) -> &Room {
+        self.at(partition.dir())
+    }
+}
 
 /// The room on the disk beside the reserve, which is for the journal, offsets and deletions.
 pub(crate) struct Room {
     ground: Arc<Ground>,
+    dir: Arc<LogDir>,
     reserve_bytes: u64,
     /// Bytes that may be appended before the reserve is touched, as far as was seen last.
     left: AtomicI64,
@@ -17,9 +43,10 @@ pub(crate) struct Room {
 }
 
 impl Room {
-    pub(crate) fn new(ground: Arc<Ground>, reserve_bytes: u64) -> Self {
+    fn new(ground: Arc<Ground>, dir: Arc<LogDir>, reserve_bytes: u64) -> Self {
         Room {
             ground,
+            dir,
             reserve_bytes,
             left: AtomicI64::new(i64::MAX),
             told_full: AtomicBool::new(false),
@@ -48,7 +75,7 @@ impl Room {
 
     /// Looks how much there is.
     pub(crate) fn measure(&self) {
-        let Ground { disk, data_dir, .. } = &*self.ground;
+        let (disk, data_dir) = (&self.dir.disk, &self.dir.path);
         let free = match disk.free_bytes(data_dir) {
             Ok(free) => free,
             Err(error) => {

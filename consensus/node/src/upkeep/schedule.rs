@@ -54,6 +54,11 @@ pub(crate) struct Schedule {
 }
 
 impl Schedule {
+    /// Another one with the same intervals.
+    pub(crate) fn like(&self) -> Self {
+        Schedule::new(self.retention.interval_ms)
+    }
+
     /// `retention_ms`: `log.retention.check.interval.ms`.
     pub(crate) fn new(retention_ms: u64) -> Self {
         Schedule {

@@ -168,7 +168,7 @@ impl Scrubber {
             Scrubbed::More(bytes) => (bytes, true),
             Scrubbed::End(bytes) => (bytes, false),
             Scrubbed::Damaged(damage, end) => {
-                let _no_replacement = self.segments.change();
+                let _no_replacement = self.segments.change(partition.dir());
                 if led.is_some() && led != partition.leader_epoch() {
                     return Ok((0, false));
                 }

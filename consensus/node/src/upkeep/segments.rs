@@ -5,12 +5,14 @@ use std::sync::Arc;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::clock::watch::SettledClock;
+use crate::dirs::LogDir;
 use crate::ground::Ground;
 
 /// Who changes segments holds this.
 pub(crate) struct Segments {
     ground: Arc<Ground>,
-    changing: Mutex<()>,
+    /// One for each directory.
+    changing: Vec<Mutex<()>>,
     records_clock: Mutex<SettledClock>,
     /// For so long a jump of the clock has to stand.
     settles_in_ms: u64,
@@ -19,16 +21,16 @@ pub(crate) struct Segments {
 impl Segments {
     pub(crate) fn new(ground: Arc<Ground>, settles_in_ms: u64) -> Self {
         Segments {
+            changing: ground.dirs.all().iter().map(|_| Mutex::new(())).collect(),
             ground,
-            changing: Mutex::new(()),
             records_clock: Mutex::default(),
             settles_in_ms,
         }
     }
 
-    /// Nobody else removes or replaces segments: each is decided on what the other leaves. Taken before any replica.
-    pub(crate) fn change(&self) -> MutexGuard<'_, ()> {
-        self.changing.lock()
+    /// Nobody else removes or replaces segments there: each is decided on what the other leaves. Taken before any replica.
+    pub(crate) fn change(&self, dir: &LogDir) -> MutexGuard<'_, ()> {
+        self.changing[dir.place].lock()
     }
 
     /// The time by which records expire and are compacted: see [`SettledClock`].

@@ -29,6 +29,8 @@ pub struct Conversion<'a> {
     pub disk: Arc<dyn Disk>,
     /// The data directory.
     pub dir: &'a Path,
+    /// The node's other directories, all of which are there.
+    pub further: &'a [PathBuf],
     /// The keys; the first is the one that is to hold.
     pub masters: &'a [MasterKey],
     /// For new keys and salts.
@@ -100,6 +102,7 @@ impl Conversion<'_> {
             converted: Converted::default(),
         };
         walk.directory(self.dir, true)?;
+        self.further.iter().try_for_each(|dir| walk.directory(dir, true))?;
         Ok(walk.converted)
     }
 }

@@ -32,7 +32,7 @@ use crate::log::PARTITION_METADATA;
 /// The file that says whose data directory it is, and in which format.
 const META: &str = "weir.meta";
 /// Files that stay as they are: they have ids and no more, or are sealed already, and are read before there is a key.
-const PLAIN: [&str; 4] = [META, KEYRING, "directory.id", PARTITION_METADATA];
+const PLAIN: [&str; 5] = [META, "weir.dirs", KEYRING, "directory.id", PARTITION_METADATA];
 /// What a data directory has once it was used, by Weir or by Apache Kafka.
 const SIGNS_OF_USE: [&str; 3] = [META, "journal", "meta.properties"];
 /// Suffix of a file that is being written and not yet in place.
@@ -87,6 +87,12 @@ impl EncryptedDisk {
         let ring = Keyring::read(&*below, dir, masters)?.ok_or_else(|| EncryptionError::NoKeyring(dir.to_owned()))?;
         ring.check_whole(dir)?;
         Ok(Self::new(below, ring, Entropy::of_the_system()))
+    }
+
+    /// Another disk of the same node, with the same keys.
+    pub fn over(&self, below: Arc<dyn Disk>) -> Self {
+        let keys = self.keys.clone();
+        EncryptedDisk { below, keys }
     }
 
     fn wrap(&self, path: &Path, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {

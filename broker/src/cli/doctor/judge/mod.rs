@@ -65,7 +65,7 @@ pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
     for broker in &facts.brokers {
         cluster::of_settings(broker, count, notes.about(format!("broker {}", broker.id)));
     }
-    for host in &facts.hosts {
+    for host in facts.hosts.iter().filter(|host| !host.is_further) {
         let subject = host
             .broker
             .map_or("this machine".to_owned(), |id| format!("broker {id}"));

@@ -2,10 +2,12 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
+use node::dirs::roster::{Listed, Roster, first_of};
+use storage::disk::RealDisk;
 
 use crate::cli::doctor::facts::Syncs;
 
@@ -18,6 +20,29 @@ pub(super) fn owner(dir: &Path) -> Option<(String, i32)> {
     let meta = fs::read_to_string(dir.join("weir.meta")).ok()?;
     let value = |name: &str| meta.lines().find_map(|line| line.strip_prefix(name));
     Some((value("cluster.id=")?.to_owned(), value("node.id=")?.parse().ok()?))
+}
+
+/// The other directories of the node whose first this is, as far as they are there.
+pub(super) fn further(first: &Path, unseen: &mut Vec<String>) -> Vec<PathBuf> {
+    let disk = RealDisk::to_read(1);
+    let Ok(Some(roster)) = Roster::read(&disk, first) else {
+        return Vec::new();
+    };
+    let is_there = |listed: &&Listed| {
+        let why = roster.why_absent(&disk, listed);
+        unseen.extend(
+            why.iter()
+                .map(|why| format!("{}, one of log.dirs: {why}", listed.path.display())),
+        );
+        why.is_none()
+    };
+    let there = roster.listed.iter().filter(is_there);
+    there.filter_map(|listed| listed.path.canonicalize().ok()).collect()
+}
+
+/// Whether it is one of a node's directories beyond the first.
+pub(super) fn is_further(dir: &Path) -> bool {
+    first_of(&RealDisk::to_read(1), dir).is_some()
 }
 
 /// In milliseconds since 1970.

@@ -40,7 +40,11 @@ pub(in crate::cli) async fn look(patient: &PatientArgs) -> Result<(Facts, Option
         (Some(&cluster_id) == asked.as_ref()?.id.as_ref()).then_some(node_id)
     };
     let dirs: Vec<(PathBuf, Option<i32>)> = match named {
-        Some(dir) => vec![(dir.clone(), owner(&dir))],
+        Some(dir) => {
+            let further = disk::further(&dir, &mut facts.unseen);
+            let with_owner = |dir: PathBuf| (dir.clone(), owner(&dir));
+            std::iter::once(dir).chain(further).map(with_owner).collect()
+        }
         None => {
             let told = asked.iter().flat_map(|asked| &asked.dirs);
             let here = told.filter_map(|(broker, dir)| Some((dir.canonicalize().ok()?, Some(*broker))));
@@ -49,7 +53,12 @@ pub(in crate::cli) async fn look(patient: &PatientArgs) -> Result<(Facts, Option
     };
     for (dir, broker) in dirs {
         let mut host = host::look(dir, &mut facts.unseen);
+        host.is_further = !facts.hosts.is_empty() && disk::is_further(&host.data_dir);
         host.broker = broker.filter(|id| facts.brokers.iter().any(|it| it.id == *id));
+        if host.is_further {
+            facts.hosts.push(host);
+            continue;
+        }
         // One that is named is that of the first.
         let named = patient.admin.clone().filter(|_| facts.hosts.is_empty());
         match named.map(|it| (it.clone(), it)).or_else(|| admin_of(&host, &facts)) {

@@ -433,16 +433,17 @@ impl<W: Write> Dump<'_, W> {
             .ancestors()
             .skip(1)
             .take(2)
+            .map(|dir| node::dirs::roster::first_of(&*plain, dir).unwrap_or_else(|| dir.to_owned()))
             .find(|dir| encryption::has_keyring(dir))
         else {
             return Ok(plain);
         };
-        if let Some((_, disk)) = self.encrypted.as_ref().filter(|(known, _)| known == dir) {
+        if let Some((_, disk)) = self.encrypted.as_ref().filter(|(known, _)| *known == dir) {
             return Ok(disk.clone());
         }
-        let disk = encryption::for_tool(plain, dir, self.args.key.source().as_ref());
+        let disk = encryption::for_tool(plain, &dir, self.args.key.source().as_ref());
         let disk = disk.map_err(|problem| ToolError::Failed(problem.to_string()))?;
-        self.encrypted = Some((dir.to_owned(), disk.clone()));
+        self.encrypted = Some((dir, disk.clone()));
         Ok(disk)
     }
 

@@ -27,7 +27,7 @@ pub use give_up::{GivenUp, give_up};
 pub use grow::grow_internal_topics;
 pub use reassign::{reassign, settle};
 pub use refusal::{Refusal, RefusalKind};
-pub use register_broker::{Registration, admit, is_out, note_founder, register_broker, set_fenced};
+pub use register_broker::{Registration, admit, is_out, note_founder, register_broker, register_with_dirs, set_fenced};
 pub use renew::renew;
 pub use settings::{InternalTopicSettings, Settings};
 pub use topic_ids::TopicIds;

@@ -24,10 +24,15 @@ pub struct Registration {
 /// Registers a broker, unfenced, and answers the epoch of its registration. Nothing is written if it stands there as it
 /// is already: an ordinary restart adds no record. A new cluster begins with every feature at its highest level. The record's epoch is the offset that it will get.
 pub fn register_broker(image: &Image, registration: &Registration) -> Decision<i64> {
+    register_with_dirs(image, registration, 0)
+}
+
+/// The same for one of several nodes that has so many `log.dirs` beside its first.
+pub fn register_with_dirs(image: &Image, registration: &Registration, further_dirs: u32) -> Decision<i64> {
     let known = image.broker(registration.node_id);
     let is_as_before =
         |known: &&Broker| known.endpoints == registration.endpoints && known.rack == registration.rack && !known.fenced;
-    if let Some(known) = known.filter(is_as_before) {
+    if let Some(known) = known.filter(is_as_before).filter(|it| it.further_dirs == further_dirs) {
         return Decision {
             records: first_features(image).collect(),
             response: known.epoch,
@@ -41,6 +46,7 @@ pub fn register_broker(image: &Image, registration: &Registration) -> Decision<i
         rack: registration.rack.clone(),
         fenced: false,
         directory: known.and_then(|known| known.directory),
+        further_dirs,
     };
     let mut records = vec![broker.record()];
     records.extend(first_features(image));
@@ -85,6 +91,7 @@ pub fn admit(image: &Image, node_id: i32, directory: Uuid) -> Decision<Result<Di
         // Until it registers.
         fenced: true,
         directory: Some(directory),
+        further_dirs: 0,
     };
     Decision {
         records: vec![broker.record()],

@@ -21,6 +21,8 @@ pub struct Broker {
     pub fenced: bool,
     /// Its data directory, where it is one of several nodes.
     pub directory: Option<Directory>,
+    /// How many `log.dirs` it has beside that one.
+    pub further_dirs: u32,
 }
 
 impl Broker {
@@ -46,6 +48,7 @@ impl Broker {
             rack: self.rack.clone(),
             fenced: self.fenced,
             directory: self.directory,
+            further_dirs: self.further_dirs,
         })
     }
 }
@@ -60,6 +63,7 @@ impl From<&RegisterBrokerRecord> for Broker {
             rack: record.rack.clone(),
             fenced: record.fenced,
             directory: record.directory,
+            further_dirs: record.further_dirs,
         }
     }
 }

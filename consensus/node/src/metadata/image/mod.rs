@@ -142,11 +142,12 @@ impl Image {
             .map_or(&NONE, |overrides| overrides)
     }
 
-    /// Whether a broker is to get no replicas that others can take, nor to vote on the metadata. It has one directory, so any that
-    /// [`CORDONED`] names is that one.
+    /// Whether a broker is to get no replicas that others can take, nor to vote on the metadata. [`CORDONED`] names all its
+    /// directories then: one that has several has seen to it that each name is one of them.
     pub fn is_cordoned(&self, broker: i32) -> bool {
         let dirs = self.overrides(ResourceType::Broker, &broker.to_string()).get(CORDONED);
-        dirs.is_some_and(|dirs| !dirs.trim().is_empty())
+        let further = self.broker(broker).map_or(0, |known| known.further_dirs);
+        dirs.is_some_and(|dirs| crate::dirs::are_all_named(dirs, further as usize + 1))
     }
 
     /// The names of the resources of a kind that have overrides, with them, ordered by name.

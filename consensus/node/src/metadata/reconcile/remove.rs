@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use storage::journal::Record;
 
 use super::Reconciler;
+use crate::dirs::LogDir;
 use crate::metadata::image::Image;
 use crate::partition::directory::{self, DELETE_SUFFIX};
 use crate::partition::succession::remove_damaged;
@@ -73,7 +75,9 @@ impl Reconciler {
     }
 
     fn remove_directory(&self, partition: &Partition, image: &Image) {
-        let dir = partition.reader().files().dir.clone();
+        let (disk, dir) = (&*partition.dir().disk, partition.reader().files().dir.clone());
+        // The start that finds its disk again clears up.
+        let is_there = !partition.dir().is_offline();
         let topic = image.topic_by_id(partition.id.topic_id);
         let in_image = topic.and_then(|topic| topic.partition(partition.id.partition));
         let is_elsewhere = in_image.is_some_and(|known| !known.replicas.contains(&self.node_id));
@@ -84,7 +88,8 @@ impl Reconciler {
         let refounded = in_image.and_then(|known| known.refounded());
         let is_left_out = refounded.is_some_and(|it| it.leaves_out(partition.member));
         if is_left_out
-            && let Err(error) = directory::keep_left_out(&*self.ground.disk, &dir, &dir, partition.id.topic_id)
+            && is_there
+            && let Err(error) = directory::keep_left_out(disk, &dir, &dir, partition.id.topic_id)
         {
             say::warn!(%partition, %error, "a log is put aside at the next start");
             return;
@@ -96,12 +101,12 @@ impl Reconciler {
                 say::warn!(%partition, %error, "cannot note that a replica is gone");
             }
         }
-        if !is_left_out && self.is_partitions_own(partition, &dir) {
+        if is_there && !is_left_out && self.is_partitions_own(partition, &dir) {
             let aside = directory::name_aside(&dir, partition.id.topic_id, DELETE_SUFFIX);
-            if let Err(error) = self.ground.disk.rename(&dir, &aside) {
+            if let Err(error) = disk.rename(&dir, &aside) {
                 // As on an overlay filesystem, where it is in a lower layer. Its name is to be free at once.
                 say::info!(dir = %dir.display(), reason = %error, "the directory of a deleted topic cannot be renamed, and is removed");
-                if let Err(error) = self.ground.disk.remove_dir_all(&dir) {
+                if let Err(error) = disk.remove_dir_all(&dir) {
                     say::warn!(dir = %dir.display(), %error, "cannot remove the directory of a deleted topic");
                 }
             }
@@ -119,12 +124,12 @@ impl Reconciler {
 
     /// Whether the directory of a partition's name is its own, and not one that was there before and kept it from being made.
     fn is_partitions_own(&self, partition: &Partition, dir: &Path) -> bool {
-        match directory::topic_id_of(&*self.ground.disk, dir) {
+        match directory::topic_id_of(&*partition.dir().disk, dir) {
             Ok(Some(id)) => id == partition.id.topic_id,
             Ok(None) | Err(_) => {
                 let known = self.ground.journal.group(partition.id);
                 known.is_some_and(|known| known.synced_mark.is_some())
-                    || directory::has_no_records(&*self.ground.disk, dir).is_ok_and(|is_so| is_so)
+                    || directory::has_no_records(&*partition.dir().disk, dir).is_ok_and(|is_so| is_so)
             }
         }
     }
@@ -164,7 +169,10 @@ impl Reconciler {
         if !self.has_predecessors.load(Ordering::Relaxed) || self.make_way(image) {
             return;
         }
-        match remove_damaged(&*self.ground.disk, &self.ground.data_dir, image) {
+        let in_dir = |any: bool, dir: &Arc<LogDir>| {
+            std::io::Result::Ok(dir.is_stalled() || remove_damaged(&*dir.disk, &dir.path, image)? || any)
+        };
+        match self.ground.dirs.online().try_fold(false, in_dir) {
             Ok(false) if !self.tries.lock().has_unopened() => self.has_predecessors.store(false, Ordering::Relaxed),
             Ok(_) => {}
             Err(error) => say::debug!(%error, "what damaged replicas have left is removed later"),

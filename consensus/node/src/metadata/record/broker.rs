@@ -1,7 +1,7 @@
 //! `RegisterBrokerRecord` (api key 0; version 1 is written, 0 to 3 are read) and `UnregisterBrokerRecord` (api key 1, version 0).
 //!
 //! Supported features, the migration and the controlled-shutdown flags are written empty and skipped when read: a broker takes
-//! part with every feature it was built with. The id of its one log directory stands in the tagged field that Kafka has for such
+//! part with every feature it was built with. The id of its first log directory stands in the tagged field that Kafka has for such
 //! ids, and beside it, in a field of our own, the epoch by which the metadata's group knows the replica there.
 
 use uuid::Uuid;
@@ -26,6 +26,8 @@ pub struct RegisterBrokerRecord {
     pub fenced: bool,
     /// Its data directory, where it is one of several nodes.
     pub directory: Option<Directory>,
+    /// How many `log.dirs` it has beside that one.
+    pub further_dirs: u32,
 }
 
 /// The data directory of a node among several.
@@ -61,6 +63,7 @@ pub struct BrokerEndpoint {
 const LOG_DIRS: u32 = 0;
 /// Our own, far from Kafka's.
 const MEMBER_EPOCH: u32 = 10_000;
+const FURTHER_DIRS: u32 = 10_001;
 
 impl Body for RegisterBrokerRecord {
     const API_KEY: u32 = 0;
@@ -94,7 +97,13 @@ impl Body for RegisterBrokerRecord {
                 ids.uuid(directory.id);
                 let mut epoch = Writer::default();
                 epoch.unsigned_varint(directory.epoch);
-                out.tagged_fields(&[(LOG_DIRS, ids.finish()), (MEMBER_EPOCH, epoch.finish())]);
+                let mut fields = vec![(LOG_DIRS, ids.finish()), (MEMBER_EPOCH, epoch.finish())];
+                if self.further_dirs > 0 {
+                    let mut count = Writer::default();
+                    count.unsigned_varint(self.further_dirs);
+                    fields.push((FURTHER_DIRS, count.finish()));
+                }
+                out.tagged_fields(&fields);
             }
         }
         Ok(())
@@ -128,7 +137,7 @@ impl Body for RegisterBrokerRecord {
         if version >= 1 {
             let _in_controlled_shutdown = input.bool()?;
         }
-        let (mut id, mut epoch) = (None, 0);
+        let (mut id, mut epoch, mut further_dirs) = (None, 0, 0);
         input.tagged_fields(|tag, value| {
             match tag {
                 LOG_DIRS => {
@@ -136,6 +145,7 @@ impl Body for RegisterBrokerRecord {
                     id = (value.left() > 0).then(|| value.uuid()).transpose()?;
                 }
                 MEMBER_EPOCH => epoch = value.unsigned_varint()?,
+                FURTHER_DIRS => further_dirs = value.unsigned_varint()?,
                 _ => {}
             }
             Ok(())
@@ -148,6 +158,7 @@ impl Body for RegisterBrokerRecord {
             rack,
             fenced,
             directory: id.map(|id| Directory { id, epoch }),
+            further_dirs,
         })
     }
 }

@@ -32,6 +32,7 @@ pub(in crate::metadata) fn any_record() -> impl Strategy<Value = Record> {
     )
         .prop_map(|(broker_id, incarnation_id, broker_epoch, endpoints, rack, fenced)| {
             Record::RegisterBroker(RegisterBrokerRecord {
+                further_dirs: 0,
                 broker_id,
                 incarnation_id,
                 broker_epoch,

@@ -137,6 +137,7 @@ fn convert(
 ) -> Result<Converted, EncryptionError> {
     let meta = Path::new(DIR).join(META);
     let conversion = Conversion {
+        further: &[],
         disk: Arc::new(disk.clone()),
         dir: DIR.as_ref(),
         masters,
@@ -212,6 +213,7 @@ fn a_partition_whose_disk_is_not_mounted_stops_a_conversion() {
     let dir = tempfile::tempdir().unwrap();
     std::os::unix::fs::symlink(dir.path().join("mount/t-0"), dir.path().join("t-0")).unwrap();
     let conversion = Conversion {
+        further: &[],
         disk: Arc::new(RealDisk::new(10)),
         dir: dir.path(),
         masters: &keys([0]),

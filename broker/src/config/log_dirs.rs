@@ -1,0 +1,88 @@
+//! `log.dirs`, and which of them are cordoned.
+
+use std::path::PathBuf;
+
+use node::dirs::{names_dir, whole};
+use node::metadata::image::CORDONED;
+
+use super::listeners::conflict;
+use super::settings::Settings;
+use super::{BrokerConfig, ConfigError, ConfigSource, Value};
+
+/// The most directories of a node: each has some threads.
+const MAX_DIRS: usize = 256;
+
+/// The first directory, and the others.
+pub(super) fn of(settings: &Settings) -> Result<(PathBuf, Vec<PathBuf>), ConfigError> {
+    let name = match settings.list("log.dirs").is_empty() {
+        true => "log.dir",
+        false => "log.dirs",
+    };
+    let mut dirs: Vec<PathBuf> = settings.list(name).into_iter().map(PathBuf::from).collect();
+    if !(1..=MAX_DIRS).contains(&dirs.len()) {
+        let problem = format!("{name} has {} directories: give 1 to {MAX_DIRS}", dirs.len());
+        return conflict(settings, name, problem);
+    }
+    if let Some(problem) = overlap(&dirs) {
+        return conflict(settings, name, format!("{name} {problem}"));
+    }
+    // What a request sets is checked by the broker that it is for.
+    if let Some(problem) = unknown_cordon(&dirs, &cordoned_at_start(settings)) {
+        return conflict(settings, CORDONED, problem);
+    }
+    Ok((dirs.remove(0), dirs))
+}
+
+fn overlap(dirs: &[PathBuf]) -> Option<String> {
+    let dirs: Vec<_> = dirs.iter().filter(|_| dirs.len() > 1).map(|dir| whole(dir)).collect();
+    for (place, dir) in dirs.iter().enumerate() {
+        if dir.to_str().is_none_or(|text| text.contains(char::is_control)) {
+            return Some(format!("has {dir:?}: give a path of UTF-8 without control characters"));
+        }
+        let is_around = |(other, around): &(usize, &PathBuf)| *other != place && dir.starts_with(around);
+        match dirs.iter().enumerate().find(is_around) {
+            Some((_, same)) if same == dir => return Some(format!("names {} twice", dir.display())),
+            Some((_, around)) => {
+                let (dir, around) = (dir.display(), around.display());
+                return Some(format!(
+                    "has {dir} inside of {around}: give directories beside each other"
+                ));
+            }
+            None => {}
+        }
+    }
+    None
+}
+
+/// Of one directory any name means that one.
+fn unknown_cordon(dirs: &[PathBuf], names: &[String]) -> Option<String> {
+    let is_unknown = |name: &&String| dirs.len() > 1 && !dirs.iter().any(|dir| names_dir(name, dir));
+    let unknown = names.iter().filter(|name| !name.is_empty()).find(is_unknown)?;
+    Some(format!(
+        "{CORDONED} has {unknown}, which is none of log.dirs: name some of those, or * for all"
+    ))
+}
+
+fn cordoned_at_start(settings: &Settings) -> Vec<String> {
+    match settings.at(ConfigSource::StaticBroker, CORDONED) {
+        Some(Value::List(names)) => names,
+        _ => Vec::new(),
+    }
+}
+
+impl BrokerConfig {
+    /// `cordoned.log.dirs`, whatever requests have set.
+    pub fn cordoned_at_start(&self) -> Vec<String> {
+        cordoned_at_start(self.settings())
+    }
+
+    /// What is wrong with a value of `cordoned.log.dirs` for this broker.
+    pub fn refuse_cordon(&self, value: &str) -> Option<String> {
+        let dirs: Vec<_> = std::iter::once(&self.data_dir)
+            .chain(&self.further_dirs)
+            .cloned()
+            .collect();
+        let names: Vec<_> = value.split(',').map(|name| name.trim().to_owned()).collect();
+        unknown_cordon(&dirs, &names)
+    }
+}

@@ -1,0 +1,51 @@
+//! The gauges of a node with several directories, each with the label `dir`.
+
+use std::sync::Arc;
+
+use node::Node;
+use node::dirs::LogDir;
+
+use crate::metrics::{Kind, TextWriter};
+
+/// The room has the names that it has with one directory, so the same alerts hold for each.
+pub(super) fn collect(node: &Node, out: &mut TextWriter) {
+    let mut dirs: Vec<_> = node.log_dirs().iter().map(|dir| (dir.whole_path(), dir)).collect();
+    // One that is missed may have been where another one is now.
+    dirs.sort_by_key(|(path, dir)| (path.clone(), dir.why_offline().is_none()));
+    dirs.dedup_by_key(|(path, _)| path.clone());
+    let mut family = |name: &'static str, help: &str, value: &dyn Fn(&Arc<LogDir>) -> Option<u64>| {
+        out.family(name, Kind::Gauge, help);
+        for (path, dir) in &dirs {
+            if let Some(value) = value(dir) {
+                out.sample(&[("dir", &path.to_string_lossy())], value);
+            }
+        }
+    };
+    let (topics, moves) = (node.topics().load_full(), node.moves());
+    family(
+        "weir_disk_free_bytes",
+        "Room that is left on a directory's filesystem",
+        &|dir| Some(dir.free_and_total().ok()?.0),
+    );
+    family("weir_disk_size_bytes", "Size of a directory's filesystem", &|dir| {
+        Some(dir.free_and_total().ok()?.1)
+    });
+    family(
+        "weir_log_dir_offline",
+        "1 where a directory is out of service",
+        &|dir| Some(dir.why_offline().is_some().into()),
+    );
+    family(
+        "weir_log_dir_cordoned",
+        "1 where a directory gets no more partitions",
+        &|dir| Some(node.is_cordoned(dir).into()),
+    );
+    family("weir_log_dir_partitions", "Partitions in a directory", &|dir| {
+        Some(topics.partitions().filter(|it| Arc::ptr_eq(it.dir(), dir)).count() as u64)
+    });
+    family(
+        "weir_log_dir_arriving_partitions",
+        "Partitions that are on their way to a directory",
+        &|dir| Some(moves.values().filter(|it| Arc::ptr_eq(&it.to, dir)).count() as u64),
+    );
+}
