@@ -1,8 +1,9 @@
-"""The Kafka client of the suites `backup` and `adopt`: `client.py COMMAND BOOTSTRAP WORD…`."""
+"""The Kafka client of the suites `backup`, `adopt` and `disks`: `client.py COMMAND BOOTSTRAP WORD…`."""
 
 import contextlib
 import itertools
 import json
+import select
 import sys
 from collections.abc import Callable
 
@@ -25,6 +26,20 @@ def fill(bootstrap: str, topic: str, first: str) -> None:
             producer.produce(topic, f"{codec} " * 40 if number % 9 else None, f"key-{number}", partition=number % PARTITIONS,
                              timestamp=1_700_000_000_000 + number, headers=[("n", str(number)), ("none", None)])
         assert producer.flush(SECONDS) == 0
+
+
+def count(bootstrap: str, topic: str, partitions: str) -> None:
+    """Writes 0, 1, 2 and so on to each partition, once each, until its input has a line. Prints each number that all have."""
+    producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True, "linger.ms": 0, **QUIET})
+    errors: list[KafkaError] = []
+    for number in itertools.count():
+        for partition in range(int(partitions)):
+            producer.produce(topic, f"{number:01000}", partition=partition,
+                             on_delivery=lambda error, _: errors.append(error) if error else None)
+        assert producer.flush(SECONDS) == 0 and not errors, errors
+        print(number, flush=True)
+        if select.select([sys.stdin], [], [], 0.01)[0]:
+            return
 
 
 def forget(bootstrap: str, topic: str, below: str) -> None:
@@ -147,5 +162,5 @@ def spread(bootstrap: str, count: str) -> None:
 
 
 if __name__ == "__main__":
-    commands: dict[str, Callable[..., None]] = {it.__name__: it for it in (fill, forget, read, transfer, echo, hold, member, spread)}
+    commands: dict[str, Callable[..., None]] = {it.__name__: it for it in (fill, count, forget, read, transfer, echo, hold, member, spread)}
     commands[sys.argv[1]](*sys.argv[2:])

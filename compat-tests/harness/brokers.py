@@ -231,7 +231,9 @@ class Weir(Broker):
     def command(self) -> list[str]:
         """The command line that starts it, at its old address if it has one."""
         command = [str(self.binary), "serve", "--listen", self.listens or "127.0.0.1:0",
-                   "--admin-listen", "127.0.0.1:0", "--data-dir", str(self.data)]
+                   "--admin-listen", "127.0.0.1:0"]
+        if "log.dirs" not in self.settings:
+            command += ["--data-dir", str(self.data)]
         if self.advertise:
             command += ["--advertise", self.advertise]
         for key, value in self.settings.items():

@@ -8,7 +8,7 @@ import shutil
 import sys
 from concurrent.futures import Future, ThreadPoolExecutor
 
-from . import (adopt, backup, brokers, cluster, compaction, console, databases, engines, exports, files, go, grpc_clients, install,
+from . import (adopt, backup, brokers, cluster, compaction, console, databases, disks, engines, exports, files, go, grpc_clients, install,
                java, javascript, keys, logins, mirror, paths, process, programs, redis_clients, schemas, secured, sql, tables)
 from .control import Control
 from .suite import RESTART, Run, Suite
@@ -148,6 +148,7 @@ SUITES = {suite.name: suite for suite in [
     *cluster.SUITES,
     *backup.SUITES,
     *adopt.SUITES,
+    *disks.SUITES,
     Suite("tools", "Kafka's command-line tools", install.kafka_version, install.classes, body=_tools,
           profile="tools", restarts=False, is_compared=True),
     Suite("limits", "Request sequences, little room", install.kafka_version, _prepare_python_and_java,

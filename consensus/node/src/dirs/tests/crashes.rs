@@ -169,7 +169,8 @@ impl World {
             return Err(format!("{partition}: {reason}"));
         }
         for (topic, acknowledged) in TOPICS.iter().zip(&self.acknowledged) {
-            let found = read(&node.topics().partition(topic, 0).ok_or("a partition is gone")?);
+            let partition = node.topics().partition(topic, 0).ok_or("a partition is gone")?;
+            let found = read(&partition);
             if let Some((offset, _)) = acknowledged.iter().find(|(at, batch)| found.get(at) != Some(batch)) {
                 return Err(format!("{topic} has lost offset {offset}"));
             }
@@ -185,10 +186,12 @@ impl World {
                 .ok_or("a partition is gone")?
                 .dir()
                 .place;
+            // What a disk has that stops just when a log has left it is kept for the operator.
+            let is_aside = |name: &str| name.ends_with("-delete") || name.ends_with("-stray");
             let names = |place: usize| self.disks[place].list(Path::new(PATHS[place])).unwrap();
             let all = (0..3).flat_map(|place| names(place).into_iter().map(move |it| (place, it.name)));
             let all: Vec<_> = all
-                .filter(|(_, name)| name.starts_with(topic) && !name.ends_with("-delete"))
+                .filter(|(_, name)| name.starts_with(topic) && !is_aside(name))
                 .collect();
             if all != [(wished.unwrap_or(place), format!("{topic}-0"))] {
                 return Err(format!(

@@ -175,6 +175,11 @@ fn a_cordoned_directory_gets_nothing_and_may_leave_once_it_is_empty() {
     create(&node, "new", 4, &[]);
     wish(&node, &of(&node, 1), 2).unwrap();
     move_all(&node);
+    let left = disks[1].list(Path::new(PATHS[1])).unwrap();
+    assert!(
+        left.iter().all(|it| !it.is_dir || it.name.ends_with("-delete")),
+        "{left:?}"
+    );
     assert_eq!(node.topics().load().partitions_in(&node.log_dirs()[1]).count(), 0);
     node.stop();
     drop(node);
