@@ -45,7 +45,7 @@ def _plan(broker: Broker, places: dict[tuple[str, int], Path]) -> list[object]:
     plan = broker.directory / "plan.json"
     moved = [{"topic": topic, "partition": index, "replicas": [1], "log_dirs": [str(to)]} for (topic, index), to in places.items()]
     plan.write_text(json.dumps({"version": 1, "partitions": moved}))
-    return ["ReassignPartitionsCommand", "--reassignment-json-file", plan]
+    return ["reassign.ReassignPartitionsCommand", "--reassignment-json-file", plan]
 
 
 def _gauge(broker: Weir, name: str) -> dict[str, float]:
@@ -157,10 +157,6 @@ def _failure(directory: Path) -> str:
         disks.enter_context(_disk(directory / "old.image", at))
         with cluster:
             weir = Tool(cluster.bootstrap())
-
-            def in_sync(count: int) -> bool:
-                return all(len(it["isr"]) == count for it in weir.json("topic", "describe", "load")[0]["partitions"])
-
             weir.run("config", "set", f"cordoned.log.dirs={one.data}", "--broker=1")
             weir.run("topic", "create", "load", f"--partitions={PARTITIONS}", "--replication-factor=3")
             with _counting(weir, "load", directory / "count.txt") as counter:
@@ -179,7 +175,8 @@ def _failure(directory: Path) -> str:
                 disks.enter_context(_disk(directory / "new.image", at))
                 weir.run("log", "replace-dir", "--accept-loss", one.data, at)
                 one.start()
-                wait_until("it has all again", lambda: len(list(at.glob("load-?"))) == PARTITIONS and in_sync(3))
+                wait_until("they are made anew", lambda: len(list(at.glob("load-?"))) == PARTITIONS)
+                weir.run("cluster", "status", "--spare", 2, "--wait", SECONDS)
                 cluster.brokers[2].kill()
     return f"{PARTITIONS * len(counter.lines(0))} records"
 
