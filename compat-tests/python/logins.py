@@ -154,6 +154,8 @@ def _kafka_python(login: Login, group: str, values: list[bytes]) -> Iterator[byt
     producer.close()
     consumer = KafkaConsumer(login.topic, group_id=group, auto_offset_reset="earliest", **_pure(login, Tokens()))
     try:
+        # As in `pure/kafka_python.py`: it has to know the partitions before it joins.
+        consumer.topics()
         while True:
             yield from [record.value for records in consumer.poll(100).values() for record in records] or [None]
     finally:

@@ -107,6 +107,8 @@ class Consumer:
 
     def subscribe(self, topic: str, on_revoked=lambda numbers: None) -> None:
         self._raw.subscribe([topic], listener=_Listener(on_revoked))
+        # If it learns of the partitions after it has joined, it joins again, and never ends that if a poll's time runs out in between.
+        again(self._raw.topics, is_of_kill)
 
     def group_metadata(self):
         return self._raw.group_metadata()
