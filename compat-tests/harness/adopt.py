@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from . import install, java
+from . import earlier_kafka, install, java
 from .backup import AUTHORIZER, Tool, wait_until
 from .brokers import CLUSTER_ID, Broker, Kafka, Weir
 from .cluster import Cluster
@@ -164,11 +164,13 @@ def _run(run: Run, broker: Broker) -> None:
     if run.kind == "weir":
         run.check("adopt", "adopt.node", lambda: _node(run.directory / "adopt" / "node"))
         run.check("adopt", "adopt.cluster", lambda: _cluster(run.directory / "adopt" / "cluster"))
+        run.check("adopt", "adopt.earlier", lambda: earlier_kafka.moves_in(run.directory / "adopt" / "earlier"))
 
 
 def _prepare() -> None:
     install.venv()
     install.classes()
+    earlier_kafka.prepare()
 
 
 SUITES = [Suite("adopt", "Apache Kafka's directories, adopted", install.kafka_version, _prepare, body=_run, restarts=False)]

@@ -15,7 +15,7 @@ from . import dump_log, install, java
 from .backup import AUTHORIZER, TABLE, Tool, wait_until
 from .brokers import Broker, Kafka, Weir
 from .cluster import Cluster
-from .moving import NAMES, SETTINGS, SMALL, compare, everything, fill, overwrite, read_by
+from .moving import COMPACTED, NAMES, SETTINGS, SMALL, compare, everything, fill, overwrite, read_by
 from .suite import Run, Suite
 from .tables import Program
 
@@ -195,8 +195,35 @@ def _disaster(directory: Path) -> str:
     return f"{len(read['records'])} records"
 
 
+def _promotions(directory: Path) -> str:
+    """A broker dies at some moment of each promotion, or its command does. No topic takes writes before its transaction is aborted."""
+    topics = [f"moved-{turn}" for turn in range(KILLS)]
+    with Weir(directory / "source", SETTINGS) as source, Cluster("weir", directory / "copy", SETTINGS | THREE) as copy:
+        old, new = Tool(source.bootstrap), Tool(copy.bootstrap())
+        old.run("topic", "create", *topics, "--partitions=3")
+        for turn, topic in enumerate(topics):
+            old.run("produce", topic, "--partition=0", lines="committed\n")
+            new.run("link", "create", topic, "--bootstrap", source.bootstrap, "--topics", topic)
+            with Program(old.client("hold", topic, topic, 900_000), directory / "held.txt") as held:
+                held.lines(1)
+            wait_until("it is seen", lambda: f"a transaction is open at the source: {topic}" in _status(new, topic)["obstacles"])
+            promote = ["link", "promote", topic, "--force", "--yes"]
+            with Program([str(Weir.binary), *promote, "-b", new.bootstrap], directory / "promote.txt") as command:
+                time.sleep(random.uniform(0, 0.6))
+                if turn % 2:
+                    command.process.kill()
+                victim = random.choice(list(copy.brokers.values()))
+                victim.kill()
+                victim.start()
+            new.run(*promote, "--timeout=100")
+            new.run("produce", topic, "--partition=0", lines="behind the marker\n")
+            assert [record[2] for record in new.ask("read", "none", topic)["records"]] == [0, 3]
+            new.run("link", "delete", topic)
+    return f"{KILLS} promotions"
+
+
 def _troubles(directory: Path) -> str:
-    """A source with a login; a rate; a source that is cut back, and a topic made anew."""
+    """A source with a login; a rate; a source that is cut back, topics made anew, and tombstones that may be gone."""
     secret = directory / "password"
     directory.mkdir(parents=True)
     secret.write_text(PASSWORD)
@@ -222,6 +249,8 @@ def _troubles(directory: Path) -> str:
         assert "there is no link" in weir.run("topic", "create", "marked", "--config=weir.link=none", status=1)
         weir.run("link", "alter", "prod", "--max-rate=0")
         _await_copied(weir)
+        _is_not_spliced(old, weir)
+        _doubts(old, weir)
 
         source.stop()
         shutil.copytree(source.data, directory / "earlier")
@@ -249,6 +278,37 @@ def _troubles(directory: Path) -> str:
     return "noticed"
 
 
+def _is_not_spliced(old: Tool, weir: Tool) -> None:
+    """A topic is made anew while the link pauses for its rate, and has a record where the copy ends."""
+    old.run("topic", "create", "paused")
+    weir.run("link", "alter", "prod", "--max-rate=30000")
+    old.run("produce", "paused", lines="x" * 100_000 + "\n")
+    wait_until("it has come", lambda: weir.values("paused"))
+    old.run("topic", "delete", "paused", "--yes")
+    old.run("topic", "create", "paused")
+    for _ in range(2):
+        old.run("produce", "paused", lines="of another topic\n")
+    old.run("produce", "slow", lines="behind the pause\n")
+    wait_until("the link goes on", lambda: len(weir.values("slow")) == 4)
+    assert len(weir.values("paused")) == 1 and "made anew" in _problems(weir)["paused"]
+    weir.run("link", "alter", "prod", "--max-rate=0")
+    weir.run("topic", "delete", "paused", "--yes")
+    _await_copied(weir)
+
+
+def _doubts(old: Tool, weir: Tool) -> None:
+    """A compacted topic whose note is of two days ago stands in the way of a promotion, until that is accepted."""
+    old.run("topic", "create", "keyed", *COMPACTED)
+    _await_copied(weir)
+    wait_until("it has a note", lambda: "weir.link.whole.ms" in weir.run("config", "list", "--topic=keyed"))
+    weir.run("config", "set", f"weir.link.whole.ms={int(time.time() - 2 * 86_400) * 1000}", "--topic=keyed")
+    wait_until("it is doubted", lambda: "deletions may have been missed: keyed" in _status(weir)["obstacles"])
+    old.run("produce", "keyed", "-K:", lines="key:goes on\n")
+    wait_until("it is still copied", lambda: weir.values("keyed"))
+    weir.run(*_problems(weir)["keyed"].split("`")[1].split()[1:])
+    _await_copied(weir)
+
+
 class _Secured(Weir):
     """Its listener wants a login."""
 
@@ -264,6 +324,7 @@ def _run(run: Run, broker: Broker) -> None:
     if run.kind == "weir":
         run.check("link", "link.kafka", lambda: _from_kafka(run.directory / "link" / "kafka"))
         run.check("link", "link.disaster", lambda: _disaster(run.directory / "link" / "disaster"))
+        run.check("link", "link.promotions", lambda: _promotions(run.directory / "link" / "promotions"))
         run.check("link", "link.troubles", lambda: _troubles(run.directory / "link" / "troubles"))
 
 

@@ -68,6 +68,8 @@ pub(crate) struct Surveyed {
     /// `None` where an end is not known.
     pub(crate) lag: Option<i64>,
     pub(crate) problem: Option<String>,
+    /// That problem is that it may have missed deletions. It is copied all the same.
+    pub(crate) is_in_doubt: bool,
 }
 
 impl Report {

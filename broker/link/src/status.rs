@@ -89,7 +89,9 @@ pub(crate) fn copying<'a>(reports: impl IntoIterator<Item = &'a Report>, topic: 
 
 /// The first thing that is not as it should be with a topic.
 fn flaw(found: &Surveyed, copying: &Copying) -> Option<&'static str> {
-    if found.problem.is_some() || copying.problem.is_some() {
+    if found.is_in_doubt {
+        Some("deletions may have been missed")
+    } else if found.problem.is_some() || copying.problem.is_some() {
         Some("not copied now")
     } else if found.lag != Some(0) {
         Some("not all is here yet")

@@ -6,6 +6,7 @@ pub(crate) mod groups;
 mod promote;
 pub(crate) mod rules;
 mod survey;
+pub(crate) mod tombstones;
 pub(crate) mod topics;
 
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use tokio::time::sleep;
 use crate::links::Link;
 use crate::report::Survey;
 use groups::{Groups, Offsets};
+use tombstones::Tombstones;
 
 /// Between two rounds, unless somebody asks.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -34,6 +36,7 @@ struct Steward {
     source: Option<Arc<Cluster>>,
     here: Option<Arc<Cluster>>,
     groups: Groups,
+    tombstones: Tombstones,
     /// The ends of the source's partitions, and since when they are these.
     ends: Option<(Offsets, Instant)>,
 }
@@ -91,8 +94,10 @@ impl Steward {
             })?;
         }
         let followed = survey::topics(link, both, survey).await.map_err(of_source)?;
-        let asked_at = Instant::now();
+        let (asked_at, asked_ms) = (Instant::now(), link.node.clock().wall_ms());
         let (theirs, ours) = survey::ends(&followed, both, survey).await.map_err(of_source)?;
+        let ends = (&theirs, &ours, asked_ms);
+        self.tombstones.watch((link, &here), &followed, ends, survey).await;
         match &self.ends {
             Some((ends, since)) if *ends == theirs => survey.quiet_ms = (asked_at - *since).as_millis() as u64,
             _ => self.ends = Some((theirs, Instant::now())),

@@ -26,8 +26,8 @@ pub(super) async fn round(link: &Link, here: &Cluster, survey: &mut Survey) -> R
         };
         let waiting = Surveyed {
             partitions,
-            lag: None,
             problem: Some(problem),
+            ..Surveyed::default()
         };
         Some((name.to_owned(), waiting))
     };
@@ -37,6 +37,7 @@ pub(super) async fn round(link: &Link, here: &Cluster, survey: &mut Survey) -> R
 }
 
 async fn unmark(here: &Cluster, topic: &str) -> Result<(), ClientError> {
-    let changes = [marks::LINK, marks::SOURCE, marks::STOPPED].map(|name| ConfigChange::Unset(name.to_owned()));
+    let changes =
+        [marks::LINK, marks::SOURCE, marks::STOPPED, marks::WHOLE].map(|name| ConfigChange::Unset(name.to_owned()));
     here.alter_configs(&marks::topic_named(topic), &changes, false).await
 }
