@@ -276,10 +276,9 @@ impl Node {
     }
 
     /// Closes the partition, ends the copy, and opens the partition again: there, if all went well. Whether it did.
-    fn switch(&self, partition: &Arc<Partition>, to: &Arc<LogDir>, copy: &mut Copy) -> io::Result<bool> {
+    pub(super) fn switch(&self, partition: &Arc<Partition>, to: &Arc<LogDir>, copy: &mut Copy) -> io::Result<bool> {
         let (group, journal) = (partition.id, &self.ground.journal);
-        clear_name(partition, to)?;
-        if !partition.begin_leaving() {
+        if !self.clear_name(partition, to)? || !partition.begin_leaving() {
             return Ok(false);
         }
         let end = Instant::now() + DRAIN;
@@ -302,8 +301,7 @@ impl Node {
             None => copy.end(partition.reader(), journal.is_replacing(group)),
         };
         let _nothing_changes = self.reconciler.applying.lock();
-        let open = self.held.topics.partition_by_id(group.topic_id, group.partition);
-        if !open.is_some_and(|open| Arc::ptr_eq(&open, partition)) {
+        if !self.still_has(partition) {
             // It was deleted, or has made way for another replica.
             return Ok(false);
         }
@@ -323,6 +321,31 @@ impl Node {
         decided
     }
 
+    /// Whether it is still the one that is found.
+    fn still_has(&self, partition: &Arc<Partition>) -> bool {
+        let found = self
+            .held
+            .topics
+            .partition_by_id(partition.id.topic_id, partition.id.partition);
+        found.is_some_and(|found| Arc::ptr_eq(&found, partition))
+    }
+
+    /// Puts aside what has the partition's name in the directory that it goes to. The end of the copy syncs that. `false`: the
+    /// partition is gone, and the name may be that of one which serves, as of a topic that was made anew.
+    fn clear_name(&self, partition: &Arc<Partition>, to: &LogDir) -> io::Result<bool> {
+        let dir = to.of_partition(&partition.topic, partition.id);
+        match to.disk.list(&dir) {
+            Ok(_) => {}
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(true),
+            Err(error) => return Err(error),
+        }
+        let _nothing_changes = self.reconciler.applying.lock();
+        if !self.still_has(partition) {
+            return Ok(false);
+        }
+        move_aside(&*to.disk, &dir, topic_id_of(&*to.disk, &dir)?, false).map(|()| true)
+    }
+
     /// Waits, and does the partition's flushes where no thread does.
     fn flush_until(&self, partition: &Partition, is_done: impl Fn() -> bool) {
         let flusher = self.flusher.of(partition.dir());
@@ -331,16 +354,6 @@ impl Node {
                 std::thread::sleep(Duration::from_millis(1));
             }
         }
-    }
-}
-
-/// Puts aside what has the partition's name in the directory that it goes to. The end of the copy syncs that.
-fn clear_name(partition: &Partition, to: &LogDir) -> io::Result<()> {
-    let dir = to.of_partition(&partition.topic, partition.id);
-    match to.disk.list(&dir) {
-        Ok(_) => move_aside(&*to.disk, &dir, topic_id_of(&*to.disk, &dir)?, false),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(error),
     }
 }
 

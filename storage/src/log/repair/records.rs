@@ -42,6 +42,7 @@ pub(super) fn records_anew(
     let kept = group.cleaned.values().filter(|it| it.base_offset < from.segment_base);
     let kept = kept.map(|it| cut.filter(|cut| cut.base_offset == it.base_offset).unwrap_or(*it));
     let mut records = vec![Record::GroupRemoved, Record::HardState(group.hard_state)];
+    records.extend(group.home_record());
     records.extend(begun.copied().map(Record::Epoch));
     records.extend(kept.map(Record::Cleaned));
     records.push(Record::CleanedInPlace);

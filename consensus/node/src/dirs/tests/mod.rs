@@ -2,6 +2,7 @@
 
 mod crashes;
 mod finding;
+mod meanwhile;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
