@@ -9,6 +9,7 @@ use storage::journal::{GroupId, GroupState};
 use super::{Dirs, LogDir};
 use crate::metadata::image::Image;
 use crate::partition::Topics;
+use crate::upkeep::Rooms;
 
 /// Where replicas are wanted that this node is about to get: places among its directories.
 pub(crate) type Preferred = Mutex<BTreeMap<GroupId, usize>>;
@@ -18,6 +19,7 @@ pub(crate) type Preferred = Mutex<BTreeMap<GroupId, usize>>;
 struct Site {
     is_answering: bool,
     is_cordoned: bool,
+    /// Bytes beside the reserve.
     free: u64,
     partitions: u64,
 }
@@ -37,6 +39,7 @@ fn choose(sites: &[Site], is_internal: bool) -> usize {
 /// Places the partitions that are opened together.
 pub(crate) struct Placer<'a> {
     pub(crate) dirs: &'a Dirs,
+    pub(crate) rooms: &'a Rooms,
     pub(crate) preferred: &'a Preferred,
     pub(crate) open: &'a Topics,
     pub(crate) image: &'a Image,
@@ -82,10 +85,11 @@ impl Placer<'_> {
     fn count(&mut self) {
         let Sites { all, returned } = &mut self.sites;
         if all.is_empty() {
+            let (_, reserve) = self.rooms.first().left_and_reserve();
             all.extend(self.dirs.all().iter().map(|dir| Site {
                 is_answering: !dir.is_offline() && !dir.is_stalled(),
                 is_cordoned: self.dirs.is_cordoned(dir, self.image, self.node_id),
-                free: dir.free_and_total().map_or(0, |(free, _)| free),
+                free: dir.free_and_total().map_or(0, |(free, _)| free.saturating_sub(reserve)),
                 partitions: 0,
             }));
             // The many small partitions of internal topics would keep all others from the first directory.

@@ -30,7 +30,7 @@ use crate::peers::{Manifest, Office, Peers};
 use crate::say;
 use crate::start::data_dir::{Place, WITH_SECURITY, WITH_TRANSACTIONS};
 use crate::trouble::{Trouble, TroubleKind};
-use crate::upkeep::Removals;
+use crate::upkeep::{Removals, Rooms};
 use crate::{TopicObserver, TopicSettings};
 
 /// After so many new partitions the filesystem is synced: until then each holds two files open.
@@ -46,6 +46,7 @@ pub(crate) struct Reconciler {
     pub(crate) flusher: Arc<Flusher>,
     pub(crate) metadata: Arc<Metadata>,
     pub(crate) removals: Arc<Removals>,
+    pub(crate) rooms: Arc<Rooms>,
     pub(crate) settings: Arc<dyn TopicSettings>,
     pub(crate) errands: Arc<Errands>,
     pub(crate) peers: Arc<Peers>,
@@ -426,6 +427,7 @@ impl Reconciler {
         let local = self.held.topics.load_full();
         let mut placer = Placer {
             dirs: &self.ground.dirs,
+            rooms: &self.rooms,
             preferred: &self.preferred,
             open: &local,
             image,

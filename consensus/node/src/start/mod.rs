@@ -246,6 +246,7 @@ impl OpenNode {
             has_predecessors: meta.place.is_some().into(),
             boot_to_note: Mutex::default(),
             preferred: Mutex::default(),
+            rooms: room.clone(),
         };
         Ok(Node {
             errands,

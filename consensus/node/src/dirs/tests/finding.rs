@@ -7,10 +7,11 @@ use storage::disk::simulated::{CrashOptions, Fault};
 use storage::disk::{Disk, SimulatedDisk, read_file};
 
 use super::{PATHS, change, create, disks, move_all, read, setting, start, start_with, wish, write};
-use crate::dirs::MoveError;
 use crate::dirs::roster::Roster;
+use crate::dirs::{FurtherDirs, MoveError};
+use crate::fixture::TestNode;
 use crate::metadata::image::{CORDONED, ResourceType};
-use crate::{Node, Partition, TroubleKind, check_first, read_meta};
+use crate::{Node, Partition, SystemClock, TroubleKind, check_first, read_meta};
 
 /// The disks of a node that has stopped, with one record in `t-0`, `t-1` and `t-2`, which lie in the directories of those places.
 fn used(seed: u64) -> [SimulatedDisk; 3] {
@@ -185,4 +186,19 @@ fn a_cordoned_directory_gets_nothing_and_may_leave_once_it_is_empty() {
     drop(node);
     let node = start_with(&disks[0], &[(PATHS[2], &disks[2])]).unwrap();
     assert_eq!((records(&node), node.log_dirs().len()), ([1, 1, 1], 2));
+}
+
+#[test]
+fn a_directory_with_only_its_reserve_left_gets_no_partitions() {
+    let (disks, reserve) = (disks(1), 1 << 20);
+    disks[0].set_capacity(Some(2 * reserve));
+    disks[1].set_capacity(Some(reserve));
+    let further = FurtherDirs {
+        dirs: vec![(PATHS[1].into(), Arc::new(disks[1].clone()) as Arc<dyn Disk>)],
+        ..FurtherDirs::default()
+    };
+    let opening = TestNode::opening(&disks[0], reserve, Arc::new(SystemClock::default()));
+    let node = opening.run_with(further).unwrap();
+    create(&node, "t", 4, &[]);
+    assert_eq!([0, 1, 2, 3].map(|index| of(&node, index).dir().place), [0; 4]);
 }
