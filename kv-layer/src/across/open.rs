@@ -161,6 +161,11 @@ impl Commits {
         });
         let id = {
             let mut open = self.open.lock();
+            // Its partition may be open again by now, as after a move, with a table that holds no rows. One that is opened from here
+            // on finds that it is owed some.
+            if let Some(table) = tables.iter().find(|table| !table.serves()) {
+                return Err(Failure::Nothing(table.out_of_service()));
+            }
             let id = open.last + 1;
             open.add(id, parts.collect());
             id

@@ -548,3 +548,28 @@ async fn transact(life: Rc<Life>, diary: Rc<Diary>, plan: Plan) {
         false => diary.is_refused(operation, refusals),
     }
 }
+
+#[test]
+fn nothing_is_decided_on_rows_that_a_table_held_which_is_gone() {
+    let life = Life::start(&mut World::new(0, false));
+    let (node, tables) = (&life.ground.node, &life.tables.all);
+    let row = |key: u8| Write {
+        key: Bytes::copy_from_slice(&[key]),
+        value: Some(bytes(1)),
+        only_if: OnlyIf::Always,
+        ends_ms: None,
+    };
+    let part = |place: usize| Part {
+        writes: vec![row(0)],
+        ..Part::of(tables[place].clone())
+    };
+    // The commit is checked, and waits for this write.
+    let mut earlier = Box::pin(tables[0].write(row(1)));
+    let mut commit = Box::pin(life.commits.commit(vec![part(0), part(2)]));
+    let mut context = Context::from_waker(Waker::noop());
+    assert!(earlier.as_mut().poll(&mut context).is_pending());
+    assert!(commit.as_mut().poll(&mut context).is_pending());
+    tables[2].retire();
+    assert!(wait(node, commit).is_err());
+    assert!(tables[0].get(&[0]).unwrap().is_none());
+}
