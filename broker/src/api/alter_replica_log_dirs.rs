@@ -42,12 +42,11 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
 fn alter(node: &Node, request: &Request, body: &AlterReplicaLogDirsRequest) -> Outcome {
     // Of a partition that is named more than once the last directory counts, as in Kafka.
     let mut asked = BTreeMap::new();
+    // As DescribeLogDirs tells them.
+    let own: Vec<_> = node.log_dirs().iter().map(|dir| (dir.whole_path(), dir)).collect();
     for dir in &body.dirs {
-        // As DescribeLogDirs tells it.
-        let to = node
-            .log_dirs()
-            .iter()
-            .find(|it| it.whole_path() == Path::new(&*dir.path));
+        let named = own.iter().find(|(path, _)| path == Path::new(&*dir.path));
+        let to = named.map(|(_, dir)| *dir);
         for topic in &dir.topics {
             asked.extend(topic.partitions.iter().map(|&index| ((&topic.name, index), to)));
         }

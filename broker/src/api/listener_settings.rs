@@ -37,8 +37,12 @@ pub(super) fn changed_by(context: &Context, request: &Request) -> Option<Change>
     let change = Change::read(request).filter(|_| !forward::is_passed_on(request))?;
     let cluster = access::ResourceType::Cluster;
     let may = || (context.access).may(&request.connection, Operation::AlterConfigs, cluster, CLUSTER);
-    let is_tried = change.brokers().next().is_some() || change.wrong_cordon(context).is_some();
-    (is_tried && may()).then_some(change)
+    let is_of_listeners = change.brokers().next().is_some();
+    // The paths are looked at last: a request may have millions.
+    let is_tried = (is_of_listeners || change.cordons(context).next().is_some())
+        && may()
+        && (is_of_listeners || change.wrong_cordon(context).is_some());
+    is_tried.then_some(change)
 }
 
 /// Refuses the request, or has it go on.
@@ -105,14 +109,22 @@ impl Change {
         brokers.filter_map(|broker| Some((broker.name.parse().ok()?, broker)))
     }
 
+    /// What it adds to this broker's `cordoned.log.dirs`, if the broker has several directories.
+    fn cordons(&self, context: &Context) -> impl Iterator<Item = &str> + use<'_> {
+        let config = context.config.load();
+        let (node_id, has_several) = (config.node_id, !config.further_dirs.is_empty());
+        let is_own = move |it: &&Resource| {
+            has_several && it.kind == ResourceType::Broker.code() && it.name.parse() == Ok(node_id)
+        };
+        let settings = self.resources.iter().filter(is_own).flat_map(|it| &it.settings);
+        let added = settings.filter(|(name, operation, _)| **name == *CORDONED && [SET, APPEND].contains(operation));
+        added.filter_map(|(_, _, value)| value.as_deref())
+    }
+
     /// Why this broker's directories cannot be cordoned so.
     fn wrong_cordon(&self, context: &Context) -> Option<String> {
         let config = context.config.load();
-        let is_own = |it: &&Resource| it.kind == ResourceType::Broker.code() && it.name.parse() == Ok(config.node_id);
-        let settings = self.resources.iter().filter(is_own).flat_map(|it| &it.settings);
-        let mut added =
-            settings.filter(|(name, operation, _)| **name == *CORDONED && [SET, APPEND].contains(operation));
-        added.find_map(|(_, _, value)| config.refuse_cordon(value.as_deref()?))
+        self.cordons(context).find_map(|value| config.refuse_cordon(value))
     }
 
     /// Why the listeners cannot be changed so. What else is wrong with the request the controller says.
