@@ -85,7 +85,7 @@ def catch_up(kafka: servers.Kafka, folder: Path, records: int, runs: int) -> Non
                 time.sleep(0.05)
             copied.append(time.monotonic() - begun)
         shutil.rmtree(folder / "copy")
-        names, values = (line.split(", ") for line in run(consumer).splitlines()[-2:])
+        names, values = (line.split(", ") for line in run(consumer).splitlines() if line.count(", ") >= 9 and "=" not in line)
         read.append(float(values[names.index("fetch.time.ms")]) / 1000)
     row("link, catching up", "MB/s", size / 1e6, copied, "Kafka's consumer", read)
 
@@ -106,7 +106,7 @@ def arrivals(writer: subprocess.Popen[bytes], readers: list[subprocess.Popen[byt
             assert time.monotonic() < sent[-1] + 60, "a reader has stopped"
             for key, _ in selector.select(PROBE_SECONDS):
                 now, lines = time.monotonic(), os.read(key.fd, 1 << 16).count(b"\n")
-                key.data += [now - at for at in sent[len(key.data):len(key.data) + lines]]
+                key.data.extend([now - at for at in sent[len(key.data):len(key.data) + lines]])
     return took
 
 
@@ -118,7 +118,7 @@ def lag(kafka: servers.Kafka, folder: Path) -> None:
         load = programs.enter_context(running(producer(kafka.bootstrap, "live-load", 1_000 * LOAD, LOAD)))
         readers = [programs.enter_context(running(weir("consume", "live-probes:0", "-b", it.bootstrap))) for it in (kafka, copy)]
         writer = programs.enter_context(running(weir("produce", "live-probes", "--partition=0", "--linger-ms=0", "-b", kafka.bootstrap)))
-        assert load.stdout and load.stdout.readline(), "the load has ended"
+        assert load.stdout and any(b"records sent" in line for line in load.stdout), "the load has ended"
         source, copied = (times[PROBES // 5:] for times in arrivals(writer, readers))
     shutil.rmtree(folder / "copy")
     later = statistics.quantiles([1000 * (here - there) for here, there in zip(copied, source)], n=100)
