@@ -290,7 +290,8 @@ def _is_not_spliced(old: Tool, weir: Tool) -> None:
         old.run("produce", "paused", lines="of another topic\n")
     old.run("produce", "slow", lines="behind the pause\n")
     wait_until("the link goes on", lambda: len(weir.values("slow")) == 4)
-    assert len(weir.values("paused")) == 1 and "made anew" in _problems(weir)["paused"]
+    wait_until("it is noticed", lambda: "made anew" in _problems(weir).get("paused", ""))
+    assert len(weir.values("paused")) == 1
     weir.run("link", "alter", "prod", "--max-rate=0")
     weir.run("topic", "delete", "paused", "--yes")
     _await_copied(weir)
@@ -300,11 +301,17 @@ def _doubts(old: Tool, weir: Tool) -> None:
     """A compacted topic whose note is of two days ago stands in the way of a promotion, until that is accepted."""
     old.run("topic", "create", "keyed", *COMPACTED)
     _await_copied(weir)
-    wait_until("it has a note", lambda: "weir.link.whole.ms" in weir.run("config", "list", "--topic=keyed"))
-    weir.run("config", "set", f"weir.link.whole.ms={int(time.time() - 2 * 86_400) * 1000}", "--topic=keyed")
-    wait_until("it is doubted", lambda: "deletions may have been missed: keyed" in _status(weir)["obstacles"])
-    old.run("produce", "keyed", "-K:", lines="key:goes on\n")
-    wait_until("it is still copied", lambda: weir.values("keyed"))
+    wait_until("it has a note", lambda: "weir.link.whole" in weir.run("config", "list", "--topic=keyed"))
+    old.run("produce", "keyed", "-K:", lines="key:since\n")
+
+    def is_doubted() -> bool:
+        # Each time: a renewal may have been under way.
+        weir.run("config", "set", f"weir.link.whole={int(time.time() - 2 * 86_400) * 1000}/0", "--topic=keyed")
+        return "deletions may have been missed: keyed" in _status(weir)["obstacles"]
+
+    wait_until("it is doubted", is_doubted)
+    old.run("produce", "keyed", "-K:", lines="other:goes on\n")
+    wait_until("it is still copied", lambda: len(weir.values("keyed")) == 2)
     weir.run(*_problems(weir)["keyed"].split("`")[1].split()[1:])
     _await_copied(weir)
 

@@ -10,8 +10,8 @@ pub(crate) const LINK: &str = "weir.link";
 pub(crate) const SOURCE: &str = "weir.link.source";
 /// Why it is not followed any more.
 pub(crate) const STOPPED: &str = "weir.link.stopped";
-/// When a compacted topic last had all of the source's records, in ms since 1970.
-pub(crate) const WHOLE: &str = "weir.link.whole.ms";
+/// When a compacted topic last had all of the source's records: ms since 1970, a slash, and the sum of its ends.
+pub(crate) const WHOLE: &str = "weir.link.whole";
 
 /// The topics of a link, with their settings.
 pub(crate) fn topics_of<'a>(image: &'a Image, link: &'a str) -> impl Iterator<Item = (&'a str, &'a Overrides)> {

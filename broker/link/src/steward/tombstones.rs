@@ -1,7 +1,8 @@
 //! Notices a copy of a compacted topic that may have missed deletions.
 //!
 //! The source keeps a tombstone, or the marker of a transaction, for `delete.retention.ms`. So a topic notes when it last had all of the
-//! source's records. A note that has grown older than that is never renewed: the doubt outlives restarts, until somebody ends it.
+//! source's records. A note that has grown older than that while records came is never renewed:
+//! the doubt outlives restarts, until somebody ends it.
 
 use std::collections::BTreeMap;
 
@@ -20,59 +21,85 @@ const LEAST_KEPT_MS: i64 = 600_000;
 /// A note is renewed so often in that time.
 const RENEWALS: i64 = 16;
 
-/// What is known of a compacted topic in one round.
+/// A time at which a copy had all of the source's records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Whole {
+    pub(crate) at_ms: i64,
+    /// The sum of its partitions' ends. While the source has the same, nothing was written there.
+    pub(crate) offsets: i64,
+}
+
+impl Whole {
+    fn new(at_ms: i64, ends: &[i64]) -> Self {
+        let offsets = ends.iter().fold(0, |sum: i64, end| sum.wrapping_add(*end));
+        Whole { at_ms, offsets }
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let (at_ms, offsets) = text.split_once('/')?;
+        let (at_ms, offsets) = (at_ms.parse().ok()?, offsets.parse().ok()?);
+        Some(Whole { at_ms, offsets })
+    }
+}
+
+/// What is seen of a compacted topic in one round.
 #[derive(Debug, Clone)]
 pub(crate) struct Seen {
     pub(crate) now_ms: i64,
     /// Its `delete.retention.ms`.
     pub(crate) kept_ms: i64,
-    pub(crate) noted_ms: Option<i64>,
+    pub(crate) noted: Option<Whole>,
     /// The ends of its partitions, where all are known.
     pub(crate) theirs: Option<Vec<i64>>,
     pub(crate) ours: Option<Vec<i64>>,
 }
 
-/// The source's ends at a time. A copy that has reached them has all from before.
+/// What the rounds since a note have found.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Goal {
-    ends: Vec<i64>,
-    at_ms: i64,
+pub(crate) struct Known {
+    noted: Whole,
+    whole: Whole,
+    /// A time, and the source's ends then. A copy that has reached them has all from before.
+    goal: Option<(i64, Vec<i64>)>,
 }
 
 /// What is done about a topic.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// Nothing; the next round looks whether this is reached.
-    Wait(Option<Goal>),
-    /// It had all at this time.
-    Note(i64),
+    Remember(Known),
+    Note(Whole),
     Doubt,
 }
 
-/// The step for a topic, with the goal that the round before has left. Pure.
-pub(crate) fn step(seen: Seen, goal: Option<Goal>) -> Step {
-    let Some(noted_ms) = seen.noted_ms else {
-        return Step::Note(seen.now_ms);
+/// The step for a topic, with what the round before has left. Pure.
+pub(crate) fn step(seen: Seen, known: Option<Known>) -> Step {
+    let (now_ms, kept_ms) = (seen.now_ms, seen.kept_ms.max(LEAST_KEPT_MS));
+    let Some(noted) = seen.noted else {
+        return Step::Note(Whole::new(now_ms, &seen.ours.unwrap_or_default()));
     };
-    let (age_ms, kept_ms) = (seen.now_ms.saturating_sub(noted_ms), seen.kept_ms.max(LEAST_KEPT_MS));
-    if age_ms > kept_ms {
+    let known = known.filter(|known| known.noted == noted);
+    let (mut whole, goal) = known.map_or((noted, None), |known| (known.whole, known.goal));
+    let is_unwritten = (seen.theirs.as_ref()).is_some_and(|ends| Whole::new(whole.at_ms, ends) == whole);
+    if now_ms.saturating_sub(whole.at_ms) > kept_ms && !is_unwritten {
         return Step::Doubt;
     }
-    if age_ms < kept_ms / RENEWALS {
-        return Step::Wait(None);
+    let mut goal = goal.or(seen.theirs.map(|ends| (now_ms, ends)));
+    let is_reached = |ends: &[i64]| {
+        seen.ours
+            .is_some_and(|ours| ours.iter().zip(ends).all(|(ours, end)| ours >= end))
+    };
+    if let Some((at_ms, ends)) = goal.take_if(|(_, ends)| is_reached(ends)) {
+        whole = Whole::new(at_ms, &ends);
     }
-    let at_ms = seen.now_ms;
-    match (goal.or(seen.theirs.map(|ends| Goal { ends, at_ms })), seen.ours) {
-        (Some(goal), Some(ours)) if goal.ends.iter().zip(&ours).all(|(end, ours)| ours >= end) => {
-            Step::Note(goal.at_ms)
-        }
-        (goal, _) => Step::Wait(goal),
+    match whole.at_ms.saturating_sub(noted.at_ms) >= kept_ms / RENEWALS {
+        true => Step::Note(whole),
+        false => Step::Remember(Known { noted, whole, goal }),
     }
 }
 
-/// The goals of topics.
+/// What is known of each topic.
 #[derive(Default)]
-pub(super) struct Tombstones(BTreeMap<String, Goal>);
+pub(super) struct Tombstones(BTreeMap<String, Known>);
 
 impl Tombstones {
     /// One round, with ends that were asked for after `now_ms`. The survey gets the doubts.
@@ -84,7 +111,7 @@ impl Tombstones {
         survey: &mut Survey,
     ) {
         let (image, broker) = (std::sync::Arc::clone(&link.node.image()), link.home.settings());
-        let mut goals = std::mem::take(&mut self.0);
+        let mut known = std::mem::take(&mut self.0);
         for partitions in followed.chunk_by(|a, b| a.0 == b.0) {
             let name = &partitions[0].0;
             let settings = image.overrides(ResourceType::Topic, name);
@@ -94,16 +121,18 @@ impl Tombstones {
             let seen = Seen {
                 now_ms,
                 kept_ms: config.delete_retention_ms,
-                noted_ms: noted.and_then(|text| text.parse().ok()),
+                noted: noted.and_then(|text| Whole::parse(text)),
                 theirs: ends(theirs),
                 ours: ends(ours),
             };
-            let change = match config.cleanup_policy.compact.then(|| step(seen, goals.remove(name))) {
+            let change = match config.cleanup_policy.compact.then(|| step(seen, known.remove(name))) {
                 None if noted.is_none() => continue,
                 None => ConfigChange::Unset(marks::WHOLE.to_owned()),
-                Some(Step::Note(at_ms)) => ConfigChange::Set(marks::WHOLE.to_owned(), at_ms.to_string()),
-                Some(Step::Wait(goal)) => {
-                    self.0.extend(goal.map(|goal| (name.clone(), goal)));
+                Some(Step::Note(Whole { at_ms, offsets })) => {
+                    ConfigChange::Set(marks::WHOLE.to_owned(), format!("{at_ms}/{offsets}"))
+                }
+                Some(Step::Remember(known)) => {
+                    self.0.insert(name.clone(), known);
                     continue;
                 }
                 Some(Step::Doubt) => {
@@ -112,8 +141,9 @@ impl Tombstones {
                     continue;
                 }
             };
-            // Else the next round tries again.
-            let _ = here.alter_configs(&marks::topic_named(name), &[change], false).await;
+            if let Err(problem) = here.alter_configs(&marks::topic_named(name), &[change], false).await {
+                tracing::warn!(topic = name, %problem, "{} is not renewed, which is tried again", marks::WHOLE);
+            }
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::copy::session::{Asked, Session};
 use crate::definition::is_secret;
 use crate::patterns::Patterns;
 use crate::report::{Copying, Survey, Surveyed};
-use crate::steward::tombstones::{Seen, Step, step};
+use crate::steward::tombstones::{Seen, Step, Whole, step};
 use crate::steward::topics::{self, Here, Theirs};
 use crate::steward::{groups, rules};
 use crate::{Definition, Report, Status};
@@ -290,47 +290,55 @@ fn it_is_safe_to_switch_only_when_nothing_is_in_doubt() {
 #[test]
 fn a_copy_that_was_behind_for_longer_than_tombstones_stay_is_doubted() {
     const HOUR: i64 = 3_600_000;
+    let whole = |hour: i64, offsets| Whole {
+        at_ms: hour * HOUR,
+        offsets,
+    };
     let seen = |hour: i64, theirs: i64, ours: i64| Seen {
         now_ms: hour * HOUR,
         kept_ms: 24 * HOUR,
-        noted_ms: Some(0),
+        noted: Some(whole(0, 6)),
         theirs: Some(vec![5, theirs]),
         ours: Some(vec![5, ours]),
     };
-    let unnoted = Seen {
-        noted_ms: None,
-        ..seen(1, 9, 0)
+    let known = |step| match step {
+        Step::Remember(known) => Some(known),
+        other => panic!("{other:?}"),
     };
-    assert_eq!(step(unnoted, None), Step::Note(HOUR));
-    assert_eq!(step(seen(1, 9, 9), None), Step::Wait(None));
-    assert_eq!(step(seen(2, 9, 9), None), Step::Note(2 * HOUR));
     assert_eq!(
         step(
             Seen {
-                ours: None,
-                theirs: None,
-                ..seen(2, 9, 9)
+                noted: None,
+                ..seen(1, 9, 0)
             },
             None
         ),
-        Step::Wait(None)
+        Step::Note(whole(1, 5))
     );
+    assert_eq!(step(seen(2, 9, 9), None), Step::Note(whole(2, 14)));
+    known(step(
+        Seen {
+            ours: None,
+            ..seen(2, 9, 9)
+        },
+        None,
+    ));
 
-    // Under load it is never at the source's end: it has had all from before the goal.
-    let Step::Wait(goal @ Some(_)) = step(seen(2, 9, 8), None) else {
-        panic!("no goal")
-    };
-    assert_eq!(step(seen(3, 20, 8), goal.clone()), Step::Wait(goal.clone()));
-    assert_eq!(step(seen(4, 30, 9), goal.clone()), Step::Note(2 * HOUR));
-    assert_eq!(step(seen(25, 30, 30), goal), Step::Doubt);
+    // Under load it is never at the source's end: it has had all from before an earlier look.
+    let behind = known(step(seen(3, 20, 8), known(step(seen(2, 9, 8), None))));
+    assert_eq!(step(seen(4, 30, 9), behind.clone()), Step::Note(whole(2, 14)));
+    assert_eq!(step(seen(25, 30, 30), behind), Step::Doubt);
+    // Nothing was written while it was away.
+    assert_eq!(step(seen(25, 1, 1), None), Step::Note(whole(25, 6)));
 
-    let hasty = |now_ms| Seen {
-        now_ms,
+    // The retention falls below the note's age.
+    let hasty = Seen {
         kept_ms: 0,
-        ..seen(0, 9, 9)
+        ..seen(1, 9, 9)
     };
     assert_eq!(
-        (step(hasty(60_000), None), step(hasty(HOUR), None)),
-        (Step::Note(60_000), Step::Doubt)
+        step(hasty.clone(), known(step(seen(1, 8, 8), None))),
+        Step::Note(whole(1, 14))
     );
+    assert_eq!(step(hasty, None), Step::Doubt);
 }
