@@ -183,7 +183,7 @@ def _failure(directory: Path) -> str:
 
 def _hang(directory: Path) -> str:
     """A disk stops answering: the filesystem that has its image is frozen. The others go on, before it is given up and after."""
-    broker = Weir(directory, SETTINGS | {"node.id": "1", "log.dir.failure.timeout.ms": "3000"})
+    broker = Weir(directory, SETTINGS | {"node.id": "1", "log.dir.failure.timeout.ms": "10000"})
     with _disk(directory / "outer.image", directory / "outer", 500) as outer, _disk(outer / "image", directory / "mount") as at:
         _with_dirs(broker, directory / "sound", at)
         with broker:

@@ -4,7 +4,7 @@ import os
 from pathlib import Path
 
 from . import install, java, paths
-from .backup import AUTHORIZER, Tool
+from .backup import AUTHORIZER, Tool, wait_until
 from .brokers import CLUSTER_ID, Kafka, Weir
 from .moving import COMPACTED, SETTINGS, overwrite
 from .process import run
@@ -48,6 +48,7 @@ def moves_in(directory: Path) -> str:
     theirs = settings | {"log.segment.bytes": "4000", "metadata.log.max.record.bytes.between.snapshots": "1000"}
     with _Earlier(directory / "kafka", theirs) as kafka, Weir(directory / "linked", settings) as linked:
         old, weir = Tool(kafka.bootstrap), Tool(linked.bootstrap)
+        wait_until("it is a broker of its cluster", lambda: old.json("cluster")["brokers"])
         old.run("topic", "create", "ledger", "input", "--partitions=3")
         old.run("topic", "create", "codecs", "--partitions=3", "--config=segment.bytes=1048576")
         old.run("topic", "create", "latest", *COMPACTED)

@@ -35,7 +35,8 @@ def _problems(weir: Tool, link: str = "prod") -> dict[str, str]:
 
 def _await_copied(weir: Tool, link: str = "prod") -> None:
     def is_copied() -> bool:
-        topics = _status(weir, link)["topics"]
+        status = _status(weir, link)
+        topics = [] if any("an earlier one" in obstacle for obstacle in status["obstacles"]) else status["topics"]
         return bool(topics) and all(topic["lag"] == 0 and not topic["problem"] for topic in topics)
 
     wait_until("all is copied", is_copied)
@@ -306,7 +307,7 @@ def _doubts(old: Tool, weir: Tool) -> None:
 
     def is_doubted() -> bool:
         # Each time: a renewal may have been under way.
-        weir.run("config", "set", f"weir.link.whole={int(time.time() - 2 * 86_400) * 1000}/0", "--topic=keyed")
+        weir.run("config", "set", f"weir.link.whole={int(time.time() - 2 * 86_400) * 1000}/0/86400000", "--topic=keyed")
         return "deletions may have been missed: keyed" in _status(weir)["obstacles"]
 
     wait_until("it is doubted", is_doubted)

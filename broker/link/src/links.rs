@@ -1,6 +1,6 @@
 //! The links of a node: their threads begin, and end, as the metadata says. Without a link there is none.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -9,13 +9,14 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use client::{ClientError, Cluster};
+use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use node::Node;
 use node::config::Settings;
 use node::metadata::image::ResourceType;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
-use tokio::task::LocalSet;
+use tokio::task::{JoinSet, LocalSet};
 
 use crate::report::{Report, Survey};
 use crate::{Definition, copy, steward};
@@ -116,6 +117,13 @@ impl Threads {
     }
 }
 
+/// Links whose threads were told to end. One that waits for a disk holds up only its own successor.
+#[derive(Default)]
+struct Leaving {
+    names: BTreeSet<String>,
+    ends: JoinSet<String>,
+}
+
 /// The links of a node.
 pub struct Links {
     node: Arc<Node>,
@@ -136,17 +144,20 @@ impl Links {
     /// Keeps those running that the metadata has, until `ending`. Then all have ended.
     pub async fn run(&self, ending: impl Future<Output = ()>) {
         let mut ending = std::pin::pin!(ending);
-        let mut applied = self.node.applied();
+        let (mut applied, mut leaving) = (self.node.applied(), Leaving::default());
         loop {
             let wanted = self.defined();
             let has_any = !wanted.is_empty();
-            self.keep(wanted).await;
+            self.keep(wanted, &mut leaving);
             tokio::select! {
-                () = &mut ending => return self.keep(Vec::new()).await,
+                () = &mut ending => break,
+                Some(Ok(name)) = leaving.ends.join_next() => drop(leaving.names.remove(&name)),
                 _ = applied.changed() => {}
                 () = tokio::time::sleep(LOOK_INTERVAL), if has_any => {}
             }
         }
+        self.keep(Vec::new(), &mut leaving);
+        while leaving.ends.join_next().await.is_some() {}
     }
 
     /// What this node knows of a link. Its steward looks again soon.
@@ -173,15 +184,18 @@ impl Links {
     }
 
     /// One that has changed ends before it begins anew.
-    async fn keep(&self, wanted: Vec<Definition>) {
+    fn keep(&self, wanted: Vec<Definition>, leaving: &mut Leaving) {
         let is_over = |_: &String, threads: &mut Threads| {
             !wanted.contains(&threads.link.definition) || threads.handles.iter().any(JoinHandle::is_finished)
         };
         let over: Vec<_> = self.running.lock().extract_if(.., is_over).collect();
-        futures_util::future::join_all(over.into_iter().map(|(_, threads)| threads.end())).await;
+        for (name, threads) in over {
+            leaving.names.insert(name.clone());
+            leaving.ends.spawn(threads.end().map(|()| name));
+        }
         for definition in wanted {
             let name = definition.name.clone();
-            if self.running.lock().contains_key(&name) {
+            if leaving.names.contains(&name) || self.running.lock().contains_key(&name) {
                 continue;
             }
             let link = Link {

@@ -10,7 +10,7 @@ pub(crate) const LINK: &str = "weir.link";
 pub(crate) const SOURCE: &str = "weir.link.source";
 /// Why it is not followed any more.
 pub(crate) const STOPPED: &str = "weir.link.stopped";
-/// When a compacted topic last had all of the source's records: ms since 1970, a slash, and the sum of its ends.
+/// When a compacted topic last had all of the source's records: ms since 1970, the sum of its ends and its `delete.retention.ms`, with slashes.
 pub(crate) const WHOLE: &str = "weir.link.whole";
 
 /// The topics of a link, with their settings.

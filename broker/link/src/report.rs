@@ -1,6 +1,6 @@
 //! What each node knows of a link, and how it is asked for: as settings that can only be read, in DescribeConfigs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use client::admin::{ConfigEntry, Resource, ResourceKind};
 use client::{ClientError, Cluster, Effect, ErrorCode};
@@ -25,14 +25,14 @@ pub struct Report {
     pub(crate) survey: Option<Survey>,
 }
 
-/// The partitions of a topic that one node leads.
+/// The partitions of a topic that one node leads. Those that allow something go by their numbers: two nodes may both think that they lead one.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Copying {
     /// Those that are known to be the source's, and have no open transaction. After a promotion: that may take writes.
-    pub(crate) settled: usize,
+    pub(crate) settled: BTreeSet<i32>,
     /// Those that are known to be the source's.
-    pub(crate) compared: usize,
+    pub(crate) compared: BTreeSet<i32>,
     pub(crate) in_transaction: usize,
     pub(crate) failing: usize,
     /// What one of these has.

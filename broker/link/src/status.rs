@@ -79,8 +79,8 @@ impl Status {
 pub(crate) fn copying<'a>(reports: impl IntoIterator<Item = &'a Report>, topic: &str) -> Copying {
     let mut all = Copying::default();
     for one in reports.into_iter().filter_map(|report| report.topics.get(topic)) {
-        all.settled += one.settled;
-        all.compared += one.compared;
+        all.settled.extend(&one.settled);
+        all.compared.extend(&one.compared);
         all.in_transaction += one.in_transaction;
         all.problem = all.problem.or_else(|| one.problem.clone());
     }
@@ -97,7 +97,7 @@ fn flaw(found: &Surveyed, copying: &Copying) -> Option<&'static str> {
         Some("not all is here yet")
     } else if copying.in_transaction > 0 {
         Some("a transaction is open at the source")
-    } else if copying.settled < found.partitions {
+    } else if copying.settled.len() < found.partitions {
         Some("not compared with the source yet")
     } else {
         None

@@ -3,7 +3,6 @@
 //! move off, also where that is cordoned.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::Arc;
 
 use kafka_protocol::error::ResponseError;
@@ -42,10 +41,10 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
 fn alter(node: &Node, request: &Request, body: &AlterReplicaLogDirsRequest) -> Outcome {
     // Of a partition that is named more than once the last directory counts, as in Kafka.
     let mut asked = BTreeMap::new();
-    // As DescribeLogDirs tells them.
+    // Letter for letter as DescribeLogDirs tells them, as in Kafka.
     let own: Vec<_> = node.log_dirs().iter().map(|dir| (dir.whole_path(), dir)).collect();
     for dir in &body.dirs {
-        let named = own.iter().find(|(path, _)| path == Path::new(&*dir.path));
+        let named = own.iter().find(|(path, _)| path.as_os_str() == &*dir.path);
         let to = named.map(|(_, dir)| *dir);
         for topic in &dir.topics {
             asked.extend(topic.partitions.iter().map(|&index| ((&topic.name, index), to)));

@@ -23,6 +23,8 @@ const PARTITION_BYTES: u64 = 2 << 20;
 const WAIT: Duration = Duration::from_millis(500);
 /// The same while a partition is left out that will soon be asked for again.
 const SHORT_WAIT: Duration = Duration::from_millis(5);
+/// No topic is deleted, made and written to in this time.
+const TOO_SHORT_TO_MAKE_ANEW: Duration = Duration::from_millis(10);
 /// With a rate, one answer has at most this part of a second's bytes.
 const ANSWERS_A_SECOND: u64 = 10;
 /// FETCH_SESSION_ID_NOT_FOUND and INVALID_FETCH_SESSION_EPOCH.
@@ -46,7 +48,7 @@ async fn fetch(copier: &Copier, source: &Cluster, broker: i32) -> Result<(), Str
     let rate = copier.link.definition.max_rate;
     let most = rate.map_or(ANSWER_BYTES, |rate| (rate / ANSWERS_A_SECOND).clamp(1, ANSWER_BYTES));
     let mut session = Session::default();
-    // Since when no fetch has watched all partitions.
+    // From when on the source may have been unwatched: nobody knows when it has sent an answer, only when it was asked.
     let mut unwatched: Option<Instant> = None;
     loop {
         while copier.free_at.get() > Instant::now() {
@@ -70,11 +72,10 @@ async fn fetch(copier: &Copier, source: &Cluster, broker: i32) -> Result<(), Str
         let began = Instant::now();
         let answer = connection.call_within(&request, wait).await;
         let answer = answer.map_err(|it| it.to_string())?;
-        let answered = Instant::now();
-        if unwatched.is_none_or(|since| began - since > SHORT_WAIT) {
+        if unwatched.is_none_or(|since| since.elapsed() > TOO_SHORT_TO_MAKE_ANEW) {
             check_origins(copier, &connection, &answer).await?;
         }
-        unwatched = (!left_out).then_some(answered);
+        unwatched = (!left_out).then_some(began);
         let throttled = Duration::from_millis(answer.throttle_time_ms.max(0) as u64);
         match answer.error_code {
             0 => {

@@ -145,9 +145,10 @@ impl Copier {
                 report.topics.entry(key.0.to_string()).or_default(),
                 one.led.partition.reader(),
             );
-            topic.compared += usize::from(one.is_compared());
+            topic.compared.extend(one.is_compared().then_some(key.1));
             topic.in_transaction += usize::from(reader.is_in_transaction());
-            topic.settled += usize::from(one.is_compared() && !reader.is_in_transaction());
+            let is_settled = one.is_compared() && !reader.is_in_transaction();
+            topic.settled.extend(is_settled.then_some(key.1));
             let missing = one.source.end.saturating_sub(reader.committed().max(one.source.start));
             topic.lag = topic.lag.saturating_add(missing.max(0));
             if let Some(problem) = &one.problem {

@@ -18,8 +18,9 @@ pub(super) async fn run(link: &Link) {
             is_promoted: true,
             ..Report::default()
         };
-        for ((topic, _), led) in led_here(link, |_, _| true) {
-            report.topics.entry(topic.to_string()).or_default().settled += usize::from(settle(link, &led));
+        for ((topic, index), led) in led_here(link, |_, _| true) {
+            let topic = report.topics.entry(topic.to_string()).or_default();
+            topic.settled.extend(settle(link, &led).then_some(index));
         }
         let is_idle = report.topics.is_empty();
         *link.report.lock() = report;

@@ -27,19 +27,23 @@ pub(crate) struct Whole {
     pub(crate) at_ms: i64,
     /// The sum of its partitions' ends. While the source has the same, nothing was written there.
     pub(crate) offsets: i64,
+    /// Tombstones were kept so long then. To raise that brings none back.
+    pub(crate) kept_ms: i64,
 }
 
 impl Whole {
-    fn new(at_ms: i64, ends: &[i64]) -> Self {
-        let offsets = ends.iter().fold(0, |sum: i64, end| sum.wrapping_add(*end));
-        Whole { at_ms, offsets }
-    }
-
     fn parse(text: &str) -> Option<Self> {
-        let (at_ms, offsets) = text.split_once('/')?;
-        let (at_ms, offsets) = (at_ms.parse().ok()?, offsets.parse().ok()?);
-        Some(Whole { at_ms, offsets })
+        let mut numbers = text.split('/').map(|number| number.parse().ok());
+        Some(Whole {
+            at_ms: numbers.next()??,
+            offsets: numbers.next()??,
+            kept_ms: numbers.next()??,
+        })
     }
+}
+
+fn sum(ends: &[i64]) -> i64 {
+    ends.iter().fold(0, |sum, end| sum.wrapping_add(*end))
 }
 
 /// What is seen of a compacted topic in one round.
@@ -74,13 +78,18 @@ pub(crate) enum Step {
 /// The step for a topic, with what the round before has left. Pure.
 pub(crate) fn step(seen: Seen, known: Option<Known>) -> Step {
     let (now_ms, kept_ms) = (seen.now_ms, seen.kept_ms.max(LEAST_KEPT_MS));
+    let whole_at = |at_ms, ends: &[i64]| Whole {
+        at_ms,
+        offsets: sum(ends),
+        kept_ms,
+    };
     let Some(noted) = seen.noted else {
-        return Step::Note(Whole::new(now_ms, &seen.ours.unwrap_or_default()));
+        return Step::Note(whole_at(now_ms, &seen.ours.unwrap_or_default()));
     };
     let known = known.filter(|known| known.noted == noted);
     let (mut whole, goal) = known.map_or((noted, None), |known| (known.whole, known.goal));
-    let is_unwritten = (seen.theirs.as_ref()).is_some_and(|ends| Whole::new(whole.at_ms, ends) == whole);
-    if now_ms.saturating_sub(whole.at_ms) > kept_ms && !is_unwritten {
+    let is_unwritten = (seen.theirs.as_ref()).is_some_and(|ends| sum(ends) == whole.offsets);
+    if now_ms.saturating_sub(whole.at_ms) > kept_ms.min(whole.kept_ms) && !is_unwritten {
         return Step::Doubt;
     }
     let mut goal = goal.or(seen.theirs.map(|ends| (now_ms, ends)));
@@ -89,9 +98,9 @@ pub(crate) fn step(seen: Seen, known: Option<Known>) -> Step {
             .is_some_and(|ours| ours.iter().zip(ends).all(|(ours, end)| ours >= end))
     };
     if let Some((at_ms, ends)) = goal.take_if(|(_, ends)| is_reached(ends)) {
-        whole = Whole::new(at_ms, &ends);
+        whole = whole_at(at_ms, &ends);
     }
-    match whole.at_ms.saturating_sub(noted.at_ms) >= kept_ms / RENEWALS {
+    match whole.at_ms.saturating_sub(noted.at_ms) >= kept_ms.min(noted.kept_ms) / RENEWALS {
         true => Step::Note(whole),
         false => Step::Remember(Known { noted, whole, goal }),
     }
@@ -128,9 +137,11 @@ impl Tombstones {
             let change = match config.cleanup_policy.compact.then(|| step(seen, known.remove(name))) {
                 None if noted.is_none() => continue,
                 None => ConfigChange::Unset(marks::WHOLE.to_owned()),
-                Some(Step::Note(Whole { at_ms, offsets })) => {
-                    ConfigChange::Set(marks::WHOLE.to_owned(), format!("{at_ms}/{offsets}"))
-                }
+                Some(Step::Note(Whole {
+                    at_ms,
+                    offsets,
+                    kept_ms,
+                })) => ConfigChange::Set(marks::WHOLE.to_owned(), format!("{at_ms}/{offsets}/{kept_ms}")),
                 Some(Step::Remember(known)) => {
                     self.0.insert(name.clone(), known);
                     continue;

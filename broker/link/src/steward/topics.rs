@@ -113,7 +113,7 @@ pub(crate) fn plan(
     }
     if marks::is_unproven(settings) {
         // The source's retention is not for records of others.
-        if status::copying(here.reports, &theirs.name).compared < partitions {
+        if status::copying(here.reports, &theirs.name).compared.len() < partitions {
             return Err("it is being compared with the source's".to_owned());
         }
         wanted.extend(marked);

@@ -257,13 +257,14 @@ fn it_is_safe_to_switch_only_when_nothing_is_in_doubt() {
             ..Survey::default()
         };
         let mut copying = Copying {
-            settled: 1,
+            settled: [1].into(),
             ..Copying::default()
         };
         let other = Report {
             topics: BTreeMap::from([("t".to_owned(), copying.clone())]),
             ..Report::default()
         };
+        copying.settled = [0].into();
         change(&mut survey, &mut copying);
         let own = Report {
             topics: [("t".to_owned(), copying)].into(),
@@ -273,17 +274,19 @@ fn it_is_safe_to_switch_only_when_nothing_is_in_doubt() {
         Status::of(&[own, other]).obstacles.len()
     };
     assert_eq!(obstacles(|_, _| {}), 0);
-    let doubts: [fn(&mut Survey, &mut Copying); 8] = [
+    let doubts: [fn(&mut Survey, &mut Copying); 9] = [
         |survey, _| survey.quiet_ms = 0,
         |survey, _| survey.failure = Some("gone".into()),
         |survey, _| survey.topics.clear(),
         |survey, _| survey.topics.values_mut().for_each(|it| it.lag = None),
         |survey, _| survey.topics.values_mut().for_each(|it| it.lag = Some(1)),
-        |_, copying| copying.settled = 0,
+        |_, copying| copying.settled.clear(),
+        // Two nodes think that they lead the same.
+        |_, copying| copying.settled = [1].into(),
         |_, copying| copying.in_transaction = 1,
         |_, copying| copying.problem = Some("cut back".into()),
     ];
-    assert_eq!(doubts.map(obstacles), [1; 8]);
+    assert_eq!(doubts.map(obstacles), [1; 9]);
     assert_eq!(Status::of(&[]).obstacles.len(), 1);
 }
 
@@ -293,6 +296,7 @@ fn a_copy_that_was_behind_for_longer_than_tombstones_stay_is_doubted() {
     let whole = |hour: i64, offsets| Whole {
         at_ms: hour * HOUR,
         offsets,
+        kept_ms: 24 * HOUR,
     };
     let seen = |hour: i64, theirs: i64, ours: i64| Seen {
         now_ms: hour * HOUR,
@@ -336,9 +340,24 @@ fn a_copy_that_was_behind_for_longer_than_tombstones_stay_is_doubted() {
         kept_ms: 0,
         ..seen(1, 9, 9)
     };
+    let renewed = Whole {
+        kept_ms: 600_000,
+        ..whole(1, 14)
+    };
     assert_eq!(
         step(hasty.clone(), known(step(seen(1, 8, 8), None))),
-        Step::Note(whole(1, 14))
+        Step::Note(renewed)
     );
     assert_eq!(step(hasty, None), Step::Doubt);
+    // To raise it afterwards ends no doubt.
+    assert_eq!(
+        step(
+            Seen {
+                kept_ms: 99 * HOUR,
+                ..seen(25, 9, 9)
+            },
+            None
+        ),
+        Step::Doubt
+    );
 }
