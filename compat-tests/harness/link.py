@@ -4,6 +4,7 @@ import os
 import random
 import re
 import shutil
+import signal
 import struct
 import time
 from contextlib import ExitStack
@@ -250,7 +251,8 @@ def _troubles(directory: Path) -> str:
         assert "there is no link" in weir.run("topic", "create", "marked", "--config=weir.link=none", status=1)
         weir.run("link", "alter", "prod", "--max-rate=0")
         _await_copied(weir)
-        _is_not_spliced(old, weir)
+        _is_not_spliced(old, weir, None)
+        _is_not_spliced(old, weir, copy)
         _doubts(old, weir)
 
         source.stop()
@@ -279,21 +281,30 @@ def _troubles(directory: Path) -> str:
     return "noticed"
 
 
-def _is_not_spliced(old: Tool, weir: Tool) -> None:
-    """A topic is made anew while the link pauses for its rate, and has a record where the copy ends."""
+def _is_not_spliced(old: Tool, weir: Tool, stalled: Broker | None) -> None:
+    """A topic is made anew, with a record where the copy ends, while the link pauses for its rate or that broker stalls."""
     old.run("topic", "create", "paused")
-    weir.run("link", "alter", "prod", "--max-rate=30000")
+    weir.run("link", "alter", "prod", f"--max-rate={0 if stalled else 30_000}")
     old.run("produce", "paused", lines="x" * 100_000 + "\n")
-    wait_until("it has come", lambda: weir.values("paused"))
+    _await_copied(weir)
+    if stalled:
+        stalled.process.send_signal(signal.SIGSTOP)
+        # The fetch that is under way gets an empty answer.
+        time.sleep(0.8)
     old.run("topic", "delete", "paused", "--yes")
     old.run("topic", "create", "paused")
     for _ in range(2):
         old.run("produce", "paused", lines="of another topic\n")
     old.run("produce", "slow", lines="behind the pause\n")
-    wait_until("the link goes on", lambda: len(weir.values("slow")) == 4)
+    if stalled:
+        stalled.process.send_signal(signal.SIGCONT)
+    wait_until("the link goes on", lambda: weir.values("slow") == old.values("slow"))
     wait_until("it is noticed", lambda: "made anew" in _problems(weir).get("paused", ""))
     assert len(weir.values("paused")) == 1
     weir.run("link", "alter", "prod", "--max-rate=0")
+    old.run("topic", "delete", "paused", "--yes")
+    # Else a look that began before would make it here once more.
+    wait_until("it is missed", lambda: "has it no more" in _problems(weir).get("paused", ""))
     weir.run("topic", "delete", "paused", "--yes")
     _await_copied(weir)
 
