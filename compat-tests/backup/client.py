@@ -1,11 +1,13 @@
 """The Kafka client of the suites `backup`, `adopt`, `link` and `disks`: `client.py COMMAND BOOTSTRAP WORD…`."""
 
 import contextlib
+import faulthandler
 import itertools
 import json
 import select
 import signal
 import sys
+import time
 from collections.abc import Callable
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
@@ -81,6 +83,7 @@ def transfer(bootstrap: str, count: str) -> None:
     consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "bank", **QUIET})
     producer.init_transactions(SECONDS)
     producer.list_topics("ledger", SECONDS)
+    _await_coordinator(consumer, "ledger")
     for number in itertools.islice(itertools.count(), int(count)):
         producer.begin_transaction()
         try:
@@ -97,6 +100,22 @@ def transfer(bootstrap: str, count: str) -> None:
             if not problem.args[0].txn_requires_abort():
                 raise
         _insist(lambda: producer.abort_transaction(SECONDS))
+
+
+def _await_coordinator(consumer: Consumer, topic: str) -> None:
+    """Waits until the group has a coordinator, which on a new cluster first needs `__consumer_offsets`.
+
+    `send_offsets_to_transaction` retries FindCoordinator only a few times, then hangs regardless of its timeout.
+    """
+    end = time.monotonic() + SECONDS
+    while True:
+        try:
+            consumer.committed([TopicPartition(topic, 0)], 10)
+            return
+        except KafkaException:
+            if time.monotonic() > end:
+                raise
+            time.sleep(0.1)
 
 
 def _insist(step: Callable[[], object]) -> None:
@@ -124,6 +143,7 @@ def hold(bootstrap: str, name: str, topic: str, timeout_ms: str) -> None:
     consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": name, **QUIET})
     producer.init_transactions(SECONDS)
     producer.list_topics(topic, SECONDS)
+    _await_coordinator(consumer, topic)
     producer.begin_transaction()
     producer.produce(topic, name, partition=0)
     _insist(lambda: producer.send_offsets_to_transaction([TopicPartition(topic, 0, 7)], consumer.consumer_group_metadata(), SECONDS))
@@ -166,4 +186,6 @@ def spread(bootstrap: str, count: str) -> None:
 
 if __name__ == "__main__":
     commands: dict[str, Callable[..., None]] = {it.__name__: it for it in (fill, count, forget, read, transfer, echo, hold, member, spread)}
+    # Shows where a command hangs before the runner gives up on it.
+    faulthandler.dump_traceback_later(1.5 * SECONDS)
     commands[sys.argv[1]](*sys.argv[2:])
