@@ -1,6 +1,5 @@
 """The client programs as processes, and how far each has come."""
 
-import os
 import subprocess
 from collections import defaultdict
 from collections.abc import Iterator
@@ -30,8 +29,7 @@ def prepare() -> None:
         run([java.binary("javac"), *(f"-J{flag}" for flag in java.SHORT_LIVED), "-Xlint:all,-path", "-Werror", "-proc:none",
              "-d", str(BUILT), "-cp", f"{paths.LIBS}/*", *map(str, JAVA)], log, "compiling the Java client")
         # In the module of the other Go clients, whose versions it shares.
-        run(["go", "build", "-trimpath", "-o", str(BUILT / "franz"), *map(str, GO)], log, "building the Go client",
-            cwd=go.SOURCES, env=os.environ | {"CGO_ENABLED": "0"})
+        go.build(BUILT / "franz", *map(str, GO))
 
     install.when_changed("fault-clients", [*JAVA, *GO, go.SOURCES / "go.sum"], build)
 
@@ -71,6 +69,7 @@ class Client:
         self._committers: set[str] = set()
         # By producer: where its open transaction has written such values.
         self._open: defaultdict[str, set[str]] = defaultdict(set)
+        self.has_aborted = False
 
     @property
     def is_flushed(self) -> bool:
@@ -90,6 +89,8 @@ class Client:
                 case Kind.ENDED:
                     self._written |= self._open[event.who]
                     self._committers.add(event.who)
+                case Kind.ABORTED:
+                    self.has_aborted = True
                 case Kind.POLL if event.text in self._sent:
                     self._read.add(event.partition)
                 case Kind.COMMITTED:

@@ -25,6 +25,7 @@ SETTINGS = {
     "transaction.state.log.segment.bytes": "1048576",
     "leader.imbalance.check.interval.seconds": "2",
 }
+COMMAND_SECONDS = 300
 ANSWER_SECONDS = 10
 
 
@@ -84,5 +85,9 @@ class Node(Weir):
         return hashlib.sha256(b"".join(map(Path.read_bytes, segments))).hexdigest() if segments else None
 
     def _weir(self, *arguments: str) -> list[str]:
-        done = subprocess.run([str(self.binary), *arguments], stdin=subprocess.DEVNULL, capture_output=True, text=True)
+        try:
+            done = subprocess.run([str(self.binary), *arguments], stdin=subprocess.DEVNULL, capture_output=True, text=True,
+                                  timeout=COMMAND_SECONDS)
+        except subprocess.TimeoutExpired as problem:
+            return [str(problem)]
         return [f"weir {' '.join(arguments)}: {done.stdout}{done.stderr}"] if done.returncode else []

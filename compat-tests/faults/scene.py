@@ -108,6 +108,9 @@ class Scene:
     def judge(self) -> None:
         """Ends the load, has fresh clients read everything, and looks at history and files."""
         self.await_reads()
+        if self.has_transactions:
+            # However short the run or slow the machine, the history must have aborts as well as commits.
+            self.wait("each client has aborted a transaction", lambda: [it.name for it in self._clients.values() if not it.has_aborted])
         for client in self._clients.values():
             client.flush()
         self.wait("producers have all answers", lambda: [it.name for it in self._clients.values() if not it.is_flushed])

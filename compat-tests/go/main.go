@@ -16,8 +16,6 @@ import (
 	"weir/compat/franz"
 	"weir/compat/logins"
 	"weir/compat/matrix"
-	"weir/compat/sarama"
-	"weir/compat/segmentio"
 )
 
 const (
@@ -26,6 +24,11 @@ const (
 	// Records of produce.volume, unless the environment says otherwise.
 	volume = 5000
 )
+
+// The build tag franzonly omits the other libraries (all_clients.go), which shortens the build.
+var libraries = map[string]func(bootstrap string) (client.Client, error){
+	"franz-go": func(bootstrap string) (client.Client, error) { return franz.New(bootstrap) },
+}
 
 func main() {
 	if err := run(os.Args[1:]); err != nil {
@@ -75,13 +78,8 @@ func run(arguments []string) error {
 }
 
 func connect(name, bootstrap string) (client.Client, error) {
-	switch name {
-	case "franz-go":
-		return franz.New(bootstrap)
-	case "sarama":
-		return sarama.New(bootstrap)
-	case "kafka-go":
-		return segmentio.New(bootstrap)
+	if open, isKnown := libraries[name]; isKnown {
+		return open(bootstrap)
 	}
 	return nil, fmt.Errorf("no client %s", name)
 }

@@ -30,7 +30,7 @@ type library interface {
 	isRefusal(error) bool
 }
 
-var libraries = map[string]library{"franz-go": franz{}, "sarama": ibm{}, "kafka-go": segmentio{}}
+var libraries = map[string]library{"franz-go": franz{}}
 
 // Register adds the checks of a file, for the client of this name.
 func Register(all *checks.Checks, name, file string) error {

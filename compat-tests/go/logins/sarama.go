@@ -1,3 +1,5 @@
+//go:build !franzonly
+
 package logins
 
 import (
@@ -9,6 +11,8 @@ import (
 )
 
 type ibm struct{}
+
+func init() { libraries["sarama"] = ibm{} }
 
 func (ibm) config(as login) *sarama.Config {
 	config := sarama.NewConfig()

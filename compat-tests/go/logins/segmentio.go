@@ -1,3 +1,5 @@
+//go:build !franzonly
+
 package logins
 
 import (
@@ -14,6 +16,8 @@ import (
 )
 
 type segmentio struct{}
+
+func init() { libraries["kafka-go"] = segmentio{} }
 
 func (segmentio) mechanism(as login) sasl.Mechanism {
 	switch as.mechanism {
