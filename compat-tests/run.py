@@ -9,11 +9,12 @@ import tempfile
 import time
 from pathlib import Path
 
-from harness import behind_proxy, brokers, install, paths, readme, suites
+from faults import load
+from harness import behind_proxy, brokers, install, paths, quick, readme, recordings, suites
 from harness.process import Failure
 from harness.replicated import matrix
-from harness.results import Results
-from harness.suite import Options, Run
+from harness.results import Result, Results
+from harness.suite import PREPARATION, Options, Run, Suite
 
 
 def main() -> int:
@@ -25,44 +26,72 @@ def main() -> int:
     # An ended runner unwinds, so that brokers stop and directories go.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     brokers.Weir.binary = options.weir.resolve()
-    chosen = [suite for suite in suites.SUITES.values() if (suite.name in options.suite if options.suite else not suite.is_by_hand)]
     try:
-        if options.cluster:
-            chosen = [suite for suite in chosen if suite.name in matrix.CLIENTS]
-            install.libs()
-        for suite in chosen:
-            suite.prepare()
+        if options.record:
+            recordings.refuse_variables()
+        results = Results()
+        chosen = _prepare(options, results)
         if options.prepare:
-            return 0
+            _print_failures(results.failures())
+            return 2 if results.failures() else 0
         paths.RUNS.mkdir(parents=True, exist_ok=True)
         directory = Path(tempfile.mkdtemp(prefix="run-", dir=paths.RUNS))
         for answers in _kept_answers(options.compare_with):
             shutil.copy(answers, directory)
-        return _prove(options, chosen, directory) if options.proxy else _run(options, chosen, directory)
+        return (_prove if options.proxy else _run)(options, chosen, directory, results)
     except Failure as problem:
         print(f"error: {problem}", file=sys.stderr)
         return 2
 
 
-def _run(options: argparse.Namespace, chosen: list, directory: Path) -> int:
+def _prepare(options: argparse.Namespace, results: Results) -> list[Suite]:
+    """Prepares the chosen suites, and returns those that are ready."""
+    tier = quick.SUITES if options.quick else suites.SUITES.values()
+    chosen = [suite for suite in tier if (suite.name in options.suite if options.suite else not suite.is_by_hand)]
+    if options.cluster:
+        chosen = [suite for suite in chosen if suite.name in matrix.CLIENTS]
+        install.libs()
+    run = Run(_kinds(options)[-1], paths.TARGET, _settings(options), results)
+    ready = suites.prepare(chosen, run)
+    if options.prepare and not options.suite:
+        with run.guard("faults", name=PREPARATION):
+            load.prepare()
+    return ready
+
+
+def _settings(options: argparse.Namespace) -> Options:
+    return Options(options.check, options.records, options.volume or Options.volume, options.patience, options.jobs,
+                   timeout=options.timeout or (quick.PROGRAM_SECONDS if options.quick else Options.timeout),
+                   again=not options.record, uses_recordings=options.broker == "weir" and not options.compare_with and not options.prepare)
+
+
+def _print_failures(failures: list[Result]) -> None:
+    for failure in failures:
+        print(f"FAIL {failure.broker} {failure.suite} {failure.check}: {failure.detail}")
+
+
+def _run(options: argparse.Namespace, chosen: list, directory: Path, results: Results) -> int:
     """Runs the suites and says what they found."""
     start = time.monotonic()
-    results = Results()
-    settings = Options(options.check, options.records, options.volume or Options.volume, options.patience, options.jobs)
+    settings = _settings(options)
+    inputs = recordings.input_hashes() if options.record else {}
+    stages = quick.STAGES if options.quick or options.record else suites.STAGES
     for kind in [] if options.cluster else _kinds(options):
         begin = time.monotonic()
         is_reference = kind == "kafka" and options.broker == "compared"
         own = [suite for suite in chosen if suite.is_compared or not is_reference]
-        suites.run_all(own, Run(kind, directory / kind, settings, results))
+        suites.run_all(own, Run(kind, directory / kind, settings, results), stages)
         print(f"{kind}: {time.monotonic() - begin:.0f} s", flush=True)
     replicated = _run_replicated(options, chosen, directory, settings)
     failures = results.failures() + replicated.failures()
     for part in (results, replicated):
         if part.all:
-            print(f"\n{part.table()}\n\n{part.summary()}")
+            print(f"\n{part.table()}\n\n{part.times()}\n\n{part.summary()}", *part.reruns, sep="\n")
     print(f"{len(failures)} failed, in {time.monotonic() - start:.0f} s")
-    for failure in failures:
-        print(f"FAIL {failure.broker} {failure.suite} {failure.check}: {failure.detail}")
+    _print_failures(failures)
+    if options.record and not failures:
+        suites.save_recordings(directory, inputs)
+        print(f"wrote {recordings.FOLDER}; check it with --quick, then commit it")
     if failures or options.keep:
         print(f"logs and data are in {directory}")
     else:
@@ -78,7 +107,7 @@ def _run_replicated(options: argparse.Namespace, chosen: list, directory: Path, 
     kind = "kafka" if options.broker == "kafka" else "weir"
     modes = options.cluster or []
     if _is_whole(options) and kind == "weir":
-        modes, chosen = list(matrix.MODES), [suites.SUITES[name] for name in matrix.FIRSTS]
+        modes, chosen = list(matrix.MODES), [suite for suite in chosen if suite.name in matrix.FIRSTS]
     for mode in dict.fromkeys(modes):
         begin = time.monotonic()
         matrix.run_all(chosen, mode, Run(kind, directory / f"{kind}-{mode}", settings, results))
@@ -87,10 +116,10 @@ def _run_replicated(options: argparse.Namespace, chosen: list, directory: Path, 
 
 
 def _is_whole(options: argparse.Namespace) -> bool:
-    return not (options.suite or options.check or options.cluster)
+    return not (options.suite or options.check or options.cluster or options.quick)
 
 
-def _prove(options: argparse.Namespace, chosen: list, directory: Path) -> int:
+def _prove(options: argparse.Namespace, chosen: list, directory: Path, results: Results) -> int:
     """Runs each suite behind a proxy that spoils records, which it must notice."""
     kinds = _kinds(options)[-1:]
     settings = Options(options.check, volume=options.volume or behind_proxy.VOLUME, jobs=1, again=False,
@@ -100,9 +129,12 @@ def _prove(options: argparse.Namespace, chosen: list, directory: Path) -> int:
         for mode in options.proxy:
             for suite in chosen:
                 if suite.command and suite.profile:
-                    verdict = behind_proxy.prove(suite, mode, options.every, kind, directory, settings)
-                    print(f"\n{verdict}\n", flush=True)
-                    failed += not verdict.good
+                    with Run(kind, directory, settings, results).guard(suite.name):
+                        verdict = behind_proxy.prove(suite, mode, options.every, kind, directory, settings)
+                        print(f"\n{verdict}\n", flush=True)
+                        failed += not verdict.good
+    _print_failures(results.failures())
+    failed += len(results.failures())
     if not failed and not options.keep:
         suites.remove(directory)
     return 1 if failed else 0
@@ -122,8 +154,12 @@ def _kept_answers(run: Path | None) -> list[Path]:
 
 def _options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--broker", choices=["kafka", "weir", "both", "compared"], default="both",
-                        help="compared: Weir, and Kafka only for the suites that need its answers (default %(default)s)")
+    mode = parser.add_mutually_exclusive_group()
+    mode.add_argument("--quick", action="store_true",
+                      help="Weir only: Kafka's recorded answers, and the Java, librdkafka and franz-go clients")
+    mode.add_argument("--record", action="store_true", help="run the request sequences on Kafka and write its answers to recordings/")
+    mode.add_argument("--broker", choices=["kafka", "weir", "both", "compared"], default="both",
+                      help="compared: Weir, and Kafka only for the suites that need its answers (default %(default)s)")
     parser.add_argument("--suite", action="append", choices=list(suites.SUITES), metavar="SUITE",
                         help="one of " + ", ".join(suites.SUITES) + "; may be repeated; default all but flink, spark and sql")
     parser.add_argument("--check", action="append", default=[], metavar="TEXT",
@@ -136,6 +172,9 @@ def _options() -> argparse.Namespace:
     parser.add_argument("--jobs", type=int, default=Options.jobs, help="suites that run at once (default %(default)s)")
     parser.add_argument("--patience", type=int, default=Options.patience, metavar="SECONDS",
                         help="how long a check waits for what must come (default %(default)s)")
+    parser.add_argument("--timeout", type=int, metavar="SECONDS",
+                        help=f"time limit of a suite's program or of a single check (default {Options.timeout}, with --quick "
+                             f"{quick.PROGRAM_SECONDS})")
     parser.add_argument("--cluster", action="append", choices=matrix.MODES, metavar="MODE",
                         help="run only the clients, on three brokers (Weir's, unless --broker kafka): steady, or with kills "
                              "of a leader in each check; may be repeated")
@@ -153,6 +192,17 @@ def _options() -> argparse.Namespace:
     parser.add_argument("--prepare", action="store_true", help="install and build what the suites need, and end")
     parser.add_argument("--list", action="store_true", help="name the suites and end")
     options = parser.parse_args()
+    if (options.quick or options.record) and (options.cluster or options.proxy or options.readme or options.compare_with):
+        parser.error("--quick and --record cannot be combined with --cluster, --proxy, --readme or --compare-with")
+    if options.quick:
+        options.broker = "weir"
+        names = [suite.name for suite in quick.SUITES]
+        if not set(options.suite or []) <= set(names):
+            parser.error("--quick has these suites: " + ", ".join(names))
+    if options.record:
+        if options.suite or options.check:
+            parser.error("--record runs all request sequences; omit --suite and --check")
+        options.broker, options.suite = "kafka", list(recordings.PROFILES)
     if options.cluster and (options.proxy or not set(options.suite or []) <= set(matrix.CLIENTS)):
         parser.error("--cluster goes without --proxy, and with these suites: " + ", ".join(matrix.CLIENTS))
     return options

@@ -4,6 +4,8 @@ import re
 from dataclasses import dataclass
 from typing import Any, Iterator
 
+from .connection import Exchange
+
 ABSENT = "(absent)"
 
 
@@ -25,28 +27,28 @@ class Difference:
         return re.sub(r"\[\d+\]", "[]", self.path)
 
 
-def compare(sequence: str, version: int | None, kafka: list[dict], weir: list[dict]) -> list[Difference]:
+def compare(sequence: str, version: int | None, kafka: list[Exchange], weir: list[Exchange]) -> list[Difference]:
     """All differences, in order."""
     found = []
 
     def add(entry: int, path: str, ours: Any, theirs: Any) -> None:
         about = kafka[entry] if entry < len(kafka) else weir[entry]
-        found.append(Difference(sequence, version, entry, about["api"], about["version"], path, ours, theirs))
+        found.append(Difference(sequence, version, entry, about.api, about.version, path, ours, theirs))
 
     for entry in range(max(len(kafka), len(weir))):
         if entry >= len(kafka) or entry >= len(weir):
             add(entry, "(exchange)",
-                *(side[entry]["outcome"] if entry < len(side) else ABSENT for side in (kafka, weir)))
+                *(side[entry].outcome if entry < len(side) else ABSENT for side in (kafka, weir)))
             break
         one, other = kafka[entry], weir[entry]
-        if (one["api"], one["version"]) != (other["api"], other["version"]):
-            add(entry, "(exchange)", f"{one['api']} v{one['version']}", f"{other['api']} v{other['version']}")
+        if (one.api, one.version) != (other.api, other.version):
+            add(entry, "(exchange)", f"{one.api} v{one.version}", f"{other.api} v{other.version}")
             break
-        if one["outcome"] != other["outcome"] or one.get("detail") != other.get("detail"):
-            add(entry, "(outcome)", *(" ".join(filter(None, (side["outcome"], side.get("detail"))))
+        if one.outcome != other.outcome or one.detail != other.detail:
+            add(entry, "(outcome)", *(" ".join(filter(None, (side.outcome, side.detail)))
                                       for side in (one, other)))
             continue
-        for path, ours, theirs in _walk("", one.get("answer"), other.get("answer")):
+        for path, ours, theirs in _walk("", one.answer, other.answer):
             add(entry, path, ours, theirs)
     return found
 

@@ -5,8 +5,9 @@ id stands where is compared. Of texts only whether there is one is compared. Lis
 sorted, long ones with a key become dicts, and what belongs to other sequences is left out of lists of everything.
 """
 
+import hashlib
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 from uuid import UUID
 
@@ -41,9 +42,17 @@ GIVEN_COORDINATOR_EPOCHS = 100
 # Wall-clock times. A value from before the run was sent by the sequence and is compared.
 CLOCKS = {"LogAppendTimeMs", "Timestamp", "BaseTimestamp", "MaxTimestamp", "LastTimestamp", "LastCaughtUpTimestamp",
           "LastFetchTimestamp", "TransactionStartTimeMs"}
-RUN_MS = 86_400_000
+HOUR_MS = 3_600_000
+RUN_MS = 24 * HOUR_MS
+# Timestamps this close to the start of the run derive from it (`Talk.now`), and are compared as offsets from it.
+RELATIVE_MS = 1000 * HOUR_MS
+# Offsets within RUN_MS that come from a sequence, not from the broker's clock.
+SENT_OFFSETS_MS = range(12 * HOUR_MS, RUN_MS, HOUR_MS)
 # Those of a token reach further. Sequences compare how far they are apart.
 TOKEN_CLOCKS = {f"{name}Timestamp{unit}" for name in ("Issue", "Expiry", "Max") for unit in ("", "Ms")}
+
+# Longer byte strings are compared by their hash, which keeps the recordings small.
+MAX_BYTES = 1024
 
 # In what SCRAM says: the nonce, and the proof that follows from it.
 _RANDOM_OF_SCRAM = re.compile(rb"(?<![^,])([rv])=[^,]*")
@@ -106,19 +115,16 @@ class Run:
     is_unordered: bool = False
 
 
-def masked(transcript: list[Exchange], run: Run) -> list[dict]:
+def masked(transcript: list[Exchange], run: Run) -> list[Exchange]:
     """A transcript as it is compared."""
     masks = _Masks(run)
     entries = []
     for exchange in transcript:
-        entry: dict[str, Any] = {"api": exchange.api, "version": exchange.version, "outcome": exchange.outcome}
-        if exchange.detail:
-            entry["detail"] = exchange.detail
         masks.see(exchange.request)
         if exchange.answer is not None:
             answer = _with_news(exchange.request, exchange.answer) if exchange.api == "ShareFetch" else dict(exchange.answer)
-            entry["answer"] = masks.message(exchange.api, answer)
-        entries.append(entry)
+            exchange = replace(exchange, answer=masks.message(exchange.api, answer))
+        entries.append(exchange)
     return entries
 
 
@@ -206,9 +212,16 @@ class _Masks:
             return value - self._run.first_epoch
         if isinstance(value, str):
             return value.replace(self._run.prefix, "~")
-        if key in CLOCKS and self._run.now < value < self._run.now + RUN_MS:
-            return "(now)"
+        if isinstance(value, bytes):
+            value = value.replace(self._run.prefix.encode(), b"~")
+            return value if len(value) <= MAX_BYTES else f"({len(value)} bytes, SHA-256 {hashlib.sha256(value).hexdigest()})"
+        if key in CLOCKS and self._is_relative(value):
+            offset = value - self._run.now
+            return "(now)" if 0 < offset < RUN_MS and offset not in SENT_OFFSETS_MS else f"(start {offset:+} ms)"
         return value
+
+    def _is_relative(self, timestamp: int) -> bool:
+        return abs(timestamp - self._run.now) < RELATIVE_MS
 
     def _id(self, kind: str, value: Any) -> Any:
         if value in UNNAMED_IDS:
@@ -260,6 +273,8 @@ class _Masks:
             return "(part of a batch)"
         fields = dict(fields)
         if fields.get("Attributes", 0) & batch.LOG_APPEND_TIME or fields.get("ProducerId", -1) >= 0:
+            fields["Crc"] = "(own)"
+        if self._is_relative(fields.get("MaxTimestamp", -1)):
             fields["Crc"] = "(own)"
         if fields.get("Attributes", 0) & batch.CONTROL and isinstance(fields["Records"], list):
             # A marker's value ends with the coordinator's epoch.

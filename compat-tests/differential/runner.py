@@ -44,6 +44,12 @@ class Recording:
     transcripts: dict[str, list[Exchange]] = field(default_factory=dict)
     # The tokens of what was run again: it needed other names.
     tokens: dict[str, str] = field(default_factory=dict)
+    # The checked-in transcripts are stored masked (`recorded.py`).
+    is_masked: bool = False
+
+    def masked(self, instance: Instance, transcript: list[Exchange]) -> list[Exchange]:
+        """A transcript of this broker as it is compared."""
+        return transcript if self.is_masked else _masked(instance, transcript, self.token_of(instance), self)
 
     def of(self, instance: Instance) -> list[Exchange]:
         """What was answered to an instance; nothing if it was not run."""
@@ -63,6 +69,12 @@ class Recording:
     @staticmethod
     def load(path: Path) -> "Recording":
         return pickle.loads(path.read_bytes())
+
+
+def _masked(instance: Instance, transcript: list[Exchange], token: str, broker: Recording | Target) -> list[Exchange]:
+    return masks.masked(transcript, masks.Run(token, token + instance.prefix, broker.now, broker.first_epoch,
+                                              broker.epochs if instance.sequence.aged else (), instance.sequence.recompressed,
+                                              instance.name.startswith("authorization.matrix")))
 
 
 def open_recording(bootstrap: str, schemas: Schemas, token: str) -> Recording:
@@ -177,12 +189,7 @@ class Verdict:
     def judge(self, instance: Instance, aim: Target, recording: Recording, kafka: list[Exchange], weir: list[Exchange]
               ) -> list[Difference]:
         """Compares one run; returns the differences that are not accepted."""
-        sides = [masks.masked(side, masks.Run(token, token + instance.prefix, aim.now, first_epoch,
-                                              epochs if instance.sequence.aged else (), instance.sequence.recompressed,
-                                              instance.name.startswith("authorization.matrix")))
-                 for side, token, first_epoch, epochs in (
-                     (kafka, recording.token_of(instance), recording.first_epoch, recording.epochs),
-                     (weir, aim.token, aim.first_epoch, aim.epochs))]
+        sides = recording.masked(instance, kafka), _masked(instance, weir, aim.token, aim)
         bad = []
         for difference in compare(instance.sequence.name, instance.version, *sides):
             entry = next((entry for entry in ACCEPTED if entry.covers(difference)), None)

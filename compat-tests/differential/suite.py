@@ -1,7 +1,8 @@
 """The request sequences as a suite of `run.py`: `python -m differential.suite KIND ADDRESS FOLDER PROFILE [TEXT…]`.
 
 It runs the sequences of one profile. Against Kafka it keeps the answers in a file in FOLDER, against Weir it compares with them. It prints a PLAN and a CHECK
-line for each area (the first word of a sequence's name), and all differences to standard error.
+line for each area (the first word of a sequence's name), and all differences to standard error. If FOLDER is `recordings/`, Weir is compared with
+the checked-in answers.
 """
 
 import os
@@ -9,11 +10,12 @@ import random
 import sys
 import time
 from collections import defaultdict
+from dataclasses import replace
 from pathlib import Path
 
-from harness import paths
+from harness import paths, recordings
 
-from . import coverage, differences, errors, random_sequences, runner, schema, sequences, show
+from . import coverage, differences, errors, random_sequences, recorded, runner, schema, sequences, show
 from .compare import Difference
 from .runner import Recording
 from .sequence import Instance
@@ -21,8 +23,8 @@ from .sequence import Instance
 MAX_DETAIL = 3
 
 # How many random sequences, and their seed: the variables of the environment and their defaults.
-RANDOM = ("WEIR_RANDOM_SEQUENCES", "1000")
-SEED = ("WEIR_SEQUENCES_SEED", "1")
+RANDOM = ("WEIR_RANDOM_SEQUENCES", str(recorded.RANDOM_COUNT))
+SEED = ("WEIR_SEQUENCES_SEED", str(recorded.RANDOM_SEED))
 
 
 # The generated pages.
@@ -40,7 +42,7 @@ def main(kind: str, bootstrap: str, folder: Path, profile: str, filters: list[st
         if answers.exists():
             recording.now = Recording.load(answers).now
     else:
-        recording = Recording.load(answers)
+        recording = _load(answers, profile)
     chosen = [instance for instance in runner.instances([], recording.versions, profile)
               if not filters or any(text in f"differential.{instance.name}" for text in filters)]
     areas = list(dict.fromkeys(_area(instance) for instance in chosen))
@@ -51,7 +53,9 @@ def main(kind: str, bootstrap: str, folder: Path, profile: str, filters: list[st
     pages = not filters and kind == "weir" and profile == MAIN and all(other.exists() for other in others.values())
     for check in areas + ["random"] * bool(random_blocks) + ["pages"] * pages:
         print(f"PLAN\tdifferential.{check}", flush=True)
-    aim = runner.target(kind, bootstrap, schemas, recording)
+    # Weir gets timestamps near its own clock, however old Kafka's answers are.
+    now = recording.now if kind == "kafka" else int(time.time() * 1000)
+    aim = runner.target(kind, bootstrap, schemas, replace(recording, now=now))
     if kind == "kafka":
         return _record(recording, aim, chosen, areas, random_blocks, answers)
     return _compare(recording, aim, chosen, areas, random_blocks, others if pages else None)
@@ -59,7 +63,13 @@ def main(kind: str, bootstrap: str, folder: Path, profile: str, filters: list[st
 
 def _answers(folder: Path, profile: str) -> Path:
     """Where Kafka's answers to the sequences of a profile are kept."""
-    return folder / f"{profile}.answers"
+    return recordings.path(profile) if folder == recordings.FOLDER else folder / f"{profile}.answers"
+
+
+def _load(answers: Path, profile: str) -> Recording:
+    if not answers.exists():
+        sys.exit(f"cannot compare: Kafka's answers are missing from {answers}")
+    return recorded.load(profile) if answers == recordings.path(profile) else Recording.load(answers)
 
 
 def _random_blocks() -> list[Instance]:
@@ -128,7 +138,7 @@ def _compare(recording: Recording, aim: runner.Target, chosen: list[Instance], a
         _check("random", lines, time.monotonic() - begin, f"seed {_seed(random_blocks)}: {tally.summary()}")
     if pages is not None:
         for profile, path in pages.items():
-            recording.transcripts |= Recording.load(path).transcripts
+            recording.transcripts |= _load(path, profile).transcripts
             chosen += runner.instances([], recording.versions, profile)
         stale = [f"accepted, but not seen any more: {entry.sequences} {entry.api} {entry.field}"
                  for entry in verdict.stale()]

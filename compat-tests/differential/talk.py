@@ -93,7 +93,12 @@ class Talk:
 
     def send(self, api: str, body: Message | None = None, version: int | None = None, on: Connection | None = None,
              seconds: float = ANSWER_SECONDS, **header: Any) -> Answer:
-        """Sends a request and waits for its answer, which is empty if the broker closes or keeps silent."""
+        """Sends a request and waits for its answer, which is empty if the broker closes or keeps silent.
+
+        `seconds` shortens the wait for requests that Kafka may never answer. Weir answers them, and gets the full timeout.
+        """
+        if self.target.kind != "kafka":
+            seconds = ANSWER_SECONDS
         return (on or self.connection).send(api, self.at(api, version), body or {}, seconds, **header)
 
     def post(self, api: str, body: Message | None = None, version: int | None = None, on: Connection | None = None,

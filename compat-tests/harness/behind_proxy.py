@@ -8,7 +8,7 @@ from proxy.spoiler import MODES, Spoiler
 
 from . import brokers
 from .results import Results
-from .suite import Options, Run, Suite
+from .suite import WHOLE_SUITE, Options, Run, Suite
 
 __all__ = ["EVERY", "MODES", "PATIENCE_SECONDS", "VOLUME", "Verdict", "prove"]
 
@@ -44,7 +44,7 @@ def prove(suite: Suite, mode: str, every: int, kind: str, directory: Path, optio
             suite.run(Run(kind, own, options, results), broker)
     red = [failure.check for failure in results.failures()]
     spoiled = spoiler.spoiled.total()
-    good = not red if mode == "none" else bool(red) and spoiled >= LEAST
+    good = not red if mode == "none" else bool(red) and WHOLE_SUITE not in red and spoiled >= LEAST
     places = ", ".join(f"{count} in {place}" for place, count in spoiler.spoiled.items())
     return Verdict(good, f"{suite.name} behind {mode} on {kind}: {spoiled} of {spoiler.seen} records spoiled "
                          f"({places}); {len(results.all) - len(red)} checks passed, failed: {', '.join(red) or 'none'}")

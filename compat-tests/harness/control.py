@@ -16,7 +16,6 @@ import time
 from typing import Callable
 
 from .brokers import Broker
-from .process import Failure
 
 # After so long the others are not waited for any more.
 PATIENCE_SECONDS = 240
@@ -76,7 +75,7 @@ class Control:
             self._broker.kill() if action == "kill" else self._broker.stop()
             self._broker.start()
             answer = "ok"
-        except Failure as problem:
+        except Exception as problem:
             answer = "error: " + " / ".join(str(problem).splitlines())
         self.actions.append(f"{action} for {len(served)} programs, {time.monotonic() - start:.1f} s: {answer}")
         print(self.actions[-1], flush=True)

@@ -53,7 +53,7 @@ def _run(run: Run, _: Broker) -> None:
 
 def _asked(*command: str) -> str:
     """What one of apt's commands prints that change nothing, and so take no lock. They fail while another's packages are half installed."""
-    done = subprocess.run(command, capture_output=True, text=True, env=os.environ | {"LC_ALL": "C"})
+    done = subprocess.run(command, capture_output=True, text=True, timeout=APT_SECONDS, env=os.environ | {"LC_ALL": "C"})
     if done.returncode != 0:
         raise Failure(f"{' '.join(command)} failed:\n{done.stdout}{done.stderr}")
     return done.stdout

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from . import java
-from .process import Failure, die_with_parent
+from .process import Failure, deadline, start
 
 SUFFIXES = (".log", ".index", ".timeindex", ".txnindex", ".snapshot")
 SECONDS = 900
@@ -85,11 +85,10 @@ def dump(files: list[Path], is_compacted: bool = False) -> Report:
     """Runs the tool over the files in one JVM. Beside an .index or .timeindex its .log must lie. In files of a compacted
     topic offsets may be missing, in batches and between them."""
     report = Report(is_compacted=is_compacted)
-    with tempfile.NamedTemporaryFile("w", suffix=".list") as listing, tempfile.TemporaryFile() as errors:
+    with tempfile.NamedTemporaryFile("w", suffix=".list") as listing, tempfile.NamedTemporaryFile() as errors, deadline(SECONDS):
         listing.write("".join(f"{path}\n" for path in files))
         listing.flush()
-        process = subprocess.Popen(java.ours("dump-log", listing.name), stdin=subprocess.DEVNULL,
-                                   stdout=subprocess.PIPE, stderr=errors, preexec_fn=die_with_parent)
+        process = start(java.ours("dump-log", listing.name), Path(errors.name), stdout=subprocess.PIPE)
         try:
             _judge(process.stdout, report)
             code = process.wait(timeout=SECONDS)

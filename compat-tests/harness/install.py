@@ -15,6 +15,9 @@ from .process import Failure, run
 
 DEPENDENCY_PLUGIN = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies"
 
+# Steps that failed in this run. Many suites share a step, and each would otherwise wait for its timeout again.
+_failed: dict[str, Exception] = {}
+
 
 def libs() -> None:
     """Apache Kafka's jars: broker, clients and tools."""
@@ -26,7 +29,8 @@ def copy_jars(pom: Path, target: Path, *options: str) -> None:
     """What the pom depends on, in one folder."""
     shutil.rmtree(target, ignore_errors=True)
     run([java.binary("mvn"), "-q", "-B", "-f", str(pom), *options, DEPENDENCY_PLUGIN, f"-DoutputDirectory={target}"],
-        paths.TARGET / f"{target.parent.name}-maven.log", f"fetching the jars of {pom.parent.name} with Maven")
+        paths.TARGET / f"{target.parent.name}-maven.log", f"fetching the jars of {pom.parent.name} with Maven",
+        env=os.environ | {"MAVEN_OPTS": f"-XX:TieredStopAtLevel=1 {os.environ.get('MAVEN_OPTS', '')}"})
 
 
 def classes() -> None:
@@ -149,7 +153,13 @@ def when_changed(name: str, inputs: list[Path], step) -> None:
     stamp = paths.TARGET / f"{name}.stamp"
     if stamp.exists() and stamp.read_text() == digest.hexdigest():
         return
+    if name in _failed:
+        raise _failed[name]
     print(f"preparing {name}", flush=True)
     stamp.unlink(missing_ok=True)
-    step()
+    try:
+        step()
+    except Exception as problem:
+        _failed[name] = problem
+        raise
     stamp.write_text(digest.hexdigest())

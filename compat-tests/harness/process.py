@@ -5,18 +5,28 @@ import os
 import signal
 import socket
 import subprocess
+import threading
 import time
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Iterator
+from weakref import WeakSet
 
 PR_SET_PDEATHSIG = 1
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
+# Set when the runner is being ended: nothing more is started.
+ending = threading.Event()
+
+_children: WeakSet[subprocess.Popen] = WeakSet()
+_children_lock = threading.Lock()
+# The attribute `scopes` has a list of children for each `deadline` that the thread is in.
+_thread = threading.local()
+
 
 class Failure(Exception):
-    """Something that ends the run, in one sentence for the user."""
+    """Something that fails a check or a step, in one sentence for the user."""
 
 
 def die_with_parent() -> None:
@@ -26,22 +36,62 @@ def die_with_parent() -> None:
 
 def start(command: list[str], log: Path, **options) -> subprocess.Popen:
     """Starts a process whose output goes to the end of a file, unless the options say otherwise."""
+    if ending.is_set():
+        raise Failure("the run was interrupted")
     with open(log, "ab") as output:
         options.setdefault("stdout", output)
         options.setdefault("stderr", output)
         options.setdefault("stdin", subprocess.DEVNULL)
-        return subprocess.Popen(command, preexec_fn=die_with_parent, **options)
+        process = subprocess.Popen(command, preexec_fn=die_with_parent, **options)
+    with _children_lock:
+        _children.add(process)
+    for scope in getattr(_thread, "scopes", ()):
+        scope.append(process)
+    return process
+
+
+def end_all() -> None:
+    """Kills all children, so that the threads that wait for them unwind."""
+    ending.set()
+    with _children_lock:
+        for process in _children:
+            process.kill()
+
+
+@contextmanager
+def deadline(seconds: float) -> Iterator[None]:
+    """Fails a block that takes too long. A thread cannot be interrupted, so this kills the children that the block has started."""
+    children: list[subprocess.Popen] = []
+    finished, expired = threading.Event(), threading.Event()
+
+    def watch() -> None:
+        # It keeps watching after the deadline, as the block may start further children.
+        while not finished.wait(1 if expired.is_set() else seconds):
+            expired.set()
+            for process in children:
+                process.kill()
+
+    outer = getattr(_thread, "scopes", ())
+    _thread.scopes = (*outer, children)
+    threading.Thread(target=watch, daemon=True).start()
+    try:
+        yield
+    finally:
+        finished.set()
+        _thread.scopes = outer
+        if expired.is_set():
+            raise Failure(f"timed out after {seconds:.0f} s")
 
 
 def run(command: list[str], log: Path, what: str, seconds: float = 900, **options) -> None:
-    """Runs a process to its end; its failure or delay ends the run, with the end of its output."""
-    process = start(command, log, **options)
+    """Runs a process to its end; its failure or delay raises a `Failure`, with the end of its output."""
+    process = start(command, log, process_group=0, **options)
     try:
         code = process.wait(timeout=seconds)
     except subprocess.TimeoutExpired:
         raise Failure(f"{what} took longer than {seconds:.0f} s; its output is in {log}")
     finally:
-        stop(process, 0)
+        stop_group(process, 0)
     if code != 0:
         raise Failure(f"{what} failed with exit code {code}:\n{tail(log)}")
 
@@ -58,6 +108,15 @@ def stop(process: subprocess.Popen, seconds: float) -> int:
         process.kill()
         process.wait()
     return process.returncode
+
+
+def stop_group(process: subprocess.Popen, seconds: float) -> None:
+    """Stops a process that was started with `process_group=0`, and kills the descendants that it leaves behind."""
+    try:
+        stop(process, seconds)
+    finally:
+        with suppress(ProcessLookupError):
+            os.killpg(process.pid, signal.SIGKILL)
 
 
 def await_line(process: subprocess.Popen, log: Path, text: str, seconds: float) -> str:

@@ -9,20 +9,16 @@ They print these kinds of lines, fields between tabs:
 
 import selectors
 import subprocess
-import threading
 import time
 from contextlib import suppress
 from pathlib import Path
 from typing import Callable, Protocol
 
-from .process import start, stop, tail
+from .process import ending, start, stop_group, tail
 from .results import Result, Results
 
 # The name of a result that concerns no single check.
 WHOLE_PROGRAM = "(the program)"
-
-# Set when the runner is being ended: programs are ended too.
-ending = threading.Event()
 
 
 class Turns(Protocol):
@@ -42,7 +38,7 @@ def run_program(command: list[str], broker: str, suite: str, results: Results, l
     In turns, `seconds` is the time for each check.
     """
     process = start(command, log, stdout=subprocess.PIPE, stdin=subprocess.PIPE if turns else subprocess.DEVNULL,
-                    env=environment)
+                    env=environment, process_group=0)
     planned: dict[str, bool] = {}
     end = time.monotonic() + seconds
     try:
@@ -65,14 +61,17 @@ def run_program(command: list[str], broker: str, suite: str, results: Results, l
     except subprocess.TimeoutExpired:
         code = None
     finally:
-        stop(process, 5)
+        stop_group(process, 5)
+        process.stdout.close()
     reason = f"no result within {seconds:.0f} s" if code is None else f"no result; exit code {code}"
     for check, seen in planned.items():
         if not seen:
             results.add(Result(broker, suite, check, False, 0, f"{reason}; see {log}"))
-    if code != 0 or not planned:
+    # A check that timed out already accounts for the program's end.
+    if (code != 0 or not planned) and (code is not None or all(planned.values())):
+        status = "timed out" if code is None else f"exit code {code}"
         results.add(Result(broker, suite, WHOLE_PROGRAM, False, 0,
-                           f"exit code {code}; the end of {log}: {' / '.join(tail(log, 3).splitlines())}"))
+                           f"{status}; the end of {log}: {' / '.join(tail(log, 3).splitlines())}"))
 
 
 def _tell(process: subprocess.Popen, check: str | None) -> None:
@@ -92,6 +91,9 @@ def _lines(process: subprocess.Popen, end: Callable[[], float]):
     pending = b""
     while time.monotonic() < end() and not ending.is_set():
         if not selector.select(timeout=1):
+            # A descendant may hold the pipe open after the program has died.
+            if process.poll() is not None and not selector.select(timeout=0):
+                return
             continue
         chunk = process.stdout.read1(65536)
         if not chunk:

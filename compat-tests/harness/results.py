@@ -24,18 +24,31 @@ class Results:
     """All results of a run, in the order in which they came."""
 
     all: list[Result] = field(default_factory=list)
+    # Seconds by broker and suite.
+    seconds: dict[tuple[str, str], float] = field(default_factory=dict)
+    # A line for each failure that earned a rerun.
+    reruns: list[str] = field(default_factory=list)
     _lock: threading.Lock = field(default_factory=threading.Lock)
 
     def add(self, result: Result) -> None:
-        """Notes a result and prints it. Suites run side by side.
-
-        What fails on Apache Kafka is a "miss", as it may run again: a failure is what stands as one at the end.
-        """
-        verdict = "ok  " if result.ok else "miss" if result.broker == "kafka" else "FAIL"
+        """Notes a result and prints it. Suites run side by side."""
+        verdict = "ok  " if result.ok else "FAIL"
         with self._lock:
             self.all.append(result)
             print(f"{verdict} {result.broker:5} {result.suite:12} {result.check:24} {result.millis / 1000:7.2f} s  "
                   f"{result.detail[:MAX_DETAIL]}", flush=True)
+
+    def add_time(self, broker: str, suite: str, seconds: float) -> None:
+        """Adds to a suite's wall time."""
+        with self._lock:
+            self.seconds[broker, suite] = self.seconds.get((broker, suite), 0) + seconds
+
+    def times(self) -> str:
+        """A line for each suite and broker, the slowest first."""
+        lines = ["time per suite (suites overlap):"]
+        for (broker, suite), seconds in sorted(self.seconds.items(), key=lambda item: -item[1]):
+            lines.append(f"  {seconds:5.0f} s  {broker:5} {suite:18} {'FAIL' if self.failures(broker, suite) else 'ok'}")
+        return "\n".join(lines)
 
     def failures(self, broker: str | None = None, suite: str | None = None) -> list[Result]:
         """What failed, of all brokers and suites or of one."""

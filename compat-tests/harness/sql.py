@@ -121,7 +121,7 @@ def _leaving(broker: Broker) -> str:
             if awaited:
                 _same(awaited in client.makefile("rb").read(), True)
             else:
-                while subprocess.run(["psql", "-X", _place(broker), "-c", "set statement_timeout = 500; select 1"], capture_output=True, check=False).returncode == 0:
+                while subprocess.run(["psql", "-X", _place(broker), "-c", "set statement_timeout = 500; select 1"], capture_output=True, timeout=SECONDS, check=False).returncode == 0:
                     pass
         _same(_psql(_place(broker), "select 1"), "1\n")
     return "over both protocols"

@@ -7,14 +7,20 @@ Restart checks of all suites share one more broker.
 import shutil
 import sys
 from concurrent.futures import Future, ThreadPoolExecutor
+from functools import partial
+from pathlib import Path
 
 from . import (adopt, backup, brokers, cluster, compaction, console, databases, disks, engines, exports, files, go, grpc_clients, install,
-               java, javascript, keys, link, logins, mirror, paths, process, programs, redis_clients, schemas, secured, sql, tables)
+               java, javascript, keys, link, logins, mirror, paths, process, recordings, redis_clients, schemas, secured, sql, tables)
 from .control import Control
-from .suite import RESTART, Run, Suite
+from .parallel import run_tasks
+from .suite import PREPARATION, RESTART, Run, Suite
 
 # How often the aged topic of the request sequences grows; between, the broker restarts (`differential/aged.py`).
 PHASES = 3
+
+# The order of the broker profiles. Those of one stage overlap, as they mostly wait.
+STAGES = [("matrix",), ("compaction", "limits"), ("tools",), ("differential",), ("restart",), ("secured",)]
 
 
 def _write_files(run: Run, broker: brokers.Broker) -> None:
@@ -70,7 +76,8 @@ def _age(run: Run, broker: brokers.Broker) -> None:
 
 def _differential(profile: str):
     def body(run: Run, broker: brokers.Broker) -> None:
-        run.program(profile, _module("suite", run.kind, broker.bootstrap, str(run.directory.parent), profile))
+        answers = recordings.FOLDER if run.options.uses_recordings else run.directory.parent
+        run.program(profile, _module("suite", run.kind, broker.bootstrap, str(answers), profile))
     return body
 
 
@@ -162,25 +169,50 @@ SUITES = {suite.name: suite for suite in [
 ]}
 
 
-def run_all(chosen: list[Suite], run: Run) -> None:
+def prepare(chosen: list[Suite], run: Run) -> list[Suite]:
+    """Installs and builds; returns the suites that are ready, and reports the others as failed."""
+    ready = []
+    for suite in chosen:
+        with run.guard(suite.name, name=PREPARATION):
+            if run.options.uses_recordings and suite.name in recordings.PROFILES:
+                recordings.verify()
+            suite.prepare()
+            ready.append(suite)
+    return ready
+
+
+def run_all(chosen: list[Suite], run: Run, stages: list[tuple[str, ...]] = STAGES) -> None:
     """Starts a broker for each profile that is needed and runs its suites."""
     run.directory.mkdir(parents=True)
-    for profile in brokers.PROFILES:
-        members = [suite for suite in chosen if _runs(suite, profile, run)]
-        if not members:
-            continue
+    for stage in stages:
+        run_tasks([partial(_run_profile, profile, members, run) for profile in stage
+                   if (members := [suite for suite in chosen if _runs(suite, profile, run)])], run.options.jobs)
+
+
+def _run_profile(profile: str, members: list[Suite], run: Run) -> None:
+    with run.guard(*(suite.name for suite in members), name=f"(broker {profile})"):
         with secured.kinds(profile)[run.kind](run.directory / profile, brokers.PROFILES[profile]) as broker:
             for suite in members:
                 if suite.before:
-                    suite.before(run, broker)
+                    with run.timed(suite.name), run.guard(suite.name):
+                        suite.before(run, broker)
             if profile == "restart":
                 run_restarts(members, run, broker)
             else:
-                run_side_by_side(members, run, broker)
+                # Suites with a body run their checks one by one and take longest, so they start first.
+                ordered = sorted(members, key=lambda suite: suite.body is None)
+                run_tasks([partial(suite.run, run, broker) for suite in ordered], run.options.jobs)
             run.check("broker", f"broker.stops_{profile}", broker.stop, always=True)
         for suite in members:
             if suite.after:
-                suite.after(run, broker)
+                with run.timed(suite.name), run.guard(suite.name):
+                    suite.after(run, broker)
+
+
+def save_recordings(directory: Path, inputs: dict[str, str]) -> None:
+    """Replaces the checked-in recordings with Kafka's answers in a run's folder."""
+    process.run(_module("recorded", str(directory)), directory / "recorded.log", "writing the recordings")
+    recordings.write_manifest(inputs)
 
 
 def _runs(suite: Suite, profile: str, run: Run) -> bool:
@@ -191,30 +223,7 @@ def _runs(suite: Suite, profile: str, run: Run) -> bool:
     return suite.profile == profile and (not of_restarts or not all(of_restarts))
 
 
-def run_side_by_side(members: list[Suite], run: Run, broker: brokers.Broker) -> None:
-    """Runs some suites at a time on one broker."""
-    with ThreadPoolExecutor(run.options.jobs) as pool:
-        try:
-            # A suite that could not be run raises here.
-            for future in [pool.submit(suite.run, run, broker) for suite in members]:
-                future.result()
-        except BaseException:
-            programs.ending.set()
-            raise
-
-
 def run_restarts(members: list[Suite], run: Run, broker: brokers.Broker) -> None:
-    """Runs the restart checks of all suites at once, and once more what failed on Apache Kafka."""
-    _restart_once(members, run, broker)
-    again = [suite for suite in members if any(check.startswith(RESTART) for check in run.failed(suite.name))]
-    if again and run.options.again:
-        for suite in again:
-            print(f"again: {suite.name} {RESTART}", flush=True)
-            run.results.forget(run.kind, suite.name, [RESTART])
-        _restart_once(again, run, broker)
-
-
-def _restart_once(members: list[Suite], run: Run, broker: brokers.Broker) -> None:
     """Starts a few programs at a time, the whole applications first: a client that waits for the restart goes on producing, and
     would take the cores from those that it waits for."""
     control = Control(broker)
@@ -228,13 +237,7 @@ def _restart_once(members: list[Suite], run: Run, broker: brokers.Broker) -> Non
         return len(coming) + sum(not future.done() for future in futures)
 
     with ThreadPoolExecutor(len(members)) as pool:
-        try:
-            control.serve(alive)
-            for future in futures:
-                future.result()
-        except BaseException:
-            programs.ending.set()
-            raise
+        control.serve(alive)
 
 
 def remove(directory) -> None:

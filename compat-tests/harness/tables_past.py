@@ -12,7 +12,7 @@ from urllib.request import Request, urlopen
 
 from . import brokers, java
 from .cluster import Cluster
-from .process import reserved_ports, run
+from .process import reserved_ports, run, start
 
 SECONDS = 300
 LAG = "min.compaction.lag.ms"
@@ -191,7 +191,7 @@ def replicas(directory: Path) -> str:
         rows = _turns(last, "t")
         cluster.brokers[2].kill()
         # It reaches the last node's log at best.
-        with subprocess.Popen([str(brokers.Weir.binary), "kv", "put", "t", "k000", '{"turn":3}', "-b", last], stderr=subprocess.DEVNULL) as lost:
+        with start([str(brokers.Weir.binary), "kv", "put", "t", "k000", '{"turn":3}', "-b", last], cluster.directory / "put.log") as lost:
             _await("nobody leads", lambda: _has_no_leader(last))
             assert _turns(last, "t?follower") == rows and set(rows.values()) == {2}
             assert json.loads(_weir(last, "kv", "get", "t", "k000", "--follower"))["turn"] == 2

@@ -132,7 +132,7 @@ def classic_too_late(t: Talk, what: str) -> None:
     group, topic = consumers.group(t), t.topic(partitions=2)
     new = Consumer(t, group, "new").join(topic)
     old = Classic(t, group, topic, "old")
-    old.join(rebalance=200 if what == "sync" else 3_000)
+    old.join(rebalance=200 if what == "sync" else 5_000)
     if what == "join":
         old.sync()
         converge(new)

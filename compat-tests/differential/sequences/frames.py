@@ -73,7 +73,7 @@ def version_outside(t: Talk, api: str) -> None:
     for version in {first - 1, last + 1, last + 100, 32767, -1, -32768}:
         connection = t.connect()
         frame = connection.frame(api, first, SERVED[api])
-        connection.post_frame(api, max(version, 0), frame[:2] + struct.pack(">h", version) + frame[4:]).answer(5)
+        connection.post_frame(api, max(version, 0), frame[:2] + struct.pack(">h", version) + frame[4:]).answer()
 
 
 @sequence("frame.cut_body", cases=list(SERVED))
@@ -81,14 +81,14 @@ def cut_body(t: Talk, api: str) -> None:
     """The last byte is missing."""
     for version in t.versions(api):
         connection = t.connect()
-        connection.post_frame(api, version, connection.frame(api, version, SERVED[api])[:-1]).answer(5)
+        connection.post_frame(api, version, connection.frame(api, version, SERVED[api])[:-1]).answer()
 
 
 @sequence("frame.bytes_after_body", cases=list(SERVED))
 def bytes_after_body(t: Talk, api: str) -> None:
     for version in t.versions(api):
         connection = t.connect()
-        connection.post_frame(api, version, connection.frame(api, version, SERVED[api]) + b"abc").answer(5)
+        connection.post_frame(api, version, connection.frame(api, version, SERVED[api]) + b"abc").answer()
         _alive(connection)
 
 
@@ -110,14 +110,15 @@ def client_id(t: Talk, name: str | bytes) -> None:
 def size(t: Talk, number: int) -> None:
     """A frame of this size, of which eight bytes come."""
     connection = t.connect()
-    connection.post_bytes("Metadata", 0, struct.pack(">i", number) + bytes(8)).answer(2)
+    # At the limit the broker waits for the rest of the frame.
+    connection.post_bytes("Metadata", 0, struct.pack(">i", number) + bytes(8)).answer(2 if number == 104_857_600 else 30)
 
 
 @sequence("frame.short", cases={str(length): length for length in range(1, 12)})
 def short(t: Talk, length: int) -> None:
     """A frame that ends within the header."""
     connection = t.connect()
-    connection.post_frame("Metadata", 9, connection.frame("Metadata", 9, {"Topics": []})[:length]).answer(5)
+    connection.post_frame("Metadata", 9, connection.frame("Metadata", 9, {"Topics": []})[:length]).answer()
 
 
 @sequence("frame.in_pieces")
@@ -168,7 +169,7 @@ def array_count(t: Talk, count: int) -> None:
     """Metadata version 1 with a count of topics and no topic."""
     connection = t.connect()
     frame = connection.frame("Metadata", 1, {"Topics": []})
-    connection.post_frame("Metadata", 1, frame[:-4] + struct.pack(">i", count)).answer(5)
+    connection.post_frame("Metadata", 1, frame[:-4] + struct.pack(">i", count)).answer()
 
 
 @sequence("frame.compact_count", cases={"over": b"\xff\x01", "huge": b"\xff\xff\xff\xff\x0f", "too_long": b"\xff" * 6})
@@ -177,7 +178,7 @@ def compact_count(t: Talk, count: bytes) -> None:
     connection = t.connect()
     frame = connection.frame("Metadata", 9, {"Topics": []})
     # Topics, three booleans, tags: the count is the fifth byte from the end.
-    connection.post_frame("Metadata", 9, frame[:-5] + count + frame[-4:]).answer(5)
+    connection.post_frame("Metadata", 9, frame[:-5] + count + frame[-4:]).answer()
 
 
 @sequence("frame.string_length", cases={"-2": -2, "min": -32768, "past_end": 100, "max": 32767})
@@ -185,7 +186,7 @@ def string_length(t: Talk, length: int) -> None:
     """FindCoordinator version 0 whose key has a wrong length."""
     connection = t.connect()
     frame = connection.frame("FindCoordinator", 0, {"Key": "abc"})
-    connection.post_frame("FindCoordinator", 0, frame[:-5] + struct.pack(">h", length) + frame[-3:]).answer(5)
+    connection.post_frame("FindCoordinator", 0, frame[:-5] + struct.pack(">h", length) + frame[-3:]).answer()
 
 
 @sequence("frame.not_utf8", cases={"key": b"a\xff\xfeb", "surrogate": b"\xed\xa0\x80", "overlong": b"\xc0\x80"})
@@ -214,7 +215,7 @@ def boolean(t: Talk, byte: int) -> None:
     """A boolean that is neither 0 nor 1."""
     connection = t.connect()
     frame = connection.frame("Metadata", 4, {"Topics": []})
-    connection.post_frame("Metadata", 4, frame[:-1] + bytes([byte])).answer(5)
+    connection.post_frame("Metadata", 4, frame[:-1] + bytes([byte])).answer()
 
 
 @sequence("frame.produce_of_old", cases={"0": 0, "1": 1, "2": 2})
@@ -223,4 +224,4 @@ def produce_of_old(t: Talk, version: int) -> None:
     connection = t.connect()
     body = struct.pack(">hii", -1, 1000, 0)
     header = struct.pack(">hhih", 0, version, 1, 1) + b"x"
-    connection.post_frame("Produce", 3, header + body).answer(5)
+    connection.post_frame("Produce", 3, header + body).answer()

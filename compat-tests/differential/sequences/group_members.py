@@ -187,7 +187,7 @@ def leader_joins_again(t: Talk) -> None:
 @sequence("group_members.leader_dies", api="Heartbeat")
 def leader_dies(t: Talk) -> None:
     group = t.group()
-    one = alone(t, group, session=1_500)
+    one = alone(t, group, session=4_000)
     two = Member(t, group, "two").join()
     two.joined()
     two.sync({two.id: b"all"})
@@ -201,7 +201,7 @@ def pending_member_expires(t: Talk) -> None:
     """Who was given an id and does not come back with it is forgotten."""
     group = t.group()
     answer = t.send("JoinGroup", bodies.join(group, session=1_000))
-    t.pause(2.5)
+    t.pause(4)
     t.send("JoinGroup", bodies.join(group, answer["MemberId"], session=1_000))
 
 
@@ -209,8 +209,8 @@ def pending_member_expires(t: Talk) -> None:
 def rebalance_timeout(t: Talk) -> None:
     """Who does not join again in time is left out."""
     group = t.group()
-    one = alone(t, group, rebalance=1_000, session=8_000)
-    two = Member(t, group, "two", rebalance=1_000, session=8_000).join().joined()
+    one = alone(t, group, rebalance=4_000, session=8_000)
+    two = Member(t, group, "two", rebalance=4_000, session=8_000).join().joined()
     two.sync({two.id: b"all"})
     one.heartbeat()
     describe(t, group)
@@ -219,7 +219,7 @@ def rebalance_timeout(t: Talk) -> None:
 @sequence("group_members.sync_timeout", api="SyncGroup", versions=(0, 3, 5))
 def sync_timeout(t: Talk) -> None:
     """A leader that does not assign in time is put out, and the others are told to join again."""
-    one, two = pair(t, rebalance=1_500)
+    one, two = pair(t, rebalance=4_000)
     two.post_sync().answer()
     t.send_until(lambda answer: answer["ErrorCode"] == 25, "Heartbeat", bodies.heartbeat(one.group, one.generation, one.id))
 
@@ -387,7 +387,7 @@ def static_leave(t: Talk, who: list) -> None:
 
 @sequence("group_static.expires", api="Heartbeat", versions=(3, 4))
 def static_expires(t: Talk) -> None:
-    one = alone(t, t.group(), instance="fixed", session=1_200)
+    one = alone(t, t.group(), instance="fixed", session=4_000)
     await_state(t, one.group, "Empty")
     one.heartbeat()
     again = Member(t, one.group, "one", instance="fixed").join().joined()

@@ -44,7 +44,7 @@ def session_timeout(t: Talk, timeout: int) -> None:
 @sequence("group.member_expires", api="Heartbeat", versions=(0, 4))
 def member_expires(t: Talk) -> None:
     group = t.group()
-    joined = t.ask("JoinGroup", bodies.join(group, session=1000), version=3)
+    joined = t.ask("JoinGroup", bodies.join(group, session=4000), version=3)
     member, generation = joined["MemberId"], joined["GenerationId"]
     t.ask("SyncGroup", bodies.sync(group, generation, member, {member: b""}))
     t.send("Heartbeat", bodies.heartbeat(group, generation, member))

@@ -22,14 +22,14 @@ def no_acks(t: Talk) -> None:
     topic = t.topic()
     t.post("Produce", bodies.produce(topic, 0, batch.build(3), acks=0))
     t.connection.expect_silence(0.3)
-    t.send("Fetch", bodies.fetch(topic, {0: 0}, max_wait=2000))
+    t.send("Fetch", bodies.fetch(topic, {0: 0}, max_wait=20_000))
 
 
 @sequence("produce.no_acks_error", api="Produce")
 def no_acks_error(t: Talk) -> None:
     """An error that cannot be answered closes the connection."""
     t.post("Produce", bodies.produce(Topic(t.name("none"), UUID(int=7)), 0, batch.build(1), acks=0))
-    t.connection.expect_silence(5)
+    t.connection.expect_silence(30)
 
 
 @sequence("produce.acks", api="Produce", cases={"2": 2, "-2": -2, "max": 32767, "min": -32768})

@@ -11,6 +11,7 @@ from dataclasses import replace
 from ..cluster import Cluster
 from ..process import Failure
 from ..results import Result
+from ..suite import describe
 from . import leaders, moments
 from .relay import Relay
 from .trap import Kill, Trap
@@ -63,8 +64,8 @@ class Lane:
                 raise Failure(f"no leader was killed: there was no {moment or 'entry in moments.py'}")
             result = replace(result, detail=f"{result.detail}; {self._healed.result()}")
             leaders.await_whole(self._cluster)
-        except Failure as problem:
-            result = replace(result, ok=False, detail=f"{result.detail}; {' / '.join(str(problem).splitlines())}")
+        except Exception as problem:
+            result = replace(result, ok=False, detail=f"{result.detail}; {describe(problem)}")
         self.is_spoiled = not result.ok
         return result if result.ok else replace(result, detail=f"{result.detail}; logs in {self._cluster.directory.name}")
 

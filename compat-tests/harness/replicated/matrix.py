@@ -7,12 +7,13 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
-from typing import Callable, Iterator
+from typing import Iterator
 from uuid import UUID
 
-from .. import programs
 from ..brokers import PROFILES
 from ..cluster import NODES, Cluster
+from ..parallel import run_tasks
+from ..process import ending
 from ..suite import Run, Suite
 from . import leaders
 from .lane import Agenda, Lane
@@ -47,22 +48,31 @@ def run_all(chosen: list[Suite], mode: str, run: Run) -> None:
     # Three brokers of Apache Kafka fill a machine.
     jobs = run.options.jobs if run.kind == "weir" else 1
     if mode == "steady":
-        _side_by_side([partial(_steady, suite, run) for suite in chosen], jobs)
+        run_tasks([partial(_steady, suite, run) for suite in chosen], jobs)
         return
     # Most of the time is waiting, so the checks of each suite are shared out among several clusters.
-    lanes = jobs
-    agendas = {suite.name: Agenda(suite.name) for suite in chosen}
-    _side_by_side([partial(_kills, suite, agendas[suite.name], lane, run) for suite in chosen for lane in range(lanes)],
-                  jobs * lanes)
+    run_tasks([partial(_lanes, suite, jobs, run) for suite in chosen], jobs)
 
 
 def _steady(suite: Suite, run: Run) -> None:
     assert suite.command
     name = f"{suite.name}+steady"
-    with _folder(run, suite.name) as folder, Cluster(run.kind, folder, SETTINGS) as cluster:
+    with run.timed(name), run.guard(name), _folder(run, suite.name) as folder, Cluster(run.kind, folder, SETTINGS) as cluster:
         _await_coordinators(cluster)
         run.program(name, suite.command(cluster.bootstrap()))
         run.check(name, "cluster.in_sync", lambda: leaders.await_whole(cluster), always=True)
+
+
+def _lanes(suite: Suite, lanes: int, run: Run) -> None:
+    """If a lane's cluster fails, the other lanes take the remaining checks."""
+    name, agenda = f"{suite.name}+kills", Agenda(suite.name)
+
+    def lane(number: int) -> None:
+        with run.guard(name):
+            _kills(suite, agenda, number, run)
+
+    with run.timed(name):
+        run_tasks([partial(lane, number) for number in range(lanes)], lanes)
 
 
 def _kills(suite: Suite, agenda: Agenda, number: int, run: Run) -> None:
@@ -77,7 +87,7 @@ def _kills(suite: Suite, agenda: Agenda, number: int, run: Run) -> None:
                 _await_coordinators(cluster)
                 lane = Lane(agenda, cluster, relay, healer)
                 run.program_in_turns(f"{suite.name}+kills", suite.command(cluster.bootstrap()), f"{folder.name}.log", lane)
-        if not lane.is_spoiled or programs.ending.is_set():
+        if not lane.is_spoiled or ending.is_set():
             return
 
 
@@ -104,14 +114,3 @@ def _folder(run: Run, name: str) -> Iterator[Path]:
             yield folder
         finally:
             shutil.move(folder, run.directory / name)
-
-
-def _side_by_side(works: list[Callable[[], None]], at_once: int) -> None:
-    with ThreadPoolExecutor(at_once) as pool:
-        try:
-            for future in [pool.submit(work) for work in works]:
-                future.result()
-        except BaseException:
-            programs.ending.set()
-            pool.shutdown(cancel_futures=True)
-            raise

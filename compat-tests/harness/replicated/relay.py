@@ -14,7 +14,7 @@ from typing import Any, Coroutine
 from proxy.messages import request_header
 from proxy.server import read_frame, write_frame
 
-from ..cluster import Cluster
+from ..cluster import SECONDS, Cluster
 from ..process import reserved_ports
 from .trap import Request, Trap
 
@@ -88,7 +88,7 @@ class Relay:
         self._call(replace())
 
     def _call(self, work: Coroutine) -> Any:
-        return asyncio.run_coroutine_threadsafe(work, self._loop).result()
+        return asyncio.run_coroutine_threadsafe(work, self._loop).result(SECONDS)
 
     async def _close(self) -> None:
         for server in self._servers.values():

@@ -1,0 +1,1 @@
+"""Unit tests of the harness. They need no broker and no installed clients."""
