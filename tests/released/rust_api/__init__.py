@@ -1,0 +1,1 @@
+"""Lists the public Rust API of a workspace from rustdoc's JSON output."""
