@@ -1,0 +1,45 @@
+"""Logger names, the targets of log statements, and that a logger's level controls the messages below it."""
+
+import json
+from collections.abc import Iterator
+
+from brokers import Broker
+from harness import Sandbox, binary
+
+from . import log_targets, workload
+
+# Loggers that write during `_activity`, before the response that ends it.
+ACTIVE = ["broker::api", "broker::group", "broker::server"]
+
+
+def observe(sandbox: Sandbox) -> Iterator[str]:
+    yield from (f"target {target}" for target in log_targets.read(binary()))
+    broker = Broker(sandbox, "--log-format=json", *workload.SMALL).ready()
+    yield from (f"logger {it['name']}: default {it['value']}" for it in broker.json("config list --all --loggers 1"))
+    yield from (f"log line: field {field}" for field in _messages(broker)[0])
+    for number, logger in enumerate(ACTIVE):
+        for level, others in (("TRACE", "FATAL"), ("FATAL", "DEBUG")):
+            broker.weir(f"config set --loggers 1 root={others} {logger}={level}")
+            start = len(_messages(broker))
+            _activity(broker, f"{level}-{number}")
+            logged = any(f"{it['target']}::".startswith(f"{logger}::") for it in _messages(broker)[start:])
+            yield f"logger {logger} at {level}, root at {others}: {'logs' if logged else 'silent'}"
+        broker.weir(f"config set --loggers 1 --unset {logger}")
+    broker.stop()
+    for logger in ("broker", "broker::node", "broker::serve"):
+        started = Broker(sandbox, f"--data-dir={logger}", "--log-format=json", f"--log=off,{logger}=trace").ready()
+        started.stop()
+        if {it["target"].startswith(logger) for it in _messages(started)} == {True}:
+            yield f"logger {logger} alone in --log: logs, and no other does"
+
+
+def _activity(broker: Broker, name: str) -> None:
+    broker.weir(f"topic create {name}")
+    broker.weir(f"produce {name}", "record\n")
+    broker.weir(f"consume {name} --group {name} --count 1")
+    broker.weir(f"topic delete {name} --yes")
+
+
+def _messages(broker: Broker) -> list[dict[str, str]]:
+    complete_lines = broker.log.read_text().split("\n")[:-1]
+    return [json.loads(line) for line in complete_lines if line.startswith("{")]

@@ -1,0 +1,54 @@
+"""Metric families with their types and label names, on a single node with every feature in use and in a cluster."""
+
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+
+from brokers import Broker, cluster
+from harness import Sandbox, request, wait_for
+
+from . import kafka, workload
+
+CERTIFICATE = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost -keyout -"
+
+
+def observe(sandbox: Sandbox) -> Iterator[str]:
+    single = _single_node(sandbox)
+    nodes = cluster(sandbox, *workload.SMALL)
+    nodes[0].weir("topic create orders --replication-factor 3")
+    nodes[0].weir("produce orders", "record\n")
+    # Some figures are collected periodically. If one never appears, the comparison names it.
+    with suppress(AssertionError):
+        wait_for("a sample of every family", lambda: all(_scrape(single).values()))
+    families = _scrape(single)
+    for family, samples in families.items():
+        yield from (f"{family} {sample}" for sample in samples)
+    for node in nodes:
+        for family, samples in _scrape(node).items():
+            yield f"cluster {family}"
+            yield from (f"cluster {family} {sample}" for sample in samples if "_group_" not in family)
+
+
+def _single_node(sandbox: Sandbox) -> Broker:
+    (sandbox.folder / "broker.pem").write_text(sandbox.run(*CERTIFICATE.split()).stdout)
+    settings = ["log.dirs=a,b", "ssl.keystore.type=PEM", "ssl.keystore.location=broker.pem"]
+    settings += ["weir.traces.slow.ms=600000", f"weir.traces.endpoint=http://{sandbox.address()}"]
+    broker = Broker(sandbox, *workload.SMALL, *(f"--set={setting}" for setting in settings), tls=True).ready()
+    workload.fill(broker)
+    workload.open_transaction(broker)
+    broker.weir(f"link create old --bootstrap {workload.link_source(broker)} --topics remote")
+    broker.weir("config set --client-metrics all metrics=*")
+    kafka.push_telemetry(broker.address)
+    return broker
+
+
+def _scrape(broker: Broker) -> dict[str, set[str]]:
+    """For each family and its type, the suffixes and label names of its samples."""
+    families: dict[str, set[str]] = {}
+    for block in request(broker.admin, "GET", "/metrics").text.split("# TYPE ")[1:]:
+        name, kind = block.split()[:2]
+        families[f"{name}: {kind}"] = {
+            suffix + "{" + ",".join(sorted(re.findall(r'(\w+)="(?:[^"\\]|\\.)*"', labels))) + "}"
+            for suffix, labels in re.findall(rf"^{name}(\w*)(.*)", block, re.MULTILINE)
+        }
+    return families
