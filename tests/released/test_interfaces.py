@@ -1,14 +1,21 @@
 """The binary keeps every entry of the recorded interface listings."""
 
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 
 import listing
-from interfaces import observe
+from interfaces import OBSERVERS, observe
 
 
 class Interfaces(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        # Observers mostly wait for their brokers.
+        with ThreadPoolExecutor(3) as pool:
+            cls.observed = {name: pool.submit(observe, name) for name in OBSERVERS}
+
     def check(self, name):
-        current = observe(name)
+        current = self.observed[name].result()
         for release in sorted(listing.RELEASES.iterdir()):
             with self.subTest(release=release.name):
                 if problems := listing.compare(listing.read(release / f"{name}.txt"), current):

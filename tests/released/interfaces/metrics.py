@@ -19,14 +19,13 @@ def observe(sandbox: Sandbox) -> Iterator[str]:
     nodes[0].weir("produce orders", "record\n")
     # Some figures are collected periodically. If one never appears, the comparison names it.
     with suppress(AssertionError):
-        wait_for("a sample of every family", lambda: all(_scrape(single).values()))
+        wait_for("a sample of every family", lambda: _is_complete(_scrape(single)))
     families = _scrape(single)
     for family, samples in families.items():
         yield from (f"{family} {sample}" for sample in samples)
     for node in nodes:
         for family, samples in _scrape(node).items():
-            yield f"cluster {family}"
-            yield from (f"cluster {family} {sample}" for sample in samples if "_group_" not in family)
+            yield from (f"cluster {family} {sample}" for sample in samples)
 
 
 def _single_node(sandbox: Sandbox) -> Broker:
@@ -42,6 +41,10 @@ def _single_node(sandbox: Sandbox) -> Broker:
     return broker
 
 
+def _is_complete(families: dict[str, set[str]]) -> bool:
+    return all(families.values()) and {"weir_group_lag: gauge", "weir_share_group_lag: gauge"} <= families.keys()
+
+
 def _scrape(broker: Broker) -> dict[str, set[str]]:
     """For each family and its type, the suffixes and label names of its samples."""
     families: dict[str, set[str]] = {}
@@ -49,6 +52,6 @@ def _scrape(broker: Broker) -> dict[str, set[str]]:
         name, kind = block.split()[:2]
         families[f"{name}: {kind}"] = {
             suffix + "{" + ",".join(sorted(re.findall(r'(\w+)="(?:[^"\\]|\\.)*"', labels))) + "}"
-            for suffix, labels in re.findall(rf"^{name}(\w*)(.*)", block, re.MULTILINE)
+            for suffix, labels in re.findall(rf"\n{name}(\w*)(.*)", block)
         }
     return families

@@ -9,6 +9,8 @@ from harness import Json
 TYPES = {dict: "object", list: "array", str: "string", bool: "boolean", int: "integer", float: "number"}
 # All that a null shows about a field.
 PRESENT = "present"
+# Whether these arrays have elements depends on timing.
+TRANSIENT_ARRAYS = (".history", ".obstacles")
 
 
 def of_text(label: str, text: str) -> Iterator[str]:
@@ -33,7 +35,7 @@ def of_value(label: str, value: Json, path: str = "$") -> Iterator[str]:
             # Any other key is data, such as a node id or a setting's name.
             name = key if re.fullmatch(r"[A-Za-z_][\w-]*", key) else "*"
             yield from of_value(label, field, f"{path}.{name}")
-    elif isinstance(value, list):
+    elif isinstance(value, list) and not path.endswith(TRANSIENT_ARRAYS):
         for element in value:
             yield from of_value(label, element, f"{path}[]")
 
