@@ -45,7 +45,7 @@ impl Running {
         let config = context.config.clone();
         let links = Arc::new(Links::new(context.node.clone(), Arc::new(Broker { inside, config })));
         let _ = context.links.set(links.clone());
-        metrics.register(links.clone());
+        metrics.register(Arc::new(LinkMetrics(links.clone())));
         let (ending, ended) = oneshot::channel();
         let task = tokio::spawn(async move { links.run(async { drop(ended.await) }).await });
         Running { ending, task }
@@ -58,9 +58,11 @@ impl Running {
     }
 }
 
-impl Collector for Links {
+struct LinkMetrics(Arc<Links>);
+
+impl Collector for LinkMetrics {
     fn collect(&self, out: &mut TextWriter) {
-        let all = self.all();
+        let all = self.0.all();
         if all.is_empty() {
             return;
         }

@@ -3,5 +3,5 @@
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=kv.proto");
     let described = protox::compile(["kv.proto"], ["."])?;
-    Ok(tonic_prost_build::Config::new().bytes(["."]).compile_fds(described)?)
+    Ok(prost_build::Config::new().bytes(["."]).compile_fds(described)?)
 }

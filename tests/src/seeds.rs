@@ -90,7 +90,7 @@ pub fn catch(
             return;
         }
     }
-    panic!("{bug:?} is not caught by its seeds");
+    panic!("{bug:?} is not caught by its seeds; if they are stale, `./test reseed` prints new ones");
 }
 
 /// The seed that is to be replayed, and whose events are printed.

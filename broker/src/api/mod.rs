@@ -77,6 +77,8 @@ mod without_sasl;
 #[cfg(test)]
 mod churn;
 #[cfg(test)]
+mod coordinator_tests;
+#[cfg(test)]
 pub(crate) mod test_node;
 #[cfg(test)]
 mod whole_node;

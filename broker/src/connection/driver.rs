@@ -467,7 +467,7 @@ impl<S: Service> Connection<S> {
             let mut failed = false;
             match front.outcome {
                 Outcome::Ready(response) => {
-                    failed = response.failed;
+                    failed = response.has_failed();
                     self.output.push(response);
                 }
                 Outcome::Close(reason) => {

@@ -34,6 +34,6 @@ pub use service::{ClientSoftware, ConnectionInfo, Outcome, Request, Service};
 const MOST_NOTED: usize = 10_000;
 
 #[cfg(test)]
-pub(crate) mod test_file;
+mod test_file;
 #[cfg(test)]
 mod tests;

@@ -5,11 +5,10 @@
 
 mod controller;
 mod observers;
-mod schema;
 
 #[cfg(test)]
 mod tests;
 
 pub use controller::controller_settings;
 pub use observers::{LiveConfig, Observers};
-pub use schema::BrokerSchema;
+pub use weir_config::BrokerSchema;

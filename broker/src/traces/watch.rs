@@ -116,7 +116,7 @@ impl Watch {
                 self.follow(outcome)
             }),
             Outcome::Ready(_) | Outcome::Silent | Outcome::Close(_) => {
-                let is_refused = matches!(&outcome, Outcome::Ready(response) if response.failed);
+                let is_refused = matches!(&outcome, Outcome::Ready(response) if response.has_failed());
                 self.finish(is_refused || matches!(outcome, Outcome::Close(_)));
                 outcome
             }

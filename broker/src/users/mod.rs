@@ -3,7 +3,8 @@
 //! Invariant: a login is judged by the metadata as this node has it at that moment; no copy is kept that could be older.
 
 pub mod first;
-pub mod password;
+
+pub use weir_config::password;
 
 use std::sync::Arc;
 

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use crate::starter::{Weir, said, weir};
@@ -173,8 +174,7 @@ fn a_watch_tells_what_has_changed() {
     until(&out, "healthy");
     weir.process.kill().unwrap();
     until(&err, "no broker answers");
-    let interrupt = Command::new("kill").args(["-INT", &watch.id().to_string()]).status();
-    assert!(interrupt.unwrap().success());
+    kill_process(Pid::from_child(&watch), Signal::INT).unwrap();
     assert_eq!(watch.wait().unwrap().code(), Some(1));
     let said = std::fs::read_to_string(&out).unwrap();
     assert_eq!(said.matches("healthy").count(), 1, "{said}");

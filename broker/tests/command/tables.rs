@@ -586,6 +586,7 @@ fn compare_orders(weir: &Weir, topic: &str) {
 
 /// By kcat: librdkafka spreads keys in its own way, unless it is told to do as Java's clients do.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs kcat; ./test installs it and runs this test"]
 async fn what_librdkafka_writes_are_rows() {
     let mut weir = start(&[]);
     for (topic, hash, partitioner, other) in [

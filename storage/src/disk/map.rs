@@ -8,10 +8,10 @@
 
 use std::io;
 use std::os::fd::BorrowedFd;
-use std::ptr::NonNull;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering, fence};
 
+use memmap2::{MmapOptions, MmapRaw};
 use rustix::mm::{MapFlags, ProtFlags};
 use rustix::time::{ClockId, clock_gettime};
 
@@ -58,7 +58,8 @@ impl Drop for Place {
 /// One part of a file.
 #[derive(Debug)]
 pub(super) struct Map {
-    start: NonNull<u8>,
+    /// Raw, because a slice would promise bytes that never change and that the file has.
+    mapping: MmapRaw,
     page: usize,
     /// For each [`PAGES`] pages: which were in memory when last looked at, and in the upper half when that was.
     seen: Box<[AtomicU32]>,
@@ -67,24 +68,18 @@ pub(super) struct Map {
     _place: Place,
 }
 
-// SAFETY: the map stays where it is until it is dropped, and nobody writes to it.
-unsafe impl Send for Map {}
-// SAFETY: as above; what changes beside it is atomic.
-unsafe impl Sync for Map {}
-
 impl Map {
     /// Maps the bytes of a file from `position` on, a multiple of [`MAP_BYTES`].
     pub(super) fn new(file: BorrowedFd<'_>, position: u64) -> io::Result<Map> {
         let place = Place::take()?;
         bus_error::catch()?;
-        // SAFETY: a new map takes the place of nothing.
-        let start = unsafe {
-            let anywhere = std::ptr::null_mut();
-            rustix::mm::mmap(anywhere, MAP_BYTES, ProtFlags::READ, MapFlags::SHARED, file, position)?
-        };
+        let mapping = MmapOptions::new()
+            .offset(position)
+            .len(MAP_BYTES)
+            .map_raw_read_only(&file)?;
         let page = rustix::param::page_size();
         Ok(Map {
-            start: NonNull::new(start.cast()).ok_or(io::ErrorKind::Other)?,
+            mapping,
             page,
             seen: (0..MAP_BYTES / (PAGES * page)).map(|_| AtomicU32::new(0)).collect(),
             is_lost: AtomicBool::new(false),
@@ -100,7 +95,7 @@ impl Map {
         }
         bus_error::guard(self, || {
             // SAFETY: the range lies in the map, which lives as long as `self`, and `buf` is memory of its own.
-            unsafe { std::ptr::copy_nonoverlapping(self.start.as_ptr().add(at), buf.as_mut_ptr(), buf.len()) };
+            unsafe { std::ptr::copy_nonoverlapping(self.mapping.as_ptr().add(at), buf.as_mut_ptr(), buf.len()) };
         });
         // What was copied is looked at before this is.
         fence(Ordering::Acquire);
@@ -116,7 +111,7 @@ impl Map {
         {
             use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
             // SAFETY: it is no access, and the address lies in the map.
-            unsafe { _mm_prefetch::<_MM_HINT_T0>(self.start.as_ptr().add(line).cast()) };
+            unsafe { _mm_prefetch::<_MM_HINT_T0>(self.mapping.as_ptr().add(line).cast()) };
         }
         #[cfg(not(target_arch = "x86_64"))]
         let _ = (at, len, CACHE_LINE, PREFETCHED_LINES);
@@ -124,7 +119,7 @@ impl Map {
 
     /// Whether an address lies in the map.
     pub(super) fn has(&self, address: usize) -> bool {
-        (self.start.as_ptr() as usize..self.start.as_ptr() as usize + MAP_BYTES).contains(&address)
+        (self.mapping.as_ptr() as usize..self.mapping.as_ptr() as usize + MAP_BYTES).contains(&address)
     }
 
     /// Puts zeroes in the place of the file; whether that was possible. In a signal's handler: it must do nothing but system
@@ -134,7 +129,7 @@ impl Map {
         // SAFETY: it takes the place of this map alone, of which all know by now that it is lost.
         let replaced = unsafe {
             let flags = MapFlags::PRIVATE | MapFlags::FIXED | MapFlags::NORESERVE;
-            rustix::mm::mmap_anonymous(self.start.as_ptr().cast(), MAP_BYTES, ProtFlags::READ, flags)
+            rustix::mm::mmap_anonymous(self.mapping.as_mut_ptr().cast(), MAP_BYTES, ProtFlags::READ, flags)
         };
         replaced.is_ok()
     }
@@ -159,7 +154,7 @@ impl Map {
         let mut found = [0u8; PAGES];
         // SAFETY: the group lies in the map, and `found` has a byte for each of its pages.
         let looked = unsafe {
-            let start = self.start.as_ptr().add(group * PAGES * self.page);
+            let start = self.mapping.as_mut_ptr().add(group * PAGES * self.page);
             libc::mincore(start.cast(), PAGES * self.page, found.as_mut_ptr())
         };
         if looked != 0 {
@@ -170,13 +165,6 @@ impl Map {
             .fold(0, |bits, (page, found)| bits | u32::from(found & 1) << page);
         self.seen[group].store(now << PAGES | bits, Ordering::Relaxed);
         bits
-    }
-}
-
-impl Drop for Map {
-    fn drop(&mut self) {
-        // SAFETY: the map is this one's alone, and nobody is at it any more.
-        let _ = unsafe { rustix::mm::munmap(self.start.as_ptr().cast(), MAP_BYTES) };
     }
 }
 

@@ -145,7 +145,7 @@ impl<S: Service> Connection<S> {
         };
         let position = versions::position(api.key).unwrap_or(usize::MAX);
         let requests = &self.shared.metrics.requests;
-        requests.answered(position, response.failed, received_at.elapsed());
+        requests.answered(position, response.has_failed(), received_at.elapsed());
         self.send(response).await
     }
 

@@ -13,7 +13,6 @@ mod alter_client_quotas;
 mod alter_configs;
 mod alter_partition_reassignments;
 mod auto_create;
-mod config_schema;
 mod create_partitions;
 mod create_topics;
 mod delegation_tokens;
@@ -34,7 +33,6 @@ pub use alter_client_quotas::alter_client_quotas;
 pub use alter_configs::{alter_configs, incremental_alter_configs};
 pub use alter_partition_reassignments::alter_partition_reassignments;
 pub use auto_create::{CreatedTopic, auto_create_topics};
-pub use config_schema::ConfigSchema;
 pub use create_partitions::create_partitions;
 pub use create_topics::create_topics;
 pub use delegation_tokens::{NewToken, TokenChange, change_token, create_token, remove_expired_tokens};
@@ -43,6 +41,7 @@ pub use node::metadata::Decision;
 pub use producer_ids::{PRODUCER_ID_BLOCK_SIZE, ProducerIdBlock, ProducerIdsExhausted, allocate_producer_ids};
 pub use update_features::{refuse_features, update_features};
 pub use users::{add_first_user, alter_users};
+pub use weir_config::ConfigSchema;
 
 /// What every decision reads.
 #[derive(Clone, Copy)]

@@ -1,0 +1,48 @@
+//! `weir acl allow` and `weir acl deny`.
+
+use clap::Args;
+use security::Principal;
+use security::acl::{ALL, Permission, Rule};
+
+use super::AllShown;
+use super::words::{self, Operations, Resources};
+use crate::cluster_args::ClusterArgs;
+use crate::error::ToolError;
+use crate::output::OutputArgs;
+
+#[derive(Debug, Args)]
+pub(super) struct AddArgs {
+    /// A user's name, or * for everybody
+    #[arg(value_parser = words::user)]
+    user: Principal,
+    /// Such as read, or read,write, or all
+    #[arg(value_parser = words::operations)]
+    operations: Operations,
+    /// Such as topic:orders, group:billing-* for all that begin so, transactional-id:* for all, or cluster
+    #[arg(required = true, value_name = "RESOURCE", value_parser = words::resources)]
+    resources: Vec<Resources>,
+    /// Only for clients at this address, or in a range as 10.0.0.0/8
+    #[arg(long, default_value = ALL, value_parser = words::host)]
+    host: String,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+pub(super) async fn run(args: &AddArgs, permission: Permission) -> Result<(), ToolError> {
+    let mut rules = Vec::new();
+    for resources in &args.resources {
+        rules.extend(args.operations.0.iter().map(|operation| Rule {
+            resource: resources.kind,
+            name: resources.name.clone(),
+            pattern: resources.pattern,
+            principal: args.user.to_string(),
+            host: args.host.clone(),
+            operation: *operation,
+            permission,
+        }));
+    }
+    args.cluster.connect().await?.create_rules(&rules).await?;
+    args.output.show(&AllShown::of(&rules))
+}

@@ -1,0 +1,122 @@
+//! `weir acl check`: decides here as a broker would, by the cluster's rules and a broker's settings.
+
+use std::net::IpAddr;
+
+use clap::Args;
+use client::Cluster;
+use client::admin::{Resource, ResourceKind};
+use security::Principal;
+use security::acl::{Authorizer, CLUSTER, Caller, Operation, Pattern, Policy, ResourceType, Verdict};
+use serde::Serialize;
+
+use super::Shown;
+use super::words::{self, Resources};
+use crate::cluster_args::ClusterArgs;
+use crate::error::ToolError;
+use crate::output::{Cell, OutputArgs, Page, Report};
+
+#[derive(Debug, Args)]
+pub(super) struct CheckArgs {
+    /// A user's name; who does not log in is ANONYMOUS
+    #[arg(value_parser = words::user)]
+    user: Principal,
+    /// Such as read
+    #[arg(value_parser = words::operation)]
+    operation: Operation,
+    /// Such as topic:orders, or cluster
+    #[arg(value_parser = words::resources)]
+    resource: Resources,
+    /// The address that the user connects from
+    #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1")]
+    host: IpAddr,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+#[derive(Debug, Serialize)]
+struct Checked {
+    allowed: bool,
+    reason: String,
+    rule: Option<Shown>,
+}
+
+impl Report for Checked {
+    fn draw(&self, page: &mut Page) {
+        page.line(match self.allowed {
+            true => Cell::good(format!("allowed: {}", self.reason)),
+            false => Cell::bad(format!("refused: {}", self.reason)),
+        });
+    }
+}
+
+pub(super) async fn run(args: &CheckArgs) -> Result<(), ToolError> {
+    let Resources { kind, name, pattern } = &args.resource;
+    if *pattern == Pattern::Prefixed || args.operation == Operation::All {
+        return Err(ToolError::Usage(
+            "name one operation and one resource, as in: read topic:orders".to_owned(),
+        ));
+    }
+    let cluster = args.cluster.connect().await?;
+    let rules = cluster.rules().await?;
+    let mut authorizer = Authorizer::new(policy(&cluster).await.unwrap_or_else(|| {
+        eprintln!("weir: the broker does not show super.users and allow.everyone.if.no.acl.found: only the rules are looked at");
+        Policy::default()
+    }));
+    rules.into_iter().for_each(|rule| authorizer.insert(rule));
+    let caller = Caller {
+        principal: &args.user,
+        address: args.host,
+    };
+    let mut verdict = authorizer.decide(caller, args.operation, *kind, name);
+    // Who may make or delete on the cluster is not asked for the topic.
+    if !verdict.allows()
+        && *kind == ResourceType::Topic
+        && matches!(args.operation, Operation::Create | Operation::Delete)
+    {
+        let on_cluster = authorizer.decide(caller, args.operation, ResourceType::Cluster, CLUSTER);
+        verdict = if on_cluster.allows() { on_cluster } else { verdict };
+    }
+    let rule = if let Verdict::By(rule) = verdict {
+        Some(rule.into())
+    } else {
+        None
+    };
+    args.output.show(&Checked {
+        allowed: verdict.allows(),
+        reason: verdict.to_string(),
+        rule,
+    })?;
+    verdict.allows().then_some(()).ok_or(ToolError::Reported)
+}
+
+/// `None`: this user may not see a broker's settings, or it hides these, as Kafka's does.
+async fn policy(cluster: &Cluster) -> Option<Policy> {
+    let name = cluster.nodes().await.first()?.id.to_string();
+    let settings = cluster
+        .configs(
+            &Resource {
+                kind: ResourceKind::Broker,
+                name,
+            },
+            false,
+        )
+        .await
+        .ok()?;
+    let value = |name: &str| match settings.iter().find(|it| it.name == name) {
+        Some(setting) if setting.sensitive => None,
+        setting => Some(setting.and_then(|it| it.value.as_deref()).unwrap_or_default().trim()),
+    };
+    let mut super_users = Policy::read_super_users(value("super.users")?).ok()?;
+    super_users.extend(
+        value("weir.admin.user")
+            .filter(|name| !name.is_empty())
+            .map(Principal::user),
+    );
+    let is_open_without_rules = value("allow.everyone.if.no.acl.found")?.eq_ignore_ascii_case("true");
+    Some(Policy {
+        super_users,
+        is_open_without_rules,
+    })
+}

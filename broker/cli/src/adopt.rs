@@ -1,0 +1,194 @@
+//! `weir adopt`.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use adopt::{Found, Plan, Target, Written};
+use clap::{Args, ValueHint};
+use node::metadata::decide::ConfigRules;
+use node::metadata::image::{ConfigResource, Image, Overrides};
+use parking_lot::Mutex;
+use rustix::fs::Mode;
+use serde::Serialize;
+use storage::disk::RealDisk;
+
+use super::error::ToolError;
+use super::log::{KeyArgs, give_to_owner};
+use super::output::{Cell, OutputArgs, Page, Report, human_bytes};
+use super::progress::Progress;
+use super::{ServeArgs, host_name};
+use weir_config::BrokerSchema;
+use weir_config::encryption;
+
+/// Files that are open at once.
+const MAX_DESCRIPTORS: usize = 128;
+const WITHOUT_CONFIG: &str = "Kafka's server.properties is not in its directories. Start Weir with it, or topics without a retention \
+                              of their own lose what is older than 7 days, and no access rule is in force";
+
+/// Arguments of `weir adopt`.
+#[derive(Debug, Args)]
+pub struct AdoptArgs {
+    /// All of a stopped Kafka's log.dirs, and its metadata.log.dir if it has one
+    #[arg(value_name = "DIR", value_delimiter = ',', value_hint = ValueHint::DirPath, required_unless_present = "from")]
+    dirs: Vec<PathBuf>,
+    /// The same of further nodes of its cluster, copied or mounted here
+    #[arg(long, value_name = "DIR", value_delimiter = ',', num_args = 1.., value_hint = ValueHint::DirPath)]
+    from: Vec<PathBuf>,
+    /// The data directory to make: a new or an empty one
+    #[arg(long, value_name = "DIR", required_unless_present = "check")]
+    data_dir: Option<PathBuf>,
+    /// The server.properties that Weir will be started with, to have it looked at too
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Only say what would come along, and what not
+    #[arg(long)]
+    check: bool,
+    /// Copy all segments, and share none with Kafka's directory
+    #[arg(long)]
+    copy: bool,
+    /// Go on though records may be missing
+    #[arg(long)]
+    accept_loss: bool,
+    /// The id of the node that will start on it [default: that of --config, or Kafka's lowest]
+    #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
+    node_id: Option<i32>,
+    #[command(flatten)]
+    key: KeyArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// What was found, and what was made of it.
+#[derive(Debug, Serialize)]
+struct Adopted {
+    #[serde(flatten)]
+    found: Found,
+    written: Option<Written>,
+}
+
+pub(super) fn run(args: &AdoptArgs) -> Result<(), ToolError> {
+    let plan = args.plan()?;
+    if let Some(data_dir) = &args.data_dir {
+        plan.check_target(data_dir)?;
+    }
+    let found = plan.found.clone();
+    let is_refused = !found.losses.is_empty() && !args.accept_loss;
+    let Some(data_dir) = args.data_dir.as_deref().filter(|_| !args.check && !is_refused) else {
+        args.output.show(&Adopted { found, written: None })?;
+        return match is_refused {
+            true => Err(ToolError::Failed(
+                "records may be missing, so nothing is adopted\n  name the directories that have them, or add --accept-loss".to_owned(),
+            )),
+            false => Ok(()),
+        };
+    };
+    // Who watches can still stop it.
+    for line in found.losses.iter().chain(&found.notes) {
+        eprintln!("weir: {}", line.replace(char::is_control, " "));
+    }
+    let written = Some(args.write(plan, data_dir)?);
+    args.output.show(&Adopted { found, written })
+}
+
+impl AdoptArgs {
+    fn plan(&self) -> Result<Plan, ToolError> {
+        let serve = ServeArgs {
+            config: self.config.clone(),
+            // In the place of Kafka's log.dirs.
+            data_dir: Some(self.data_dir.clone().unwrap_or_else(|| "data".into())),
+            node_id: self.node_id,
+            ..ServeArgs::default()
+        };
+        let config = serve.load(&host_name());
+        let config = config
+            .map_err(|problem| ToolError::Failed(format!("Weir would not start with these settings: {problem}")))?;
+        let (image, none) = (Image::empty(""), Overrides::new());
+        let schema = BrokerSchema {
+            config: &config,
+            image: &image,
+        };
+        let judge = |resource: &ConfigResource, settings: &Overrides| {
+            let judged = schema.validate(resource.kind, &resource.name, settings, &none);
+            judged.map_err(|refusal| refusal.message)
+        };
+        let node_id = self.node_id.or(self.config.as_ref().map(|_| config.node_id));
+        let mut plan = Plan::of(&[&self.dirs[..], &self.from].concat(), node_id, &judge)?;
+        match self.config {
+            Some(_) => plan.found.notes.extend(config.warnings()),
+            None => plan.found.notes.push(WITHOUT_CONFIG.to_owned()),
+        }
+        Ok(plan)
+    }
+
+    fn write(&self, plan: Plan, data_dir: &Path) -> Result<Written, ToolError> {
+        // As a broker makes its files.
+        rustix::process::umask(Mode::RWXG | Mode::RWXO);
+        let key = self.key.source();
+        let disk = |dir: &Path| {
+            encryption::for_node(Arc::new(RealDisk::new(MAX_DESCRIPTORS)), dir, key.as_ref()).map_err(io::Error::other)
+        };
+        let (shown, done) = (Progress::records(None, true), Mutex::new((0, 0)));
+        let progress = |records: u64, bytes: u64| {
+            let mut done = done.lock();
+            *done = (done.0 + records, done.1 + bytes);
+            shown.set(done.0, done.1);
+        };
+        let written = plan.carry_out(&Target {
+            data_dir,
+            copies: self.copy,
+            disk: &disk,
+            progress: &progress,
+        });
+        shown.finish();
+        let written = written?;
+        give_to_owner(data_dir).map_err(|error| {
+            let dir = data_dir.display();
+            ToolError::Failed(format!("{dir} is made, and its files are still root's: {error}"))
+        })?;
+        Ok(written)
+    }
+}
+
+impl Report for Adopted {
+    fn draw(&self, page: &mut Page) {
+        let it = &self.found;
+        let size = match self.written {
+            Some(written) => format!(
+                "{}, {} of it copied",
+                human_bytes(it.bytes),
+                human_bytes(written.copied_bytes)
+            ),
+            None => human_bytes(it.bytes),
+        };
+        page.facts([
+            ("cluster", Cell::strong(&it.cluster_id)),
+            ("node", Cell::plain(it.node_id)),
+            ("topics", Cell::plain(it.topics)),
+            ("partitions", Cell::plain(it.partitions)),
+            ("size", Cell::plain(size)),
+            ("users", Cell::plain(it.users)),
+            ("access rules", Cell::plain(it.rules)),
+        ]);
+        if self.written.is_some() {
+            return page.line(Cell::good(format!(
+                "adopted: start `weir serve` on it, with node.id={}",
+                it.node_id
+            )));
+        }
+        if !it.notes.is_empty() {
+            page.heading("Notes");
+        }
+        it.notes.iter().for_each(|note| page.line(Cell::plain(note)));
+        if !it.losses.is_empty() {
+            page.heading("Records may be missing");
+        }
+        it.losses.iter().for_each(|loss| page.line(Cell::bad(loss)));
+    }
+}
+
+impl From<adopt::Error> for ToolError {
+    fn from(error: adopt::Error) -> Self {
+        ToolError::Failed(error.to_string())
+    }
+}

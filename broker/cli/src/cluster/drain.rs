@@ -1,0 +1,370 @@
+//! `weir cluster drain`: other nodes take over what one holds, as far as they can.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use clap::Args;
+use serde::Serialize;
+
+use super::status::named;
+use crate::cluster_args::{ClusterArgs, block_on};
+use crate::error::ToolError;
+use crate::output::{Cell, OutputArgs, Page, Report};
+use client::ClientError;
+use client::admin::{ConfigChange, Resource, ResourceKind, Topic, TopicPartition};
+use client::cluster::{Cluster, Node};
+use node::metadata::image::CORDONED;
+
+/// Partitions that a request names.
+const AT_ONCE: usize = 1_000;
+/// Between two looks at how far the moves are.
+const PAUSE: Duration = Duration::from_millis(500);
+
+#[derive(Debug, Args)]
+pub(super) struct DrainArgs {
+    /// The id of the node
+    #[arg(value_name = "NODE")]
+    node: i32,
+    /// Only say which replicas would go where
+    #[arg(long)]
+    dry_run: bool,
+    /// Let a drained node get new replicas again; nothing moves back
+    #[arg(long, conflicts_with = "dry_run")]
+    undo: bool,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+#[derive(Debug, Serialize)]
+struct Drained {
+    node: i32,
+    moved: Vec<Move>,
+    /// Partitions that no other node can take.
+    stay: Vec<String>,
+    #[serde(skip)]
+    is_planned: bool,
+}
+
+/// A partition and its replicas from now on.
+#[derive(Debug, PartialEq, Eq, Serialize)]
+struct Move {
+    topic: String,
+    partition: i32,
+    replicas: Vec<i32>,
+}
+
+impl Report for Drained {
+    fn draw(&self, page: &mut Page) {
+        let id = self.node;
+        let count = match self.moved.len() {
+            1 => "1 partition".to_owned(),
+            count => format!("{count} partitions"),
+        };
+        if self.is_planned {
+            let row = |it: &Move| {
+                let replicas: Vec<String> = it.replicas.iter().map(i32::to_string).collect();
+                vec![
+                    Cell::strong(format!("{}-{}", it.topic, it.partition)),
+                    Cell::plain(replicas.join(",")),
+                ]
+            };
+            page.table(&["partition", "replicas"], self.moved.iter().map(row).collect());
+        } else {
+            page.line(Cell::plain(format!("{count} of node {id} moved")));
+        }
+        page.line(match &self.stay[..] {
+            [] if self.is_planned => Cell::good(format!("node {id} would hold nothing")),
+            [] => Cell::good(format!(
+                "node {id} holds nothing: stop it, and `weir cluster replace {id}` takes it out of the cluster"
+            )),
+            stay => Cell::bad(format!(
+                "{} on node {id}, since there are too few others: start more nodes, or lower the number of replicas",
+                match stay {
+                    [one] => format!("{one} stays"),
+                    all => format!("{} stay", named(all)),
+                }
+            )),
+        });
+    }
+}
+
+#[derive(Debug, Serialize)]
+struct Undone {
+    node: i32,
+}
+
+impl Report for Undone {
+    fn draw(&self, page: &mut Page) {
+        page.line(Cell::good(format!("node {} gets new replicas again", self.node)));
+    }
+}
+
+/// Which partitions of a node go where, and which stay. Of those that stay another replica leads. `tables`: topics whose partitions stay
+/// together.
+fn plan(node: i32, topics: &[Topic], nodes: &[Node], tables: &BTreeSet<String>) -> (Vec<Move>, Vec<String>) {
+    let racks: BTreeMap<i32, Option<&str>> = nodes.iter().map(|it| (it.id, it.rack.as_deref())).collect();
+    let partitions = || {
+        topics
+            .iter()
+            .flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)))
+    };
+    let mut load: BTreeMap<i32, usize> = nodes.iter().map(|it| (it.id, 0)).collect();
+    for (_, partition) in partitions() {
+        for id in &partition.replicas {
+            load.entry(*id).and_modify(|count| *count += 1);
+        }
+    }
+    let (mut moved, mut stay) = (Vec::new(), Vec::new());
+    let mut together: BTreeMap<&str, i32> = BTreeMap::new();
+    for (topic, partition) in partitions() {
+        let Some(place) = partition.replicas.iter().position(|id| *id == node) else {
+            continue;
+        };
+        let others: BTreeSet<_> = partition.replicas.iter().filter(|id| **id != node).collect();
+        let used: BTreeSet<_> = others
+            .iter()
+            .filter_map(|id| racks.get(id).copied().flatten())
+            .collect();
+        let free = load.iter().filter(|(id, _)| **id != node && !others.contains(id));
+        // Another rack than the other replicas have, then the node that has least.
+        let best = free.min_by_key(|(id, count)| {
+            let rack = racks.get(id).copied().flatten();
+            (rack.is_some_and(|rack| used.contains(rack)), **count, **id)
+        });
+        let mut replicas = partition.replicas.clone();
+        let best = best.map(|(id, _)| *id);
+        let with_others = together.get(&*topic.name).filter(|id| !others.contains(id));
+        match with_others.copied().or(best) {
+            Some(id) => {
+                if tables.contains(&topic.name) {
+                    together.insert(&topic.name, id);
+                }
+                load.entry(id).and_modify(|count| *count += 1);
+                replicas[place] = id;
+            }
+            None => {
+                stay.push(format!("{}-{}", topic.name, partition.index));
+                let last = replicas.remove(place);
+                replicas.push(last);
+            }
+        }
+        if replicas != partition.replicas {
+            moved.push(Move {
+                topic: topic.name.clone(),
+                partition: partition.index,
+                replicas,
+            });
+        }
+    }
+    (moved, stay)
+}
+
+/// The topics as they will be when the moves are over that are under way.
+fn after_moves(mut topics: Vec<Topic>, leaving: &BTreeMap<TopicPartition, Vec<i32>>) -> Vec<Topic> {
+    for topic in &mut topics {
+        for partition in &mut topic.partitions {
+            if let Some(leaving) = leaving.get(&(topic.name.clone(), partition.index)) {
+                partition.replicas.retain(|id| !leaving.contains(id));
+            }
+        }
+    }
+    topics
+}
+
+/// Says whether a node is kept from new replicas, and from the vote on the metadata.
+async fn cordon(cluster: &Cluster, node: i32, is_cordoned: bool) -> Result<(), ClientError> {
+    let change = match is_cordoned {
+        true => ConfigChange::Set(CORDONED.to_owned(), "*".to_owned()),
+        false => ConfigChange::Unset(CORDONED.to_owned()),
+    };
+    cluster.alter_configs(&broker(node), &[change], false).await
+}
+
+/// The nodes that take replicas: not those that were drained before.
+async fn uncordoned(cluster: &Cluster, nodes: Vec<Node>) -> Result<Vec<Node>, ClientError> {
+    let mut open = Vec::new();
+    for node in nodes {
+        let settings = cluster.configs(&broker(node.id), false).await?;
+        let value = |name: &str| settings.iter().find(|it| it.name == name)?.value.as_deref();
+        let count = value("log.dirs")
+            .or(value("log.dir"))
+            .map_or(1, |all| all.split(',').count());
+        if value(CORDONED).is_none_or(|dirs| !node::dirs::are_all_named(dirs, count)) {
+            open.push(node);
+        }
+    }
+    Ok(open)
+}
+
+fn broker(node: i32) -> Resource {
+    Resource {
+        kind: ResourceKind::Broker,
+        name: node.to_string(),
+    }
+}
+
+pub(super) fn run(args: &DrainArgs) -> Result<(), ToolError> {
+    block_on(async {
+        let cluster = args.cluster.connect().await?;
+        let topics = cluster.topics().await?;
+        let nodes = cluster.describe().await?.nodes;
+        let has_replicas = |topic: &Topic| topic.partitions.iter().any(|it| it.replicas.contains(&args.node));
+        if !nodes.iter().any(|node| node.id == args.node) && !topics.iter().any(has_replicas) {
+            let known: Vec<String> = nodes.iter().map(|node| node.id.to_string()).collect();
+            return Err(ToolError::Failed(format!(
+                "there is no node {}: the cluster has {}",
+                args.node,
+                known.join(", ")
+            )));
+        }
+        if args.undo {
+            cordon(&cluster, args.node, false).await?;
+            return args.output.show(&Undone { node: args.node });
+        }
+        // One that is away cannot be asked, and gets no replicas anyway.
+        if !args.dry_run && nodes.len() > 1 && nodes.iter().any(|node| node.id == args.node) {
+            cordon(&cluster, args.node, true).await?;
+        }
+        let topics = after_moves(topics, &cluster.reassigned().await?);
+        let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
+        let tables = cluster.setting_of_topics(&names, "kv.enable").await.unwrap_or_default();
+        let tables = tables
+            .into_iter()
+            .filter(|(_, value)| value == "true")
+            .map(|(topic, _)| topic);
+        let (moved, stay) = plan(
+            args.node,
+            &topics,
+            &uncordoned(&cluster, nodes).await?,
+            &tables.collect(),
+        );
+        if !args.dry_run {
+            let targets = moved
+                .iter()
+                .map(|it| ((it.topic.clone(), it.partition), it.replicas.clone()));
+            let targets: Vec<(TopicPartition, Vec<i32>)> = targets.collect();
+            // A topic's partitions move together, for those of a table have to stay so.
+            let mut left = &targets[..];
+            while !left.is_empty() {
+                let count = left.len().min(AT_ONCE);
+                let last = &left[count - 1].0.0;
+                let rest = left[count..].iter().take_while(|((topic, _), _)| topic == last);
+                let (now, later) = left.split_at(count + rest.count());
+                cluster.reassign(now).await?;
+                left = later;
+            }
+            let mut said = 0;
+            loop {
+                let left = cluster.reassigned().await?;
+                let is_awaited = |(name, leaving): &(&TopicPartition, &Vec<i32>)| {
+                    leaving.contains(&args.node) || targets.iter().any(|(target, _)| target == *name)
+                };
+                let left = left.iter().filter(is_awaited).count();
+                if left == 0 {
+                    break;
+                }
+                if left != std::mem::replace(&mut said, left) {
+                    args.output.tell(&format!(
+                        "{left} partitions are on their way; they go on if you leave with Ctrl-C"
+                    ));
+                }
+                tokio::time::sleep(PAUSE).await;
+            }
+        }
+        args.output.show(&Drained {
+            node: args.node,
+            moved,
+            stay,
+            is_planned: args.dry_run,
+        })
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use uuid::Uuid;
+
+    use super::*;
+    use client::admin::Partition;
+    use weir_config::HostPort;
+
+    fn node(id: i32, rack: Option<&str>) -> Node {
+        let address = HostPort {
+            host: "h".to_owned(),
+            port: 1,
+        };
+        Node {
+            id,
+            address,
+            rack: rack.map(str::to_owned),
+        }
+    }
+
+    fn topic(replicas: &[&[i32]]) -> Topic {
+        let partition = |(replicas, index): (&&[i32], i32)| Partition {
+            index,
+            leader: None,
+            leader_epoch: None,
+            replicas: replicas.to_vec(),
+            isr: replicas.to_vec(),
+            offline: Vec::new(),
+        };
+        Topic {
+            name: "t".to_owned(),
+            id: Uuid::nil(),
+            is_internal: false,
+            partitions: replicas.iter().zip(0..).map(partition).collect(),
+        }
+    }
+
+    fn planned(replicas: &[&[i32]], nodes: &[Node]) -> (Vec<Vec<i32>>, Vec<String>) {
+        let (moved, stay) = plan(2, &[topic(replicas)], nodes, &BTreeSet::new());
+        (moved.into_iter().map(|it| it.replicas).collect(), stay)
+    }
+
+    #[test]
+    fn a_replica_that_is_leaving_is_not_called_back() {
+        let leaving = BTreeMap::from([(("t".to_owned(), 0), vec![4])]);
+        let topics = after_moves(vec![topic(&[&[1, 2, 4]])], &leaving);
+        let (moved, _) = plan(2, &topics, &[node(1, None), node(3, None)], &BTreeSet::new());
+        assert_eq!(moved[0].replicas, [1, 3]);
+    }
+
+    #[test]
+    fn replicas_go_to_the_node_that_has_least_and_to_another_rack() {
+        let four = [node(1, None), node(2, None), node(3, None), node(4, None)];
+        let (moved, stay) = planned(&[&[2, 1], &[1, 2], &[1, 3]], &four);
+        assert_eq!((moved, stay), (vec![vec![4, 1], vec![1, 3]], vec![]));
+        let racks = [
+            node(1, Some("a")),
+            node(2, Some("b")),
+            node(3, Some("b")),
+            node(4, Some("a")),
+        ];
+        assert_eq!(planned(&[&[1, 2], &[3]], &racks).0, [[1, 3]]);
+    }
+
+    #[test]
+    fn a_table_stays_together() {
+        let three = [node(1, None), node(2, None), node(3, None)];
+        let topics = [topic(&[&[2], &[2]])];
+        let of = |tables: &[&str]| {
+            let tables = tables.iter().map(|name| (*name).to_owned()).collect();
+            let (moved, _) = plan(2, &topics, &three, &tables);
+            moved.into_iter().map(|it| it.replicas[0]).collect::<Vec<_>>()
+        };
+        assert_eq!((of(&[]), of(&["t"])), (vec![1, 3], vec![1, 1]));
+    }
+
+    #[test]
+    fn what_nobody_else_can_take_is_led_by_another() {
+        let three = [node(1, None), node(2, None), node(3, None)];
+        let (moved, stay) = planned(&[&[2, 1, 3], &[1, 3, 2]], &three);
+        assert_eq!(
+            (moved, stay),
+            (vec![vec![1, 3, 2]], vec!["t-0".to_owned(), "t-1".to_owned()])
+        );
+    }
+}

@@ -1,0 +1,234 @@
+//! `weir cluster health`: whether somebody has to act, and how.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use clap::Args;
+use jiff::Timestamp;
+use serde::Serialize;
+
+use super::judge::{Facts, Finding, Severity, judge, told_together};
+use super::{ready, status};
+use crate::cluster_args::{ClusterArgs, block_on};
+use crate::door::Door;
+use crate::error::ToolError;
+use crate::output::{Cell, OutputArgs, Page, Report};
+use crate::signals::stopped;
+use crate::time::show_time;
+use client::admin::{OffsetSpec, TopicPartition};
+use client::{ClientError, Cluster};
+use weir_config::HostPort;
+
+#[derive(Debug, Args)]
+pub(super) struct HealthArgs {
+    /// Look again every so many seconds, until Ctrl-C, and print what has changed
+    #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "10",
+        value_parser = clap::value_parser!(u64).range(1..=86400))]
+    watch: Option<u64>,
+    /// Only ask the admin port of a Weir broker whether it serves, as the health check of a container does
+    #[arg(long, conflicts_with = "watch")]
+    ready: bool,
+    /// The admin port for --ready
+    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9644", requires = "ready")]
+    admin: HostPort,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+#[derive(Debug, PartialEq, Eq, Serialize)]
+struct Health {
+    /// Whether nobody has to act; warnings may be there.
+    healthy: bool,
+    brokers: usize,
+    topics: usize,
+    partitions: usize,
+    findings: Vec<Finding>,
+}
+
+impl Report for Health {
+    fn draw(&self, page: &mut Page) {
+        let named = |count: usize, what: &str| format!("{count} {what}{}", if count == 1 { "" } else { "s" });
+        let count = |severity, what| {
+            let count = self.findings.iter().filter(|it| it.severity == severity).count();
+            (count > 0).then(|| named(count, what))
+        };
+        let problems = count(Severity::Problem, "problem");
+        let counts = [problems.clone(), count(Severity::Warning, "warning")];
+        let found: Vec<String> = counts.into_iter().flatten().collect();
+        let verdict = match &found[..] {
+            [] => "healthy".to_owned(),
+            found => found.join(", "),
+        };
+        let of = [
+            named(self.brokers, "broker"),
+            named(self.topics, "topic"),
+            named(self.partitions, "partition"),
+        ];
+        let line = format!("{verdict} ({})", of.join(", "));
+        page.line(match problems {
+            Some(_) => Cell::bad(line),
+            None => Cell::good(line),
+        });
+        for (subject, finding) in told_together(&self.findings) {
+            let text = format!("{subject}: {}", finding.detail);
+            page.line(match finding.severity {
+                Severity::Problem => Cell::bad(format!("problem  {text}")),
+                Severity::Warning => Cell::strong(format!("warning  {text}")),
+            });
+            page.line(Cell::plain(format!("         {}", finding.step)));
+        }
+    }
+}
+
+impl Health {
+    fn verdict(&self) -> Result<(), ToolError> {
+        match self.healthy {
+            true => Ok(()),
+            // The output says why.
+            false => Err(ToolError::Reported),
+        }
+    }
+}
+
+/// Runs `weir cluster health`.
+pub(super) fn run(args: &HealthArgs) -> Result<(), ToolError> {
+    if args.ready {
+        return ready::run(&args.admin, &args.output);
+    }
+    block_on(async {
+        let Some(seconds) = args.watch else {
+            let cluster = args.cluster.connect().await?;
+            let health = look(&cluster, &args.cluster).await?;
+            args.output.show(&health)?;
+            return health.verdict();
+        };
+        let mut last: Option<Result<Health, String>> = None;
+        let watching = async {
+            loop {
+                let health = match args.cluster.connect().await {
+                    Ok(cluster) => look(&cluster, &args.cluster).await,
+                    Err(problem) => Err(problem),
+                };
+                let health = match health {
+                    Err(ToolError::Failed(message)) => Err(message),
+                    Err(other) => return other,
+                    Ok(health) => Ok(health),
+                };
+                if last.as_ref() != Some(&health) {
+                    args.output.tell(&show_time(Timestamp::now().as_millisecond()));
+                    match &health {
+                        Ok(health) => {
+                            if let Err(problem) = args.output.show(health) {
+                                return problem;
+                            }
+                        }
+                        Err(message) => eprintln!("weir: {message}"),
+                    }
+                    last = Some(health);
+                }
+                tokio::time::sleep(Duration::from_secs(seconds)).await;
+            }
+        };
+        tokio::select! {
+            problem = watching => return Err(problem),
+            // That is how a watch ends, and its status is that of the last look.
+            () = stopped() => {}
+        }
+        match last {
+            Some(Ok(health)) => health.verdict(),
+            _ => Err(ToolError::Reported),
+        }
+    })
+}
+
+/// A finding as people are told it, for `weir doctor`.
+#[derive(Debug)]
+pub(crate) struct Told {
+    pub(crate) is_problem: bool,
+    pub(crate) kind: String,
+    pub(crate) subject: String,
+    pub(crate) detail: String,
+    pub(crate) step: String,
+}
+
+/// What is found, the worst first.
+pub(crate) async fn told(cluster: &Cluster, place: &ClusterArgs) -> Result<Vec<Told>, ToolError> {
+    let findings = look(cluster, place).await?.findings;
+    let told = told_together(&findings).into_iter().map(|(subject, finding)| Told {
+        is_problem: finding.severity == Severity::Problem,
+        kind: finding.kind.clone(),
+        subject,
+        detail: finding.detail.clone(),
+        step: finding.step.clone(),
+    });
+    Ok(told.collect())
+}
+
+async fn look(cluster: &Cluster, place: &ClusterArgs) -> Result<Health, ToolError> {
+    let facts = facts(cluster, place).await?;
+    let findings = judge(&facts);
+    Ok(Health {
+        healthy: findings.iter().all(|finding| finding.severity == Severity::Warning),
+        brokers: facts.nodes.len(),
+        topics: facts.topics.len(),
+        partitions: facts.topics.iter().map(|topic| topic.partitions.len()).sum(),
+        findings,
+    })
+}
+
+async fn facts(cluster: &Cluster, place: &ClusterArgs) -> Result<Facts, ToolError> {
+    let facts = facts_of(cluster).await?;
+    // One that has just answered, and the controller if that has: it hears a majority.
+    let answering = facts
+        .nodes
+        .iter()
+        .filter(|node| facts.disks.dirs.iter().any(|dir| dir.broker == node.id));
+    let asked = answering.min_by_key(|node| Some(node.id) != facts.controller);
+    let status = match asked.filter(|_| facts.disks.are_of_nodes) {
+        // Where HTTP is switched off, the rest is still judged.
+        Some(node) => status::ask_at(&Door::new(place)?.at(node.address.clone())).await.ok(),
+        None => None,
+    };
+    Ok(Facts { status, ..facts })
+}
+
+/// What a cluster tells over Kafka's protocol: all but how its nodes stand.
+pub async fn facts_of(cluster: &Cluster) -> Result<Facts, ClientError> {
+    let topics = cluster.topics().await?;
+    let info = cluster.describe().await?;
+    let disks = cluster.disks().await?;
+    // Each leader is asked for the end of what it leads: whether it answers for it is what counts.
+    let led = topics.iter().flat_map(|topic| {
+        let partitions = topic.partitions.iter().filter(|partition| partition.leader.is_some());
+        partitions.map(|partition| ((topic.name.clone(), partition.index), OffsetSpec::Latest))
+    });
+    let led: Vec<(TopicPartition, OffsetSpec)> = led.collect();
+    let ends = cluster.offsets_at_hand(&led).await?;
+    let unanswered: BTreeMap<_, _> = ends
+        .into_iter()
+        .filter_map(|(it, end)| Some((it, end.err()?)))
+        .collect();
+    let short = topics
+        .iter()
+        .filter(|topic| topic.partitions.iter().any(|it| it.isr.len() < it.replicas.len()));
+    let short: Vec<&str> = short.map(|topic| topic.name.as_str()).collect();
+    // Who may not see the settings still sees which replicas are out of sync.
+    let settings = cluster
+        .setting_of_topics(&short, "min.insync.replicas")
+        .await
+        .unwrap_or_default();
+    let min_isr = settings
+        .into_iter()
+        .filter_map(|(topic, value)| Some((topic, value.parse().ok()?)));
+    Ok(Facts {
+        status: None,
+        topics,
+        nodes: info.nodes,
+        controller: info.controller,
+        disks,
+        unanswered,
+        min_isr: min_isr.collect(),
+    })
+}

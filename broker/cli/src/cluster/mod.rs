@@ -1,0 +1,212 @@
+//! `weir cluster`, and whether it is in health.
+
+mod drain;
+#[doc(hidden)]
+pub(super) mod health;
+#[doc(hidden)]
+pub(super) mod judge;
+mod ready;
+mod recover;
+mod replace;
+mod replicate;
+mod spare;
+#[doc(hidden)]
+pub(super) mod status;
+mod upgrade;
+
+use clap::{Args, Subcommand};
+use serde::Serialize;
+
+use super::cluster_args::{ClusterArgs, block_on};
+use super::error::ToolError;
+use super::output::{Cell, OutputArgs, Page, Report};
+
+/// Arguments of `weir cluster`.
+#[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true)]
+pub struct ClusterCommandArgs {
+    #[command(subcommand)]
+    command: Option<ClusterCommand>,
+    /// The versions of each API that the broker serves, too
+    #[arg(long)]
+    apis: bool,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+#[derive(Debug, Subcommand)]
+enum ClusterCommand {
+    /// Say what somebody has to do something about: damage, missing leaders, replicas and brokers, full disks
+    ///
+    /// The exit status is 0 where nobody has to act, though there may be warnings, and 1 where somebody has to.
+    #[command(after_help = super::EXIT_STATUS)]
+    Health(health::HealthArgs),
+    /// Say of each node whether it is there, and whether the cluster can spare it now
+    ///
+    /// Ask it before you stop or replace a node, and again before the next one. Only Weir answers it.
+    Status(status::StatusArgs),
+    /// Give up the data of a node whose disk is lost: the next empty node with its id takes over the replicas
+    ///
+    /// A node that holds no replica leaves the cluster.
+    Replace(replace::ReplaceArgs),
+    /// Give topics more replicas, such as those of a broker that was alone or was restored, and wait until these have everything
+    Replicate(replicate::ReplicateArgs),
+    /// Have other nodes take over what a node leads and holds, as far as they can
+    Drain(drain::DrainArgs),
+    /// Have partitions whose majority is lost for good go on with the replica that has most
+    ///
+    /// Records that only the lost replicas had are gone, and their offsets are given again. Without --accept-loss it only says what
+    /// it would do. Where the cluster has no controller any more, begin with --data-dir.
+    Recover(recover::RecoverArgs),
+    /// Switch on the newest protocols of transactions and groups, on a cluster that an earlier release has begun
+    Upgrade(upgrade::UpgradeArgs),
+}
+
+#[derive(Debug, Serialize)]
+struct Description {
+    cluster_id: Option<String>,
+    controller: Option<i32>,
+    brokers: Vec<Broker>,
+    topics: usize,
+    partitions: usize,
+    partitions_without_leader: usize,
+    partitions_not_in_sync: usize,
+    /// Partitions that a broker has and does not serve; only Weir tells.
+    partitions_out_of_service: usize,
+    features: Vec<Feature>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    apis: Vec<Api>,
+}
+
+#[derive(Debug, Serialize)]
+struct Broker {
+    id: i32,
+    host: String,
+    port: u16,
+    rack: Option<String>,
+    leads: usize,
+    replicas: usize,
+}
+
+#[derive(Debug, Serialize)]
+struct Feature {
+    name: String,
+    level: i16,
+}
+
+#[derive(Debug, Serialize)]
+struct Api {
+    key: i16,
+    name: String,
+    min: i16,
+    max: i16,
+}
+
+impl Report for Description {
+    fn draw(&self, page: &mut Page) {
+        let count = |count: usize| if count == 0 { Cell::good(0) } else { Cell::bad(count) };
+        page.facts([
+            ("cluster", Cell::some(self.cluster_id.as_ref())),
+            ("controller", Cell::some(self.controller)),
+            ("topics", Cell::plain(self.topics)),
+            ("partitions", Cell::plain(self.partitions)),
+            ("without a leader", count(self.partitions_without_leader)),
+            ("not in sync", count(self.partitions_not_in_sync)),
+            ("out of service", count(self.partitions_out_of_service)),
+        ]);
+        page.heading("brokers");
+        let row = |it: &Broker| {
+            vec![
+                Cell::strong(it.id),
+                Cell::plain(&it.host),
+                Cell::plain(it.port),
+                Cell::some(it.rack.as_ref()),
+                Cell::plain(it.leads),
+                Cell::plain(it.replicas),
+            ]
+        };
+        let columns = [">id", "host", ">port", "rack", ">leads", ">replicas"];
+        page.table(&columns, self.brokers.iter().map(row).collect());
+        if !self.features.is_empty() {
+            page.heading("features");
+            let row = |it: &Feature| vec![Cell::plain(&it.name), Cell::plain(it.level)];
+            page.table(&["feature", ">level"], self.features.iter().map(row).collect());
+        }
+        if !self.apis.is_empty() {
+            page.heading("APIs");
+            let row = |it: &Api| {
+                let versions = if it.min == it.max {
+                    it.max.to_string()
+                } else {
+                    format!("{} to {}", it.min, it.max)
+                };
+                vec![Cell::plain(it.key), Cell::plain(&it.name), Cell::plain(versions)]
+            };
+            page.table(&[">key", "api", "versions"], self.apis.iter().map(row).collect());
+        }
+    }
+}
+
+/// Runs `weir cluster`.
+pub(super) fn run(args: &ClusterCommandArgs) -> Result<(), ToolError> {
+    match &args.command {
+        Some(ClusterCommand::Health(args)) => return health::run(args),
+        Some(ClusterCommand::Status(args)) => return status::run(args),
+        Some(ClusterCommand::Replace(args)) => return replace::run(args),
+        Some(ClusterCommand::Drain(args)) => return drain::run(args),
+        Some(ClusterCommand::Recover(args)) => return recover::run(args),
+        Some(ClusterCommand::Replicate(args)) => return replicate::run(args),
+        Some(ClusterCommand::Upgrade(args)) => return upgrade::run(args),
+        None => {}
+    }
+    block_on(async {
+        let cluster = args.cluster.connect().await?;
+        let topics = cluster.topics().await?;
+        let info = cluster.describe().await?;
+        let disks = cluster.disks().await?;
+        let partitions = || topics.iter().flat_map(|topic| &topic.partitions);
+        let broker = |node: client::cluster::Node| Broker {
+            id: node.id,
+            host: node.address.host,
+            port: node.address.port,
+            rack: node.rack,
+            leads: partitions().filter(|it| it.leader == Some(node.id)).count(),
+            replicas: partitions().filter(|it| it.replicas.contains(&node.id)).count(),
+        };
+        let api = |api: client::admin::ApiRange| Api {
+            key: api.key,
+            name: api.name,
+            min: api.min,
+            max: api.max,
+        };
+        let feature = |feature: client::admin::Feature| Feature {
+            name: feature.name,
+            level: feature.level,
+        };
+        let without_leader = partitions().filter(|it| it.leader.is_none()).count();
+        let out_of_service = disks.troubles.len();
+        args.output.show(&Description {
+            cluster_id: info.id,
+            controller: info.controller,
+            topics: topics.len(),
+            partitions: partitions().count(),
+            partitions_without_leader: without_leader,
+            partitions_not_in_sync: partitions().filter(|it| it.isr.len() < it.replicas.len()).count(),
+            partitions_out_of_service: out_of_service,
+            brokers: info.nodes.into_iter().map(broker).collect(),
+            features: info.features.into_iter().map(feature).collect(),
+            apis: if args.apis {
+                info.apis.into_iter().map(api).collect()
+            } else {
+                Vec::new()
+            },
+        })?;
+        if without_leader + out_of_service + disks.silent.len() > 0 {
+            args.output
+                .tell("something needs help: `weir cluster health` says what");
+        }
+        Ok(())
+    })
+}

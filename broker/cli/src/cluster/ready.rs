@@ -1,0 +1,109 @@
+//! `weir cluster health --ready`: `GET /readyz` of a Weir broker, for health checks where there is no curl.
+
+use std::io::{Read, Write};
+use std::net::{TcpStream, ToSocketAddrs};
+use std::time::Duration;
+
+use serde::Serialize;
+
+use crate::error::ToolError;
+use crate::output::{Cell, OutputArgs, Page, Report};
+use client::in_words;
+use weir_config::HostPort;
+
+/// How long connecting, and then each part of the answer, may take.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// The longest answer that is read.
+const MAX_BYTES: u64 = 1 << 20;
+
+/// What `/readyz` says: a line each.
+#[derive(Debug, Serialize)]
+struct Readiness {
+    ready: bool,
+    reasons: Vec<String>,
+}
+
+impl Report for Readiness {
+    fn draw(&self, page: &mut Page) {
+        if self.ready {
+            page.line(Cell::plain("ready"));
+        }
+        self.reasons.iter().for_each(|line| page.line(Cell::plain(line)));
+    }
+}
+
+/// Prints what the broker says; a failure unless it serves.
+pub(super) fn run(admin: &HostPort, output: &OutputArgs) -> Result<(), ToolError> {
+    let (is_ready, body) = ask(admin).map_err(|problem| {
+        let problem = in_words(&problem);
+        ToolError::Failed(format!(
+            "{admin} does not say whether the broker serves: {problem}\n  name its admin port (weir.admin.listen) with --admin"
+        ))
+    })?;
+    let reasons = match is_ready {
+        true => Vec::new(),
+        false => body.lines().map(str::to_owned).collect(),
+    };
+    output.show(&Readiness {
+        ready: is_ready,
+        reasons,
+    })?;
+    match is_ready {
+        true => Ok(()),
+        false => Err(ToolError::Reported),
+    }
+}
+
+fn ask(admin: &HostPort) -> std::io::Result<(bool, String)> {
+    let mut last = std::io::Error::other("the name does not resolve");
+    for address in (admin.host.as_str(), admin.port).to_socket_addrs()? {
+        match TcpStream::connect_timeout(&address, PATIENCE) {
+            Ok(stream) => return exchange(stream, admin),
+            Err(problem) => last = problem,
+        }
+    }
+    Err(last)
+}
+
+fn exchange(mut stream: TcpStream, admin: &HostPort) -> std::io::Result<(bool, String)> {
+    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_write_timeout(Some(PATIENCE))?;
+    write!(
+        stream,
+        "GET /readyz HTTP/1.1\r\nHost: {admin}\r\nConnection: close\r\n\r\n"
+    )?;
+    let mut answer = Vec::new();
+    stream.take(MAX_BYTES).read_to_end(&mut answer)?;
+    let answer = String::from_utf8_lossy(&answer);
+    let parsed = parse(&answer).map(|(status, body)| (status == 200, body.to_owned()));
+    parsed.ok_or_else(|| std::io::Error::other("it does not answer as an admin port does"))
+}
+
+/// Status and body; only these two statuses are answers of `/readyz`.
+fn parse(answer: &str) -> Option<(u16, &str)> {
+    let (head, body) = answer.split_once("\r\n\r\n")?;
+    let status = head.strip_prefix("HTTP/1.")?.split(' ').nth(1)?.parse().ok()?;
+    matches!(status, 200 | 503).then_some((status, body))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::parse;
+
+    #[test]
+    fn only_an_answer_of_readyz_counts() {
+        assert_eq!(parse("HTTP/1.1 200 OK\r\na: b\r\n\r\nready\n"), Some((200, "ready\n")));
+        assert_eq!(
+            parse("HTTP/1.1 503 Service Unavailable\r\n\r\nnot ready: x\n"),
+            Some((503, "not ready: x\n"))
+        );
+        for other in [
+            "",
+            "HTTP/1.1 404 Not Found\r\n\r\n",
+            "SSH-2.0\r\n\r\n",
+            "HTTP/1.1 200 OK\r\n",
+        ] {
+            assert_eq!(parse(other), None, "{other}");
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! `weir cluster recover --data-dir`: the cluster's metadata goes on with what one node has, which has stopped.
+
+use std::path::Path;
+
+use node::RecoverMetadata;
+use serde::Serialize;
+
+use crate::error::ToolError;
+use crate::log::{KeyArgs, Target, give_to_owner};
+use crate::output::{Cell, Page, Report};
+
+/// How much of the metadata a node has.
+#[derive(Debug, Serialize)]
+pub(super) struct Recovered {
+    /// Whether that is the cluster's metadata from now on.
+    done: bool,
+    node: i32,
+    /// Of its last entry.
+    epoch: u64,
+    entries: u64,
+}
+
+impl Report for Recovered {
+    fn draw(&self, page: &mut Page) {
+        page.facts([
+            ("node", Cell::plain(self.node)),
+            ("epoch", Cell::plain(self.epoch)),
+            ("entries", Cell::plain(self.entries)),
+        ]);
+        page.line(Cell::plain(match self.done {
+            true => "this node decides on the metadata now: start it and the others that are left, then `weir cluster recover`. Never \
+                start the lost nodes with their old data",
+            false => "nothing was done: of the nodes that are left take the one with the highest epoch, and of those the one with most \
+                entries. Add --accept-loss there, and on no other",
+        }));
+    }
+}
+
+pub(super) fn recover(dir: &Path, key: &KeyArgs, accepts_loss: bool) -> Result<Recovered, ToolError> {
+    let target = Target::open_to_repair(dir, key).map_err(ToolError::Failed)?;
+    let dir = target.data_dir.display();
+    if target.meta.place.is_none() {
+        return Err(ToolError::Failed(format!(
+            "{dir} is of a broker by itself, which needs no others: start it"
+        )));
+    }
+    let stopped = RecoverMetadata {
+        disk: target.disk.clone(),
+        data_dir: target.data_dir.clone(),
+        meta: target.meta.clone(),
+    };
+    let reach = stopped.run(accepts_loss);
+    give_to_owner(&target.data_dir)
+        .map_err(|error| ToolError::Failed(format!("cannot give the files to the owner of {dir}: {error}")))?;
+    let reach = reach.map_err(|error| ToolError::Failed(error.to_string()))?;
+    Ok(Recovered {
+        done: accepts_loss,
+        node: target.meta.node_id,
+        epoch: reach.last_term,
+        entries: reach.last_index,
+    })
+}

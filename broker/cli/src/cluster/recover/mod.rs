@@ -1,0 +1,207 @@
+//! `weir cluster recover`: partitions whose majority is lost go on with what is left.
+
+mod metadata;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use node::metadata::decide::MAX_RECORDS_PER_OPERATION;
+use serde::Serialize;
+
+use super::status::{self, Lacking, Status, Stranded, named};
+use crate::cluster_args::{ClusterArgs, block_on};
+use crate::error::ToolError;
+use crate::log::KeyArgs;
+use crate::output::{Cell, OutputArgs, Page, Report};
+
+/// Nodes say within this time that their replicas find no leader, and that they have one again.
+const TOLD_WITHIN: Duration = Duration::from_secs(15);
+/// Between two questions.
+const AGAIN: Duration = Duration::from_millis(250);
+
+#[derive(Debug, Args)]
+pub(super) struct RecoverArgs {
+    /// Topics, or partitions as `weir cluster status` names them [default: all without a leader]
+    #[arg(value_name = "TOPIC[-N]")]
+    names: Vec<String>,
+    /// Do it, though records may be lost
+    #[arg(long)]
+    accept_loss: bool,
+    /// Go on with the replicas of this node, whatever others have
+    #[arg(long, value_name = "ID")]
+    node: Option<i32>,
+    /// Recover the cluster's metadata instead, with what the stopped node of this directory has of it
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["names", "node"])]
+    data_dir: Option<PathBuf>,
+    #[command(flatten)]
+    key: KeyArgs,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+#[derive(Debug, Serialize)]
+struct Plan {
+    /// Whether it was carried out.
+    done: bool,
+    partitions: Vec<Step>,
+}
+
+#[derive(Debug, Serialize)]
+struct Step {
+    topic: String,
+    partition: i32,
+    /// The replica that it goes on with.
+    survivor: Option<Stranded>,
+    /// Nodes that run, and have not said what they have.
+    silent: Vec<i32>,
+}
+
+impl Step {
+    fn name(&self) -> String {
+        format!("{}-{}", self.topic, self.partition)
+    }
+
+    fn remark(&self) -> String {
+        match (self.survivor, self.silent.first()) {
+            (Some(it), _) if it.damaged => {
+                "damaged: then stop that node for `weir log repair --accept-loss`".to_owned()
+            }
+            (Some(_), _) => String::new(),
+            (None, Some(node)) => {
+                format!("node {node} does not say what it has: see `weir cluster health`, or choose with --node")
+            }
+            (None, None) => "no such replica runs: start one, or an empty node after `weir cluster replace`".to_owned(),
+        }
+    }
+}
+
+impl Report for Plan {
+    fn draw(&self, page: &mut Page) {
+        if self.partitions.is_empty() {
+            return page.line(Cell::plain("all partitions have a leader"));
+        }
+        let row = |step: &Step| {
+            let (node, end) = step.survivor.map(|it| (it.node, it.end)).unzip();
+            vec![
+                Cell::strong(step.name()),
+                Cell::some(node),
+                Cell::some(end),
+                Cell::plain(step.remark()),
+            ]
+        };
+        page.table(
+            &["partition", ">goes on at node", ">from offset", ""],
+            self.partitions.iter().map(row).collect(),
+        );
+        page.line(Cell::plain(match self.done {
+            true => "until the lost nodes are replaced (`weir cluster replace`) these rest on one replica",
+            false => "nothing was done: --accept-loss gives up what only other replicas have from these offsets on",
+        }));
+    }
+}
+
+fn is_named(partition: &Lacking, name: &str) -> bool {
+    partition.topic == name || partition.name() == name
+}
+
+fn leaderless(status: &Status) -> impl Iterator<Item = &Lacking> {
+    status.lacking.iter().filter(|it| it.leader.is_none())
+}
+
+/// What each partition goes on with. None is chosen while a node that runs may have more.
+fn plan(status: &Status, names: &[String], node: Option<i32>) -> Vec<Step> {
+    let is_meant = |it: &&Lacking| names.is_empty() || names.iter().any(|name| is_named(it, name));
+    let may_be = |id: i32| node.is_none_or(|node| node == id);
+    let step = |it: &Lacking| {
+        let running = status.nodes.iter().filter(|node| node.lives).map(|node| node.id);
+        let is_silent =
+            |id: &i32| may_be(*id) && it.replicas.contains(id) && it.stranded.iter().all(|told| told.node != *id);
+        let silent: Vec<i32> = running.filter(is_silent).collect();
+        let best = it.stranded.iter().copied().find(|told| may_be(told.node));
+        Step {
+            topic: it.topic.clone(),
+            partition: it.partition,
+            survivor: best.filter(|_| silent.is_empty()),
+            silent,
+        }
+    };
+    leaderless(status).filter(is_meant).map(step).collect()
+}
+
+/// How the cluster stands once something is so, or has had the time for it.
+async fn status_when(cluster: &ClusterArgs, is_so: impl Fn(&Status) -> bool) -> Result<Status, ToolError> {
+    let begun = Instant::now();
+    loop {
+        let status = status::ask(cluster).await?;
+        if is_so(&status) || begun.elapsed() >= TOLD_WITHIN {
+            return Ok(status);
+        }
+        tokio::time::sleep(AGAIN).await;
+    }
+}
+
+/// Has the partitions founded anew, and answers those that have no leader after that.
+async fn carry_out(cluster: &ClusterArgs, steps: &[Step]) -> Result<Vec<String>, ToolError> {
+    let mut together: BTreeMap<(&str, i32), Vec<i32>> = BTreeMap::new();
+    for (step, survivor) in steps.iter().filter_map(|step| Some((step, step.survivor?))) {
+        together
+            .entry((&step.topic, survivor.node))
+            .or_default()
+            .push(step.partition);
+    }
+    let brokers = cluster.connect().await?;
+    for ((topic, node), partitions) in together {
+        for some in partitions.chunks(MAX_RECORDS_PER_OPERATION) {
+            brokers.recover(topic, some, node).await?;
+        }
+    }
+    let left = |status: &Status| {
+        let without: BTreeSet<String> = leaderless(status).map(Lacking::name).collect();
+        steps.iter().filter(move |step| without.contains(&step.name()))
+    };
+    let is_over = |status: &Status| left(status).all(|step| step.survivor.is_none_or(|it| it.damaged));
+    Ok(left(&status_when(cluster, is_over).await?).map(Step::name).collect())
+}
+
+pub(super) fn run(args: &RecoverArgs) -> Result<(), ToolError> {
+    if let Some(dir) = &args.data_dir {
+        return args.output.show(&metadata::recover(dir, &args.key, args.accept_loss)?);
+    }
+    block_on(async {
+        let steps = |status: &Status| plan(status, &args.names, args.node);
+        let have_all_told = |status: &Status| steps(status).iter().all(|step| step.silent.is_empty());
+        let status = status_when(&args.cluster, have_all_told).await?;
+        if status.controller.is_none() {
+            return Err(ToolError::Failed(
+                "the cluster has no controller: bring nodes back. If they are lost for good, stop the others, and go on with `weir \
+                 cluster recover --data-dir DIR`".to_owned(),
+            ));
+        }
+        if let Some(name) = args
+            .names
+            .iter()
+            .find(|name| !leaderless(&status).any(|it| is_named(it, name)))
+        {
+            return Err(ToolError::Failed(format!(
+                "{name} is nothing that lacks a leader: `weir cluster status` names what does"
+            )));
+        }
+        let partitions = steps(&status);
+        let left = match args.accept_loss {
+            true => carry_out(&args.cluster, &partitions).await?,
+            false => Vec::new(),
+        };
+        args.output.show(&Plan {
+            done: args.accept_loss,
+            partitions,
+        })?;
+        match left.is_empty() {
+            true => Ok(()),
+            false => Err(ToolError::Failed(format!("still without a leader: {}", named(&left)))),
+        }
+    })
+}

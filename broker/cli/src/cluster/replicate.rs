@@ -1,0 +1,111 @@
+//! `weir cluster replicate`: gives topics more replicas, such as those that a broker has brought which was alone, or was restored.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use clap::Args;
+use client::admin::TopicPartition;
+use client::cluster::Node;
+use serde::Serialize;
+
+use crate::cluster_args::{ClusterArgs, block_on, existing_topic};
+use crate::error::ToolError;
+use crate::output::{Cell, OutputArgs, Page, Report};
+
+/// Partitions in one request.
+const MOVED_AT_ONCE: usize = 500;
+/// Between two looks whether the new replicas have everything.
+const LOOK_EACH: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Args)]
+pub(super) struct ReplicateArgs {
+    /// Only these topics [default: all but the brokers' own, which get theirs by themselves]
+    #[arg(value_name = "TOPIC")]
+    topics: Vec<String>,
+    /// So many replicas each partition is to have, at least
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
+    replication_factor: u16,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+#[derive(Debug, Serialize)]
+struct Replicated {
+    replication_factor: usize,
+    /// Partitions that had fewer.
+    partitions: usize,
+}
+
+impl Report for Replicated {
+    fn draw(&self, page: &mut Page) {
+        page.facts([
+            ("replicas", Cell::plain(self.replication_factor)),
+            ("partitions that had fewer", Cell::plain(self.partitions)),
+        ]);
+    }
+}
+
+pub(super) fn run(args: &ReplicateArgs) -> Result<(), ToolError> {
+    block_on(async {
+        let (cluster, wanted) = (args.cluster.connect().await?, usize::from(args.replication_factor));
+        for name in &args.topics {
+            existing_topic(&cluster, name).await?;
+        }
+        let (topics, nodes) = (cluster.topics().await?, cluster.nodes().await);
+        if nodes.len() < wanted {
+            let count = nodes.len();
+            return Err(ToolError::Failed(format!(
+                "{wanted} replicas need as many brokers, and {count} run: start the others, or lower --replication-factor"
+            )));
+        }
+        let mut held: BTreeMap<i32, usize> = BTreeMap::new();
+        for id in topics.iter().flat_map(|it| &it.partitions).flat_map(|it| &it.replicas) {
+            *held.entry(*id).or_default() += 1;
+        }
+        let mut targets: Vec<(TopicPartition, Vec<i32>)> = Vec::new();
+        for topic in &topics {
+            let is_meant = args.topics.contains(&topic.name) || (args.topics.is_empty() && !topic.is_internal);
+            for partition in (topic.partitions.iter()).filter(|it| is_meant && it.replicas.len() < wanted) {
+                let mut replicas = partition.replicas.clone();
+                grow(&mut replicas, wanted, &nodes, &mut held);
+                // The first one leads before long.
+                replicas.rotate_left(targets.len() % wanted);
+                targets.push(((topic.name.clone(), partition.index), replicas));
+            }
+        }
+        for some in targets.chunks(MOVED_AT_ONCE) {
+            cluster.reassign(some).await?;
+        }
+        if !targets.is_empty() {
+            args.output
+                .tell("waiting until the new replicas have everything; they go on if this is ended");
+        }
+        loop {
+            let moving = cluster.reassigned().await?;
+            if !targets.iter().any(|(partition, _)| moving.contains_key(partition)) {
+                break;
+            }
+            tokio::time::sleep(LOOK_EACH).await;
+        }
+        args.output.show(&Replicated {
+            replication_factor: wanted,
+            partitions: targets.len(),
+        })
+    })
+}
+
+/// Adds brokers in the racks that have fewest of these replicas, and of those the ones that hold least.
+fn grow(replicas: &mut Vec<i32>, wanted: usize, nodes: &[Node], held: &mut BTreeMap<i32, usize>) {
+    while replicas.len() < wanted {
+        let (used, free): (Vec<&Node>, Vec<&Node>) = nodes.iter().partition(|node| replicas.contains(&node.id));
+        let in_rack = |node: &Node| used.iter().filter(|other| other.rack == node.rack).count();
+        let best = free
+            .into_iter()
+            .min_by_key(|node| (in_rack(node), held.get(&node.id).copied()));
+        let Some(best) = best else { return };
+        replicas.push(best.id);
+        *held.entry(best.id).or_default() += 1;
+    }
+}

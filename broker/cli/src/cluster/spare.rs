@@ -1,0 +1,70 @@
+//! `weir cluster status --spare`: the guard before a node is stopped, for scripts and for Kubernetes.
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+
+use super::status::{self, Status, named};
+use crate::cluster_args::ClusterArgs;
+use crate::error::ToolError;
+
+/// Between two questions.
+const PAUSE: Duration = Duration::from_millis(250);
+/// So long a node has to be spared: one that has stopped counts for three more seconds.
+const HOLDS_FOR: Duration = Duration::from_secs(4);
+/// Where a container has its id: a hook there has no shell that would put it on the command line.
+const OWN_ID: &str = "KAFKA_NODE_ID";
+
+#[derive(Debug, Args)]
+pub(super) struct SpareArgs {
+    /// End with 1 unless this node can be spared; without ID the one that KAFKA_NODE_ID names
+    #[arg(long, value_name = "ID", num_args = 0..=1)]
+    spare: Option<Option<i32>>,
+    /// Wait so long until it can
+    #[arg(long, value_name = "SECONDS", requires = "spare", value_parser = clap::value_parser!(u64).range(1..=86400))]
+    wait: Option<u64>,
+}
+
+impl SpareArgs {
+    /// How the cluster stands when the node can be spared or the time is over, and how the command is to end.
+    pub(super) async fn awaited(&self, cluster: &ClusterArgs) -> Result<(Status, Result<(), ToolError>), ToolError> {
+        let own = || std::env::var(OWN_ID).ok()?.trim().parse().ok();
+        let unnamed = || ToolError::Usage(format!("{OWN_ID} names no node: say which, as in --spare 2"));
+        let id = self.spare.map(|id| id.or_else(own).ok_or_else(unnamed)).transpose()?;
+        let end = Instant::now() + Duration::from_secs(self.wait.unwrap_or(0));
+        let mut spared_since = None;
+        loop {
+            let status = match status::ask(cluster).await {
+                // Who gives up is taken to have said that nothing can be done.
+                Err(ToolError::Failed(_)) if Instant::now() < end => {
+                    spared_since = None;
+                    tokio::time::sleep(PAUSE).await;
+                    continue;
+                }
+                status => status?,
+            };
+            let Some(id) = id else { return Ok((status, Ok(()))) };
+            // Partitions with one or two replicas can never spare one, and are only shown.
+            let refusal = match status.nodes.iter().find(|node| node.id == id) {
+                None => format!("the cluster has no node {id}"),
+                Some(node) if node.needed_by.is_empty() => {
+                    if status.nodes.len() == 1 || spared_since.get_or_insert_with(Instant::now).elapsed() >= HOLDS_FOR {
+                        return Ok((status, Ok(())));
+                    }
+                    tokio::time::sleep(PAUSE).await;
+                    continue;
+                }
+                Some(_) if Instant::now() < end => {
+                    spared_since = None;
+                    tokio::time::sleep(PAUSE).await;
+                    continue;
+                }
+                Some(node) => format!(
+                    "node {id} is needed by {}\n  bring the other nodes back, or wait until they have caught up (--wait SECONDS)",
+                    named(&node.needed_by)
+                ),
+            };
+            return Ok((status, Err(ToolError::Failed(refusal))));
+        }
+    }
+}

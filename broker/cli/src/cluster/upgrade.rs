@@ -1,0 +1,111 @@
+//! `weir cluster upgrade`: finalizes a cluster whose nodes all run this release, and switches on the protocols that it does not use yet.
+
+use clap::Args;
+use serde::Serialize;
+
+use crate::cluster_args::{ClusterArgs, block_on};
+use crate::error::ToolError;
+use crate::output::{Cell, OutputArgs, Page, Report};
+use client::Cluster;
+use client::admin::{ClusterInfo, Feature};
+use node::metadata::features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION, WEIR_VERSION};
+
+/// All but the last can be set back.
+const RAISED: [&str; 5] = [
+    GROUP_VERSION,
+    SHARE_VERSION,
+    STREAMS_VERSION,
+    TRANSACTION_VERSION,
+    WEIR_VERSION,
+];
+
+#[derive(Debug, Args)]
+pub(super) struct UpgradeArgs {
+    /// Only say what would be raised
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+#[derive(Debug, Serialize)]
+struct Upgraded {
+    dry_run: bool,
+    features: Vec<Raised>,
+}
+
+#[derive(Debug, Serialize)]
+struct Raised {
+    name: String,
+    from: i16,
+    to: i16,
+}
+
+impl Report for Upgraded {
+    fn draw(&self, page: &mut Page) {
+        let done = if self.dry_run { "would be raised" } else { "is raised" };
+        for Raised { name, from, to } in &self.features {
+            page.line(Cell::plain(format!("{name} {done} from {from} to {to}")));
+        }
+        if self.features.iter().any(|it| it.name == WEIR_VERSION) {
+            let then = if self.dry_run { "after that" } else { "from now on" };
+            page.line(Cell::plain(format!("{then} no node can go back to an earlier release")));
+        }
+        if self.features.is_empty() {
+            page.line(Cell::plain("there is nothing to raise"));
+        }
+    }
+}
+
+pub(super) fn run(args: &UpgradeArgs) -> Result<(), ToolError> {
+    block_on(async {
+        let cluster = args.cluster.connect().await?;
+        let info = cluster.describe().await?;
+        check_releases(&cluster, &info).await?;
+        let level = |name: &str| info.features.iter().find(|it| it.name == name).map_or(0, |it| it.level);
+        let is_raised = |it: &&Feature| RAISED.contains(&it.name.as_str()) && level(&it.name) < it.level;
+        let raised: Vec<Feature> = info.supported.iter().filter(is_raised).cloned().collect();
+        if !raised.is_empty() {
+            cluster.raise_features(&raised, args.dry_run).await?;
+        }
+        let features = raised.into_iter().map(|it| Raised {
+            from: level(&it.name),
+            to: it.level,
+            name: it.name,
+        });
+        args.output.show(&Upgraded {
+            dry_run: args.dry_run,
+            features: features.collect(),
+        })
+    })
+}
+
+/// Names the nodes that are behind others: one of them would not know that there is anything to raise. One that does not answer is left
+/// to the controller, which has to hear all.
+async fn check_releases(cluster: &Cluster, info: &ClusterInfo) -> Result<(), ToolError> {
+    let mut levels = Vec::new();
+    for node in &info.nodes {
+        levels.extend(
+            cluster
+                .supported_level(node.id, WEIR_VERSION)
+                .await
+                .map(|level| (node.id, level)),
+        );
+    }
+    // A broker by itself tells no level.
+    let least = i16::from(info.nodes.len() > 1);
+    let newest = levels.iter().map(|(_, level)| *level).fold(least, i16::max);
+    let behind = levels.iter().filter(|(_, level)| *level < newest);
+    let behind: Vec<String> = behind
+        .map(|(id, _)| format!("node {id} runs an earlier release"))
+        .collect();
+    match behind.is_empty() {
+        true => Ok(()),
+        false => Err(ToolError::Failed(format!(
+            "{}\n  upgrade every node first",
+            behind.join(", ")
+        ))),
+    }
+}

@@ -1,0 +1,177 @@
+//! `weir config …`: settings of topics, brokers, groups.
+
+mod get;
+mod list;
+mod set;
+
+use clap::{ArgGroup, Args, Subcommand};
+use clap_complete::ArgValueCompleter;
+
+use super::cluster_args::block_on;
+use super::complete;
+use super::error::{ToolError, did_you_mean};
+use client::admin::{ConfigEntry, Resource, ResourceKind};
+use client::{ClientError, Cluster, ErrorCode};
+use node::config::hint::of_value;
+use node::config::keeps_unit;
+pub(super) use set::{ChangeArgs, change};
+
+/// Arguments of `weir config`.
+#[derive(Debug, Args)]
+pub struct ConfigArgs {
+    #[command(subcommand)]
+    command: ConfigCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum ConfigCommand {
+    /// List settings: those that somebody has set, or all
+    List(list::ListArgs),
+    /// Print the value of one setting
+    Get(get::GetArgs),
+    /// Change settings
+    Set(set::SetArgs),
+}
+
+/// Runs `weir config …`.
+pub(super) fn run(args: &ConfigArgs) -> Result<(), ToolError> {
+    block_on(async {
+        match &args.command {
+            ConfigCommand::List(args) => list::run(args).await,
+            ConfigCommand::Get(args) => get::run(args).await,
+            ConfigCommand::Set(args) => set::run(args).await,
+        }
+    })
+}
+
+/// Whose settings.
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("whose").required(true)))]
+pub(super) struct ResourceArgs {
+    /// A topic's
+    #[arg(long, group = "whose", value_name = "NAME", add = ArgValueCompleter::new(complete::topics))]
+    topic: Option<String>,
+    /// A broker's, by its id
+    #[arg(long, group = "whose", value_name = "ID")]
+    broker: Option<i32>,
+    /// Those of all brokers that have no own
+    #[arg(long, group = "whose")]
+    all_brokers: bool,
+    /// A consumer group's
+    #[arg(long, group = "whose", value_name = "NAME", add = ArgValueCompleter::new(complete::groups))]
+    group: Option<String>,
+    /// The log levels of a broker, by its id
+    #[arg(long, group = "whose", value_name = "ID")]
+    loggers: Option<i32>,
+    /// Those of a subscription to clients' metrics
+    #[arg(long, group = "whose", value_name = "NAME")]
+    client_metrics: Option<String>,
+}
+
+impl ResourceArgs {
+    pub(super) fn resource(&self) -> Resource {
+        let id = |id: &Option<i32>| id.map(|id| id.to_string());
+        let given = [
+            (ResourceKind::Topic, self.topic.clone()),
+            (ResourceKind::Broker, id(&self.broker)),
+            (ResourceKind::Group, self.group.clone()),
+            (ResourceKind::BrokerLogger, id(&self.loggers)),
+            (ResourceKind::ClientMetrics, self.client_metrics.clone()),
+        ];
+        let mut given = given
+            .into_iter()
+            .filter_map(|(kind, name)| Some(Resource { kind, name: name? }));
+        given.next().unwrap_or(Resource {
+            kind: ResourceKind::Broker,
+            name: String::new(),
+        })
+    }
+}
+
+/// What names it on the command line, a blank first.
+fn option(resource: &Resource) -> String {
+    let name = match resource.kind {
+        ResourceKind::Broker if resource.name.is_empty() => return " --all-brokers".to_owned(),
+        ResourceKind::Broker => "broker",
+        ResourceKind::Topic => "topic",
+        ResourceKind::BrokerLogger => "loggers",
+        ResourceKind::ClientMetrics => "client-metrics",
+        ResourceKind::Group => "group",
+        ResourceKind::Link => unreachable!("links have a command of their own"),
+    };
+    format!(" --{name} {}", resource.name)
+}
+
+/// "did you mean …?", with a setting of the same unit.
+fn near_setting<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> String {
+    did_you_mean(name, known.filter(|known| keeps_unit(name, known)))
+}
+
+/// That a setting does not exist, with the nearest that does.
+fn no_setting(resource: &Resource, name: &str, entries: &[ConfigEntry]) -> ToolError {
+    let near = near_setting(name, entries.iter().map(|entry| entry.name.as_str()));
+    let option = option(resource);
+    ToolError::Failed(format!(
+        "{resource} has no setting {name}{near}\n  see all with `weir config list --all{option}`"
+    ))
+}
+
+/// A topic's properties can all be set; Weir calls its own read-only, so that others do not copy them.
+fn is_read_only(resource: &Resource, entry: &ConfigEntry) -> bool {
+    entry.read_only && resource.kind != ResourceKind::Topic
+}
+
+/// Names the nearest setting where one that does not exist was given, and how a value is written that cannot be read. `given` are
+/// the settings and their values.
+pub(super) async fn explain_config(
+    cluster: &Cluster,
+    resource: &Resource,
+    given: &[(&str, &str)],
+    problem: ClientError,
+) -> ToolError {
+    if !matches!(
+        problem.code(),
+        Some(ErrorCode::INVALID_CONFIG | ErrorCode::INVALID_REQUEST)
+    ) {
+        return problem.into();
+    }
+    // A topic that is not there yet has what any other has.
+    let (shown, like) = match cluster.configs(resource, false).await {
+        Ok(entries) => (Some(resource.clone()), entries),
+        Err(_) => {
+            let topics = cluster.topics().await.unwrap_or_default();
+            let other = topics.first().map(|topic| Resource {
+                kind: ResourceKind::Topic,
+                name: topic.name.clone(),
+            });
+            let entries = match &other {
+                Some(other) => cluster.configs(other, false).await.unwrap_or_default(),
+                None => Vec::new(),
+            };
+            (other, entries)
+        }
+    };
+    let known: Vec<&str> = match like.is_empty() {
+        true => weir_config::properties::topic_properties()
+            .map(|property| property.name)
+            .collect(),
+        false => like.iter().map(|entry| entry.name.as_str()).collect(),
+    };
+    let hint = shown.map(|shown| {
+        let option = option(&shown);
+        format!("\n  see the settings and their values with `weir config list --all{option}`")
+    });
+    let hint = hint.unwrap_or_default();
+    ToolError::Failed(match given.iter().find(|(name, _)| !known.contains(name)) {
+        Some((name, _)) => {
+            let near = near_setting(name, known.iter().copied());
+            format!("{resource} has no setting {name}{near}\n  the broker says: {problem}{hint}")
+        }
+        None => {
+            let written = given
+                .iter()
+                .find_map(|(name, value)| Some(format!("\n  {name}: {}", of_value(name, value)?)));
+            format!("{problem}{}{hint}", written.unwrap_or_default())
+        }
+    })
+}

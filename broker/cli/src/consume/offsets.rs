@@ -1,0 +1,172 @@
+//! Where `weir consume` begins and ends.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+use std::sync::Arc;
+
+use crate::error::{ToolError, explain};
+use crate::time::parse_time;
+use client::admin::{OffsetSpec, TopicPartition};
+use client::consume::Position;
+use client::{Cluster, ErrorCode};
+
+/// Where to begin.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Start {
+    Beginning,
+    End,
+    Offset(i64),
+    /// So many before the end.
+    Last(i64),
+    /// At the first record that is not older, ms since the epoch.
+    Time(i64),
+}
+
+/// Where to end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum End {
+    Never,
+    /// Where the partitions end when the command begins.
+    Now,
+    /// Before the first record that is not older, ms since the epoch.
+    Time(i64),
+}
+
+/// A value of --offset.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum OffsetArg {
+    Start(Start),
+    End(i64),
+}
+
+impl FromStr for OffsetArg {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        const EXPECTED: &str = "it must be beginning, end, N, -N, a time as -1h or 2026-01-31, s@TIME or e@TIME";
+        Ok(match text {
+            "beginning" | "earliest" => OffsetArg::Start(Start::Beginning),
+            "end" | "latest" => OffsetArg::Start(Start::End),
+            _ => match text.split_once('@') {
+                Some(("s", time)) => OffsetArg::Start(Start::Time(parse_time(time)?)),
+                Some(("e", time)) => OffsetArg::End(parse_time(time)?),
+                Some(_) => return Err(EXPECTED.to_owned()),
+                None => OffsetArg::Start(match text.parse::<i64>() {
+                    Ok(number @ ..0) => Start::Last(number.saturating_neg()),
+                    Ok(number) => Start::Offset(number),
+                    Err(_) => Start::Time(parse_time(text).map_err(|_| EXPECTED)?),
+                }),
+            },
+        })
+    }
+}
+
+/// Where each partition is read.
+pub(super) async fn positions(
+    cluster: &Arc<Cluster>,
+    partitions: &[TopicPartition],
+    start: Start,
+    end: End,
+    committed: bool,
+) -> Result<BTreeMap<TopicPartition, Position>, ToolError> {
+    let ask = async |spec, committed| {
+        let asked: Vec<_> = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
+        cluster.offsets(&asked, committed).await
+    };
+    let first = ask(OffsetSpec::Earliest, false).await?;
+    let last = match ask(OffsetSpec::Latest, committed).await {
+        // Nobody knows where a damaged partition ends, and what lies below the damage is read all the same.
+        Err(problem) if problem.code() == Some(ErrorCode::KAFKA_STORAGE_ERROR) && !start.needs_end() => {
+            eprintln!("weir: {}\n  it is read up to there", explain(&problem));
+            whole(cluster, partitions).await?
+        }
+        answer => answer?,
+    };
+    let begin = match start {
+        Start::Time(time) => ask(OffsetSpec::Time(time), committed).await?,
+        _ => BTreeMap::new(),
+    };
+    let until = match end {
+        End::Time(time) => ask(OffsetSpec::Time(time), committed).await?,
+        _ => BTreeMap::new(),
+    };
+    let mut positions = BTreeMap::new();
+    for partition in partitions {
+        let offset = |of: &BTreeMap<TopicPartition, Option<i64>>| of.get(partition).copied().flatten();
+        let is_whole = last.contains_key(partition);
+        let (first, last) = (offset(&first).unwrap_or(0), offset(&last).unwrap_or(0));
+        let next = match start {
+            Start::Beginning => first,
+            Start::End => last,
+            Start::Offset(offset) if offset < first || (is_whole && offset > last && end != End::Never) => {
+                return Err(out_of_range(partition, offset, first, last));
+            }
+            Start::Offset(offset) => offset,
+            Start::Last(count) => last.saturating_sub(count).max(first),
+            Start::Time(_) => offset(&begin).unwrap_or(last),
+        };
+        let end = match end {
+            _ if !is_whole => None,
+            End::Never => None,
+            End::Now => Some(last),
+            // Nothing so new is there yet: what is there now is all older.
+            End::Time(_) => Some(offset(&until).unwrap_or(last)),
+        };
+        positions.insert(partition.clone(), Position { next, end });
+    }
+    Ok(positions)
+}
+
+/// The ends of those partitions that have one.
+async fn whole(
+    cluster: &Cluster,
+    partitions: &[TopicPartition],
+) -> Result<BTreeMap<TopicPartition, Option<i64>>, ToolError> {
+    let asked: Vec<_> = partitions.iter().map(|it| (it.clone(), OffsetSpec::Latest)).collect();
+    let ends = cluster.offsets_at_hand(&asked).await?;
+    Ok(ends.into_iter().filter_map(|(it, end)| Some((it, end.ok()?))).collect())
+}
+
+impl Start {
+    /// Whether it cannot be found without the end.
+    fn needs_end(self) -> bool {
+        matches!(self, Start::End | Start::Last(_) | Start::Time(_))
+    }
+}
+
+fn out_of_range(partition: &TopicPartition, offset: i64, first: i64, last: i64) -> ToolError {
+    ToolError::Failed(format!(
+        "{}-{} has no offset {offset}: it has {first} to {last}\n  begin at one of these, at beginning or at end",
+        partition.0, partition.1
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{OffsetArg, Start};
+
+    #[test]
+    fn offsets_as_kcats() {
+        let start = |text: &str| match text.parse() {
+            Ok(OffsetArg::Start(start)) => start,
+            other => panic!("{text}: {other:?}"),
+        };
+        assert_eq!((start("beginning"), start("end")), (Start::Beginning, Start::End));
+        assert_eq!(
+            (start("0"), start("17"), start("-3")),
+            (Start::Offset(0), Start::Offset(17), Start::Last(3))
+        );
+        assert_eq!(start("s@1700000000000"), Start::Time(1_700_000_000_000));
+        assert_eq!(start("s@1970-01-01T00:00:01Z"), Start::Time(1000));
+        assert_eq!("e@0".parse(), Ok(OffsetArg::End(0)));
+        assert_eq!(start("1970-01-01T00:00:01Z"), Start::Time(1000));
+        assert!(matches!(
+            (start("-1h"), start("s@-1h")),
+            (Start::Time(_), Start::Time(_))
+        ));
+        assert_eq!(start(&i64::MIN.to_string()), Start::Last(i64::MAX));
+        for wrong in ["", "x", "x@1", "s@", "s@soon", "1.5", "-e"] {
+            assert!(wrong.parse::<OffsetArg>().is_err(), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! The cluster's health, its topics, and settings that are at odds with each other.
+
+use std::collections::BTreeSet;
+
+use super::Notes;
+use super::Severity::{Advice, Problem, Warning};
+use crate::cluster::status::named;
+use crate::doctor::facts::{Broker, Facts, Topic};
+
+/// With fewer replicas a partition stops when one is away.
+const REDUNDANT_FROM: usize = 3;
+/// Clocks that differ by so many seconds are not kept in step.
+const CLOCKS_APART: i64 = 3;
+/// What clients meet differently at each broker, where brokers differ in it.
+const ALIKE: [&str; 15] = [
+    "allow.everyone.if.no.acl.found",
+    "authorizer.class.name",
+    "auto.create.topics.enable",
+    "default.replication.factor",
+    "log.cleanup.policy",
+    "log.retention.bytes",
+    "log.retention.hours",
+    "log.retention.minutes",
+    "log.retention.ms",
+    "message.max.bytes",
+    "min.insync.replicas",
+    "num.partitions",
+    "offsets.retention.minutes",
+    "super.users",
+    "write.caching",
+];
+
+pub(super) fn of_health(facts: &Facts, notes: &mut Notes) {
+    if let Some(why) = &facts.unreachable {
+        let (detail, step) = why.split_once('\n').unwrap_or((why, "look at the broker's log"));
+        notes
+            .about("the cluster")
+            .add(Problem, "unreachable", detail, step.trim());
+    }
+    for told in &facts.health {
+        let severity = if told.is_problem { Problem } else { Warning };
+        notes
+            .about(&told.subject)
+            .add(severity, &told.kind, &told.detail, &told.step);
+    }
+}
+
+pub(super) fn of_topics(facts: &Facts, notes: &mut Notes) {
+    let mut of_those = |has_it: &dyn Fn(&Topic) -> bool, severity, kind, detail, step| {
+        let those = facts.topics.iter().filter(|topic| has_it(topic));
+        let names: Vec<String> = those.map(|topic| topic.name.clone()).collect();
+        if !names.is_empty() {
+            notes.about(named(&names)).add(severity, kind, detail, step);
+        }
+    };
+    of_those(
+        &|topic| topic.min_in_sync > Some(topic.replicas),
+        Problem,
+        "min_insync_above_replicas",
+        "min.insync.replicas is more than there are replicas, so acks=all is always refused",
+        "lower it: `weir topic alter NAME --set min.insync.replicas=1`; a majority has each record all the same",
+    );
+    of_those(
+        &|topic| topic.replicas >= REDUNDANT_FROM && topic.min_in_sync == Some(topic.replicas),
+        Warning,
+        "min_insync_is_all",
+        "min.insync.replicas asks for every replica, so acks=all is refused whenever a broker restarts",
+        "lower it by one: `weir topic alter NAME --set min.insync.replicas=N`",
+    );
+    of_those(
+        &|topic| facts.brokers.len() >= REDUNDANT_FROM && topic.replicas < REDUNDANT_FROM,
+        Warning,
+        "few_replicas",
+        "with fewer than three replicas a partition stops whenever one of its brokers does",
+        "add replicas with kafka-reassign-partitions.sh",
+    );
+    of_those(
+        &|topic| topic.caches && topic.replicas == 1,
+        Advice,
+        "caching_alone",
+        "with write.caching and one replica a power cut loses records that were acknowledged",
+        "unless that is meant: `weir topic alter NAME --set write.caching=false`",
+    );
+}
+
+/// The brokers beside each other.
+pub(super) fn of_brokers(brokers: &[Broker], count: Option<usize>, notes: &mut Notes) {
+    if count == Some(2) {
+        let detail = "of two brokers neither can be spared, for one is no majority";
+        notes.add(Warning, "two_brokers", detail, "start a third");
+    }
+    let without_rack = brokers.iter().filter(|it| it.rack.is_none());
+    let without_rack: Vec<String> = without_rack.map(|it| format!("broker {}", it.id)).collect();
+    if (1..brokers.len()).contains(&without_rack.len()) {
+        let detail = format!("some brokers have a rack, and {} none", named(&without_rack));
+        notes.add(Warning, "racks_partly", detail, "set broker.rack on all of them");
+    }
+    let told = || brokers.iter().filter(|it| !it.settings.is_empty());
+    for name in ALIKE {
+        if told().map(|it| it.text(name)).collect::<BTreeSet<_>>().len() > 1 {
+            let each: Vec<String> = told()
+                .map(|it| format!("{:?} on broker {}", it.text(name), it.id))
+                .collect();
+            let detail = format!("{name} is {}", each.join(", "));
+            notes.add(Warning, "settings_differ", detail, "give it one value on all brokers");
+        }
+    }
+}
+
+/// One broker of so many.
+pub(super) fn of_settings(broker: &Broker, count: Option<usize>, notes: &mut Notes) {
+    let number = |name: &str| broker.value::<i64>(name);
+    if let Some((wanted, brokers)) = number("default.replication.factor").zip(count)
+        && wanted > brokers as i64
+    {
+        let detail =
+            format!("default.replication.factor is {wanted}, with {brokers} brokers there: new topics are refused");
+        notes.add(
+            Warning,
+            "replicas_above_brokers",
+            detail,
+            "lower it, or start more brokers",
+        );
+    }
+    if let Some((batch, request)) = number("message.max.bytes").zip(number("socket.request.max.bytes"))
+        && batch > request
+    {
+        let detail =
+            format!("message.max.bytes allows {batch} bytes, and a request of over {request} closes its connection");
+        notes.add(
+            Warning,
+            "batch_above_request",
+            detail,
+            "raise socket.request.max.bytes above it",
+        );
+    }
+    if broker.text("log.cleaner.enable") == "false" {
+        let detail = "log.cleaner.enable is false: compacted topics, and the offsets of groups, grow without end";
+        notes.add(Warning, "cleaner_off", detail, "remove that setting");
+    }
+    if let Some(ahead) = broker.clock_ahead.filter(|it| it.abs() >= CLOCKS_APART) {
+        let way = if ahead > 0 { "ahead of" } else { "behind" };
+        let detail = format!("its clock is {} s {way} this machine's", ahead.abs());
+        let step = "run chrony or systemd-timesyncd on both: retention, tokens and certificates go by the clock";
+        notes.add(Warning, "clocks_differ", detail, step);
+    }
+    let in_ms = |name, unit: i64| Some(number(name)?.saturating_mul(unit));
+    let records = in_ms("log.retention.ms", 1).or_else(|| in_ms("log.retention.minutes", 60_000));
+    let records = records.or_else(|| in_ms("log.retention.hours", 3_600_000));
+    if let Some((records, offsets)) = records.zip(in_ms("offsets.retention.minutes", 60_000))
+        && records > offsets
+    {
+        let detail =
+            "records are kept longer than offsets: a group that has paused can find its records and not its place";
+        notes.add(
+            Advice,
+            "offsets_expire_first",
+            detail,
+            "raise offsets.retention.minutes to the records' retention",
+        );
+    }
+    if number("weir.scrub.bytes.per.second") == Some(0) {
+        let detail = "the scrub is off: damage shows only when a consumer meets it";
+        notes.add(Advice, "scrub_off", detail, "remove weir.scrub.bytes.per.second=0");
+    }
+}

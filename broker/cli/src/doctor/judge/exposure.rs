@@ -1,0 +1,91 @@
+//! Who can get at a broker, and for how long its certificates hold.
+
+use security::Protocol;
+
+use super::Notes;
+use super::Severity::{Advice, Problem, Warning};
+use crate::doctor::facts::Broker;
+use crate::doctor::listeners::is_loopback;
+
+const DAY_MS: i64 = 86_400_000;
+/// Days before its end from which a certificate is a problem, and from which it is worth a warning.
+const ENDS_NOW: i64 = 7;
+const ENDS_SOON: i64 = 30;
+
+pub(super) fn judge(broker: &Broker, now_ms: i64, notes: &mut Notes) {
+    for (name, end) in &broker.certificates {
+        let days = end.saturating_sub(now_ms).div_euclid(DAY_MS);
+        let (severity, when) = match days {
+            ..0 => (Problem, "has ended: clients refuse it".to_owned()),
+            0..ENDS_NOW => (Problem, format!("ends within {} days", days + 1)),
+            ENDS_NOW..ENDS_SOON => (Warning, format!("ends within {} days", days + 1)),
+            _ => continue,
+        };
+        let step = "put a new one into the file of its key store; no restart is needed";
+        notes.add(
+            severity,
+            "certificate_ends",
+            format!("the certificate of listener {name} {when}"),
+            step,
+        );
+    }
+    let mut knows_users = false;
+    for listener in broker.listeners().iter().filter(|it| !is_loopback(&it.address)) {
+        let name = &listener.name;
+        let has_users = listener.protocol.has_sasl()
+            || (listener.protocol.has_tls() && broker.of_listener(listener, "ssl.client.auth") == "required");
+        knows_users |= has_users;
+        match listener.protocol {
+            Protocol::Plaintext => {
+                let detail = format!("listener {name} is open to other machines, without encryption or users");
+                let step = "make it SASL_SSL (docs/security.md), or have it listen on 127.0.0.1";
+                notes.add(Problem, "listener_open", detail, step);
+            }
+            Protocol::SaslPlaintext => {
+                let detail = format!(
+                    "listener {name} has users and no encryption: records, and some passwords, can be read on the way"
+                );
+                notes.add(
+                    Warning,
+                    "listener_unencrypted",
+                    detail,
+                    "make it SASL_SSL (docs/security.md)",
+                );
+            }
+            Protocol::Ssl if !has_users => {
+                let detail = format!("listener {name} encrypts, and lets anybody in");
+                notes.add(
+                    Warning,
+                    "listener_anonymous",
+                    detail,
+                    "set ssl.client.auth=required, or make it SASL_SSL",
+                );
+            }
+            Protocol::Ssl | Protocol::SaslSsl => {}
+        }
+    }
+    if broker.has_open_peers() {
+        let detail = "what the nodes send each other, records too, is not encrypted";
+        notes.add(Warning, "nodes_unencrypted", detail, "give them TLS (docs/tls.md)");
+    } else if broker.text("weir.peer.plaintext.allowed") == "true" {
+        let detail = "weir.peer.plaintext.allowed lets nodes speak without TLS";
+        notes.add(
+            Warning,
+            "nodes_unencrypted",
+            detail,
+            "remove it, once all nodes have TLS",
+        );
+    }
+    if knows_users && broker.text("authorizer.class.name").is_empty() {
+        let detail = "there are users and no authorizer: each may do everything, also to the others";
+        notes.add(Warning, "no_authorizer", detail, "switch it on (docs/security.md)");
+    } else if knows_users && broker.text("allow.everyone.if.no.acl.found") == "true" {
+        let detail = "allow.everyone.if.no.acl.found is true: what no rule names is open to every user";
+        notes.add(
+            Advice,
+            "open_by_default",
+            detail,
+            "remove it, once all users have their rules",
+        );
+    }
+}

@@ -1,0 +1,175 @@
+//! What a broker gets of its machine: limits, memory, the clock; and what it has counted since its start.
+
+use node::host_limits;
+
+use super::Notes;
+use super::Severity::{Advice, Problem, Warning};
+use crate::doctor::facts::{Broker, Clock, Host};
+use crate::output::human_bytes;
+
+/// Open files that leave room for some thousands of partitions and connections.
+const ENOUGH_FILES: u64 = 16_384;
+const DEFAULT_SEGMENT_BYTES: u64 = 1 << 30;
+/// With less for the page cache, even consumers that keep up read from the disk.
+const LEAST_CACHE_BYTES: u64 = 256 << 20;
+/// So much of a broker may be in the swap without being missed.
+const IDLE_BYTES: u64 = 16 << 20;
+/// Above it the kernel swaps programs out to keep the page cache, which a broker always fills.
+const MOST_SWAPPINESS: u64 = 10;
+/// Clocks that are read by a call of the kernel, at a microsecond or more each.
+const SLOW_CLOCKS: [&str; 3] = ["hpet", "acpi_pm", "jiffies"];
+/// A file may be so much younger than now, as on a filesystem with a clock of its own.
+const AHEAD_MS: i64 = 60_000;
+/// Clients reach it by doing nothing.
+const IDLE_LIMIT: &str = "connections.max.idle.ms";
+
+/// `broker`: that of the directory, if it has answered.
+pub(super) fn judge(host: &Host, broker: Option<&Broker>, now_ms: i64, notes: &mut Notes) {
+    of_limits(host, broker, notes);
+    of_memory(host, broker, notes);
+    of_clock(&host.clock, now_ms, notes);
+    of_counts(host.metrics.as_deref().unwrap_or_default(), notes);
+    if host.process.as_ref().is_some_and(|it| it.is_root) {
+        notes.add(
+            Advice,
+            "runs_as_root",
+            "it runs as root, which it never needs",
+            "give it a user of its own",
+        );
+    }
+}
+
+fn of_limits(host: &Host, broker: Option<&Broker>, notes: &mut Notes) {
+    if let Some(most) = host.limits.open_files {
+        let step = "raise the limit: LimitNOFILE=1048576 in the systemd unit, `ulimit -Hn` in a shell";
+        let open = host.process.as_ref().map_or(0, |it| it.open_files);
+        let replicas = broker.map_or(0, |it| it.replicas);
+        if open > most - most / 5 {
+            notes.add(Problem, "open_files", format!("{open} of {most} files are open"), step);
+        } else if replicas as usize > host_limits::open_files(most as usize) {
+            let detail = format!("{most} open files are too few to write to all of its {replicas} partitions at once");
+            notes.add(Warning, "open_files", detail, step);
+        } else if most < ENOUGH_FILES {
+            notes.add(
+                Advice,
+                "open_files",
+                format!("only {most} files and connections may be open"),
+                step,
+            );
+        }
+    }
+    let segment = broker.and_then(|it| it.value("log.segment.bytes"));
+    let segment = segment.unwrap_or(DEFAULT_SEGMENT_BYTES);
+    if let Some(most) = host.limits.file_bytes.filter(|most| *most < segment) {
+        let (most, segment) = (human_bytes(most), human_bytes(segment));
+        let detail = format!("a file may have {most}, and a segment grows to {segment}: records will be refused");
+        notes.add(
+            Problem,
+            "file_size_limit",
+            detail,
+            "remove the limit (LimitFSIZE=, `ulimit -f`)",
+        );
+    }
+    if let Some(most) = host.limits.address_bytes {
+        let detail = format!(
+            "addresses are limited to {}, which maps of files use up without memory",
+            human_bytes(most)
+        );
+        notes.add(
+            Warning,
+            "address_limit",
+            detail,
+            "limit the memory instead (MemoryMax=), and remove LimitAS=",
+        );
+    }
+}
+
+fn of_memory(host: &Host, broker: Option<&Broker>, notes: &mut Notes) {
+    let Some(memory) = &host.memory else { return };
+    if memory.available_bytes < LEAST_CACHE_BYTES {
+        let (left, all) = (human_bytes(memory.available_bytes), human_bytes(memory.bytes));
+        let detail = format!("{left} of {all} of memory are left for the page cache, from which consumers read");
+        notes.add(
+            Warning,
+            "page_cache_small",
+            detail,
+            "give the machine, or the container, more memory",
+        );
+    }
+    let tables = broker.and_then(|it| it.value::<u64>("weir.tables.memory.bytes"));
+    if let Some(tables) = tables.filter(|tables| *tables >= memory.bytes) {
+        let (tables, all) = (human_bytes(tables), human_bytes(memory.bytes));
+        let detail =
+            format!("tables may take {tables} of {all} of memory: the broker is killed before it refuses rows");
+        notes.add(Warning, "tables_above_memory", detail, "lower weir.tables.memory.bytes");
+    }
+    let swapped = host.process.as_ref().map_or(0, |it| it.swapped_bytes);
+    let step = "sysctl vm.swappiness=1, or MemorySwapMax=0 in the systemd unit";
+    if swapped > IDLE_BYTES {
+        let detail = format!(
+            "{} of it are in the swap, and requests stall on them",
+            human_bytes(swapped)
+        );
+        notes.add(Warning, "swapped", detail, step);
+    } else if let Some(swappiness) = memory
+        .swappiness
+        .filter(|it| *it > MOST_SWAPPINESS && memory.swap_bytes > 0)
+    {
+        let detail = format!("with vm.swappiness={swappiness} the broker is swapped out for its own page cache");
+        notes.add(Advice, "swappiness", detail, step);
+    }
+}
+
+fn of_clock(clock: &Clock, now_ms: i64, notes: &mut Notes) {
+    let step = "run chrony or systemd-timesyncd: retention, tokens and certificates go by the clock";
+    if let Some(ahead) = clock
+        .journal_written_ms
+        .map(|it| it - now_ms)
+        .filter(|it| *it > AHEAD_MS)
+    {
+        let detail = format!(
+            "the journal was written {} s from now: the clock was set back",
+            ahead / 1000
+        );
+        notes.add(Warning, "clock_set_back", detail, step);
+    }
+    if clock.is_synchronized == Some(false) {
+        notes.add(Warning, "clock_unsynchronized", "the clock is not synchronized", step);
+    }
+    if let Some(source) = clock.source.as_deref().filter(|it| SLOW_CLOCKS.contains(it)) {
+        let detail = format!("the clock source {source} is slow, and is read several times for each request");
+        notes.add(
+            Advice,
+            "clock_slow",
+            detail,
+            "the kernel's log (dmesg) says why it does not use tsc",
+        );
+    }
+}
+
+fn of_counts(metrics: &str, notes: &mut Notes) {
+    let samples = metrics.lines().filter_map(|line| line.rsplit_once(' '));
+    for (series, count) in samples.filter(|(_, count)| count.parse().is_ok_and(|count: f64| count > 0.0)) {
+        let limit = series.strip_prefix("weir_limit_reached_total{limit=\"");
+        if let Some(limit) = limit
+            .and_then(|it| it.strip_suffix("\"}"))
+            .filter(|it| *it != IDLE_LIMIT)
+        {
+            let detail = format!("the limit {limit} was reached {count} times since its start");
+            notes.add(
+                Advice,
+                "limit_reached",
+                detail,
+                "docs/configuration.md says what clients meet there",
+            );
+        } else if series == "weir_sync_failures_total" {
+            let step = "look at the disk and the kernel's log (dmesg), then restart the broker";
+            notes.add(
+                Problem,
+                "syncs_failed",
+                format!("{count} syncs have failed since its start"),
+                step,
+            );
+        }
+    }
+}

@@ -1,0 +1,253 @@
+use super::Severity::{self, Advice, Problem, Warning};
+use super::judge;
+use crate::doctor::facts::{Broker, Facts, Host, Memory, Mount, Process, Syncs, Topic};
+
+const GIB: u64 = 1 << 30;
+const DAY_MS: i64 = 86_400_000;
+
+/// Three brokers of which nothing is to be said, and the machine of the first.
+fn sound() -> Facts {
+    let settings = [
+        ("listeners", "CLIENTS://:9092,LOCAL://127.0.0.1:9094,NODES://:9093"),
+        (
+            "listener.security.protocol.map",
+            "CLIENTS:SASL_SSL,LOCAL:PLAINTEXT,NODES:PLAINTEXT",
+        ),
+        ("controller.listener.names", "NODES"),
+        (
+            "authorizer.class.name",
+            "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        ),
+        ("default.replication.factor", "3"),
+        ("log.retention.hours", "168"),
+        ("offsets.retention.minutes", "10080"),
+        ("socket.request.max.bytes", "1000"),
+    ];
+    let broker = |id| Broker {
+        id,
+        replicas: 100,
+        settings: settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
+        clock_ahead: Some(1),
+        certificates: [("CLIENTS".to_owned(), 30 * DAY_MS)].into(),
+        ..Broker::default()
+    };
+    let mut host = Host {
+        broker: Some(0),
+        mode: Some(0o750),
+        kernel: Some("6.1.0-9-amd64".to_owned()),
+        mount: Some(Mount {
+            point: "/var/lib/weir".into(),
+            kind: "xfs".to_owned(),
+            options: vec!["rw".to_owned(), "relatime".to_owned()],
+        }),
+        bytes: Some((50 * GIB, 1000 * GIB)),
+        inodes: Some((0, 0)),
+        syncs: Some(Ok(Syncs::default())),
+        process: Some(Process::default()),
+        memory: Some(Memory {
+            bytes: 4 * GIB,
+            available_bytes: GIB,
+            swap_bytes: 0,
+            swappiness: Some(60),
+        }),
+        metrics: Some(
+            "weir_sync_failures_total 0\nweir_limit_reached_total{limit=\"connections.max.idle.ms\"} 4".to_owned(),
+        ),
+        ..Host::default()
+    };
+    host.limits.open_files = Some(1 << 20);
+    let topic = Topic {
+        name: "orders".to_owned(),
+        replicas: 3,
+        min_in_sync: Some(2),
+        caches: true,
+    };
+    Facts {
+        brokers: (0..3).map(broker).collect(),
+        topics: vec![topic],
+        hosts: vec![host],
+        ..Facts::default()
+    }
+}
+
+fn set(facts: &mut Facts, name: &str, value: &str) {
+    for broker in &mut facts.brokers {
+        broker.settings.insert(name.to_owned(), value.to_owned());
+    }
+}
+
+/// One change of what is sound gives this finding, and no other.
+#[track_caller]
+fn finds(severity: Severity, kind: &str, change: impl FnOnce(&mut Facts)) {
+    let mut facts = sound();
+    change(&mut facts);
+    let found = judge(&facts);
+    let said: Vec<_> = found.iter().map(|it| (it.severity, it.kind.as_str())).collect();
+    assert_eq!(said, [(severity, kind)], "{found:#?}");
+}
+
+#[track_caller]
+fn finds_on_host(severity: Severity, kind: &str, change: impl FnOnce(&mut Host)) {
+    finds(severity, kind, |facts| change(&mut facts.hosts[0]));
+}
+
+#[test]
+fn nothing_is_said_of_what_is_sound_or_unknown() {
+    assert_eq!(judge(&sound()), []);
+    let mut unknown = sound();
+    (unknown.brokers[1], unknown.hosts[0]) = (Broker::default(), Host::default());
+    assert_eq!(judge(&unknown), []);
+}
+
+#[test]
+fn what_lies_below_the_data() {
+    for (severity, kind, filesystem) in [
+        (Problem, "data_in_memory", "tmpfs"),
+        (Problem, "data_in_container", "overlay"),
+        (Warning, "filesystem_remote", "nfs4"),
+        (Warning, "filesystem_remote", "fuse.sshfs"),
+    ] {
+        finds_on_host(severity, kind, |it| {
+            it.mount.as_mut().unwrap().kind = filesystem.to_owned()
+        });
+    }
+    for (severity, kind, option) in [(Problem, "syncs_unsafe", "nobarrier"), (Warning, "mount_slow", "sync")] {
+        finds_on_host(severity, kind, |it| {
+            it.mount.as_mut().unwrap().options.push(option.to_owned())
+        });
+    }
+    for (median_ms, slowest_ms) in [(21.0, 30.0), (1.0, 1500.0)] {
+        finds_on_host(Warning, "disk_slow", |it| {
+            it.syncs = Some(Ok(Syncs { median_ms, slowest_ms }))
+        });
+    }
+    finds_on_host(Problem, "disk_refuses", |it| it.syncs = Some(Err("no".to_owned())));
+    finds_on_host(Problem, "disk_full", |it| {
+        (it.broker, it.bytes) = (None, Some((100 << 20, GIB)))
+    });
+    finds_on_host(Warning, "disk_low", |it| {
+        (it.broker, it.bytes) = (None, Some((GIB, 20 * GIB)))
+    });
+    finds_on_host(Warning, "inodes_low", |it| it.inodes = Some((900, 1 << 20)));
+    finds_on_host(Advice, "kernel_old", |it| it.kernel = Some("5.4.0-1".to_owned()));
+    finds_on_host(Advice, "filesystem_shared", |it| {
+        it.mount.as_mut().unwrap().point = "/".into()
+    });
+    finds_on_host(Advice, "data_readable", |it| it.mode = Some(0o755));
+}
+
+#[test]
+fn limits_memory_and_the_clock() {
+    finds_on_host(Problem, "open_files", |it| {
+        it.process.as_mut().unwrap().open_files = 900_000
+    });
+    finds_on_host(Warning, "open_files", |it| it.limits.open_files = Some(150));
+    finds_on_host(Advice, "open_files", |it| it.limits.open_files = Some(1024));
+    finds_on_host(Problem, "file_size_limit", |it| it.limits.file_bytes = Some(GIB - 1));
+    finds_on_host(Warning, "address_limit", |it| it.limits.address_bytes = Some(GIB));
+    finds_on_host(Warning, "page_cache_small", |it| {
+        it.memory.as_mut().unwrap().available_bytes = 1 << 20
+    });
+    finds_on_host(Warning, "swapped", |it| {
+        it.process.as_mut().unwrap().swapped_bytes = GIB
+    });
+    finds_on_host(Advice, "swappiness", |it| it.memory.as_mut().unwrap().swap_bytes = GIB);
+    finds_on_host(Advice, "runs_as_root", |it| it.process.as_mut().unwrap().is_root = true);
+    finds_on_host(Warning, "clock_set_back", |it| {
+        it.clock.journal_written_ms = Some(DAY_MS)
+    });
+    finds_on_host(Warning, "clock_unsynchronized", |it| {
+        it.clock.is_synchronized = Some(false)
+    });
+    finds_on_host(Advice, "clock_slow", |it| it.clock.source = Some("hpet".to_owned()));
+    finds(Warning, "clocks_differ", |it| it.brokers[2].clock_ahead = Some(-3));
+    for (severity, kind, sample) in [
+        (Problem, "syncs_failed", "weir_sync_failures_total 1"),
+        (
+            Advice,
+            "limit_reached",
+            "weir_limit_reached_total{limit=\"max.connections\"} 2",
+        ),
+    ] {
+        finds_on_host(severity, kind, |it| it.metrics = Some(sample.to_owned()));
+    }
+}
+
+#[test]
+fn settings_at_odds() {
+    for (severity, kind, name, value) in [
+        (Warning, "replicas_above_brokers", "default.replication.factor", "4"),
+        (Warning, "batch_above_request", "message.max.bytes", "1001"),
+        (Warning, "cleaner_off", "log.cleaner.enable", "false"),
+        (Warning, "tables_above_memory", "weir.tables.memory.bytes", "5000000000"),
+        (Advice, "offsets_expire_first", "log.retention.minutes", "10081"),
+        (Advice, "scrub_off", "weir.scrub.bytes.per.second", "0"),
+    ] {
+        finds(severity, kind, |it| set(it, name, value));
+    }
+    finds(Problem, "min_insync_above_replicas", |it| {
+        it.topics[0].min_in_sync = Some(4)
+    });
+    finds(Warning, "min_insync_is_all", |it| it.topics[0].min_in_sync = Some(3));
+    finds(Warning, "few_replicas", |it| it.topics[0].replicas = 2);
+    finds(Warning, "racks_partly", |it| it.brokers[0].rack = Some("a".to_owned()));
+    finds(Warning, "settings_differ", |it| {
+        _ = it.brokers[1].settings.remove("log.retention.hours")
+    });
+    for (severity, kind, brokers) in [(Warning, "two_brokers", 2), (Advice, "caching_alone", 1)] {
+        finds(severity, kind, |it| {
+            set(it, "default.replication.factor", "1");
+            it.brokers.truncate(brokers);
+            (it.topics[0].replicas, it.topics[0].min_in_sync) = (brokers, Some(1));
+        });
+    }
+}
+
+#[test]
+fn who_can_get_in() {
+    let map = "listener.security.protocol.map";
+    for (severity, kind, name, value) in [
+        (Problem, "listener_open", map, "CLIENTS:PLAINTEXT"),
+        (Problem, "listener_open", "listeners", "PLAINTEXT://10.0.0.1:9092"),
+        (Warning, "listener_unencrypted", map, "clients:SASL_PLAINTEXT"),
+        (Warning, "listener_anonymous", map, "CLIENTS:SSL"),
+        (
+            Warning,
+            "nodes_unencrypted",
+            "controller.quorum.voters",
+            "0@a:9093,1@b:9093",
+        ),
+        (Warning, "nodes_unencrypted", "weir.peer.plaintext.allowed", "true"),
+        (Warning, "no_authorizer", "authorizer.class.name", ""),
+        (Advice, "open_by_default", "allow.everyone.if.no.acl.found", "true"),
+    ] {
+        finds(severity, kind, |it| set(it, name, value));
+    }
+    let mut facts = sound();
+    set(&mut facts, map, "CLIENTS:SSL,NODES:SSL");
+    set(&mut facts, "controller.quorum.voters", "0@a:9093,1@b:9093");
+    set(&mut facts, "listener.name.clients.ssl.client.auth", "required");
+    assert_eq!(judge(&facts), []);
+    for (severity, day) in [(Warning, 1), (Warning, 23), (Problem, 24), (Problem, 31)] {
+        finds(severity, "certificate_ends", |it| it.now_ms = day * DAY_MS);
+    }
+}
+
+#[test]
+fn the_worst_comes_first_and_what_brokers_share_once() {
+    let mut facts = sound();
+    set(&mut facts, "weir.scrub.bytes.per.second", "0");
+    facts.topics[0].replicas = 2;
+    facts.hosts[0].limits.file_bytes = Some(1);
+    let found = judge(&facts);
+    let said: Vec<_> = found.iter().map(|it| (it.kind.as_str(), it.subject.as_str())).collect();
+    let all = "broker 0, broker 1, broker 2";
+    assert_eq!(
+        said,
+        [
+            ("file_size_limit", "broker 0"),
+            ("few_replicas", "orders"),
+            ("scrub_off", all)
+        ]
+    );
+}

@@ -1,0 +1,108 @@
+//! `weir doctor`: what to change of a cluster and of the machine that one of its brokers runs on, worst first.
+//!
+//! [`look`] gathers [`facts`], and changes nothing; [`judge`] is pure. What could not be looked at is said, for no finding is not
+//! the same as nothing wrong.
+
+pub(super) mod facts;
+mod judge;
+mod listeners;
+pub(super) mod look;
+
+use std::path::PathBuf;
+
+use clap::Args;
+use serde::Serialize;
+
+use super::cluster_args::{ClusterArgs, block_on};
+use super::error::ToolError;
+use super::output::{Cell, OutputArgs, Page, Report};
+use facts::Facts;
+use judge::{Finding, Severity};
+use weir_config::HostPort;
+
+/// Arguments of `weir doctor`.
+#[derive(Debug, Args)]
+pub struct DoctorArgs {
+    #[command(flatten)]
+    patient: PatientArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// What is looked at.
+#[derive(Debug, Args)]
+pub(super) struct PatientArgs {
+    /// A data directory on this machine [default: those that the brokers name, where they are here]
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    /// The admin port of the broker of that directory [default: its weir.admin.listen]
+    #[arg(long, value_name = "HOST:PORT")]
+    admin: Option<HostPort>,
+    /// Ask no broker: for one that does not start, or before there is one
+    #[arg(long, requires = "data_dir")]
+    host_only: bool,
+    #[command(flatten)]
+    pub(super) cluster: ClusterArgs,
+}
+
+/// What was found.
+#[derive(Debug, Serialize)]
+pub(super) struct Diagnosis {
+    /// Whether there is no problem; warnings and advice may be there.
+    healthy: bool,
+    findings: Vec<Finding>,
+    looked_at: Vec<String>,
+    not_looked_at: Vec<String>,
+}
+
+impl Diagnosis {
+    pub(super) fn of(facts: &Facts) -> Self {
+        let findings = judge::judge(facts);
+        let brokers = facts.brokers.iter().map(|it| format!("broker {}", it.id));
+        let hosts = facts.hosts.iter().map(|host| match &host.syncs {
+            Some(Ok(syncs)) => format!("{} (a sync takes {:.1} ms)", host.data_dir.display(), syncs.median_ms),
+            _ => host.data_dir.display().to_string(),
+        });
+        Diagnosis {
+            healthy: findings.iter().all(|it| it.severity != Severity::Problem),
+            findings,
+            looked_at: brokers.chain(hosts).collect(),
+            not_looked_at: facts.unseen.clone(),
+        }
+    }
+}
+
+impl Report for Diagnosis {
+    fn draw(&self, page: &mut Page) {
+        if self.findings.is_empty() {
+            page.line(Cell::good("nothing to change"));
+        }
+        for finding in &self.findings {
+            let text = format!("{}: {}", finding.subject, finding.detail);
+            page.line(match finding.severity {
+                Severity::Problem => Cell::bad(format!("problem  {text}")),
+                Severity::Warning => Cell::strong(format!("warning  {text}")),
+                Severity::Advice => Cell::plain(format!("advice   {text}")),
+            });
+            page.line(Cell::plain(format!("         {}", finding.step)));
+        }
+        if !self.looked_at.is_empty() {
+            page.line(Cell::dim(format!("looked at {}", self.looked_at.join(", "))));
+        }
+        for unseen in &self.not_looked_at {
+            page.line(Cell::dim(format!("not looked at {unseen}")));
+        }
+    }
+}
+
+/// Runs `weir doctor`.
+pub(super) fn run(args: &DoctorArgs) -> Result<(), ToolError> {
+    block_on(async {
+        let diagnosis = Diagnosis::of(&look::look(&args.patient).await?.0);
+        args.output.show(&diagnosis)?;
+        match diagnosis.healthy {
+            true => Ok(()),
+            false => Err(ToolError::Reported),
+        }
+    })
+}

@@ -1,0 +1,202 @@
+//! A table's log, read as a consumer of committed records reads it.
+
+use std::sync::Arc;
+
+use client::admin::{ConfigSource, OffsetSpec, Resource, ResourceKind, Topic};
+use client::consume::{Consumer, FetchOptions, Position};
+use client::{Cluster, ErrorCode};
+use files::{Layout, Row, Settings, Spool};
+use storage::record_batch::Record;
+
+use super::now_ms;
+use crate::error::ToolError;
+use crate::progress::Progress;
+
+/// The header that says when a row ends.
+pub(super) const EXPIRES: &str = "expires";
+/// So often reading goes on with what was written meanwhile; then the cleaner is taken to be faster.
+const MOST_ROUNDS: usize = 20;
+
+/// The topic of a table.
+pub(in crate::kv) struct Log {
+    cluster: Arc<Cluster>,
+    pub(in crate::kv) topic: Topic,
+    /// What is set on it, and what its rows need of the brokers' settings.
+    pub(in crate::kv) settings: Settings,
+    /// For how long a deletion stays in it.
+    deletions_ms: i64,
+}
+
+/// How far a log was read.
+pub(in crate::kv) struct Reached {
+    /// For each partition the first offset that was not, and when they were asked for.
+    pub(in crate::kv) offsets: Vec<i64>,
+    pub(in crate::kv) taken_ms: i64,
+    pub(in crate::kv) records: u64,
+    /// Whether any record had left the log.
+    pub(in crate::kv) has_gaps: bool,
+}
+
+impl Log {
+    /// That of a table; nothing if there is no such topic.
+    pub(in crate::kv) async fn find(cluster: &Arc<Cluster>, name: &str) -> Result<Option<Self>, ToolError> {
+        let topic = match cluster.topic(name).await {
+            Err(problem) if problem.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => return Ok(None),
+            topic => topic?,
+        };
+        let resource = Resource {
+            kind: ResourceKind::Topic,
+            name: name.to_owned(),
+        };
+        let entries = cluster.configs(&resource, false).await;
+        let needed = "what its keys and values are stands in its settings, which need the right DescribeConfigs";
+        let entries = entries.map_err(|problem| super::and(problem.into(), needed))?;
+        let value = |name: &str| entries.iter().find(|entry| entry.name == name)?.value.as_deref();
+        if value("kv.enable") != Some("true") {
+            return Err(ToolError::Failed(format!(
+                "{name} is no table\n  it becomes one with `weir topic alter {name} --set cleanup.policy=compact --set kv.enable=true`"
+            )));
+        }
+        let kept = entries.iter().filter(|entry| match entry.source {
+            ConfigSource::TOPIC => true,
+            ConfigSource::DEFAULT => false,
+            _ => entry.name == "max.message.bytes" || entry.name.starts_with("kv."),
+        });
+        Ok(Some(Log {
+            cluster: cluster.clone(),
+            topic,
+            settings: kept
+                .filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?)))
+                .collect(),
+            deletions_ms: value("delete.retention.ms").and_then(|ms| ms.parse().ok()).unwrap_or(0),
+        }))
+    }
+
+    /// An offset of each partition; its end where it has no such.
+    pub(in crate::kv) async fn offsets(&self, spec: OffsetSpec) -> Result<Vec<i64>, ToolError> {
+        let ask = async |spec: OffsetSpec| {
+            let partitions = self.topic.partitions.iter();
+            let asked: Vec<_> = partitions
+                .map(|it| ((self.topic.name.clone(), it.index), spec))
+                .collect();
+            self.cluster.offsets(&asked, true).await
+        };
+        let found = ask(spec).await?;
+        if found.values().all(Option::is_some) {
+            return Ok(found.into_values().flatten().collect());
+        }
+        // What is written between the two questions is looked at again.
+        let (ends, found) = (ask(OffsetSpec::Latest).await?, ask(spec).await?);
+        let offsets = found.into_values().zip(ends.into_values());
+        Ok(offsets.map(|(found, end)| found.or(end).unwrap_or(0)).collect())
+    }
+
+    /// Reads from these offsets to the end.
+    ///
+    /// The cleaner may take a record away before it is read, for a newer one that lies behind the end which was asked for: its row would
+    /// be missing. So after a round with gaps, reading goes on to the end that the log has by then. Only a round without any is the last.
+    pub(in crate::kv) async fn read_to_end(&self, from: Vec<i64>, spool: &mut Spool) -> Result<Reached, ToolError> {
+        let mut reached = self.read(from, OffsetSpec::Latest, spool).await?;
+        if !reached.has_gaps {
+            return Ok(reached);
+        }
+        for _ in 0..MOST_ROUNDS {
+            let more = self.read(reached.offsets, OffsetSpec::Latest, spool).await?;
+            let is_whole = !more.has_gaps;
+            reached = Reached {
+                records: reached.records + more.records,
+                has_gaps: true,
+                ..more
+            };
+            if is_whole {
+                return Ok(reached);
+            }
+        }
+        let name = &self.topic.name;
+        Err(ToolError::Failed(format!(
+            "{name} is written and compacted faster than it is read, so rows could be missing\n  try again, or hold the cleaner back \
+             with `weir topic alter {name} --set min.compaction.lag.ms=3600000`"
+        )))
+    }
+
+    /// Reads from these offsets to those.
+    pub(in crate::kv) async fn read(
+        &self,
+        from: Vec<i64>,
+        to: OffsetSpec,
+        spool: &mut Spool,
+    ) -> Result<Reached, ToolError> {
+        let (name, taken_ms) = (&self.topic.name, now_ms());
+        let ends = self.offsets(to).await?;
+        let offsets: Vec<_> = ends.iter().zip(&from).map(|(end, from)| *end.max(from)).collect();
+        let spans = || from.iter().copied().zip(offsets.iter().copied());
+        let expected: u64 = spans().map(|(next, end)| end.abs_diff(next)).sum();
+        let positions = spans()
+            .zip(0..)
+            .map(|((next, end), index)| ((name.clone(), index), Position { next, end: Some(end) }));
+        let mut consumer = Consumer::start(self.cluster.clone(), positions.collect(), FetchOptions::default());
+        let layout = Layout::of(&self.settings, self.topic.partitions.len() as i32)?;
+        let progress = Progress::records(Some(expected), expected >= super::MANY);
+        let (mut records, mut bytes, mut room) = (0, 0, Vec::new());
+        while let Some(chunk) = consumer.next().await? {
+            for (record, _) in &chunk.decoded.records {
+                let key = record.key.as_deref();
+                match (
+                    key.and_then(|key| layout.shown(chunk.partition.1, key, &mut room)),
+                    &record.value,
+                ) {
+                    (Some(key), Some(value)) => {
+                        let expires = end_of(record);
+                        spool.put(Row { key, value, expires })?;
+                        bytes += value.len() as u64;
+                    }
+                    (Some(key), None) => spool.delete(key)?,
+                    (None, _) => {}
+                }
+            }
+            records += chunk.decoded.records.len() as u64;
+            progress.set(records, bytes);
+        }
+        progress.finish();
+        if self.cluster.topic(name).await?.id != self.topic.id {
+            return Err(ToolError::Failed(format!(
+                "{name} was deleted and made anew while it was read"
+            )));
+        }
+        Ok(Reached {
+            offsets,
+            taken_ms,
+            records,
+            has_gaps: records + consumer.unseen() < expected,
+        })
+    }
+
+    /// What to tell if deletions may have left the log that were written after this time.
+    pub(in crate::kv) fn lost_deletions(&self, reached: &Reached, since_ms: i64) -> Option<String> {
+        let age_ms = now_ms().saturating_sub(since_ms);
+        (reached.has_gaps && age_ms >= self.deletions_ms).then(|| {
+            format!(
+                "the log of {} no longer has all records of the last {age_ms} ms, and keeps deletions for only {} ms \
+                 (delete.retention.ms): ROWS THAT WERE DELETED IN THAT TIME MAY BE BACK",
+                self.topic.name, self.deletions_ms
+            )
+        })
+    }
+}
+
+fn end_of(record: &Record) -> Option<i64> {
+    let header = record.headers.iter().rfind(|header| header.key == EXPIRES)?;
+    str::from_utf8(header.value.as_deref()?).ok()?.trim().parse().ok()
+}
+
+/// Offsets as revisions are written: `0:41 1:7`.
+pub(in crate::kv) fn shown(offsets: &[i64]) -> String {
+    const MOST: usize = 8;
+    let shown = offsets
+        .iter()
+        .take(MOST)
+        .enumerate()
+        .map(|(partition, offset)| format!("{partition}:{offset}"));
+    let more = (offsets.len() > MOST).then(|| "…".to_owned());
+    shown.chain(more).collect::<Vec<_>>().join(" ")
+}

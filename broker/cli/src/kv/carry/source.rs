@@ -1,0 +1,58 @@
+//! What is imported, as a file of this machine that can be read more than once.
+
+use std::fs::File;
+use std::io::{self, Read, Write};
+
+use futures_util::StreamExt;
+use objects::Place;
+use objects::object_store::{self, ObjectStoreExt};
+
+use super::cannot;
+use crate::error::ToolError;
+
+/// All of standard input.
+pub(in crate::kv) fn standard_input() -> Result<File, ToolError> {
+    copy_of(io::stdin().lock()).map_err(|problem| cannot("keep a copy of", "standard input", problem))
+}
+
+/// A file itself; of a pipe or an object, a copy.
+pub(in crate::kv) async fn open(place: &Place) -> Result<File, ToolError> {
+    let Some(path) = &place.local else {
+        return download(place).await;
+    };
+    let open = || -> io::Result<File> {
+        let file = File::open(path)?;
+        if file.metadata()?.is_file() {
+            Ok(file)
+        } else {
+            copy_of(file)
+        }
+    };
+    open().map_err(|problem| cannot("read", place, problem))
+}
+
+async fn download(place: &Place) -> Result<File, ToolError> {
+    let not_read = |problem: object_store::Error| match problem {
+        object_store::Error::NotFound { .. } => cannot("read", place, "there is no such object"),
+        problem => cannot("read", place, problem),
+    };
+    let not_kept = |problem: io::Error| {
+        cannot(
+            "keep a copy of",
+            place,
+            format!("{problem}; name another folder in TMPDIR"),
+        )
+    };
+    let mut pieces = place.store.get(&place.path).await.map_err(not_read)?.into_stream();
+    let mut copy = tempfile::tempfile().map_err(not_kept)?;
+    while let Some(piece) = pieces.next().await {
+        copy.write_all(&piece.map_err(not_read)?).map_err(not_kept)?;
+    }
+    Ok(copy)
+}
+
+fn copy_of(mut source: impl Read) -> io::Result<File> {
+    let mut copy = tempfile::tempfile()?;
+    io::copy(&mut source, &mut copy)?;
+    Ok(copy)
+}

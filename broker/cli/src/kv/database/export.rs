@@ -1,0 +1,113 @@
+//! `weir kv export` to a database.
+//!
+//! Invariant: rows of theirs are deleted only for `--replace`, or for a deletion in the log that is followed.
+
+use clap::Args;
+use databases::{Extent, Position, Sink, Theirs, Writing};
+use files::{Layout, Origin, Rows, has_schemas};
+
+use super::follow::Follower;
+use super::persist::{self, Setback};
+use super::{Given, HEADING, TheirTable, tell};
+use crate::cluster_args::ClusterArgs;
+use crate::error::ToolError;
+use crate::kv::carry::log::{self, Log};
+use crate::kv::carry::{and, beside, counted};
+use crate::kv::export::{self, Taken};
+
+/// What an export to a database takes.
+#[derive(Debug, Args)]
+pub(in crate::kv) struct ToDatabase {
+    #[command(flatten)]
+    which: TheirTable,
+    /// The columns there that get the key, with commas between them [default: the primary key; _key in a new table]
+    #[arg(long, value_name = "COLUMN", value_delimiter = ',', help_heading = HEADING)]
+    key: Vec<String>,
+    /// Delete the rows that it has, in the same transaction; with --follow only where it cannot go on from its offsets
+    #[arg(long, help_heading = HEADING)]
+    pub(super) replace: bool,
+    /// Keep it up to date until this is stopped, each change exactly once; the offsets stand in weir_offsets beside it
+    #[arg(long, help_heading = HEADING)]
+    follow: bool,
+}
+
+impl ToDatabase {
+    /// The table that is meant; nothing if the place is no database.
+    pub(in crate::kv) fn theirs(&self, table: &str, place: &str, of_files: bool) -> Result<Option<Theirs>, ToolError> {
+        let of_databases = self.replace || self.follow || !self.key.is_empty();
+        self.which.find(table, place, Given { of_files, of_databases })
+    }
+
+    pub(in crate::kv) async fn run(&self, cluster: &ClusterArgs, name: &str, theirs: &Theirs) -> Result<(), ToolError> {
+        if self.follow {
+            return persist::until_stopped(&mut Follower::new(self, cluster, name, theirs), theirs).await;
+        }
+        let once = async {
+            let log = export::table(&cluster.connect().await?, name).await?;
+            let mut sink = Sink::open(theirs).await?;
+            let before = sink.position().await?;
+            if before.is_some() && !self.replace && sink.has_rows().await? == Some(true) {
+                return Err(Setback::wrong(
+                    "a follower keeps its offsets for it: go on from them with --follow, or fill it anew with --replace",
+                ));
+            }
+            let taken = take(&log, cluster).await?;
+            self.fill(&mut sink, theirs, &log, taken, before).await
+        };
+        once.await.map(drop).map_err(|setback| {
+            let outcome = match setback {
+                Setback::Database(databases::Error::Away(_)) => "all rows or none were written: it can be run again",
+                _ => "no row was written",
+            };
+            and(setback.ending(theirs), outcome)
+        })
+    }
+
+    /// Writes a whole table, and its position where one is kept. That from before has to be read before the rows are.
+    pub(super) async fn fill(
+        &self,
+        sink: &mut Sink,
+        theirs: &Theirs,
+        log: &Log,
+        (rows, origin): (Rows, Origin),
+        before: Option<Position>,
+    ) -> Result<Option<Position>, Setback> {
+        let extent = if self.replace { Extent::Whole } else { Extent::Rows };
+        let written = sink.write(rows, self.writing(&origin, extent, before)?).await?;
+        for note in &written.notes {
+            tell(format_args!("weir: {theirs}: {note}"));
+        }
+        let left_out = match written.gone {
+            0 => String::new(),
+            count => format!("; left out: {} with no JSON object", counted(count, "key")),
+        };
+        let how = match has_schemas(&log.settings) {
+            true => "by their schemas".to_owned(),
+            false => format!("as it was before the offsets {}", log::shown(&origin.offsets)),
+        };
+        let rows = counted(written.rows, "row");
+        tell(format_args!(
+            "exported {rows} of {} to {theirs}, {how}{left_out}",
+            origin.table
+        ));
+        Ok(written.position)
+    }
+
+    pub(super) fn writing(&self, origin: &Origin, extent: Extent, before: Option<Position>) -> files::Result<Writing> {
+        let (topic, id) = (origin.table.clone(), origin.topic_id.clone());
+        let after = Position::new(topic, id, origin.offsets.clone(), origin.taken_ms);
+        Ok(Writing {
+            layout: Layout::of(&origin.settings, origin.partitions())?,
+            keys: self.key.clone(),
+            extent,
+            after: (self.follow || before.is_some()).then_some(after),
+            before,
+        })
+    }
+}
+
+/// The rows of a table as it is now; values that have schemas as JSON.
+pub(super) async fn take(log: &Log, cluster: &ClusterArgs) -> Result<(Rows, Origin), ToolError> {
+    let Taken { spool, origin } = Taken::of_rows(log, cluster, &std::env::temp_dir()).await?;
+    Ok((beside(move || spool.finish()).await?, origin))
+}

@@ -1,0 +1,148 @@
+//! `weir kv import` from a database: its rows are read and checked to their end, then they are written.
+
+use std::time::Duration;
+
+use clap::Args;
+use client::Cluster;
+use client::admin::Topic;
+use databases::{Source, Theirs};
+use files::{Destination, Reading, Rows, Settings, has_schemas};
+
+use super::persist::{self, Setback};
+use super::poll::Poller;
+use super::{Given, HEADING, TheirTable, tell};
+use crate::cluster_args::ClusterArgs;
+use crate::door::Door;
+use crate::error::ToolError;
+use crate::kv::carry::log::Log;
+use crate::kv::carry::{and, by_schema, counted, table};
+use crate::kv::row;
+
+/// Where nothing else is said.
+const EVERY: Duration = Duration::from_secs(5);
+const OVERLAP: Duration = Duration::from_secs(60);
+const LONGEST: Duration = Duration::from_secs(86_400);
+
+/// What an import from a database takes.
+#[derive(Debug, Args)]
+pub(in crate::kv) struct FromDatabase {
+    #[command(flatten)]
+    which: TheirTable,
+    /// Go on with rows that change there, until this is stopped. Deletions are not seen
+    #[arg(long, requires = "changed", conflicts_with = "dry_run", help_heading = HEADING)]
+    follow: bool,
+    /// The timestamp or counter that grows whenever a row is written
+    #[arg(long, value_name = "COLUMN", requires = "follow", help_heading = HEADING)]
+    changed: Option<String>,
+    /// Between two polls: seconds, or 500ms, 5m [default: 5]
+    #[arg(long, value_name = "TIME", value_parser = period, requires = "follow", help_heading = HEADING)]
+    every: Option<Duration>,
+    /// The longest that a transaction takes there; rows that are committed later can be missed [default: 1m]
+    #[arg(long, value_name = "TIME", value_parser = period, requires = "follow", help_heading = HEADING)]
+    overlap: Option<Duration>,
+}
+
+/// What every import is told.
+pub(in crate::kv) struct Import<'i> {
+    pub(in crate::kv) cluster: &'i ClusterArgs,
+    pub(in crate::kv) name: &'i str,
+    pub(in crate::kv) theirs: &'i Theirs,
+    /// Of a table that is made.
+    pub(in crate::kv) partitions: i32,
+    pub(in crate::kv) is_dry: bool,
+    pub(in crate::kv) reading: &'i ReadingFor<'i>,
+}
+
+/// How rows are read for a table that is there, or is not.
+type ReadingFor<'r> = dyn Fn(Option<&Log>) -> Result<Reading, ToolError> + 'r;
+
+impl FromDatabase {
+    /// The table that is meant; nothing if the place is no database.
+    pub(in crate::kv) fn theirs(&self, table: &str, place: &str, of_files: bool) -> Result<Option<Theirs>, ToolError> {
+        let of_databases = self.follow;
+        self.which.find(table, place, Given { of_files, of_databases })
+    }
+
+    pub(in crate::kv) async fn run(&self, import: &Import<'_>) -> Result<(), ToolError> {
+        let Some(column) = &self.changed else {
+            return import.once().await.map_err(|setback| setback.ending(import.theirs));
+        };
+        let mut poller = Poller::new(
+            import,
+            column,
+            self.every.unwrap_or(EVERY),
+            self.overlap.unwrap_or(OVERLAP),
+        );
+        persist::until_stopped(&mut poller, import.theirs).await
+    }
+}
+
+impl Import<'_> {
+    async fn once(&self) -> Result<(), Setback> {
+        let (cluster, name) = (self.cluster.connect().await?, self.name);
+        let existing = Log::find(&cluster, name).await?;
+        let reading = (self.reading)(existing.as_ref())?;
+        let wanted = wanted(&reading).clone();
+        let read = Source::open(self.theirs).await?.read(reading).await?;
+        let rows = read.spool.finish()?;
+        self.tell_of_repeats(read.count, &rows);
+        if self.is_dry {
+            tell(format_args!(
+                "would import {} into {name}",
+                counted(rows.count(), "row")
+            ));
+            return Ok(());
+        }
+        // Rows for a table with schemas were read as JSON, which a broker has to encode.
+        let mut settings = read.settings;
+        settings.extend(wanted);
+        let topic = self.topic(&cluster, existing.as_ref(), &settings).await?;
+        let written = match has_schemas(&settings) {
+            true => by_schema::fill(&Door::new(self.cluster)?, name, rows).await,
+            false => table::fill(cluster, &topic, &settings, rows).await,
+        };
+        let again = "the same import can be run again: it replaces what it has written";
+        let written = written.map_err(|problem| and(problem, again))?;
+        tell(format_args!("imported {} into {name}", counted(written, "row")));
+        Ok(())
+    }
+
+    pub(super) async fn topic(
+        &self,
+        cluster: &Cluster,
+        existing: Option<&Log>,
+        settings: &Settings,
+    ) -> Result<Topic, ToolError> {
+        match existing {
+            Some(log) => Ok(log.topic.clone()),
+            None => table::make(cluster, self.name, settings, self.partitions).await,
+        }
+    }
+
+    pub(super) fn tell_of_repeats(&self, count: u64, rows: &Rows) {
+        if count > rows.count() {
+            let repeats = counted(count - rows.count(), "row");
+            tell(format_args!(
+                "weir: {}: left out: {repeats} whose key another one has too",
+                self.theirs
+            ));
+        }
+    }
+}
+
+/// The settings that the table has, or that were given for it.
+pub(super) fn wanted(reading: &Reading) -> &Settings {
+    let (Destination::Existing(settings) | Destination::New(settings)) = &reading.destination;
+    settings
+}
+
+fn period(text: &str) -> Result<Duration, String> {
+    let period = match text.strip_suffix("ms").and_then(|ms| ms.parse().ok()) {
+        Some(ms) => Duration::from_millis(ms),
+        None => Duration::from_secs(row::seconds(text)?),
+    };
+    match period.is_zero() || period > LONGEST {
+        true => Err("it must be more than nothing, and a day at most".to_owned()),
+        false => Ok(period),
+    }
+}

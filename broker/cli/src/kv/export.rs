@@ -1,0 +1,194 @@
+//! `weir kv export`.
+
+use std::fmt;
+use std::io::IsTerminal;
+use std::path::Path;
+use std::sync::Arc;
+
+use clap::{Args, ValueHint};
+use client::Cluster;
+use client::admin::OffsetSpec;
+use files::{Format, Origin, Spool, has_schemas};
+
+use super::carry::log::{self, Log};
+use super::carry::target::Target;
+use super::carry::{self, FormatName, STANDARD, by_schema, counted, now_ms};
+use super::{TableArgs, database};
+use crate::cluster_args::ClusterArgs;
+use crate::door::Door;
+use crate::error::{ToolError, did_you_mean};
+use crate::output::human_bytes;
+use crate::signals;
+
+#[derive(Debug, Args)]
+pub(super) struct ExportArgs {
+    #[command(flatten)]
+    table: TableArgs,
+    /// A file, s3://BUCKET/PATH, or - for standard output; one that is there is replaced. Or a database: postgres://…, mysql://…, sqlite:FILE
+    #[arg(value_hint = ValueHint::FilePath)]
+    file: String,
+    /// Its format [default: by the end of its name; jsonl for standard output]
+    #[arg(long, value_enum)]
+    format: Option<FormatName>,
+    #[command(flatten)]
+    database: database::export::ToDatabase,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+/// A table as it was at one moment.
+pub(super) struct Taken {
+    pub(super) spool: Spool,
+    pub(super) origin: Origin,
+}
+
+/// What was written.
+pub(super) struct Exported {
+    origin: Origin,
+    rows: u64,
+    /// Keys whose latest record is no row.
+    invalid: u64,
+    bytes: u64,
+}
+
+pub(super) async fn run(args: &ExportArgs) -> Result<(), ToolError> {
+    let of_files = args.format.is_some();
+    if let Some(theirs) = args.database.theirs(&args.table.table, &args.file, of_files)? {
+        return args.database.run(&args.cluster, &args.table.table, &theirs).await;
+    }
+    let format = args.format()?;
+    let place = (args.file != STANDARD).then(|| carry::place(&args.file)).transpose()?;
+    let log = table(&args.cluster.connect().await?, &args.table.table).await?;
+    let target = match &place {
+        Some(place) => Target::open(place).await?,
+        None => Target::standard_output(),
+    };
+    let is_stream = target.is_stream();
+    let export = async {
+        Taken::of_rows(&log, &args.cluster, &target.folder())
+            .await?
+            .write(format, target)
+            .await
+    };
+    let exported = tokio::select! {
+        biased;
+        // Who waits for a stream's reader hears no signal: there it ends the process, as ever.
+        () = signals::stopped(), if !is_stream => return Err(ToolError::Failed(format!("stopped: {} was not written", args.file))),
+        exported = export => exported?,
+    };
+    match has_schemas(&log.settings) {
+        true => eprintln!(
+            "exported {} of {} ({}), by their schemas",
+            counted(exported.rows, "row"),
+            log.topic.name,
+            human_bytes(exported.bytes)
+        ),
+        false => eprintln!("exported {exported}"),
+    }
+    Ok(())
+}
+
+impl ExportArgs {
+    fn format(&self) -> Result<Format, ToolError> {
+        let is_standard = self.file == STANDARD;
+        match self.format.map(Format::from).or_else(|| Format::of_name(&self.file)) {
+            Some(Format::Parquet) if is_standard && std::io::stdout().is_terminal() => Err(ToolError::Usage(
+                "Parquet is nothing for a terminal: name a file, or send it on with a pipe".to_owned(),
+            )),
+            Some(format) => Ok(format),
+            None if is_standard => Ok(Format::JsonLines),
+            None => Err(ToolError::Usage(format!(
+                "the name {} says no format: end it with .parquet, .csv or .jsonl, or add --format; a database of SQLite is sqlite:FILE",
+                self.file
+            ))),
+        }
+    }
+}
+
+/// The log of a table that has to be there.
+pub(super) async fn table(cluster: &Arc<Cluster>, name: &str) -> Result<Log, ToolError> {
+    if let Some(log) = Log::find(cluster, name).await? {
+        return Ok(log);
+    }
+    let topics = cluster.topics().await.unwrap_or_default();
+    let near = did_you_mean(name, topics.iter().map(|topic| topic.name.as_str()));
+    Err(ToolError::Failed(format!(
+        "there is no table {name}{near}\n  list the topics with `weir topic list`"
+    )))
+}
+
+impl Taken {
+    /// Reads a table as it is now. Its rows are kept in this folder.
+    pub(super) async fn of(log: &Log, folder: &Path) -> Result<Self, ToolError> {
+        let begun_ms = now_ms();
+        let mut spool = Spool::new(folder, begun_ms)?;
+        let reached = log
+            .read_to_end(log.offsets(OffsetSpec::Earliest).await?, &mut spool)
+            .await?;
+        if let Some(warning) = log.lost_deletions(&reached, begun_ms) {
+            eprintln!("weir: {warning}");
+        }
+        let origin = Origin {
+            table: log.topic.name.clone(),
+            topic_id: log.topic.id.to_string(),
+            taken_ms: reached.taken_ms,
+            offsets: reached.offsets,
+            settings: log.settings.clone(),
+        };
+        Ok(Taken { spool, origin })
+    }
+
+    /// The same with values that have schemas as JSON. Those are read one after the other, and are of a table of JSON then.
+    pub(super) async fn of_rows(log: &Log, cluster: &ClusterArgs, folder: &Path) -> Result<Self, ToolError> {
+        if !has_schemas(&log.settings) {
+            return Taken::of(log, folder).await;
+        }
+        let mut origin = Origin {
+            table: log.topic.name.clone(),
+            topic_id: log.topic.id.to_string(),
+            taken_ms: now_ms(),
+            offsets: log.offsets(OffsetSpec::Latest).await?,
+            settings: log.settings.clone(),
+        };
+        origin
+            .settings
+            .retain(|name, _| !["kv.value", "weir.schema.validation"].contains(&name.as_str()));
+        let mut spool = Spool::new(folder, origin.taken_ms)?;
+        by_schema::read(&Door::new(cluster)?, &origin.table, &mut spool).await?;
+        Ok(Taken { spool, origin })
+    }
+
+    pub(super) async fn write(self, format: Format, target: Target) -> Result<Exported, ToolError> {
+        let (spool, origin) = (self.spool, self.origin.clone());
+        let filled = target.fill(move |out| {
+            let mut rows = spool.finish()?;
+            Ok((rows.count(), files::write(&mut rows, &origin, format, out)?))
+        });
+        let ((keys, rows), bytes) = filled.await?;
+        Ok(Exported {
+            origin: self.origin,
+            rows,
+            invalid: keys - rows,
+            bytes,
+        })
+    }
+}
+
+impl fmt::Display for Exported {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (rows, size, offsets) = (
+            counted(self.rows, "row"),
+            human_bytes(self.bytes),
+            log::shown(&self.origin.offsets),
+        );
+        write!(
+            f,
+            "{rows} of {} ({size}), as it was before the offsets {offsets}",
+            self.origin.table
+        )?;
+        match self.invalid {
+            0 => Ok(()),
+            count => write!(f, "; left out: {} with no JSON object", counted(count, "key")),
+        }
+    }
+}

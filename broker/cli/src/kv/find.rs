@@ -1,0 +1,56 @@
+//! `weir kv find`: the rows that have some words.
+
+use clap::Args;
+use model::{Condition, FieldPath, Index, Test, Words};
+use serde::Deserialize;
+
+use super::scan::{self, ScanArgs};
+use crate::door::{self, Asked, Door};
+use crate::error::ToolError;
+
+#[derive(Debug, Args)]
+pub(super) struct FindArgs {
+    #[command(flatten)]
+    rows: ScanArgs,
+    /// The words; a row has all of them in one field
+    #[arg(required = true)]
+    words: Vec<String>,
+    /// Look in this field, instead of those that have a text index; can be repeated
+    #[arg(long = "in", value_name = "FIELD")]
+    fields: Vec<FieldPath>,
+}
+
+#[derive(Deserialize)]
+struct Known {
+    indexes: Vec<String>,
+}
+
+pub(super) async fn run(args: &FindArgs) -> Result<(), ToolError> {
+    let narrowed = args.rows.condition.parse::<Condition>();
+    let narrowed = narrowed.map_err(|problem| ToolError::Failed(problem.to_string()))?;
+    let fields = match args.fields.is_empty() {
+        true => indexed(&args.rows).await?,
+        false => args.fields.clone(),
+    };
+    let words = Words::new(&args.words.join(" "));
+    let has_words = |field| Condition::test(field, Test::Matches(words.clone()));
+    let Some(in_any) = fields.into_iter().map(has_words).reduce(|one, other| one | other) else {
+        return Err(ToolError::Failed(format!(
+            "{0} has no text index\n  add one with `weir kv add-index {0} FIELD:text`, or name a field with --in",
+            args.rows.table.table
+        )));
+    };
+    scan::print(&args.rows, &(in_any & narrowed).to_string()).await
+}
+
+/// The fields that have a text index.
+async fn indexed(args: &ScanArgs) -> Result<Vec<FieldPath>, ToolError> {
+    let asked = Asked {
+        path: format!("{}?stats", door::table(&args.table.table)),
+        ..Asked::default()
+    };
+    let known: Known = scan::read(&Door::new(&args.cluster)?.ask(asked).await?.body)?;
+    let indexes = known.indexes.iter().filter_map(|index| index.parse::<Index>().ok());
+    let indexes = indexes.filter(Index::is_text);
+    Ok(indexes.flat_map(|index| index.fields().to_vec()).collect())
+}

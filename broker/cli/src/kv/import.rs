@@ -1,0 +1,158 @@
+//! `weir kv import`: a file is read and checked to its end, then its rows are written.
+
+use clap::{Args, ValueHint};
+use files::{Destination, Format, Origin, Reading, has_schemas};
+
+use super::carry::log::Log;
+use super::carry::{self, FormatName, STANDARD, and, beside, by_schema, counted, now_ms, source, table};
+use super::{TableArgs, database};
+use crate::cluster_args::ClusterArgs;
+use crate::door::Door;
+use crate::error::ToolError;
+
+#[derive(Debug, Args)]
+pub(super) struct ImportArgs {
+    #[command(flatten)]
+    table: TableArgs,
+    /// A file, s3://BUCKET/PATH, or - for standard input. Or a database: postgres://…, mysql://…, sqlite:FILE
+    #[arg(value_hint = ValueHint::FilePath)]
+    file: String,
+    /// The column of the keys, or several with commas between them [default: _key, as an export has it; else the primary key in a database]
+    #[arg(long, value_name = "COLUMN", value_delimiter = ',')]
+    key: Vec<String>,
+    /// Its format [default: by its first bytes]
+    #[arg(long, value_enum)]
+    format: Option<FormatName>,
+    /// Columns of CSV that are text, whatever their cells look like
+    #[arg(long, value_name = "COLUMN", value_delimiter = ',')]
+    text: Vec<String>,
+    /// What separates the cells of CSV [default: a comma, semicolon, tab or |, by the first lines]
+    #[arg(long, value_name = "CHARACTER", value_parser = separator)]
+    separator: Option<u8>,
+    /// A setting for the table if it is made, such as kv.key=int
+    #[arg(long, short = 'c', value_name = "NAME=VALUE", value_parser = setting)]
+    config: Vec<(String, String)>,
+    /// Partitions of the table if it is made [default: as the table of a Parquet export had; else 1]
+    #[arg(long, short = 'p', value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
+    partitions: Option<i32>,
+    /// Read and check the file, and write nothing
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    database: database::import::FromDatabase,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
+    let name = &args.table.table;
+    let of_files = args.format.is_some() || args.separator.is_some() || !args.text.is_empty();
+    if let Some(theirs) = args.database.theirs(name, &args.file, of_files)? {
+        let import = database::import::Import {
+            cluster: &args.cluster,
+            name,
+            theirs: &theirs,
+            partitions: args.partitions.unwrap_or(1),
+            is_dry: args.dry_run,
+            reading: &|existing| args.reading(existing),
+        };
+        return args.database.run(&import).await;
+    }
+    let place = (args.file != STANDARD).then(|| carry::place(&args.file)).transpose()?;
+    let cluster = args.cluster.connect().await?;
+    let existing = Log::find(&cluster, name).await?;
+    let reading = args.reading(existing.as_ref())?;
+    let (file, called) = match &place {
+        Some(place) => (source::open(place).await?, args.file.as_str()),
+        None => (source::standard_input()?, "standard input"),
+    };
+    let (Destination::Existing(wanted) | Destination::New(wanted)) = reading.destination.clone();
+    let unread = |problem: files::Error| ToolError::Failed(format!("{called}: {problem}\n  nothing was written"));
+    let read = beside(move || files::read(file, &reading)).await.map_err(unread)?;
+    let rows = read.spool.finish().map_err(unread)?;
+    let replaced = (read.count > rows.count()).then(|| {
+        format!(
+            "left out: {} whose key a later one has too",
+            counted(read.count - rows.count(), "row")
+        )
+    });
+    let ended = (read.ended > 0).then(|| format!("left out: {} whose time is over", counted(read.ended, "row")));
+    for note in read.notes.into_iter().chain(replaced).chain(ended) {
+        eprintln!("weir: {called}: {note}");
+    }
+    if args.dry_run {
+        eprintln!("would import {} into {name}", counted(rows.count(), "row"));
+        return Ok(());
+    }
+    let is_encoded_there = has_schemas(&wanted) && !has_schemas(&read.settings);
+    let topic = match existing {
+        Some(log) => log.topic,
+        None => {
+            let partitions = args.partitions.or(read.origin.as_ref().map(Origin::partitions));
+            let mut settings = read.settings.clone();
+            settings.extend(wanted);
+            let made = table::make(&cluster, name, &settings, partitions.unwrap_or(1)).await;
+            made.map_err(|problem| and(problem, "no row was written"))?
+        }
+    };
+    let written = match is_encoded_there {
+        true => by_schema::fill(&Door::new(&args.cluster)?, name, rows).await,
+        false => table::fill(cluster, &topic, &read.settings, rows).await,
+    };
+    let written = written.map_err(|problem| {
+        and(
+            problem,
+            "the same import can be run again: it replaces what it has written",
+        )
+    })?;
+    eprintln!("imported {} into {name}", counted(written, "row"));
+    Ok(())
+}
+
+impl ImportArgs {
+    fn reading(&self, existing: Option<&Log>) -> Result<Reading, ToolError> {
+        let destination = match existing {
+            Some(log) if self.differs_from(log) => {
+                return Err(ToolError::Failed(format!(
+                    "{} is there already, and not as --config and --partitions say: leave them out, or name a new table",
+                    log.topic.name
+                )));
+            }
+            Some(log) => Destination::Existing(log.settings.clone()),
+            None => Destination::New(self.config.iter().cloned().collect()),
+        };
+        // A title or a name of CSV may begin as JSON does.
+        let named = Format::of_name(&self.file).filter(|format| *format == Format::Csv);
+        Ok(Reading {
+            format: self.format.map(Format::from).or(named),
+            keys: self.key.clone(),
+            texts: self.text.clone(),
+            separator: self.separator,
+            destination,
+            folder: std::env::temp_dir(),
+            now_ms: now_ms(),
+        })
+    }
+
+    fn differs_from(&self, log: &Log) -> bool {
+        self.partitions
+            .is_some_and(|count| count as usize != log.topic.partitions.len())
+            || self
+                .config
+                .iter()
+                .any(|(name, value)| log.settings.get(name) != Some(value))
+    }
+}
+
+fn separator(text: &str) -> Result<u8, &'static str> {
+    match text.as_bytes() {
+        b"\\t" | b"tab" => Ok(b'\t'),
+        [byte] if !b"\"\r\n".contains(byte) => Ok(*byte),
+        _ => Err("it must be one character of ASCII, such as ';' or '\\t'"),
+    }
+}
+
+fn setting(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text.split_once('=').ok_or("it must be NAME=VALUE")?;
+    Ok((name.to_owned(), value.to_owned()))
+}

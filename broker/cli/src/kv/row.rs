@@ -1,0 +1,147 @@
+//! `weir kv get`, `put` and `del`.
+
+use std::io::{Read, Write};
+
+use axum::http::{HeaderMap, HeaderValue, Method, header};
+use clap::Args;
+use jiff::{Span, Zoned};
+use model::Revision;
+
+use super::TableArgs;
+use crate::cluster_args::ClusterArgs;
+use crate::door::{self, Asked, Door};
+use crate::error::ToolError;
+
+#[derive(Debug, Args)]
+pub(super) struct GetArgs {
+    #[command(flatten)]
+    table: TableArgs,
+    /// Key of the row
+    #[arg(allow_negative_numbers = true)]
+    key: String,
+    #[command(flatten)]
+    reading: super::reading::ReadingArgs,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct PutArgs {
+    #[command(flatten)]
+    table: TableArgs,
+    /// Key of the row
+    #[arg(allow_negative_numbers = true)]
+    key: String,
+    /// Its value, a JSON object; without one it is read from standard input
+    value: Option<String>,
+    /// Only if there is no such row
+    #[arg(long)]
+    if_absent: bool,
+    /// Only if the row is still at this revision
+    #[arg(long, value_name = "REVISION", conflicts_with = "if_absent")]
+    if_revision: Option<Revision>,
+    /// Let the row end after this time: seconds, or 30m, 12h, 30d
+    #[arg(long, value_name = "TIME", value_parser = seconds)]
+    ttl: Option<u64>,
+    /// A table that is made by this has values of any bytes, in place of JSON
+    #[arg(long)]
+    bytes: bool,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct DelArgs {
+    #[command(flatten)]
+    table: TableArgs,
+    /// Key of the row
+    #[arg(allow_negative_numbers = true)]
+    key: String,
+    /// Only if the row is still at this revision
+    #[arg(long, value_name = "REVISION")]
+    if_revision: Option<Revision>,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+pub(super) async fn get(args: &GetArgs) -> Result<(), ToolError> {
+    let mut path = door::row(&args.table.table, &args.key)?;
+    path.extend(args.reading.word().map(|word| format!("?{word}")));
+    let asked = Asked {
+        path,
+        ..Asked::default()
+    };
+    let answer = Door::new(&args.cluster)?.ask(asked).await?;
+    let mut stdout = std::io::stdout().lock();
+    let end: &[u8] = if door::is_json(&answer.headers) { b"\n" } else { b"" };
+    stdout
+        .write_all(&answer.body)
+        .and_then(|()| stdout.write_all(end))
+        .and_then(|()| stdout.flush())
+        .map_err(ToolError::from_output)
+}
+
+pub(super) async fn put(args: &PutArgs) -> Result<(), ToolError> {
+    let mut path = door::row(&args.table.table, &args.key)?;
+    path.extend(args.ttl.map(|ttl| format!("?ttl={ttl}")));
+    let value = match &args.value {
+        Some(value) => value.clone().into_bytes(),
+        None => {
+            let mut value = Vec::new();
+            let read = std::io::stdin().read_to_end(&mut value);
+            read.map_err(|problem| ToolError::Failed(format!("cannot read standard input: {problem}")))?;
+            value
+        }
+    };
+    let mut headers = if_match(args.if_revision);
+    if args.if_absent {
+        headers.insert(header::IF_NONE_MATCH, HeaderValue::from_static("*"));
+    }
+    let kind = if args.bytes {
+        "application/octet-stream"
+    } else {
+        "application/json"
+    };
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
+    let asked = Asked {
+        method: Method::PUT,
+        path,
+        headers,
+        body: value.into(),
+    };
+    let answer = Door::new(&args.cluster)?.ask(asked).await?;
+    let revision = answer.headers.get(header::ETAG).and_then(|tag| tag.to_str().ok());
+    if let Some(revision) = revision {
+        // The result is the row: this is for people.
+        eprintln!("{} is at revision {}", args.key, revision.trim_matches('"'));
+    }
+    Ok(())
+}
+
+pub(super) async fn del(args: &DelArgs) -> Result<(), ToolError> {
+    let asked = Asked {
+        method: Method::DELETE,
+        path: door::row(&args.table.table, &args.key)?,
+        headers: if_match(args.if_revision),
+        ..Asked::default()
+    };
+    Door::new(&args.cluster)?.ask(asked).await.map(drop)
+}
+
+/// A length of time, in seconds.
+pub(super) fn seconds(text: &str) -> Result<u64, String> {
+    let expected = || "it must be a number of seconds, or a time such as 30m, 12h or 30d".to_owned();
+    if let Ok(seconds) = text.parse() {
+        return Ok(seconds);
+    }
+    let now = Zoned::now();
+    let span: Span = text.parse().map_err(|_| expected())?;
+    let end = now.checked_add(span).map_err(|_| expected())?;
+    u64::try_from(end.timestamp().as_second() - now.timestamp().as_second()).map_err(|_| expected())
+}
+
+fn if_match(revision: Option<Revision>) -> HeaderMap {
+    let tag = revision.map(|revision| format!("\"{revision}\""));
+    let tag = tag.and_then(|tag| HeaderValue::try_from(tag).ok());
+    HeaderMap::from_iter(tag.map(|tag| (header::IF_MATCH, tag)))
+}

@@ -1,0 +1,108 @@
+//! `weir kv stats`.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use serde::{Deserialize, Serialize};
+
+use super::TableArgs;
+use crate::cluster_args::ClusterArgs;
+use crate::door::{self, Asked, Door};
+use crate::error::ToolError;
+use crate::output::{Cell, OutputArgs, Page, Report, human_bytes};
+
+/// So long it is waited for an index that is built.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// Between two questions.
+const PAUSE: Duration = Duration::from_millis(50);
+
+#[derive(Debug, Args)]
+pub(super) struct StatsArgs {
+    #[command(flatten)]
+    table: TableArgs,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// As the door says it.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Stats {
+    pub(crate) rows: u64,
+    values: String,
+    indexes: Vec<String>,
+    /// Of its log.
+    #[serde(default)]
+    bytes: u64,
+    /// Of its keys and indexes.
+    #[serde(default)]
+    memory: u64,
+    /// Keys whose latest record is no row.
+    #[serde(default)]
+    invalid: u64,
+    /// Indexes that do not have all rows yet, with the part that they have in percent.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    building: BTreeMap<String, u8>,
+    /// How the unique ones stand.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    unique: BTreeMap<String, String>,
+}
+
+impl Report for Stats {
+    fn draw(&self, page: &mut Page) {
+        let indexes = match self.indexes.is_empty() {
+            true => "none".to_owned(),
+            false => self.indexes.join(" "),
+        };
+        let mut rows = vec![
+            vec![Cell::plain("rows"), Cell::plain(self.rows.to_string())],
+            vec![Cell::plain("no rows"), Cell::plain(format!("{} records", self.invalid))],
+            vec![Cell::plain("values"), Cell::plain(&self.values)],
+            vec![Cell::plain("indexes"), Cell::plain(indexes)],
+            vec![Cell::plain("on disk"), Cell::plain(human_bytes(self.bytes))],
+            vec![Cell::plain("in memory"), Cell::plain(human_bytes(self.memory))],
+        ];
+        let building = self.building.iter();
+        rows.extend(building.map(|(index, percent)| {
+            vec![
+                Cell::plain(format!("index {index}")),
+                Cell::plain(format!("building {percent} %")),
+            ]
+        }));
+        let unique = self.unique.iter();
+        rows.extend(unique.map(|(index, state)| vec![Cell::plain(format!("unique {index}")), Cell::plain(state)]));
+        page.table(&["", ""], rows);
+    }
+}
+
+impl Stats {
+    pub(crate) async fn ask(table: &str, cluster: &ClusterArgs) -> Result<Self, ToolError> {
+        let asked = Asked {
+            path: format!("{}?stats", door::table(table)),
+            ..Asked::default()
+        };
+        let answer = Door::new(cluster)?.ask(asked).await?;
+        serde_json::from_slice(&answer.body)
+            .map_err(|problem| ToolError::Failed(format!("the answer cannot be read: {problem}")))
+    }
+}
+
+pub(super) async fn run(args: &StatsArgs) -> Result<(), ToolError> {
+    args.output.show(&Stats::ask(&args.table.table, &args.cluster).await?)
+}
+
+/// How a unique index stands, as soon as it is more than being built, or when that takes long.
+pub(super) async fn unique_state(table: &str, index: &str, cluster: &ClusterArgs) -> Result<String, ToolError> {
+    let begun = Instant::now();
+    loop {
+        let state = Stats::ask(table, cluster).await?.unique.remove(index);
+        // The broker hears of it in a moment.
+        let state = state.unwrap_or_else(|| "building".to_owned());
+        if !state.starts_with("building") || begun.elapsed() > PATIENCE {
+            return Ok(state);
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+}

@@ -1,0 +1,282 @@
+//! The command line: `weir`, which is `weir serve`, and its other commands.
+//!
+//! Invariant: what the command line says about the broker becomes [`Assignment`](weir_config::Assignment)s and is
+//! checked where a file's values are; nothing is decided here.
+//!
+//! Each command is a room of its own; what the tools share is [`output`] (one value, printed as table, JSON or YAML),
+//! [`error`] (exit statuses, and what to do) and [`cluster_args`] (which cluster).
+
+#![forbid(unsafe_code)]
+
+mod acl;
+mod adopt;
+mod assignment;
+mod backup;
+#[cfg(target_os = "linux")]
+mod bench;
+mod cluster;
+mod cluster_args;
+mod command_config;
+mod complete;
+mod config;
+mod confirm;
+mod consume;
+mod debug;
+#[cfg(target_os = "linux")]
+mod demo;
+mod doctor;
+mod door;
+mod error;
+mod escapes;
+mod generate;
+mod group;
+#[doc(hidden)]
+pub mod hang_up;
+mod iceberg;
+mod kafka_options;
+mod kv;
+mod leading;
+mod link;
+mod log;
+mod outcomes;
+mod output;
+mod partitions;
+mod produce;
+mod profile;
+mod progress;
+mod quota;
+mod record_json;
+mod serve;
+mod shell;
+mod signals;
+mod sql;
+mod time;
+mod topic;
+mod transaction;
+mod user;
+mod variables;
+
+#[cfg(test)]
+mod tests;
+
+use std::ffi::OsString;
+
+use clap::error::ErrorKind;
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap_complete::CompleteEnv;
+
+use kafka_options::with_habits;
+use leading::LeadingArgs;
+
+// What the console shows, too.
+pub use cluster::health::facts_of;
+pub use cluster::judge::{Facts, Finding, Severity, judge, told_together};
+pub use cluster::status::{Node as NodeStatus, Status};
+pub use group::progress::{Offset as GroupOffset, Reached, lag_of};
+
+pub use self::adopt::AdoptArgs;
+pub use self::backup::{BackupArgs, RestoreArgs};
+pub use self::iceberg::IcebergArgs;
+pub use self::link::LinkArgs;
+pub use acl::AclArgs;
+#[cfg(target_os = "linux")]
+pub use bench::BenchArgs;
+pub use cluster::ClusterCommandArgs;
+pub use config::ConfigArgs;
+pub use consume::ConsumeArgs;
+pub use debug::DebugArgs;
+#[cfg(target_os = "linux")]
+pub use demo::DemoArgs;
+pub use doctor::DoctorArgs;
+pub use error::ToolError;
+pub use generate::{CompletionsArgs, ManArgs};
+pub use group::GroupArgs;
+pub use kv::KvArgs;
+pub use log::{ConvertArgs, DumpArgs, LogArgs, LogCommand, RepairArgs, VerifyArgs};
+pub use produce::ProduceArgs;
+pub use profile::ProfileArgs;
+pub use quota::QuotaArgs;
+pub use serve::{LoadError, LogFormat, ServeArgs, host_name};
+pub use shell::ShellArgs;
+pub use sql::SqlArgs;
+pub use topic::TopicArgs;
+pub use transaction::TransactionArgs;
+pub use user::UserArgs;
+
+/// Said at the end of every help.
+const EXIT_STATUS: &str = "Exit status: 0 where it was done, 1 where it failed, 2 where the command line is wrong.";
+
+/// A Kafka-wire-compatible streaming broker, and tools for it and for Apache Kafka.
+#[derive(Debug, Parser)]
+#[command(name = "weir", version, args_conflicts_with_subcommands = true, after_help = EXIT_STATUS)]
+pub struct Cli {
+    #[command(subcommand)]
+    command: Option<Command>,
+    #[command(flatten)]
+    serve: ServeArgs,
+    #[command(flatten)]
+    leading: LeadingArgs,
+}
+
+/// What to do.
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Run the broker (what `weir` alone does)
+    Serve(Box<ServeArgs>),
+    /// Make, list, describe, change and delete topics
+    #[command(after_help = EXIT_STATUS)]
+    Topic(TopicArgs),
+    /// List, describe, reset and delete consumer groups
+    #[command(after_help = EXIT_STATUS)]
+    Group(GroupArgs),
+    /// List and describe transactions, find those that hang, and abort them
+    #[command(after_help = EXIT_STATUS)]
+    Transaction(TransactionArgs),
+    /// Send records from standard input
+    #[command(after_help = EXIT_STATUS)]
+    Produce(ProduceArgs),
+    /// Write records to standard output
+    #[command(after_help = EXIT_STATUS)]
+    Consume(ConsumeArgs),
+    /// Read, write and search the rows of tables
+    #[command(after_help = EXIT_STATUS)]
+    Kv(KvArgs),
+    /// Ask tables and topics a question in SQL
+    #[command(after_help = EXIT_STATUS)]
+    Sql(SqlArgs),
+    /// Work with tables line by line, with history and completion; also in SQL
+    #[command(after_help = EXIT_STATUS)]
+    Shell(ShellArgs),
+    /// Keep a topic's records as an Apache Iceberg table, in a folder or in S3
+    #[command(after_help = EXIT_STATUS)]
+    Iceberg(IcebergArgs),
+    /// List, print and change settings of topics, brokers and groups
+    #[command(after_help = EXIT_STATUS)]
+    Config(ConfigArgs),
+    /// Allow and deny users operations; list, remove and explain these rules
+    #[command(after_help = EXIT_STATUS)]
+    Acl(AclArgs),
+    /// Set, list and remove quotas of users, client ids and addresses
+    #[command(after_help = EXIT_STATUS)]
+    Quota(QuotaArgs),
+    /// Describe the cluster: brokers, health, features
+    #[command(after_help = EXIT_STATUS)]
+    Cluster(ClusterCommandArgs),
+    /// Add, list and delete users, and change their passwords
+    #[command(after_help = EXIT_STATUS)]
+    User(UserArgs),
+    /// Back up a running cluster to a folder or an object store; list, verify and prune backups
+    ///
+    /// Only what the newest backup there lacks is copied. The files are not encrypted, and users are not in them.
+    #[command(after_help = EXIT_STATUS)]
+    Backup(BackupArgs),
+    /// Make a new data directory of a backup, as it was taken or as of a moment
+    ///
+    /// With --key-file or --key-command the directory is encrypted.
+    #[command(after_help = EXIT_STATUS)]
+    Restore(RestoreArgs),
+    /// Make a new data directory of a stopped Apache Kafka's, with every offset as it is
+    ///
+    /// Kafka's directories are only read. With --key-file or --key-command the new one is encrypted.
+    #[command(after_help = EXIT_STATUS)]
+    Adopt(AdoptArgs),
+    /// Follow topics of another cluster, Kafka's or Weir's, with the same offsets; and switch to them
+    #[command(after_help = EXIT_STATUS)]
+    Link(LinkArgs),
+    /// Say what to change of a cluster and of this machine, worst first
+    ///
+    /// Run it on a broker's machine, as the broker's user, to have disk, limits, memory and clock looked at too. The exit status is 1
+    /// where there is a problem; warnings and advice leave it at 0.
+    #[command(after_help = EXIT_STATUS)]
+    Doctor(DoctorArgs),
+    /// Pack what a maintainer needs to find a fault
+    #[command(after_help = EXIT_STATUS)]
+    Debug(DebugArgs),
+    /// Run several brokers on this machine as one cluster, to try it out
+    #[cfg(target_os = "linux")]
+    #[command(after_help = EXIT_STATUS)]
+    Demo(DemoArgs),
+    /// Measure how fast a cluster writes and reads, with a topic that is deleted after
+    #[cfg(target_os = "linux")]
+    #[command(after_help = EXIT_STATUS)]
+    Bench(BenchArgs),
+    /// Give clusters names, and choose one
+    #[command(after_help = EXIT_STATUS)]
+    Profile(ProfileArgs),
+    /// Look at the logs of a broker that is not running, Weir's or Apache Kafka's
+    #[command(after_help = EXIT_STATUS)]
+    Log(LogArgs),
+    /// Print the tables' service for gRPC, as a .proto file
+    Proto,
+    /// Print a script that completes this command line in a shell
+    Completions(CompletionsArgs),
+    /// Print the manual page, or write all of them into a directory
+    Man(ManArgs),
+}
+
+impl Cli {
+    /// The command line of this process. Where it is wrong, or help or a shell's completion is asked for, the process ends.
+    pub fn of_process() -> Self {
+        CompleteEnv::with_factory(Cli::command)
+            .var(complete::VARIABLE)
+            .complete();
+        Cli::read(std::env::args_os().collect()).unwrap_or_else(|problem| problem.exit())
+    }
+
+    /// Reads a command line, the program's name first.
+    pub fn read(words: Vec<OsString>) -> Result<Self, clap::Error> {
+        let command = Cli::command();
+        let words = leading::behind_the_command(words, &command);
+        let mut command = variables::that_count(command, &words, |name| std::env::var_os(name));
+        let matches = command.try_get_matches_from_mut(words).map_err(with_habits)?;
+        let cli = Cli::from_arg_matches(&matches).map_err(|problem| problem.format(&mut command))?;
+        match cli.leading.without_command() {
+            Some(option) if cli.command.is_none() => Err(command.error(
+                ErrorKind::MissingSubcommand,
+                format!("{option} is for the tools: name one, as in `weir topic list {option} …`"),
+            )),
+            _ => Ok(cli),
+        }
+    }
+
+    /// The command; serving, where none was named.
+    pub fn into_command(self) -> Command {
+        self.command.unwrap_or_else(|| Command::Serve(Box::new(self.serve)))
+    }
+}
+
+/// Runs any command but [`Command::Serve`].
+pub fn run(command: &Command) -> Result<(), ToolError> {
+    match command {
+        Command::Serve(_) => Ok(()),
+        Command::Topic(args) => topic::run(args),
+        Command::Group(args) => group::run(args),
+        Command::Transaction(args) => transaction::run(args),
+        Command::Produce(args) => produce::run(args),
+        Command::Consume(args) => consume::run(args),
+        Command::Kv(args) => kv::run(args),
+        Command::Sql(args) => sql::run(args),
+        Command::Shell(args) => shell::run(args),
+        Command::Iceberg(args) => iceberg::run(args),
+        Command::Config(args) => config::run(args),
+        Command::Acl(args) => acl::run(args),
+        Command::Quota(args) => quota::run(args),
+        Command::Cluster(args) => cluster::run(args),
+        Command::User(args) => user::run(args),
+        Command::Backup(args) => backup::run(args),
+        Command::Restore(args) => backup::restore(args),
+        Command::Adopt(args) => adopt::run(args),
+        Command::Link(args) => link::run(args),
+        Command::Doctor(args) => doctor::run(args),
+        Command::Debug(args) => debug::run(args),
+        #[cfg(target_os = "linux")]
+        Command::Demo(args) => demo::run(args),
+        #[cfg(target_os = "linux")]
+        Command::Bench(args) => bench::run(args),
+        Command::Profile(args) => profile::run(args),
+        Command::Log(args) => log::run_log(args),
+        Command::Proto => generate::proto(),
+        Command::Completions(args) => generate::completions(args),
+        Command::Man(args) => generate::man(args),
+    }
+}

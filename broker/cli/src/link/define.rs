@@ -1,0 +1,130 @@
+//! `weir link create` and `weir link alter`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use client::admin::ConfigChange;
+use link::definition::{self, is_of_security};
+
+use super::report::Described;
+use super::{Named, delete, fresh, settings_of};
+use crate::cluster_args::address;
+use crate::command_config::read_properties;
+use crate::error::ToolError;
+use crate::quota::bytes_per_second;
+use weir_config::HostPort;
+
+/// Arguments of `weir link create`.
+#[derive(Debug, Args)]
+#[command(mut_arg("bootstrap", |it| it.required(true)), mut_arg("topics", |it| it.required(true)))]
+pub(super) struct CreateArgs {
+    #[command(flatten)]
+    settings: SettingsArgs,
+    #[command(flatten)]
+    named: Named,
+}
+
+/// Arguments of `weir link alter`.
+#[derive(Debug, Args)]
+pub(super) struct AlterArgs {
+    #[command(flatten)]
+    settings: SettingsArgs,
+    #[command(flatten)]
+    named: Named,
+}
+
+#[derive(Debug, Args)]
+struct SettingsArgs {
+    /// Brokers of the source, as this cluster's brokers reach them
+    #[arg(long, value_delimiter = ',', value_name = "HOST:PORT", value_parser = address)]
+    bootstrap: Vec<HostPort>,
+    /// Topics to follow: names, patterns with *, and with ! before them those to leave out
+    #[arg(long, value_delimiter = ',', value_name = "PATTERN")]
+    topics: Vec<String>,
+    /// Groups whose offsets in these topics are followed, named in the same way [default: none]
+    #[arg(long, value_delimiter = ',', value_name = "PATTERN")]
+    groups: Vec<String>,
+    /// A Kafka client's properties, for TLS and the login at the source; files that it names are read on each broker
+    #[arg(long, value_name = "FILE")]
+    source_config: Option<PathBuf>,
+    /// Bytes a second that each broker fetches at most, such as 50MB; 0 for no limit [default: 0]
+    #[arg(long, value_name = "BYTES", value_parser = bytes_per_second)]
+    max_rate: Option<u64>,
+    /// Whether the source's access rules for these topics and groups are followed [default: true]
+    #[arg(long, value_name = "BOOL")]
+    acls: Option<bool>,
+    /// Topics of these names that are here already take no more writes, and go on as copies if their records are the source's
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    take_over: Option<bool>,
+}
+
+impl SettingsArgs {
+    /// What they change of a link that has settings of these names.
+    fn changes(&self, present: &[String]) -> Result<Vec<ConfigChange>, ToolError> {
+        let list = |items: &[String]| (!items.is_empty()).then(|| items.join(","));
+        let bootstrap: Vec<_> = self.bootstrap.iter().map(HostPort::to_string).collect();
+        let given = [
+            (definition::BOOTSTRAP, list(&bootstrap)),
+            (definition::TOPICS, list(&self.topics)),
+            (definition::GROUPS, list(&self.groups)),
+            (definition::ACLS, self.acls.map(|it| it.to_string())),
+            (definition::TAKE_OVER, self.take_over.map(|it| it.to_string())),
+        ];
+        let set = |(name, value): (&str, Option<String>)| Some(ConfigChange::Set(name.to_owned(), value?));
+        let mut changes: Vec<_> = given.into_iter().filter_map(set).collect();
+        changes.extend(self.max_rate.map(|rate| match rate {
+            0 => ConfigChange::Unset(definition::MAX_RATE.to_owned()),
+            rate => ConfigChange::Set(definition::MAX_RATE.to_owned(), rate.to_string()),
+        }));
+        if let Some(file) = &self.source_config {
+            let properties = read_properties(file)?;
+            let of_security = properties.iter().filter(|(name, _)| is_of_security(name));
+            changes.extend(of_security.map(|(name, value)| ConfigChange::Set(name.to_owned(), value.to_owned())));
+            let gone = present
+                .iter()
+                .filter(|name| is_of_security(name) && properties.exact(name).is_none());
+            changes.extend(gone.cloned().map(ConfigChange::Unset));
+        }
+        Ok(changes)
+    }
+}
+
+/// One whose source cannot be reached is taken back.
+pub(super) async fn create(CreateArgs { settings, named }: &CreateArgs) -> Result<(), ToolError> {
+    let (name, changes) = (&named.name, settings.changes(&[])?);
+    let cluster = named.common.cluster.connect().await?;
+    if link::names(&cluster).await?.contains(name) {
+        return Err(ToolError::Failed(format!(
+            "there is a link {name} already\n  change it with `weir link alter {name}`, or take another name"
+        )));
+    }
+    cluster.alter_configs(&link::resource(name), &changes, false).await?;
+    let status = fresh(&cluster, name, cluster.timeout()).await?;
+    if let Some(failure) = &status.failure
+        && delete(&cluster, name).await.is_ok()
+    {
+        return Err(ToolError::Failed(format!(
+            "{failure}\n  no link was made: the brokers connect to --bootstrap, with TLS and the login of --source-config"
+        )));
+    }
+    named.show(&cluster, status).await
+}
+
+pub(super) async fn alter(AlterArgs { settings, named }: &AlterArgs) -> Result<(), ToolError> {
+    let (name, cluster) = (&named.name, named.connect().await?);
+    let changes = settings.changes(&settings_of(&cluster, name).await?)?;
+    if changes.is_empty() {
+        return Err(ToolError::Usage(
+            "say what is to change, such as --max-rate 50MB".to_owned(),
+        ));
+    }
+    if Described::of(&cluster, name).await?.promoted {
+        return Err(ToolError::Failed(format!(
+            "the link {name} is promoted, and follows nothing: make another"
+        )));
+    }
+    cluster.alter_configs(&link::resource(name), &changes, false).await?;
+    named
+        .show(&cluster, fresh(&cluster, name, cluster.timeout()).await?)
+        .await
+}

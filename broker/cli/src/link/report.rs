@@ -1,0 +1,149 @@
+//! Links, as they are printed.
+
+use client::Cluster;
+use link::{Status, TopicStatus, definition};
+use serde::Serialize;
+
+use crate::error::ToolError;
+use crate::output::{Cell, Page, Report, human_bytes};
+
+/// What a link was told.
+#[derive(Debug, Serialize)]
+pub(super) struct Described {
+    name: String,
+    source: String,
+    topic_patterns: String,
+    group_patterns: String,
+    /// Bytes a second.
+    max_rate: Option<u64>,
+    pub(super) promoted: bool,
+}
+
+impl Described {
+    /// As the controller has it, which knows of each change first.
+    pub(super) async fn of(cluster: &Cluster, name: &str) -> Result<Self, ToolError> {
+        let resource = link::resource(name);
+        let ask = async || cluster.controller().await?.configs(&resource, false).await;
+        let entries = cluster.retry(client::Effect::None, ask).await?;
+        let text = |name: &str| {
+            let entry = entries.iter().find(|entry| entry.name == name);
+            entry.and_then(|entry| entry.value.clone()).unwrap_or_default()
+        };
+        Ok(Described {
+            name: name.to_owned(),
+            source: text(definition::BOOTSTRAP),
+            topic_patterns: text(definition::TOPICS),
+            group_patterns: text(definition::GROUPS),
+            max_rate: text(definition::MAX_RATE).parse().ok(),
+            promoted: text(definition::PROMOTED).trim() == "true",
+        })
+    }
+
+    fn state(&self) -> Cell {
+        Cell::plain(if self.promoted { "promoted" } else { "following" })
+    }
+}
+
+#[derive(Debug, Serialize)]
+#[serde(transparent)]
+pub(super) struct Listed(pub(super) Vec<Described>);
+
+impl Report for Listed {
+    fn draw(&self, page: &mut Page) {
+        let row = |it: &Described| {
+            let texts = [&it.source, &it.topic_patterns, &it.group_patterns].map(Cell::plain);
+            [Cell::strong(&it.name), it.state()].into_iter().chain(texts).collect()
+        };
+        page.table(
+            &["link", "state", "source", "topics", "groups"],
+            self.0.iter().map(row).collect(),
+        );
+    }
+}
+
+/// A link, and how it stands.
+#[derive(Debug, Serialize)]
+pub(super) struct Standing {
+    #[serde(flatten)]
+    link: Described,
+    safe_to_switch: bool,
+    #[serde(flatten)]
+    status: Status,
+}
+
+impl Standing {
+    pub(super) fn new(link: Described, mut status: Status) -> Self {
+        if link.promoted {
+            status.obstacles.clear();
+        }
+        Standing {
+            safe_to_switch: if link.promoted {
+                status.is_released
+            } else {
+                status.obstacles.is_empty()
+            },
+            link,
+            status,
+        }
+    }
+}
+
+impl Report for Standing {
+    fn draw(&self, page: &mut Page) {
+        let Standing { link, status, .. } = self;
+        let mut facts = vec![
+            ("link", Cell::strong(&link.name)),
+            ("source", Cell::plain(&link.source)),
+            ("state", link.state()),
+        ];
+        if !link.promoted {
+            let rate = link.max_rate.map(|rate| format!("{}/s", human_bytes(rate)));
+            facts.extend([
+                ("max rate", Cell::some(rate)),
+                ("groups", Cell::plain(status.groups)),
+                ("access rules", Cell::plain(status.rules)),
+                (
+                    "looked",
+                    Cell::some(status.age_ms.map(|ms| format!("{} s ago", ms / 1000))),
+                ),
+            ]);
+        }
+        page.facts(facts);
+        if !status.topics.is_empty() {
+            page.heading(if link.promoted {
+                "Topics that take no writes yet"
+            } else {
+                "Topics"
+            });
+            let row = |it: &TopicStatus| {
+                let problem = it.problem.as_ref().map_or_else(|| Cell::plain(""), Cell::bad);
+                vec![
+                    Cell::strong(&it.name),
+                    Cell::plain(it.partitions),
+                    Cell::some(it.lag),
+                    problem,
+                ]
+            };
+            page.table(
+                &["topic", ">partitions", ">lag", "problem"],
+                status.topics.iter().map(row).collect(),
+            );
+        }
+        for (heading, lines) in [
+            ("What differs", &status.differences),
+            ("Not safe to switch", &status.obstacles),
+        ] {
+            if !lines.is_empty() {
+                page.heading(heading);
+                lines.iter().for_each(|line| page.line(Cell::plain(line)));
+            }
+        }
+        if self.safe_to_switch {
+            page.heading(if link.promoted {
+                "Its topics take writes"
+            } else {
+                "Safe to switch"
+            });
+        }
+    }
+}

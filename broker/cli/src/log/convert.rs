@@ -1,0 +1,39 @@
+//! `weir log encrypt` and `weir log decrypt`: the files of a stopped broker, written anew.
+
+use std::sync::Arc;
+
+use storage::disk::{DirLock, RealDisk};
+
+use super::ConvertArgs;
+use super::owner::is_root_among_anothers;
+use super::target::MAX_DESCRIPTORS;
+use super::verify::say;
+use weir_config::encryption;
+
+pub(super) fn run_convert(args: &ConvertArgs, encrypts: bool) -> Result<(), String> {
+    let dir = &args.path;
+    let source = args
+        .key
+        .source()
+        .ok_or("name the key with --key-file or --key-command")?;
+    if is_root_among_anothers(dir).is_ok_and(|is| is) {
+        return Err(format!(
+            "run this as the user who owns {}: the broker could not open files that root has made",
+            dir.display()
+        ));
+    }
+    let _lock = DirLock::acquire(dir).map_err(|error| error.to_string())?;
+    let converted = encryption::convert(Arc::new(RealDisk::new(MAX_DESCRIPTORS)), dir, &source, encrypts);
+    let converted = converted.map_err(|error| error.to_string())?;
+    for path in &converted.left {
+        say(&format!("left as it is: {}", path.display()));
+    }
+    let state = if encrypts { "encrypted" } else { "plain" };
+    say(&format!(
+        "{} is {state}: {} files of {} bytes were written anew",
+        dir.display(),
+        converted.files,
+        converted.bytes
+    ));
+    Ok(())
+}

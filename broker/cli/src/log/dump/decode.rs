@@ -1,0 +1,48 @@
+//! The records of a broker's own topics, in words.
+
+use bytes::Bytes;
+
+use node::metadata::record::Record as MetadataRecord;
+use weir_coordinator::dump::{group, share, transaction};
+
+/// Which topic a log is of, as far as its records can be decoded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Schema {
+    /// `__consumer_offsets`.
+    Groups,
+    /// `__transaction_state`.
+    Transactions,
+    /// `__share_group_state`.
+    Shares,
+    /// `__cluster_metadata`.
+    Metadata,
+}
+
+impl Schema {
+    /// By the name of the partition's directory.
+    pub(super) fn of(partition: &str) -> Option<Self> {
+        match partition.rsplit_once('-') {
+            Some(("__consumer_offsets", _)) => Some(Schema::Groups),
+            Some(("__transaction_state", _)) => Some(Schema::Transactions),
+            Some(("__share_group_state", _)) => Some(Schema::Shares),
+            Some(("__cluster_metadata", _)) => Some(Schema::Metadata),
+            _ => None,
+        }
+    }
+
+    /// What a record says.
+    pub(super) fn decode(self, offset: i64, key: Option<&Bytes>, value: Option<&Bytes>) -> String {
+        match self {
+            Schema::Groups => group(offset, key, value),
+            Schema::Transactions => {
+                transaction(key, value).unwrap_or_else(|problem| format!("(not readable: {problem})"))
+            }
+            Schema::Shares => share(key, value).unwrap_or_else(|problem| format!("(not readable: {problem})")),
+            Schema::Metadata => match value.map(|value| MetadataRecord::decode(value)) {
+                None => "nothing".to_owned(),
+                Some(Ok(record)) => format!("{record:?}"),
+                Some(Err(problem)) => problem.to_string(),
+            },
+        }
+    }
+}

@@ -1,0 +1,235 @@
+//! `weir log verify`: reads the journal and logs through and reports damage.
+//!
+//! Invariant: nothing in the data directory is changed but the lock file.
+
+use std::io::Write;
+use std::path::PathBuf;
+
+use serde::Serialize;
+use storage::log::StopKind;
+
+use super::args::KeyArgs;
+use super::target::{Partition, StoppedJournal, Target};
+use super::{VerifyArgs, foreign};
+use crate::error::ToolError;
+use crate::output::{self, Cell, Page};
+
+pub(super) fn run_verify(args: &VerifyArgs) -> Result<(), ToolError> {
+    let report = Report::read(&args.path, &args.key).map_err(ToolError::Failed)?;
+    args.output.show(&report)?;
+    report.verdict().map_err(ToolError::Failed)
+}
+
+/// What a verification has to say.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct Report {
+    /// What is said of the journal; Apache Kafka has none.
+    journal: Option<String>,
+    is_journal_damaged: bool,
+    /// Why the metadata could not be read to its end.
+    metadata_damage: Option<String>,
+    pub(super) logs: Vec<VerifiedLog>,
+    /// What `weir log repair` is to be given: the only partition that is damaged, or the data directory.
+    #[serde(skip)]
+    repair_at: PathBuf,
+    /// Not Weir's: there is no other way than a copy.
+    #[serde(skip)]
+    pub(super) is_foreign: bool,
+}
+
+/// A log that was read through.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct VerifiedLog {
+    /// The partition's directory, or the file that was named.
+    pub(super) name: String,
+    pub(super) segments: usize,
+    pub(super) batches: u64,
+    pub(super) bytes: u64,
+    pub(super) next_offset: i64,
+    /// The first damage; absent where there is none.
+    pub(super) damage: Option<String>,
+    /// Why it could not be read, or not to its end; that says nothing of what is there.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) unread: Option<String>,
+    /// What is not as it should be and no damage.
+    pub(super) notes: Vec<String>,
+}
+
+impl output::Report for Report {
+    fn draw(&self, page: &mut Page) {
+        let journal = self.journal.iter().map(|text| match self.is_journal_damaged {
+            true => Cell::bad(text),
+            false => Cell::plain(text),
+        });
+        journal.for_each(|cell| page.line(cell));
+        self.metadata_damage.iter().for_each(|text| page.line(Cell::bad(text)));
+        for log in &self.logs {
+            let VerifiedLog {
+                name,
+                segments,
+                batches,
+                bytes,
+                next_offset,
+                ..
+            } = log;
+            let counts = format!("{segments} segments, {batches} batches, {bytes} bytes, next offset {next_offset}");
+            page.line(match (&log.damage, &log.unread) {
+                (Some(damage), _) => Cell::bad(format!("{name}: {counts}: {damage}")),
+                (None, Some(reason)) => Cell::bad(format!("{name}: it cannot be read: {reason}")),
+                (None, None) => Cell::plain(format!("{name}: {counts}: sound")),
+            });
+            for note in &log.notes {
+                page.line(Cell::dim(format!("{name}: note: {note}")));
+            }
+        }
+    }
+}
+
+impl Report {
+    /// Reads what lies there through.
+    pub(super) fn read(path: &std::path::Path, key: &KeyArgs) -> Result<Report, String> {
+        match foreign::is_foreign(path) {
+            true => foreign::verify(path),
+            false => Report::of(&Target::open(path, key)?),
+        }
+    }
+
+    fn of(target: &Target) -> Result<Report, String> {
+        let mut report = Report::default();
+        let journal = match target.journal() {
+            Ok(journal) => journal,
+            Err(error) => {
+                report.is_journal_damaged = true;
+                report.journal = Some(error);
+                None
+            }
+        };
+        let (partitions, problem) = target.partitions(journal.as_ref())?;
+        match &journal {
+            Some(journal) => report.journal = Some(journal_line(journal)),
+            None if !report.is_journal_damaged && partitions.iter().any(|it| it.has_directory) => {
+                report.is_journal_damaged = true;
+                let line = "journal: it is gone, and with it the term, the votes and how far each log was synced";
+                report.journal = Some(line.to_string());
+            }
+            None => {}
+        }
+        report.metadata_damage = problem;
+        let logs = partitions.iter().map(|it| verified(target, it, journal.as_ref()));
+        report.logs = logs.collect();
+        let mut damaged = report.logs.iter().filter(|log| log.damage.is_some());
+        report.repair_at = match (damaged.next(), damaged.next()) {
+            (Some(one), None) => target.data_dir.join(&one.name),
+            _ => target.data_dir.clone(),
+        };
+        Ok(report)
+    }
+
+    pub(super) fn verdict(&self) -> Result<(), String> {
+        if self.is_journal_damaged {
+            return Err(
+                "the journal is damaged, and the broker does not start: restore the data directory from a copy"
+                    .to_string(),
+            );
+        }
+        let damaged = self.logs.iter().filter(|log| log.damage.is_some()).count();
+        let unread = self.logs.iter().filter(|log| log.unread.is_some()).count();
+        match damaged + usize::from(self.metadata_damage.is_some()) {
+            0 if unread > 0 => Err(format!(
+                "{unread} of {} logs could not be read, and nothing is known of them: see the reason above, and run it again as \
+                 root, or as the user whose files they are",
+                self.logs.len()
+            )),
+            0 => Ok(()),
+            n if self.is_foreign => Err(format!(
+                "{n} of {} logs are damaged: restore them from a copy or another replica",
+                self.logs.len()
+            )),
+            n => Err(format!(
+                "{n} of {} partitions are damaged: restore them from a copy, or give up all records from the damaged one to \
+                 the end of the partition with `weir log repair --accept-loss {}`",
+                self.logs.len(),
+                self.repair_at.display()
+            )),
+        }
+    }
+}
+
+fn verified(target: &Target, partition: &Partition, journal: Option<&StoppedJournal>) -> VerifiedLog {
+    if partition.offline.is_some() {
+        return VerifiedLog {
+            name: partition.name.clone(),
+            unread: partition.offline.clone(),
+            ..VerifiedLog::default()
+        };
+    }
+    let verified = match target.verify(partition, journal) {
+        Ok(verified) => verified,
+        Err(error) => {
+            let says_nothing = error.says_nothing();
+            return VerifiedLog {
+                name: partition.name.clone(),
+                damage: (!says_nothing).then(|| format!("cannot be read: {error}")),
+                unread: says_nothing.then(|| error.to_string()),
+                ..VerifiedLog::default()
+            };
+        }
+    };
+    let mut notes = Vec::new();
+    if let Some(reason) = &partition.nameless {
+        notes.push(format!("its partition.metadata cannot be read: {reason}"));
+    }
+    if !partition.has_directory && verified.damage.is_none() {
+        notes.push("its directory is missing, and nothing of it was synced: the next start makes it".to_string());
+    }
+    if let Some((from, to)) = verified.gap {
+        notes.push(format!("the offsets from {from} to {} are in no segment", to - 1));
+    }
+    if let Some(tail) = &verified.torn_tail {
+        notes.push(format!("{tail}: it was never synced, and the next start cuts it"));
+    }
+    if partition.is_of_another_topic() {
+        notes.push("the directory belongs to another topic of that name: the next start moves it aside".to_string());
+    } else if partition.expected.is_none() {
+        notes.push(match partition.may_be_forgotten {
+            true => "the metadata is damaged and may have lost this partition: its records are kept".to_string(),
+            false => {
+                let name = &partition.name;
+                format!(
+                    "the metadata has no such partition: the next start keeps the directory as {name}.…-stray, unless the \
+                     topic was deleted"
+                )
+            }
+        });
+    }
+    let findings = verified.findings.iter();
+    notes.extend(findings.map(|finding| format!("{} is wrong, and is made anew: {}", finding.file, finding.reason)));
+    VerifiedLog {
+        name: partition.name.clone(),
+        segments: verified.segments,
+        batches: verified.batches,
+        bytes: verified.bytes,
+        next_offset: verified.next_offset,
+        damage: verified.damage.map(|damage| match partition.has_directory {
+            true => damage.to_string(),
+            false => format!("its directory is missing: {damage}"),
+        }),
+        unread: None,
+        notes,
+    }
+}
+
+fn journal_line(journal: &StoppedJournal) -> String {
+    let stop = match journal.stop {
+        StopKind::Clean => "stopped in order",
+        StopKind::Killed => "killed, or stopped with a partition out of service",
+        StopKind::Rebooted => "stopped with the machine",
+    };
+    let groups = journal.recovered.groups.len();
+    format!("journal: {groups} groups, the broker was {stop}: sound")
+}
+
+/// A line on standard output; nobody may be reading.
+pub(super) fn say(line: &str) {
+    let _ = writeln!(std::io::stdout(), "{line}");
+}

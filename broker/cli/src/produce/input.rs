@@ -1,0 +1,313 @@
+//! Standard input as records, read on a thread of its own.
+
+mod delimited;
+
+use std::io::{self, Read};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use bytes::Bytes;
+use files::pieces::{Objects, Rows};
+use files::text_encoding::TextReader;
+use tokio::sync::{mpsc, oneshot};
+
+use crate::escapes::Delimiter;
+use crate::record_json;
+use client::produce::NewRecord;
+use delimited::Delimited;
+
+/// Bytes read at once.
+const CHUNK_BYTES: usize = 256 << 10;
+const SOURCE: &str = "standard input";
+
+/// How standard input holds records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Form {
+    /// Values, and keys where a delimiter stands before the value.
+    Text,
+    /// JSON objects.
+    Json,
+    /// Rows of key and value.
+    Csv,
+}
+
+/// How bytes become records.
+#[derive(Debug)]
+pub(super) struct InputOptions {
+    pub(super) form: Form,
+    /// `None`: a text, a record a line.
+    pub(super) delimiter: Option<Delimiter>,
+    pub(super) key_delimiter: Option<Delimiter>,
+    pub(super) key: Option<Bytes>,
+    pub(super) headers: Vec<(String, Option<Bytes>)>,
+    pub(super) null: bool,
+    pub(super) partition: Option<i32>,
+}
+
+/// What is to be told of an input that was read to its end.
+pub(super) type Notes = Vec<String>;
+
+/// Records out of a stream of bytes.
+#[derive(Debug)]
+pub(super) struct Input {
+    options: InputOptions,
+    /// Records so far, the lines that are none included.
+    count: u64,
+    /// The first record of a text that is no UTF-8.
+    not_utf_8: Option<u64>,
+    /// The first record that has no key though others have one before a delimiter, and how many there are.
+    without_key: Option<(u64, u64)>,
+    /// No row with anything in it has come yet.
+    is_first_row: bool,
+    /// The first row names the columns.
+    has_names: bool,
+}
+
+impl Input {
+    /// Reads standard input to its end. What comes back says whether that went well; it is told when the records end.
+    pub(super) fn start(
+        options: InputOptions,
+        sender: mpsc::Sender<Vec<NewRecord>>,
+    ) -> oneshot::Receiver<Result<Notes, String>> {
+        let (done, result) = oneshot::channel();
+        std::thread::spawn(move || {
+            let outcome = Input::new(options).read(io::stdin().lock(), &sender);
+            // Before the records end, so that it is there when they have.
+            let _ = done.send(outcome);
+            drop(sender);
+        });
+        result
+    }
+
+    fn new(options: InputOptions) -> Self {
+        Input {
+            options,
+            count: 0,
+            not_utf_8: None,
+            without_key: None,
+            is_first_row: true,
+            has_names: false,
+        }
+    }
+
+    fn read(mut self, source: impl Read, sender: &mpsc::Sender<Vec<NewRecord>>) -> Result<Notes, String> {
+        match self.options.delimiter.clone() {
+            _ if self.options.form == Form::Csv => self.read_rows(TextReader::new(source), sender)?,
+            None if self.options.form == Form::Json => self.read_objects(TextReader::new(source), sender)?,
+            None => self.read_pieces(Delimited::new(None), TextReader::new(source), sender)?,
+            delimiter => self.read_pieces(Delimited::new(delimiter), source, sender)?,
+        }
+        Ok(self.notes())
+    }
+
+    fn notes(&self) -> Notes {
+        let not_utf_8 = self.not_utf_8.map(|record| {
+            format!(
+                "record {record} of standard input is no UTF-8, and was sent as it stands; where consumers expect text, \
+                 convert the input first, as with iconv"
+            )
+        });
+        let without_key = self.without_key.map(|(record, count)| {
+            let more = if count > 1 {
+                format!(", like {} more", count - 1)
+            } else {
+                String::new()
+            };
+            format!(
+                "record {record} of standard input does not have the delimiter of --key-delimiter, and was sent without a \
+                 key{more}"
+            )
+        });
+        let names = self.has_names.then(|| {
+            "the first row of standard input names its columns, and was sent as a record like the others; leave it out with \
+             `tail -n +2`"
+                .to_owned()
+        });
+        not_utf_8.into_iter().chain(without_key).chain(names).collect()
+    }
+
+    fn read_rows(&mut self, source: impl Read, sender: &mpsc::Sender<Vec<NewRecord>>) -> Result<(), String> {
+        let separator = self.options.key_delimiter.as_ref().map_or(b',', |it| it.0[0]);
+        let mut rows = Rows::new(separator, SOURCE);
+        each_chunk(source, sender, |chunk, records| {
+            let mut whole = Vec::new();
+            let outcome = rows.push(chunk, &mut whole);
+            for (_, row) in whole {
+                records.extend(self.row(row)?);
+            }
+            outcome
+        })
+    }
+
+    fn read_objects(&mut self, source: impl Read, sender: &mpsc::Sender<Vec<NewRecord>>) -> Result<(), String> {
+        let mut objects = Objects::new(SOURCE);
+        each_chunk(source, sender, |chunk, records| {
+            for (_, object) in objects.push(chunk)? {
+                records.extend(self.piece(object)?);
+            }
+            Ok(())
+        })
+    }
+
+    fn read_pieces(
+        &mut self,
+        mut pieces: Delimited,
+        source: impl Read,
+        sender: &mpsc::Sender<Vec<NewRecord>>,
+    ) -> Result<(), String> {
+        each_chunk(source, sender, |chunk, records| {
+            for piece in pieces.push(chunk)? {
+                records.extend(self.piece(piece)?);
+            }
+            if chunk.is_empty()
+                && let Some(last) = pieces.finish()?
+            {
+                records.extend(self.piece(last)?);
+            }
+            Ok(())
+        })
+    }
+
+    fn piece(&mut self, bytes: Bytes) -> Result<Option<NewRecord>, String> {
+        self.count += 1;
+        if self.options.form == Form::Json {
+            return self.json(&bytes);
+        }
+        let is_text = self.options.delimiter.is_none();
+        if is_text {
+            self.look_at(&bytes);
+        }
+        let Some(key_delimiter) = &self.options.key_delimiter else {
+            return Ok(Some(self.record(self.options.key.clone(), bytes)));
+        };
+        // Where records have keys, an empty line is none: it stands between the parts of a text, or at its end.
+        if is_text && bytes.trim_ascii().is_empty() {
+            return Ok(None);
+        }
+        let Some(at) = key_delimiter.find(&bytes, 0) else {
+            self.without_key.get_or_insert((self.count, 0)).1 += 1;
+            return Ok(Some(self.record(None, bytes)));
+        };
+        if is_text && is_quoted_behind(&bytes, at, key_delimiter) {
+            return Err(format!(
+                "record {} of standard input has the delimiter of its key inside quotes, which count as text here: use \
+                 --input csv, or another delimiter",
+                self.count
+            ));
+        }
+        let value = bytes.slice(at + key_delimiter.0.len()..);
+        Ok(Some(self.record(Some(bytes.slice(..at)), value)))
+    }
+
+    fn look_at(&mut self, text: &[u8]) {
+        if self.not_utf_8.is_none() && std::str::from_utf8(text).is_err() {
+            self.not_utf_8 = Some(self.count);
+        }
+    }
+
+    fn json(&self, bytes: &[u8]) -> Result<Option<NewRecord>, String> {
+        if bytes.trim_ascii().is_empty() {
+            return Ok(None);
+        }
+        let mut record = record_json::parse(bytes, now_ms())
+            .map_err(|problem| format!("record {} of standard input is no JSON record: {problem}", self.count))?;
+        record.headers.extend(self.options.headers.iter().cloned());
+        record.partition = self.options.partition;
+        Ok(Some(record))
+    }
+
+    fn row(&mut self, row: Vec<Bytes>) -> Result<Option<NewRecord>, String> {
+        self.count += 1;
+        // Spreadsheets write rows of empty cells, and Excel begins with `sep=` and its separator.
+        let is_separator = self.count == 1 && row.first().is_some_and(|first| first.as_ref() == b"sep=");
+        if is_separator || row.iter().all(|field| field.trim_ascii().is_empty()) {
+            return Ok(None);
+        }
+        row.iter().for_each(|field| self.look_at(field));
+        if std::mem::take(&mut self.is_first_row) {
+            self.check_first(&row)?;
+        }
+        let fields = match row.len() {
+            1 => "1 field".to_owned(),
+            many => format!("{many} fields"),
+        };
+        match <[Bytes; 2]>::try_from(row) {
+            Ok([key, value]) => Ok(Some(self.record(Some(key), value))),
+            Err(_) => Err(format!(
+                "row {} of standard input has {fields}, where key and value are two: name what separates them with \
+                 --key-delimiter, or leave out the other columns",
+                self.count
+            )),
+        }
+    }
+
+    /// Where commas are for decimals, rows have other separators, and would be split at the wrong place.
+    fn check_first(&mut self, row: &[Bytes]) -> Result<(), String> {
+        let [key, value] = row else { return Ok(()) };
+        let other = [(b';', "';'"), (b'\t', "'\\t'")]
+            .into_iter()
+            .find(|(separator, _)| key.contains(separator));
+        if let Some((_, separator)) = other.filter(|_| self.options.key_delimiter.is_none()) {
+            return Err(format!(
+                "row {} of standard input has both a comma and {separator}: name what separates key and value with \
+                 --key-delimiter {separator} or --key-delimiter ,",
+                self.count
+            ));
+        }
+        self.has_names = key.eq_ignore_ascii_case(b"key") && value.eq_ignore_ascii_case(b"value");
+        Ok(())
+    }
+
+    fn record(&self, key: Option<Bytes>, value: Bytes) -> NewRecord {
+        let is_kept = |bytes: &Bytes| !(self.options.null && bytes.is_empty());
+        NewRecord {
+            key: key.filter(is_kept),
+            value: Some(value).filter(is_kept),
+            headers: self.options.headers.clone(),
+            partition: self.options.partition,
+            timestamp: now_ms(),
+        }
+    }
+}
+
+/// Gives the source piece by piece, an empty piece at its end, and sends the records that each made whole.
+fn each_chunk(
+    mut source: impl Read,
+    sender: &mpsc::Sender<Vec<NewRecord>>,
+    mut take: impl FnMut(&[u8], &mut Vec<NewRecord>) -> Result<(), String>,
+) -> Result<(), String> {
+    let mut chunk = vec![0; CHUNK_BYTES];
+    loop {
+        let read = match source.read(&mut chunk) {
+            Ok(read) => read,
+            Err(problem) if problem.kind() == io::ErrorKind::Interrupted => continue,
+            Err(problem) => return Err(format!("cannot read standard input: {problem}")),
+        };
+        let mut records = Vec::new();
+        let outcome = take(&chunk[..read], &mut records);
+        // A producer that has failed takes no more.
+        if !records.is_empty() && sender.blocking_send(records).is_err() {
+            return Ok(());
+        }
+        outcome?;
+        if read == 0 {
+            return Ok(());
+        }
+    }
+}
+
+/// Whether a delimiter at `at` stands in a quoted key as spreadsheets write it: `"a,b",c`.
+fn is_quoted_behind(line: &[u8], at: usize, delimiter: &Delimiter) -> bool {
+    let Some(key) = line.strip_prefix(b"\"") else {
+        return false;
+    };
+    let end = key.iter().position(|byte| *byte == b'"').map(|end| end + 2);
+    end.is_some_and(|end| at < end && line[end..].starts_with(&delimiter.0))
+}
+
+fn now_ms() -> i64 {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(now.as_millis()).unwrap_or(i64::MAX)
+}
+
+#[cfg(test)]
+mod tests;

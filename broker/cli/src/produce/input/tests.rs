@@ -1,0 +1,239 @@
+use super::*;
+use crate::escapes::delimiter;
+
+fn options() -> InputOptions {
+    InputOptions {
+        form: Form::Text,
+        delimiter: None,
+        key_delimiter: None,
+        key: None,
+        headers: Vec::new(),
+        null: false,
+        partition: None,
+    }
+}
+
+/// A reader that gives one byte at a time.
+struct Drip<'a>(&'a [u8]);
+
+impl Read for Drip<'_> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let Some((first, rest)) = self.0.split_first() else {
+            return Ok(0);
+        };
+        into[0] = *first;
+        self.0 = rest;
+        Ok(1)
+    }
+}
+
+fn read(options: impl Fn() -> InputOptions, text: &str) -> (Vec<NewRecord>, Result<Notes, String>) {
+    read_bytes(options, text.as_bytes())
+}
+
+fn read_bytes(options: impl Fn() -> InputOptions, text: &[u8]) -> (Vec<NewRecord>, Result<Notes, String>) {
+    let run = |source: &mut dyn Read| {
+        let (sender, mut records) = mpsc::channel(1000);
+        let outcome = Input::new(options()).read(source, &sender);
+        drop(sender);
+        let mut all = Vec::new();
+        while let Some(chunk) = records.blocking_recv() {
+            all.extend(chunk.into_iter().map(|record| NewRecord { timestamp: 0, ..record }));
+        }
+        (all, outcome)
+    };
+    let (whole, dripped) = (run(&mut &*text), run(&mut Drip(text)));
+    assert_eq!(whole, dripped);
+    whole
+}
+
+fn pairs(records: &[NewRecord]) -> Vec<(Option<&str>, Option<&str>)> {
+    let text = |bytes: &'static [u8]| std::str::from_utf8(bytes).unwrap();
+    let leak = |bytes: &Option<Bytes>| bytes.as_ref().map(|bytes| text(bytes.to_vec().leak()));
+    records
+        .iter()
+        .map(|record| (leak(&record.key), leak(&record.value)))
+        .collect()
+}
+
+#[test]
+fn lines_are_records_and_the_last_needs_no_end() {
+    let (records, outcome) = read(options, "a\n\nb");
+    assert_eq!(
+        pairs(&records),
+        [(None, Some("a")), (None, Some("")), (None, Some("b"))]
+    );
+    assert_eq!(outcome, Ok(Vec::new()));
+    assert!(read(options, "").0.is_empty());
+    assert_eq!(read(options, "a\n").0.len(), 1);
+}
+
+#[test]
+fn keys_headers_and_nulls() {
+    let with = || InputOptions {
+        delimiter: Some(delimiter("\\r\\n").unwrap()),
+        key_delimiter: Some(delimiter("::").unwrap()),
+        headers: vec![("h".to_owned(), None)],
+        null: true,
+        partition: Some(3),
+        ..options()
+    };
+    let (records, notes) = read(with, "k::v\r\nno key\r\n::v:\r\r\nk::\r\n");
+    let notes = notes.unwrap();
+    assert!(notes.len() == 1 && notes[0].starts_with("record 2 of"), "{notes:?}");
+    let expected = [
+        (Some("k"), Some("v")),
+        (None, Some("no key")),
+        (None, Some("v:\r")),
+        (Some("k"), None),
+    ];
+    assert_eq!(pairs(&records), expected);
+    assert!(
+        records
+            .iter()
+            .all(|it| it.partition == Some(3) && it.headers == [("h".to_owned(), None)])
+    );
+}
+
+#[test]
+fn json_lines_and_what_is_none() {
+    let json = || InputOptions {
+        form: Form::Json,
+        ..options()
+    };
+    let (records, outcome) = read(json, "{\"key\":\"a\",\"value\":null}\n\n{\"value\":\"b\"}\nno\n");
+    assert_eq!(pairs(&records), [(Some("a"), None), (None, Some("b"))]);
+    assert!(
+        outcome
+            .unwrap_err()
+            .starts_with("record 3 of standard input is no JSON record: ")
+    );
+}
+
+fn keyed() -> InputOptions {
+    InputOptions {
+        key_delimiter: Some(delimiter(":").unwrap()),
+        ..options()
+    }
+}
+
+#[test]
+fn lines_may_end_as_on_windows_where_no_delimiter_is_named() {
+    let (records, _) = read(options, "a\r\n b\r\r\nc\r");
+    assert_eq!(
+        pairs(&records),
+        [(None, Some("a")), (None, Some(" b\r")), (None, Some("c"))]
+    );
+    let named = || InputOptions {
+        delimiter: Some(delimiter("\\n").unwrap()),
+        ..options()
+    };
+    let (records, _) = read(named, "\u{feff}a\r\nb");
+    assert_eq!(pairs(&records), [(None, Some("\u{feff}a\r")), (None, Some("b"))]);
+}
+
+#[test]
+fn a_text_is_read_as_notepad_and_powershell_save_it() {
+    let text = "\u{feff}k:ü\r\n\r\nl:😀\r\n";
+    let utf_16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for bytes in [text.as_bytes(), &utf_16] {
+        let (records, outcome) = read_bytes(keyed, bytes);
+        assert_eq!(pairs(&records), [(Some("k"), Some("ü")), (Some("l"), Some("😀"))]);
+        assert_eq!(outcome, Ok(Vec::new()));
+    }
+    let json = || InputOptions {
+        form: Form::Json,
+        ..options()
+    };
+    let (records, _) = read(json, "\u{feff}{\"value\":\"a\"}\r\n");
+    assert_eq!(pairs(&records), [(None, Some("a"))]);
+}
+
+#[test]
+fn what_may_be_meant_otherwise_is_told() {
+    let said = |text: &[u8]| read_bytes(keyed, text).1.unwrap_err();
+    assert!(said(b"a:b\rc:d\r").contains("-D '\\r'"));
+    assert!(said(b"a\0:\0").contains("UTF-16"));
+    let (records, outcome) = read(keyed, "a:b\n\"c:d\":e\n");
+    assert_eq!(pairs(&records), [(Some("a"), Some("b"))]);
+    assert!(
+        outcome
+            .unwrap_err()
+            .starts_with("record 2 of standard input has the delimiter of its key inside quotes")
+    );
+    // A value with quotes, and a key of JSON, are what they are.
+    let (records, _) = read(keyed, "\"a\":\"b:c\"\n{\"d\":1}\n");
+    assert_eq!(
+        pairs(&records),
+        [(Some("\"a\""), Some("\"b:c\"")), (Some("{\"d\""), Some("1}"))]
+    );
+}
+
+#[test]
+fn a_text_that_is_no_utf_8_is_sent_as_it_stands_with_a_note() {
+    let (records, outcome) = read_bytes(options, b"a\nb\xfc\n");
+    assert_eq!(records[1].value.as_deref(), Some(&b"b\xfc"[..]));
+    let notes = outcome.unwrap();
+    assert!(
+        notes.len() == 1 && notes[0].starts_with("record 2 of standard input is no UTF-8"),
+        "{notes:?}"
+    );
+}
+
+#[test]
+fn rows_of_a_spreadsheet_are_keys_and_values() {
+    let csv = || InputOptions {
+        form: Form::Csv,
+        ..options()
+    };
+    let long = "x".repeat(10_000);
+    let text = format!("\u{feff}sep=,\r\nk,v\r\n,\r\n  \r\n\"a, b\",\"say \"\"hi\"\"\nagain\"\r\n\r\nl,{long}");
+    let (records, outcome) = read(csv, &text);
+    let expected = [
+        (Some("k"), Some("v")),
+        (Some("a, b"), Some("say \"hi\"\nagain")),
+        (Some("l"), Some(long.as_str())),
+    ];
+    assert_eq!((pairs(&records), outcome), (expected.to_vec(), Ok(Vec::new())));
+    let semicolons = || InputOptions {
+        key_delimiter: Some(delimiter(";").unwrap()),
+        ..csv()
+    };
+    assert_eq!(pairs(&read(semicolons, "1,5;2,5\n").0), [(Some("1,5"), Some("2,5"))]);
+    let (records, outcome) = read(csv, "a,b\nc;d\n");
+    assert_eq!(records.len(), 1);
+    assert!(outcome.unwrap_err().starts_with("row 2 of standard input has 1 field,"));
+}
+
+#[test]
+fn a_table_that_would_be_split_at_the_wrong_place_is_refused() {
+    let csv = || InputOptions {
+        form: Form::Csv,
+        ..options()
+    };
+    let comma = || InputOptions {
+        key_delimiter: Some(delimiter(",").unwrap()),
+        ..csv()
+    };
+    for (text, reason) in [
+        (
+            "a,b\nk1,\"abc\nk2,v2\nk3,v3\n",
+            "row 2 of standard input has a quote that is not closed",
+        ),
+        ("k1,\"abc", "row 1 of standard input has a quote that is not closed"),
+        (
+            "\nk1;1,5\nk2;2,5\n",
+            "row 1 of standard input has both a comma and ';': name what separates",
+        ),
+    ] {
+        let refused = read(csv, text).1.unwrap_err();
+        assert!(refused.starts_with(reason), "{text}: {refused}");
+    }
+    assert_eq!(pairs(&read(comma, "k;1,5\n").0), [(Some("k;1"), Some("5"))]);
+    for whole in ["k,\"v\"", "k,\"v\"\n", "k,\"v\n\"\n\n"] {
+        let (records, outcome) = read(csv, whole);
+        assert_eq!((records.len(), outcome), (1, Ok(Vec::new())), "{whole:?}");
+    }
+    let named = read(csv, "key,value\nk,v\n");
+    assert!(named.0.len() == 2 && named.1.unwrap()[0].contains("names its columns"));
+}

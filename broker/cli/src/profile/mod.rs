@@ -1,0 +1,172 @@
+//! `weir profile …`: clusters by a name, with their settings.
+
+mod store;
+
+use std::path::PathBuf;
+
+use clap::{ArgGroup, Args, Subcommand};
+use serde::Serialize;
+
+use super::cluster_args::address;
+use super::command_config::CommandConfig;
+use super::error::ToolError;
+use super::output::{Cell, OutputArgs, Page, Report};
+pub(super) use store::{Profile, Profiles};
+use weir_config::HostPort;
+
+/// Arguments of `weir profile`.
+#[derive(Debug, Args)]
+pub struct ProfileArgs {
+    #[command(subcommand)]
+    command: ProfileCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum ProfileCommand {
+    /// Give a cluster a name
+    Add(AddArgs),
+    /// List the profiles
+    List(ListArgs),
+    /// Take this cluster where none is named
+    Use(UseArgs),
+    /// Forget a profile
+    Remove(RemoveArgs),
+}
+
+#[derive(Debug, Args)]
+struct AddArgs {
+    /// The name
+    #[arg(value_name = "NAME")]
+    name: String,
+    /// Brokers of the cluster to ask first; one is enough
+    #[arg(long, short = 'b', required = true, value_delimiter = ',', value_name = "HOST:PORT", value_parser = address)]
+    bootstrap_server: Vec<HostPort>,
+    /// How long anything may take there
+    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=86400))]
+    timeout: Option<u64>,
+    /// A Kafka client's properties, for TLS and the login there; the profile keeps the file's name alone
+    #[arg(long, value_name = "FILE")]
+    command_config: Option<PathBuf>,
+    /// Put it in the place of a profile of that name
+    #[arg(long)]
+    replace: bool,
+}
+
+#[derive(Debug, Args)]
+struct ListArgs {
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("which").required(true).args(["name", "none"])))]
+struct UseArgs {
+    /// The profile
+    #[arg(value_name = "NAME")]
+    name: Option<String>,
+    /// None: 127.0.0.1:9092 again
+    #[arg(long)]
+    none: bool,
+}
+
+#[derive(Debug, Args)]
+struct RemoveArgs {
+    /// The profile
+    #[arg(value_name = "NAME")]
+    name: String,
+}
+
+#[derive(Debug, Serialize)]
+struct Listed {
+    name: String,
+    bootstrap_server: Vec<String>,
+    timeout: Option<u64>,
+    current: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    command_config: Option<PathBuf>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(transparent)]
+struct AllListed(Vec<Listed>);
+
+impl Report for AllListed {
+    fn draw(&self, page: &mut Page) {
+        let row = |it: &Listed| {
+            vec![
+                Cell::strong(&it.name),
+                Cell::plain(it.bootstrap_server.join(",")),
+                Cell::some(it.timeout),
+                if it.current {
+                    Cell::good("in use")
+                } else {
+                    Cell::plain("")
+                },
+            ]
+        };
+        page.table(
+            &["profile", "brokers", ">timeout", "state"],
+            self.0.iter().map(row).collect(),
+        );
+    }
+}
+
+/// Runs `weir profile …`.
+pub(super) fn run(args: &ProfileArgs) -> Result<(), ToolError> {
+    let mut all = Profiles::read()?;
+    match &args.command {
+        ProfileCommand::Add(args) => add(&mut all, args)?,
+        ProfileCommand::List(args) => return list(all, &args.output),
+        ProfileCommand::Use(args) => {
+            if let Some(name) = &args.name {
+                all.get(name)?;
+            }
+            all.current = args.name.clone();
+        }
+        ProfileCommand::Remove(args) => {
+            all.get(&args.name)?;
+            all.profiles.remove(&args.name);
+            all.current.take_if(|name| *name == args.name);
+        }
+    }
+    all.write().map(drop)
+}
+
+fn add(all: &mut Profiles, args: &AddArgs) -> Result<(), ToolError> {
+    if args.name.is_empty() {
+        return Err(ToolError::Usage("a profile needs a name".to_owned()));
+    }
+    if all.profiles.contains_key(&args.name) && !args.replace {
+        return Err(ToolError::Failed(format!(
+            "there is a profile {} already\n  take another name, or add --replace",
+            args.name
+        )));
+    }
+    let from_anywhere = |file: &PathBuf| {
+        CommandConfig::read(file)?;
+        std::path::absolute(file).map_err(|problem| ToolError::Failed(format!("{}: {problem}", file.display())))
+    };
+    let profile = Profile {
+        bootstrap_server: args.bootstrap_server.iter().map(HostPort::to_string).collect(),
+        timeout: args.timeout,
+        command_config: args.command_config.as_ref().map(from_anywhere).transpose()?,
+    };
+    all.profiles.insert(args.name.clone(), profile);
+    Ok(())
+}
+
+fn list(all: Profiles, output: &OutputArgs) -> Result<(), ToolError> {
+    let Profiles { current, profiles } = all;
+    let listed = profiles.into_iter().map(|(name, profile)| Listed {
+        current: current.as_ref() == Some(&name),
+        name,
+        bootstrap_server: profile.bootstrap_server,
+        timeout: profile.timeout,
+        command_config: profile.command_config,
+    });
+    let listed = AllListed(listed.collect());
+    if listed.0.is_empty() {
+        output.tell("no profiles; make one with `weir profile add NAME --bootstrap-server HOST:PORT`");
+    }
+    output.show(&listed)
+}

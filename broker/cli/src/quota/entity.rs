@@ -1,0 +1,55 @@
+//! Whom a quota is for, as the command line says it.
+
+use clap::Args;
+use client::admin::QuotaEntity;
+use security::quota::{CLIENT_ID, IP, USER};
+
+use crate::error::ToolError;
+
+const HEADING: &str = "Whose quotas";
+const OF_CLIENTS: [&str; 4] = ["user", "default_user", "client_id", "default_client_id"];
+
+#[derive(Debug, Args)]
+pub(super) struct EntityArgs {
+    /// A user, without `User:`; who has not logged in is ANONYMOUS
+    #[arg(long, value_name = "NAME", help_heading = HEADING)]
+    user: Option<String>,
+    /// Each user that has no quota of its own
+    #[arg(long, conflicts_with = "user", help_heading = HEADING)]
+    default_user: bool,
+    /// A client id
+    #[arg(long, value_name = "ID", help_heading = HEADING)]
+    client_id: Option<String>,
+    /// Each client id that has no quota of its own
+    #[arg(long, conflicts_with = "client_id", help_heading = HEADING)]
+    default_client_id: bool,
+    /// An address
+    #[arg(long, value_name = "ADDRESS", conflicts_with_all = OF_CLIENTS, help_heading = HEADING)]
+    ip: Option<String>,
+    /// Each address that has no quota of its own
+    #[arg(long, conflicts_with = "ip", conflicts_with_all = OF_CLIENTS, help_heading = HEADING)]
+    default_ip: bool,
+}
+
+impl EntityArgs {
+    /// What was named, which may be nothing.
+    pub(super) fn parts(&self) -> QuotaEntity {
+        let all = [
+            (USER, &self.user, self.default_user),
+            (CLIENT_ID, &self.client_id, self.default_client_id),
+            (IP, &self.ip, self.default_ip),
+        ];
+        let named = all
+            .into_iter()
+            .filter(|(_, name, is_default)| name.is_some() || *is_default);
+        named.map(|(kind, name, _)| (kind.to_owned(), name.clone())).collect()
+    }
+
+    pub(super) fn required(&self) -> Result<QuotaEntity, ToolError> {
+        let problem =
+            "say whose quotas: --user, --client-id or --ip, or --default-user, --default-client-id or --default-ip";
+        Some(self.parts())
+            .filter(|parts| !parts.is_empty())
+            .ok_or_else(|| ToolError::Usage(problem.to_owned()))
+    }
+}

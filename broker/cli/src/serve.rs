@@ -1,0 +1,366 @@
+//! `weir serve`: its arguments, and how they and the file become a configuration.
+
+use std::ffi::OsString;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+use clap::{Args, ValueEnum};
+use thiserror::Error;
+
+use weir_config::references::Outside;
+use weir_config::{
+    Assignment, BrokerConfig, ConfigError, HostPort, Origin, Problems, environment, java_properties, references,
+};
+
+/// Bytes of a configuration file that are read at most.
+const MAX_FILE_BYTES: u64 = 1 << 20;
+
+/// Arguments of `weir serve`.
+#[derive(Debug, Clone, Default, Args)]
+pub struct ServeArgs {
+    /// A properties file with Kafka's names, as server.properties
+    #[arg(long, value_name = "FILE", env = "WEIR_CONFIG")]
+    pub config: Option<PathBuf>,
+    /// A properties file for what is said nowhere else, as packages have one
+    #[arg(long, value_name = "FILE", env = "WEIR_DEFAULTS")]
+    pub defaults: Option<PathBuf>,
+    /// Read KAFKA_* variables, as Apache Kafka's container image does: KAFKA_NUM_PARTITIONS is num.partitions; they win over
+    /// the file
+    #[arg(long, env = "WEIR_KAFKA_ENV", value_parser = clap::builder::FalseyValueParser::new())]
+    pub kafka_env: bool,
+    /// Where the data lies [default: data]
+    #[arg(long, value_name = "DIR")]
+    pub data_dir: Option<PathBuf>,
+    /// Keep the data in memory, or in DIR, and remove it when the broker ends: for tests. Takes free ports
+    #[arg(long, value_name = "DIR", num_args = 0..=1, require_equals = true, conflicts_with = "data_dir")]
+    pub ephemeral: Option<Option<PathBuf>>,
+    /// Stop when standard input closes, so that the broker goes with the program that started it
+    #[arg(long)]
+    pub stop_with_stdin: bool,
+    /// What an ephemeral broker starts beside itself: removes DIR when standard input closes
+    #[arg(long, value_name = "DIR", hide = true)]
+    pub remove_with_stdin: Option<PathBuf>,
+    /// Where to listen for clients; port 0 takes a free one [default: 127.0.0.1:9092]
+    #[arg(long, value_name = "HOST:PORT", value_parser = address)]
+    pub listen: Option<HostPort>,
+    /// Where clients are told to connect to [default: where it listens]
+    #[arg(long, value_name = "HOST:PORT", value_parser = address)]
+    pub advertise: Option<HostPort>,
+    /// Where to listen for /livez, /readyz, /metrics, the console and the schema registry [default: 127.0.0.1:9644]
+    #[arg(long, value_name = "HOST:PORT", value_parser = address)]
+    pub admin_listen: Option<HostPort>,
+    /// This node's number in its cluster [default: 1]
+    #[arg(long, value_name = "ID")]
+    pub node_id: Option<i32>,
+    /// The nodes of the cluster, as 1@HOST:PORT,2@HOST:PORT: the same on each, at every start
+    #[arg(long, value_name = "NODES")]
+    pub cluster: Option<String>,
+    /// Where to listen for the other nodes [default: this node's address in --cluster]
+    #[arg(long, value_name = "HOST:PORT", value_parser = address)]
+    pub peer_listen: Option<HostPort>,
+    /// The secret that all nodes of the cluster know
+    #[arg(long, value_name = "FILE")]
+    pub cluster_secret_file: Option<PathBuf>,
+    /// A super user, made at a start that finds no users
+    #[arg(long, value_name = "NAME", env = "WEIR_ADMIN_USER")]
+    pub admin_user: Option<String>,
+    /// A file with that user's password [default: the variable WEIR_ADMIN_PASSWORD has it]
+    #[arg(long, value_name = "FILE", env = "WEIR_ADMIN_PASSWORD_FILE")]
+    pub admin_password_file: Option<PathBuf>,
+    /// Set a property; wins over the file
+    #[arg(long = "set", value_name = "KEY=VALUE")]
+    pub set: Vec<String>,
+    /// What to log: a level, or directives as in info,broker=debug
+    #[arg(long, value_name = "LEVEL", env = "WEIR_LOG", default_value = "info")]
+    pub log: String,
+    /// How to log
+    #[arg(long, value_name = "FORMAT", env = "WEIR_LOG_FORMAT", value_enum, default_value_t)]
+    pub log_format: LogFormat,
+}
+
+/// The form of log lines.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
+pub enum LogFormat {
+    /// For people.
+    #[default]
+    Human,
+    /// An object a line.
+    Json,
+}
+
+/// Why there is no configuration.
+#[derive(Debug, Error)]
+pub enum LoadError {
+    /// The file cannot be read.
+    #[error("cannot read the configuration file {}: {source}", .path.display())]
+    Read {
+        /// The file.
+        path: PathBuf,
+        /// Why.
+        source: io::Error,
+    },
+    /// The file is too large to be one.
+    #[error("{} has more than {MAX_FILE_BYTES} bytes: give a properties file to --config", .path.display())]
+    TooLarge {
+        /// The file.
+        path: PathBuf,
+    },
+    /// It, or the command line, says something wrong.
+    #[error(transparent)]
+    Config(#[from] Problems),
+}
+
+impl ServeArgs {
+    /// Reads the file, if one is named, and puts the environment and the command line over it. `host_name` as in
+    /// [`BrokerConfig::new`].
+    pub fn load(&self, host_name: &str) -> Result<BrokerConfig, LoadError> {
+        let (mut assignments, mut problems) = (Vec::new(), Vec::new());
+        let mut take = |read: Vec<Result<Assignment, ConfigError>>| {
+            let sound = read
+                .into_iter()
+                .filter_map(|it| it.map_err(|problem| problems.push(problem)).ok());
+            assignments.extend(sound);
+        };
+        if let Some(path) = &self.defaults {
+            let preset = |assignment| Assignment {
+                origin: Origin::Preset("--defaults"),
+                ..assignment
+            };
+            let assignments = file_assignments(path, &read(path)?).into_iter();
+            take(assignments.map(|it| it.map(preset)).collect());
+        }
+        if let Some(path) = &self.config {
+            take(file_assignments(path, &read(path)?));
+        }
+        if self.kafka_env {
+            let text = |text: OsString| text.to_string_lossy().into_owned();
+            let variables = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
+            take(environment::assignments(variables).into_iter().map(Ok).collect());
+        }
+        if self.ephemeral.is_some() {
+            take(ephemeral_defaults().map(Ok).collect());
+        }
+        let set = |text: &String| set_assignment(text).and_then(|set| self.keeps_no_data(set));
+        take(self.set.iter().map(set).collect());
+        take(self.flag_assignments());
+        let assignments = references::resolve(assignments, &Machine);
+        Ok(BrokerConfig::at_start(assignments, problems, host_name)?)
+    }
+
+    /// The same, with the data in `dir`.
+    pub fn in_dir(&self, dir: PathBuf) -> Self {
+        ServeArgs {
+            data_dir: Some(dir),
+            ..self.clone()
+        }
+    }
+
+    /// Refuses a data directory beside `--ephemeral`.
+    fn keeps_no_data(&self, set: Assignment) -> Result<Assignment, ConfigError> {
+        if self.ephemeral.is_none() || !["log.dir", "log.dirs"].contains(&set.name.as_str()) {
+            return Ok(set);
+        }
+        let problem = format!(
+            "{} is where data stays, and --ephemeral removes it: give one of them",
+            set.name
+        );
+        Err(ConfigError::Syntax {
+            origin: Origin::Set,
+            problem,
+        })
+    }
+
+    fn flag_assignments(&self) -> Vec<Result<Assignment, ConfigError>> {
+        let flag = |flag, name: &str, value: Option<Result<String, ConfigError>>| {
+            let assignment = |value| Assignment {
+                name: name.to_owned(),
+                value,
+                origin: Origin::Flag(flag),
+            };
+            value.map(|value| value.map(assignment))
+        };
+        let listener =
+            |address: &Option<HostPort>| address.as_ref().map(|address| Ok(format!("PLAINTEXT://{address}")));
+        let admin_listen = self.admin_listen.as_ref().map(|address| Ok(address.to_string()));
+        let has_ids = self.cluster.as_ref().is_some_and(|nodes| nodes.contains('@'));
+        let quorum = match has_ids {
+            true => "controller.quorum.voters",
+            false => "controller.quorum.bootstrap.servers",
+        };
+        let assignments = [
+            flag("--data-dir", "log.dirs", self.data_dir.as_deref().map(path_text)),
+            flag("--listen", "listeners", listener(&self.listen)),
+            flag("--advertise", "advertised.listeners", listener(&self.advertise)),
+            flag("--admin-listen", "weir.admin.listen", admin_listen),
+            flag("--node-id", "node.id", self.node_id.map(|id| Ok(id.to_string()))),
+            flag("--cluster", quorum, self.cluster.clone().map(Ok)),
+            flag(
+                "--peer-listen",
+                "weir.peer.listen",
+                self.peer_listen.as_ref().map(|it| Ok(it.to_string())),
+            ),
+            flag(
+                "--cluster-secret-file",
+                "weir.cluster.secret.file",
+                self.cluster_secret_file.as_deref().map(path_text),
+            ),
+            flag("--admin-user", "weir.admin.user", self.admin_user.clone().map(Ok)),
+            flag(
+                "--admin-password-file",
+                "weir.admin.password.file",
+                self.admin_password_file
+                    .as_ref()
+                    .map(|path| Ok(path.display().to_string())),
+            ),
+        ];
+        assignments.into_iter().flatten().collect()
+    }
+}
+
+fn set_assignment(text: &str) -> Result<Assignment, ConfigError> {
+    match text.split_once('=') {
+        Some((name, value)) if !name.trim().is_empty() => Ok(Assignment {
+            name: name.trim().to_owned(),
+            value: value.trim().to_owned(),
+            origin: Origin::Set,
+        }),
+        _ => Err(ConfigError::Syntax {
+            origin: Origin::Set,
+            problem: format!("{text:?} is not key=value"),
+        }),
+    }
+}
+
+/// This machine, as references in values see it.
+struct Machine;
+
+impl Outside for Machine {
+    fn variable(&self, name: &str) -> Option<String> {
+        std::env::var(name).ok()
+    }
+
+    fn file(&self, path: &Path) -> Option<Vec<u8>> {
+        read(path).ok()
+    }
+}
+
+/// What `--ephemeral` means where nothing else is said: free ports on the loopback, and groups whose first member does not
+/// wait for others.
+fn ephemeral_defaults() -> impl Iterator<Item = Assignment> {
+    let defaults = [
+        ("listeners", "PLAINTEXT://127.0.0.1:0"),
+        ("weir.admin.listen", "127.0.0.1:0"),
+        ("group.initial.rebalance.delay.ms", "0"),
+        ("offsets.topic.num.partitions", "1"),
+        ("transaction.state.log.num.partitions", "1"),
+        ("weir.scrub.bytes.per.second", "0"),
+    ];
+    defaults.into_iter().map(|(name, value)| Assignment {
+        name: name.to_owned(),
+        value: value.to_owned(),
+        origin: Origin::Preset("--ephemeral"),
+    })
+}
+
+/// The name of this host as Kafka tells it to clients: with its domain, where `/etc/hosts` has that.
+pub fn host_name() -> String {
+    let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    if name.is_empty() {
+        return "localhost".to_owned();
+    }
+    let hosts = std::fs::read_to_string("/etc/hosts").unwrap_or_default();
+    with_domain(&name, &hosts).unwrap_or(name)
+}
+
+/// The longer name in a line of `/etc/hosts` that has the short one.
+fn with_domain(name: &str, hosts: &str) -> Option<String> {
+    let is_longer = |other: &&str| other.strip_prefix(name).is_some_and(|rest| rest.starts_with('.'));
+    hosts
+        .lines()
+        .find_map(|line| {
+            let line = line.split('#').next()?;
+            let mut names = line.split_whitespace().skip(1);
+            names
+                .clone()
+                .any(|other| other == name)
+                .then(|| names.find(is_longer))?
+        })
+        .map(str::to_owned)
+}
+
+fn address(text: &str) -> Result<HostPort, String> {
+    text.parse::<HostPort>().map_err(|problem| problem.to_string())
+}
+
+/// A path as the value of `log.dirs`, which is a list of texts.
+fn path_text(path: &Path) -> Result<String, ConfigError> {
+    match path.to_str() {
+        Some(text) if !text.contains(',') && text.trim() == text && !text.is_empty() => Ok(text.to_owned()),
+        _ => {
+            let problem = format!("{path:?} cannot be a data directory: give a path of UTF-8 without a comma");
+            Err(ConfigError::Syntax {
+                origin: Origin::Flag("--data-dir"),
+                problem,
+            })
+        }
+    }
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, LoadError> {
+    let failed = |source| LoadError::Read {
+        path: path.to_owned(),
+        source,
+    };
+    let mut bytes = Vec::new();
+    let file = std::fs::File::open(path).map_err(failed)?;
+    file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes).map_err(failed)?;
+    if bytes.len() as u64 > MAX_FILE_BYTES {
+        return Err(LoadError::TooLarge { path: path.to_owned() });
+    }
+    Ok(bytes)
+}
+
+fn file_assignments(path: &Path, bytes: &[u8]) -> Vec<Result<Assignment, ConfigError>> {
+    let origin = |line| Origin::File {
+        name: path.display().to_string(),
+        line,
+    };
+    let assignment = |entry: Result<java_properties::Entry, java_properties::BadSyntax>| match entry {
+        Ok(entry) => Ok(Assignment {
+            name: entry.key,
+            value: entry.value,
+            origin: origin(entry.line),
+        }),
+        Err(error) => Err(ConfigError::Syntax {
+            origin: origin(error.line),
+            problem: error.to_string(),
+        }),
+    };
+    java_properties::entries(bytes).into_iter().map(assignment).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::with_domain;
+
+    #[test]
+    fn a_host_is_called_by_its_whole_name() {
+        let pod = "127.0.0.1\tlocalhost\n10.0.0.7\tkafka-0.kafka.default.svc.cluster.local\tkafka-0\n";
+        assert_eq!(
+            with_domain("kafka-0", pod).as_deref(),
+            Some("kafka-0.kafka.default.svc.cluster.local")
+        );
+        assert_eq!(
+            with_domain("db1", "127.0.1.1 db1.example.com db1 # db1.old").as_deref(),
+            Some("db1.example.com")
+        );
+        for without in [
+            "127.0.0.1 localhost db1",
+            "10.0.0.1 db1.example.com",
+            "# 10.0.0.1 db1.example.com db1",
+            "",
+        ] {
+            assert_eq!(with_domain("db1", without), None, "{without}");
+        }
+    }
+}

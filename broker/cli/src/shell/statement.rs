@@ -1,0 +1,201 @@
+//! From lines to what they ask for. A command is one line; SQL goes on to a semicolon or an empty line.
+
+use crate::error::did_you_mean;
+
+/// Each command: how it is written, and what it does.
+pub(super) const COMMANDS: [(&str, &str); 9] = [
+    ("GET TABLE KEY", "prints the value of a row"),
+    ("PUT TABLE KEY VALUE", "writes a row; the value is the rest of the line"),
+    ("DELETE TABLE KEY", "deletes a row"),
+    (
+        "LIST [TABLE [PREFIX] [LIMIT N]]",
+        "names the tables, or prints the first rows of one",
+    ),
+    ("SIZE TABLE", "says how many rows it has"),
+    ("STATS TABLE", "says that, its indexes and the room that it takes"),
+    ("SNAPSHOT TABLE PLACE", "keeps it in a folder or in s3://BUCKET/PATH"),
+    ("HELP", "prints this"),
+    ("QUIT", "ends the shell, as Ctrl-D does"),
+];
+/// The words that SQL begins with.
+pub(super) const SQL: [&str; 6] = ["SELECT", "WITH", "VALUES", "SHOW", "DESCRIBE", "EXPLAIN"];
+/// So many rows are listed where nothing is said.
+const LISTED: u64 = 100;
+
+/// What is asked for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Statement {
+    Get { table: String, key: String },
+    Put { table: String, key: String, value: String },
+    Delete { table: String, key: String },
+    Tables,
+    List { table: String, prefix: String, limit: u64 },
+    Size { table: String },
+    Stats { table: String },
+    Snapshot { table: String, place: String },
+    Sql(String),
+    Help,
+    Quit,
+}
+
+/// The lines of a statement that is not whole yet.
+#[derive(Debug, Default)]
+pub(super) struct Pending {
+    text: String,
+    /// The quote that is open at its end.
+    quote: Option<char>,
+}
+
+impl Pending {
+    pub(super) fn is_empty(&self) -> bool {
+        self.text.is_empty()
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.text.len()
+    }
+
+    /// Takes a line, and gives the statement if that is whole with it.
+    pub(super) fn push(&mut self, line: &str) -> Option<String> {
+        let (line, trimmed) = (line.trim_end_matches(['\r', '\n']), line.trim());
+        if self.is_empty() && (trimmed.is_empty() || trimmed.starts_with('#') || trimmed.starts_with("--")) {
+            return None;
+        }
+        if self.is_empty() && !is_sql(line) {
+            return Some(line.to_owned());
+        }
+        self.text.extend([line, "\n"]);
+        let mut last = None;
+        for (at, letter) in line.char_indices() {
+            match self.quote {
+                None if line[at..].starts_with("--") => break,
+                None if matches!(letter, '\'' | '"') => self.quote = Some(letter),
+                quote if quote == Some(letter) => self.quote = None,
+                _ => {}
+            }
+            last = Some(letter).filter(|letter| !letter.is_whitespace()).or(last);
+        }
+        let is_whole = self.quote.is_none() && (last == Some(';') || trimmed.is_empty());
+        if is_whole { self.finish() } else { None }
+    }
+
+    /// No more lines come for it.
+    pub(super) fn finish(&mut self) -> Option<String> {
+        let text = std::mem::take(self).text;
+        (!text.is_empty()).then(|| text.trim_end().to_owned())
+    }
+}
+
+/// The first word of each command.
+pub(super) fn names() -> impl Iterator<Item = &'static str> {
+    COMMANDS.iter().filter_map(|(usage, _)| usage.split(' ').next())
+}
+
+pub(super) fn is_sql(text: &str) -> bool {
+    let text = text.trim_start();
+    let first = text
+        .split(|letter: char| !letter.is_ascii_alphabetic())
+        .next()
+        .unwrap_or_default();
+    text.starts_with('(') || SQL.iter().any(|word| word.eq_ignore_ascii_case(first))
+}
+
+impl Statement {
+    pub(super) fn read(text: &str) -> Result<Self, String> {
+        if is_sql(text) {
+            return Ok(Statement::Sql(text.trim().to_owned()));
+        }
+        let text = text.trim();
+        let mut rest = text.strip_suffix(';').unwrap_or(text);
+        let name = word(&mut rest)?.unwrap_or_default().to_ascii_uppercase();
+        let mut words = Vec::new();
+        while !(name == "PUT" && words.len() == 2)
+            && let Some(word) = word(&mut rest)?
+        {
+            words.push(word);
+        }
+        let is = |word: &str, keyword: &str| word.eq_ignore_ascii_case(keyword);
+        let list = |table: &String, prefix: &str, limit: Option<&String>| -> Result<Self, String> {
+            let limit = limit.map_or(Ok(LISTED), |limit| limit.parse());
+            Ok(Statement::List {
+                table: table.clone(),
+                prefix: prefix.to_owned(),
+                limit: limit.map_err(|_| "LIMIT takes a number of rows")?,
+            })
+        };
+        let (table, second) = (
+            words.first().cloned().unwrap_or_default(),
+            words.get(1).cloned().unwrap_or_default(),
+        );
+        Ok(match (name.as_str(), &words[..]) {
+            ("INSERT" | "UPDATE" | "CREATE" | "DROP" | "ALTER", _) => return Err(SQL_READS.to_owned()),
+            ("DELETE", [from, ..]) if is(from, "FROM") => return Err(SQL_READS.to_owned()),
+            ("GET", [_, _]) => Statement::Get { table, key: second },
+            ("PUT", [_, _]) if !rest.trim().is_empty() => Statement::Put {
+                table,
+                key: second,
+                value: value(rest.trim())?,
+            },
+            ("DELETE" | "DEL", [_, _]) => Statement::Delete { table, key: second },
+            ("LIST", []) => Statement::Tables,
+            ("LIST", [_] | [_, _]) => list(&table, &second, None)?,
+            ("LIST", [_, keyword, limit]) if is(keyword, "LIMIT") => list(&table, "", Some(limit))?,
+            ("LIST", [_, prefix, keyword, limit]) if is(keyword, "LIMIT") => list(&table, prefix, Some(limit))?,
+            ("SIZE", [_]) => Statement::Size { table },
+            ("STATS", [_]) => Statement::Stats { table },
+            ("SNAPSHOT", [_, _]) => Statement::Snapshot { table, place: second },
+            ("HELP" | "?" | "\\?", _) => Statement::Help,
+            ("QUIT" | "EXIT" | "\\Q", []) => Statement::Quit,
+            _ => return Err(misuse(&name)),
+        })
+    }
+}
+
+const SQL_READS: &str = "SQL only reads: rows are written with PUT TABLE KEY VALUE and DELETE TABLE KEY";
+
+fn misuse(name: &str) -> String {
+    match names().position(|known| known == name) {
+        Some(place) => format!("write {}; a word with spaces stands in quotes", COMMANDS[place].0),
+        None => format!(
+            "there is no command {name}{}\n  HELP lists them",
+            did_you_mean(name, names().chain(SQL))
+        ),
+    }
+}
+
+/// Takes the next word. In double quotes it has JSON's escapes, in single quotes none.
+fn word(rest: &mut &str) -> Result<Option<String>, String> {
+    let text = rest.trim_start();
+    let (word, end) = match text.chars().next() {
+        None => return Ok(None),
+        Some('"') => {
+            let mut texts = serde_json::Deserializer::from_str(text).into_iter::<String>();
+            let word = texts.next().and_then(Result::ok);
+            (
+                word.ok_or("a double quote is not closed, or has an escape that JSON lacks")?,
+                texts.byte_offset(),
+            )
+        }
+        Some('\'') => {
+            let (word, _) = text[1..].split_once('\'').ok_or("a single quote is not closed")?;
+            (word.to_owned(), word.len() + 2)
+        }
+        Some(_) => {
+            let end = text.find(char::is_whitespace).unwrap_or(text.len());
+            (text[..end].to_owned(), end)
+        }
+    };
+    *rest = &text[end..];
+    Ok(Some(word))
+}
+
+/// A value as it stands, or what is in its quotes.
+fn value(text: &str) -> Result<String, String> {
+    let mut rest = text;
+    let quoted = if text.starts_with(['"', '\'']) {
+        word(&mut rest)?
+    } else {
+        None
+    };
+    Ok(quoted.filter(|_| rest.is_empty()).unwrap_or_else(|| text.to_owned()))
+}

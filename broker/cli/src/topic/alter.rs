@@ -1,0 +1,34 @@
+//! `weir topic alter`.
+
+use clap::Args;
+use clap_complete::ArgValueCompleter;
+
+use crate::cluster_args::{ClusterArgs, existing_topic};
+use crate::complete;
+use crate::config::{ChangeArgs, change};
+use crate::error::ToolError;
+use crate::output::OutputArgs;
+use client::admin::{Resource, ResourceKind};
+
+#[derive(Debug, Args)]
+pub(super) struct AlterArgs {
+    /// Name of the topic
+    #[arg(value_name = "NAME", add = ArgValueCompleter::new(complete::topics))]
+    name: String,
+    #[command(flatten)]
+    changes: ChangeArgs,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+pub(super) async fn run(args: &AlterArgs) -> Result<(), ToolError> {
+    let cluster = args.cluster.connect().await?;
+    existing_topic(&cluster, &args.name).await?;
+    let resource = Resource {
+        kind: ResourceKind::Topic,
+        name: args.name.clone(),
+    };
+    change(&cluster, &resource, &args.changes, &args.output).await
+}

@@ -1,0 +1,87 @@
+//! `weir transaction abort`.
+
+use clap::Args;
+use clap_complete::ArgValueCompleter;
+
+use super::hanging::{self, AllHanging};
+use crate::cluster_args::ClusterArgs;
+use crate::complete;
+use crate::confirm::confirm;
+use crate::error::ToolError;
+use crate::outcomes::{Outcome, Outcomes};
+use crate::output::OutputArgs;
+use client::Cluster;
+
+#[derive(Debug, Args)]
+pub(super) struct AbortArgs {
+    /// The transactional id
+    #[arg(value_name = "ID", required_unless_present = "topic", conflicts_with = "topic")]
+    id: Option<String>,
+    /// Where one hangs, as find-hanging tells it: the topic
+    #[arg(long, value_name = "NAME", requires_all = ["partition", "start_offset"], add = ArgValueCompleter::new(complete::topics))]
+    topic: Option<String>,
+    /// Its partition
+    #[arg(long, value_name = "N", requires = "topic")]
+    partition: Option<i32>,
+    /// Its first offset
+    #[arg(long, value_name = "OFFSET", requires = "topic")]
+    start_offset: Option<i64>,
+    /// Do not ask first
+    #[arg(long, short)]
+    yes: bool,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+pub(super) async fn run(args: &AbortArgs) -> Result<(), ToolError> {
+    let cluster = args.cluster.connect().await?;
+    match (&args.id, &args.topic, args.partition.zip(args.start_offset)) {
+        (Some(id), ..) => by_id(args, &cluster, id).await,
+        (None, Some(topic), Some((index, offset))) => in_partition(args, &cluster, (topic, index), offset).await,
+        _ => unreachable!("the command line has one or the other"),
+    }
+}
+
+async fn by_id(args: &AbortArgs, cluster: &Cluster, id: &str) -> Result<(), ToolError> {
+    let known = super::described(cluster, id).await?;
+    if known.state != "Ongoing" {
+        return Err(ToolError::Failed(format!(
+            "{id} has no open transaction: it is {}",
+            known.state
+        )));
+    }
+    confirm(
+        args.yes,
+        &format!("abort the transaction of {id}, and fence its producer?"),
+    )?;
+    cluster.fence(id, known.timeout_ms).await?;
+    let mut outcomes = Outcomes::new("transaction", "aborted");
+    outcomes.push(Outcome::done(id));
+    outcomes.show(&args.output)
+}
+
+/// Only what hangs: of a transaction that a coordinator commits, this partition's part would be missing.
+async fn in_partition(
+    args: &AbortArgs,
+    cluster: &Cluster,
+    (topic, index): (&str, i32),
+    offset: i64,
+) -> Result<(), ToolError> {
+    confirm(
+        args.yes,
+        &format!("abort the transaction at offset {offset} of {topic}-{index}?"),
+    )?;
+    let mut found = hanging::find(cluster, &[(topic.to_owned(), index)]).await?;
+    found.retain(|it| it.start_offset == offset);
+    let Some(open) = found.first() else {
+        return Err(ToolError::Failed(format!(
+            "no transaction hangs at offset {offset} of {topic}-{index}\n  see `weir transaction find-hanging`; one that its \
+             coordinator knows is aborted by its id"
+        )));
+    };
+    cluster.abort_in_partition(open).await?;
+    args.output.tell("aborted");
+    args.output.show(&AllHanging::of(&found))
+}

@@ -1,0 +1,86 @@
+//! `weir transaction describe`.
+
+use clap::Args;
+use serde::Serialize;
+
+use crate::cluster_args::ClusterArgs;
+use crate::error::ToolError;
+use crate::output::{Cell, OutputArgs, Page, Report};
+use crate::time::show_time;
+
+#[derive(Debug, Args)]
+pub(super) struct DescribeArgs {
+    /// The transactional ids
+    #[arg(required = true, value_name = "ID")]
+    ids: Vec<String>,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+#[derive(Debug, Serialize)]
+struct Described {
+    id: String,
+    state: String,
+    producer_id: i64,
+    producer_epoch: i16,
+    timeout_ms: i32,
+    /// Milliseconds since the epoch.
+    started: Option<i64>,
+    partitions: Vec<Partition>,
+}
+
+#[derive(Debug, Serialize)]
+struct Partition {
+    topic: String,
+    partition: i32,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(transparent)]
+struct AllDescribed(Vec<Described>);
+
+impl Report for AllDescribed {
+    fn draw(&self, page: &mut Page) {
+        for it in &self.0 {
+            page.facts([
+                ("transactional id", Cell::strong(&it.id)),
+                ("state", Cell::plain(&it.state)),
+                (
+                    "producer",
+                    Cell::plain(format!("{} in epoch {}", it.producer_id, it.producer_epoch)),
+                ),
+                ("time-out", Cell::plain(format!("{} ms", it.timeout_ms))),
+                ("started", Cell::some(it.started.map(show_time))),
+            ]);
+            if !it.partitions.is_empty() {
+                page.heading("partitions");
+                let row = |it: &Partition| vec![Cell::plain(&it.topic), Cell::plain(it.partition)];
+                page.table(&["topic", ">partition"], it.partitions.iter().map(row).collect());
+            }
+        }
+    }
+}
+
+pub(super) async fn run(args: &DescribeArgs) -> Result<(), ToolError> {
+    let cluster = args.cluster.connect().await?;
+    let mut all = Vec::new();
+    for id in &args.ids {
+        let found = super::described(&cluster, id).await?;
+        let partitions = found
+            .partitions
+            .into_iter()
+            .map(|(topic, partition)| Partition { topic, partition });
+        all.push(Described {
+            id: id.clone(),
+            state: found.state,
+            producer_id: found.producer_id,
+            producer_epoch: found.producer_epoch,
+            timeout_ms: found.timeout_ms,
+            started: found.started_ms,
+            partitions: partitions.collect(),
+        });
+    }
+    args.output.show(&AllDescribed(all))
+}

@@ -1,0 +1,142 @@
+//! `weir transaction find-hanging`.
+
+use std::collections::BTreeSet;
+
+use clap::Args;
+use clap_complete::ArgValueCompleter;
+use serde::Serialize;
+
+use crate::cluster_args::ClusterArgs;
+use crate::complete;
+use crate::error::ToolError;
+use crate::output::{Cell, OutputArgs, Page, Report};
+use client::Cluster;
+use client::admin::{OpenTransaction, TopicPartition};
+use node::metadata::topic_name::TRANSACTION_STATE_TOPIC;
+
+#[derive(Debug, Args)]
+pub(super) struct HangingArgs {
+    /// Only in this topic
+    #[arg(long, value_name = "NAME", add = ArgValueCompleter::new(complete::topics))]
+    topic: Option<String>,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+#[derive(Debug, Serialize)]
+struct Hanging {
+    topic: String,
+    partition: i32,
+    start_offset: i64,
+    producer_id: i64,
+    producer_epoch: i16,
+}
+
+/// What hangs, or did.
+#[derive(Debug, Serialize)]
+#[serde(transparent)]
+pub(super) struct AllHanging(Vec<Hanging>);
+
+impl AllHanging {
+    pub(super) fn of(open: &[OpenTransaction]) -> Self {
+        let shown = open.iter().map(|it| Hanging {
+            topic: it.partition.0.clone(),
+            partition: it.partition.1,
+            start_offset: it.start_offset,
+            producer_id: it.producer_id,
+            producer_epoch: it.producer_epoch,
+        });
+        AllHanging(shown.collect())
+    }
+}
+
+impl Report for AllHanging {
+    fn draw(&self, page: &mut Page) {
+        let row = |it: &Hanging| {
+            vec![
+                Cell::strong(&it.topic),
+                Cell::plain(it.partition),
+                Cell::plain(it.start_offset),
+                Cell::plain(it.producer_id),
+                Cell::plain(it.producer_epoch),
+            ]
+        };
+        let columns = ["topic", ">partition", ">start offset", ">producer", ">epoch"];
+        page.table(&columns, self.0.iter().map(row).collect());
+    }
+}
+
+pub(super) async fn run(args: &HangingArgs) -> Result<(), ToolError> {
+    let cluster = args.cluster.connect().await?;
+    let topics = match &args.topic {
+        Some(name) => vec![cluster.topic(name).await?],
+        None => cluster.topics().await?,
+    };
+    let partitions = topics
+        .iter()
+        .flat_map(|topic| topic.partitions.iter().map(|it| (topic.name.clone(), it.index)));
+    let hanging = find(&cluster, &partitions.collect::<Vec<_>>()).await?;
+    if hanging.is_empty() {
+        args.output.tell("no transaction hangs");
+    }
+    args.output.show(&AllHanging::of(&hanging))?;
+    match hanging.first() {
+        None => Ok(()),
+        Some(OpenTransaction {
+            partition: (topic, index),
+            start_offset,
+            ..
+        }) => Err(ToolError::Failed(format!(
+            "readers of committed records are held back\n  abort each, as with `weir transaction abort --topic {topic} --partition \
+             {index} --start-offset {start_offset}`"
+        ))),
+    }
+}
+
+/// What is open in these partitions before and after the coordinators have said that they do not know it.
+pub(super) async fn find(cluster: &Cluster, partitions: &[TopicPartition]) -> Result<Vec<OpenTransaction>, ToolError> {
+    let mut open = cluster.open_transactions(partitions).await?;
+    if open.is_empty() {
+        return Ok(open);
+    }
+    let producers: BTreeSet<i64> = open.iter().map(|it| it.producer_id).collect();
+    let leaders = coordinators(cluster).await?;
+    for listed in cluster.transactions(&Vec::from_iter(producers)).await? {
+        let known = cluster.transaction(&listed.id).await?;
+        open.retain(|it| it.producer_id != listed.producer_id || !known.partitions.contains(&it.partition));
+    }
+    if coordinators(cluster).await? != leaders {
+        return Err(ToolError::Failed(
+            "coordinators have moved meanwhile: ask again".to_owned(),
+        ));
+    }
+    let suspects: BTreeSet<_> = open.iter().map(|it| it.partition.clone()).collect();
+    let still = cluster.open_transactions(&Vec::from_iter(suspects)).await?;
+    open.retain(|it| still.contains(it));
+    Ok(open)
+}
+
+/// The leader of each partition of the coordinators' topic, and its epoch. One without a leader would leave its ids out of every list.
+async fn coordinators(cluster: &Cluster) -> Result<Vec<(i32, Option<i32>)>, ToolError> {
+    let partitions = match cluster
+        .topics()
+        .await?
+        .into_iter()
+        .find(|it| it.name == TRANSACTION_STATE_TOPIC)
+    {
+        Some(topic) => topic.partitions,
+        None => return Ok(Vec::new()),
+    };
+    let led = partitions.iter().map(|it| {
+        let leader = it.leader.ok_or_else(|| {
+            ToolError::Failed(format!(
+                "{TRANSACTION_STATE_TOPIC}-{} has no leader, so nobody can say what hangs\n  see `weir cluster health`",
+                it.index
+            ))
+        })?;
+        Ok((leader, it.leader_epoch))
+    });
+    led.collect()
+}

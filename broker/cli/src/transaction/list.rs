@@ -1,0 +1,65 @@
+//! `weir transaction list`.
+
+use clap::Args;
+use serde::Serialize;
+
+use crate::cluster_args::ClusterArgs;
+use crate::error::ToolError;
+use crate::output::{Cell, OutputArgs, Page, Report};
+
+#[derive(Debug, Args)]
+pub(super) struct ListArgs {
+    /// Only ids that contain this
+    #[arg(value_name = "TEXT")]
+    filter: Option<String>,
+    /// Only those whose transaction is open, or still being ended
+    #[arg(long)]
+    open: bool,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+#[derive(Debug, Serialize)]
+struct Listed {
+    id: String,
+    state: String,
+    producer_id: i64,
+    coordinator: i32,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(transparent)]
+struct AllListed(Vec<Listed>);
+
+impl Report for AllListed {
+    fn draw(&self, page: &mut Page) {
+        let row = |it: &Listed| {
+            vec![
+                Cell::strong(&it.id),
+                Cell::plain(&it.state),
+                Cell::plain(it.producer_id),
+                Cell::plain(it.coordinator),
+            ]
+        };
+        let columns = ["transactional id", "state", ">producer", ">coordinator"];
+        page.table(&columns, self.0.iter().map(row).collect());
+    }
+}
+
+pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
+    let mut all = args.cluster.connect().await?.transactions(&[]).await?;
+    all.retain(|it| args.filter.as_ref().is_none_or(|text| it.id.contains(text.as_str())));
+    all.retain(|it| !args.open || it.state == "Ongoing" || it.state.starts_with("Prepare"));
+    if all.is_empty() {
+        args.output.tell("no transactions");
+    }
+    let listed = all.into_iter().map(|it| Listed {
+        id: it.id,
+        state: it.state,
+        producer_id: it.producer_id,
+        coordinator: it.coordinator,
+    });
+    args.output.show(&AllListed(listed.collect()))
+}

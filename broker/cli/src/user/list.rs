@@ -1,0 +1,59 @@
+//! `weir user list`.
+
+use clap::Args;
+use security::sasl::Mechanism;
+use serde::Serialize;
+
+use crate::cluster_args::ClusterArgs;
+use crate::error::ToolError;
+use crate::output::{Cell, OutputArgs, Page, Report};
+
+#[derive(Debug, Args)]
+pub(super) struct ListArgs {
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+#[derive(Debug, Serialize)]
+struct Listed {
+    name: String,
+    credentials: Vec<Credential>,
+}
+
+#[derive(Debug, Serialize)]
+struct Credential {
+    mechanism: &'static str,
+    iterations: u32,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(transparent)]
+struct AllListed(Vec<Listed>);
+
+impl Report for AllListed {
+    fn draw(&self, page: &mut Page) {
+        let row = |user: &Listed| {
+            let mechanisms: Vec<&str> = user.credentials.iter().map(|it| it.mechanism).collect();
+            vec![Cell::strong(&user.name), Cell::plain(mechanisms.join(", "))]
+        };
+        page.table(&["user", "mechanisms"], self.0.iter().map(row).collect());
+    }
+}
+
+pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
+    let all = args.cluster.connect().await?.users().await?;
+    if all.is_empty() {
+        args.output.tell("no users: make one with `weir user add NAME`");
+    }
+    let credential = |(hash, iterations)| Credential {
+        mechanism: Mechanism::Scram(hash).name(),
+        iterations,
+    };
+    let listed = all.into_iter().map(|user| Listed {
+        name: user.name,
+        credentials: user.credentials.into_iter().map(credential).collect(),
+    });
+    args.output.show(&AllListed(listed.collect()))
+}

@@ -1,0 +1,57 @@
+//! Where a new password comes from. It is never an argument: those are in the list of processes, and in a shell's history.
+
+use std::env;
+use std::io::{self, IsTerminal, Write};
+use std::path::PathBuf;
+
+use clap::Args;
+use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
+use zeroize::Zeroizing;
+
+use crate::error::ToolError;
+use weir_config::password::{self, PasswordError};
+
+const VARIABLE: &str = "WEIR_NEW_PASSWORD";
+
+#[derive(Debug, Args)]
+pub(super) struct PasswordArgs {
+    /// A file with the password [default: WEIR_NEW_PASSWORD; else it is asked for, or read from standard input]
+    #[arg(long, value_name = "FILE")]
+    password_file: Option<PathBuf>,
+}
+
+impl PasswordArgs {
+    pub(super) fn read(&self, user: &str) -> Result<Zeroizing<String>, ToolError> {
+        let failed = |place: &str, error: PasswordError| ToolError::Failed(format!("{place} {error}"));
+        if let Some(path) = &self.password_file {
+            return password::of_file(path).map_err(|error| failed(&path.to_string_lossy(), error));
+        }
+        if let Some(text) = env::var_os(VARIABLE).filter(|it| !it.is_empty()) {
+            return password::read(text.as_encoded_bytes()).map_err(|error| failed(VARIABLE, error));
+        }
+        if !io::stdin().is_terminal() {
+            return password::read(io::stdin()).map_err(|error| failed("standard input", error));
+        }
+        let asked = |question: &str| ask(question).map_err(|error| failed("what was typed", error));
+        let first = asked(&format!("Password for {user}: "))?;
+        match first == asked("Once more: ")? {
+            true => Ok(first),
+            false => Err(ToolError::Failed("the two differ: nothing was done".to_owned())),
+        }
+    }
+}
+
+/// Reads a line from the terminal, which does not show it.
+fn ask(question: &str) -> Result<Zeroizing<String>, PasswordError> {
+    let terminal = io::stdin();
+    let before = tcgetattr(&terminal).map_err(io::Error::from)?;
+    let mut hidden = before.clone();
+    hidden.local_modes.remove(LocalModes::ECHO);
+    hidden.local_modes.insert(LocalModes::ECHONL);
+    tcsetattr(&terminal, OptionalActions::Now, &hidden).map_err(io::Error::from)?;
+    let mut line = Zeroizing::new(String::new());
+    let read = write!(io::stderr(), "{question}").and_then(|()| terminal.read_line(&mut line));
+    tcsetattr(&terminal, OptionalActions::Now, &before).map_err(io::Error::from)?;
+    read?;
+    password::read(line.as_bytes())
+}

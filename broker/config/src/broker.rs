@@ -1,0 +1,504 @@
+//! The configuration of a broker, in the types that its parts need.
+//!
+//! Invariant: all values were checked, alone and against each other; nobody who reads a field checks it again.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use super::HostPort;
+use super::access::{self, AccessConfig};
+use super::cluster::ClusterConfig;
+use super::key_source::KeySource;
+use super::listeners::Listeners;
+use super::secured::{self, HandshakeConfig};
+use super::settings::{Origin, Settings};
+use super::topic::{TopicConfig, TopicKind};
+use super::users::UsersConfig;
+use super::{ConfigError, InvalidValue};
+use super::{NodeConfig, hidden, lone_node, node_id};
+use node::metadata::image::Overrides;
+use weir_coordinator::group::{ConsumerConfig, ShareGroupConfig, StreamsConfig};
+use weir_coordinator::transaction::TransactionConfig;
+
+/// The one `replica.selector.class` that sends consumers to other replicas than the leader.
+const RACK_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
+
+/// A broker's configuration. Each field is the property of its name unless said otherwise.
+#[derive(Debug, Clone, PartialEq)]
+pub struct BrokerConfig {
+    /// `node.id`, or `broker.id` where only that is set or in a stronger place.
+    pub node_id: i32,
+    /// `broker.rack`.
+    pub rack: Option<String>,
+    /// The first of `log.dirs`, or of `log.dir` where only that is set.
+    pub data_dir: PathBuf,
+    /// The others.
+    pub further_dirs: Vec<PathBuf>,
+    /// Where its key comes from, if it is encrypted.
+    pub encryption: Option<KeySource>,
+    /// The other nodes, where there are any.
+    pub cluster: Option<ClusterConfig>,
+    /// Addresses for clients.
+    pub listeners: Listeners,
+    /// `weir.admin.listen`.
+    pub admin_listen: HostPort,
+    /// The listener whose TLS and login the admin listener has, if it has any: see `weir.admin.listener.name`.
+    pub admin_security: Option<String>,
+    /// Connections that have not shown yet who they are.
+    pub handshakes: HandshakeConfig,
+    /// Connections and requests.
+    pub network: NetworkConfig,
+    /// The protocols beside Kafka's.
+    pub doors: DoorsConfig,
+    /// Access rules, and the audit log.
+    pub access: AccessConfig,
+    /// Stored users, and delegation tokens.
+    pub users: UsersConfig,
+    /// Topics and partitions.
+    pub topics: TopicsConfig,
+    /// Logs, their cleaner, and the producers that they remember.
+    pub node: NodeConfig,
+    /// Groups.
+    pub groups: GroupsConfig,
+    /// Committed offsets.
+    pub offsets: OffsetsConfig,
+    /// Transactions.
+    pub transactions: TransactionsConfig,
+    /// How share groups get their records.
+    pub shares: weir_coordinator::share::ShareConfig,
+    host_name: String,
+}
+
+/// Connections and requests.
+#[derive(Debug, Clone, PartialEq)]
+#[expect(
+    missing_docs,
+    reason = "each field is the property of its name, which the table documents"
+)]
+pub struct NetworkConfig {
+    pub socket_listen_backlog_size: i32,
+    /// `None` leaves the system's default.
+    pub socket_receive_buffer_bytes: Option<usize>,
+    /// `None` leaves the system's default.
+    pub socket_send_buffer_bytes: Option<usize>,
+    /// For Produce.
+    pub socket_request_max_bytes: usize,
+    /// `weir.max.request.bytes`: for all requests but Produce, and never above `socket.request.max.bytes`.
+    pub max_request_bytes: usize,
+    /// `None` is no limit.
+    pub queued_max_request_bytes: Option<usize>,
+    /// `weir.max.pipelined.requests`.
+    pub max_pipelined_requests: usize,
+    /// `weir.max.connection.response.bytes`.
+    pub max_connection_response_bytes: usize,
+    /// `weir.max.response.bytes`.
+    pub max_response_bytes: usize,
+    /// `weir.frame.timeout.ms`.
+    pub frame_timeout_ms: u64,
+    /// `weir.max.cold.reads`.
+    pub max_cold_reads: usize,
+    pub max_connections: usize,
+    pub max_connections_per_ip: usize,
+    /// By address or name of the client's host.
+    pub max_connections_per_ip_overrides: BTreeMap<String, usize>,
+    /// Their windows, and the rates and listeners' limits of connections.
+    pub quotas: super::quotas::QuotaConfig,
+    /// `None` is for ever.
+    pub connections_max_idle_ms: Option<u64>,
+    pub max_incremental_fetch_session_cache_slots: usize,
+    /// `weir.max.fetch.session.partitions`.
+    pub max_fetch_session_partitions: usize,
+    pub fetch_max_bytes: usize,
+    /// `replica.selector.class`: whether consumers are sent to replicas in their own rack.
+    pub reads_in_rack: bool,
+    pub max_request_partition_size_limit: usize,
+    pub telemetry_max_bytes: usize,
+}
+
+/// The protocols beside Kafka's.
+#[derive(Debug, Clone, PartialEq)]
+pub struct DoorsConfig {
+    /// `weir.doors` has `http`.
+    pub http: bool,
+    /// `weir.doors` has `grpc`.
+    pub grpc: bool,
+    /// `weir.doors` has `redis`.
+    pub redis: bool,
+    /// `weir.schema.registry.open`.
+    pub is_registry_open: bool,
+    /// `weir.console`.
+    pub console: String,
+    /// `weir.doors` has `postgres`.
+    pub postgres: bool,
+    /// `weir.sql.max.queries`.
+    pub sql_max_queries: usize,
+    /// `weir.sql.memory.bytes`.
+    pub sql_memory_bytes: usize,
+    /// `weir.sql.timeout.ms`.
+    pub sql_timeout_ms: u64,
+    /// `weir.http.allowed.hosts`.
+    pub allowed_hosts: Vec<String>,
+    /// `weir.http.allowed.origins`.
+    pub allowed_origins: Vec<String>,
+}
+
+/// Topics and partitions.
+#[derive(Debug, Clone, PartialEq)]
+#[expect(
+    missing_docs,
+    reason = "each field is the property of its name, which the table documents"
+)]
+pub struct TopicsConfig {
+    pub num_partitions: i32,
+    pub default_replication_factor: i32,
+    pub auto_create_topics_enable: bool,
+    pub delete_topic_enable: bool,
+    /// `weir.max.partitions`.
+    pub max_partitions: usize,
+    /// `weir.max.config.bytes`.
+    pub max_config_bytes: usize,
+    /// `weir.max.client.metrics.subscriptions`.
+    pub max_client_metrics_subscriptions: usize,
+    /// What holds for a topic without overrides.
+    pub defaults: TopicConfig,
+}
+
+/// Groups; the fields are the properties `group.*`.
+#[derive(Debug, Clone, PartialEq)]
+#[expect(
+    missing_docs,
+    reason = "each field is the property of its name, which the table documents"
+)]
+pub struct GroupsConfig {
+    pub min_session_timeout_ms: i32,
+    pub max_session_timeout_ms: i32,
+    pub initial_rebalance_delay_ms: i32,
+    pub max_size: usize,
+    /// `group.share.*`, as far as they are about members.
+    pub share: ShareGroupConfig,
+    /// `group.consumer.*`.
+    pub consumer: ConsumerConfig,
+    /// `group.streams.*`.
+    pub streams: StreamsConfig,
+    /// `weir.max.groups`.
+    pub max_groups: usize,
+    /// `weir.max.member.metadata.bytes`.
+    pub max_member_metadata_bytes: usize,
+    /// `weir.max.offsets.bytes`.
+    pub max_offsets_bytes: usize,
+    /// `weir.max.group.memory.bytes`.
+    pub max_memory_bytes: usize,
+}
+
+/// Committed offsets; the fields are the properties `offsets.*`.
+#[derive(Debug, Clone, PartialEq)]
+#[expect(
+    missing_docs,
+    reason = "each field is the property of its name, which the table documents"
+)]
+pub struct OffsetsConfig {
+    pub topic_num_partitions: i32,
+    /// As it is set: see [`OffsetsConfig::replication_factor`].
+    pub topic_replication_factor: i16,
+    pub topic_segment_bytes: i32,
+    /// `offsets.retention.minutes`, in milliseconds.
+    pub retention_ms: i64,
+    pub retention_check_interval_ms: u64,
+    /// `offset.metadata.max.bytes`.
+    pub metadata_max_bytes: usize,
+    pub load_buffer_size: usize,
+    pub commit_timeout_ms: u64,
+}
+
+/// Transactions.
+#[derive(Debug, Clone, PartialEq)]
+pub struct TransactionsConfig {
+    /// What their coordinators obey.
+    pub coordinator: TransactionConfig,
+    /// `transaction.partition.verification.enable`.
+    pub verifies_partitions: bool,
+    /// `transaction.state.log.replication.factor`.
+    pub topic_replication_factor: i16,
+}
+
+impl OffsetsConfig {
+    /// The replicas of `__consumer_offsets` in a cluster of so many brokers: what is set, capped at the brokers.
+    pub fn replication_factor(&self, brokers: usize) -> i16 {
+        self.topic_replication_factor
+            .min(i16::try_from(brokers.max(1)).unwrap_or(i16::MAX))
+    }
+
+    /// The overrides that `__consumer_offsets` is created with.
+    pub fn topic_overrides(&self) -> Overrides {
+        const LEAST_SEGMENT_BYTES: i32 = 1 << 20;
+        let segment = if self.topic_segment_bytes < LEAST_SEGMENT_BYTES {
+            "internal.segment.bytes"
+        } else {
+            "segment.bytes"
+        };
+        BTreeMap::from([
+            ("cleanup.policy".to_owned(), "compact".to_owned()),
+            ("compression.type".to_owned(), "producer".to_owned()),
+            (segment.to_owned(), self.topic_segment_bytes.to_string()),
+        ])
+    }
+}
+
+impl BrokerConfig {
+    /// Builds the configuration. `host_name` is this host's name, for clients to connect to where the broker listens on
+    /// every address and no other name is set.
+    pub fn new(settings: Settings, host_name: &str) -> Result<Self, ConfigError> {
+        let node = NodeConfig::new(settings.clone())?;
+        check_values(&settings)?;
+        let node_id = node_id::of(&settings)?;
+        let cluster = ClusterConfig::new(&settings, node_id)?;
+        let defaults = TopicConfig::resolve(&settings, &Overrides::new(), TopicKind::User);
+        let (data_dir, further_dirs) = super::log_dirs::of(&settings)?;
+        let (listeners, admin_listen) = (Listeners::new(&settings, host_name)?, admin_listen(&settings)?);
+        let config = BrokerConfig {
+            node_id,
+            cluster,
+            rack: settings.text("broker.rack"),
+            data_dir,
+            further_dirs,
+            encryption: KeySource::of(&settings)?,
+            admin_security: secured::of_admin(&settings, &listeners.clients, &admin_listen)?,
+            listeners,
+            admin_listen,
+            handshakes: HandshakeConfig::new(&settings),
+            network: NetworkConfig::new(&settings)?,
+            doors: DoorsConfig {
+                http: settings.list("weir.doors").iter().any(|door| door == "http"),
+                grpc: settings.list("weir.doors").iter().any(|door| door == "grpc"),
+                redis: settings.list("weir.doors").iter().any(|door| door == "redis"),
+                is_registry_open: settings.bool("weir.schema.registry.open"),
+                console: settings.text("weir.console").unwrap_or_default(),
+                postgres: settings.list("weir.doors").iter().any(|door| door == "postgres"),
+                sql_max_queries: settings.count("weir.sql.max.queries"),
+                sql_memory_bytes: settings.count("weir.sql.memory.bytes"),
+                sql_timeout_ms: settings.long("weir.sql.timeout.ms").unsigned_abs(),
+                allowed_hosts: settings.list("weir.http.allowed.hosts"),
+                allowed_origins: settings.list("weir.http.allowed.origins"),
+            },
+            access: AccessConfig::new(&settings)?,
+            users: UsersConfig::new(&settings),
+            topics: TopicsConfig {
+                num_partitions: settings.int("num.partitions"),
+                default_replication_factor: settings.int("default.replication.factor"),
+                auto_create_topics_enable: settings.bool("auto.create.topics.enable"),
+                delete_topic_enable: settings.bool("delete.topic.enable"),
+                max_partitions: settings.count("weir.max.partitions"),
+                max_config_bytes: settings.count("weir.max.config.bytes"),
+                max_client_metrics_subscriptions: settings.count("weir.max.client.metrics.subscriptions"),
+                defaults,
+            },
+            groups: GroupsConfig {
+                min_session_timeout_ms: settings.int("group.min.session.timeout.ms"),
+                max_session_timeout_ms: settings.int("group.max.session.timeout.ms"),
+                initial_rebalance_delay_ms: settings.int("group.initial.rebalance.delay.ms"),
+                max_size: settings.count("group.max.size"),
+                share: super::share_members::read(&settings, node_id)?,
+                consumer: super::consumer_groups::read(&settings, node_id)?,
+                streams: super::streams_groups::read(&settings, node_id)?,
+                max_groups: settings.count("weir.max.groups"),
+                max_member_metadata_bytes: settings.count("weir.max.member.metadata.bytes"),
+                max_offsets_bytes: settings.count("weir.max.offsets.bytes"),
+                max_memory_bytes: settings.count("weir.max.group.memory.bytes"),
+            },
+            offsets: OffsetsConfig {
+                topic_num_partitions: settings.int("offsets.topic.num.partitions"),
+                topic_replication_factor: i16::try_from(settings.long("offsets.topic.replication.factor"))
+                    .expect("the table says SHORT, and the value was read as one"),
+                topic_segment_bytes: settings.int("offsets.topic.segment.bytes"),
+                retention_ms: settings.long("offsets.retention.minutes") * 60_000,
+                retention_check_interval_ms: unsigned(&settings, "offsets.retention.check.interval.ms"),
+                metadata_max_bytes: settings.count("offset.metadata.max.bytes"),
+                load_buffer_size: settings.count("offsets.load.buffer.size"),
+                commit_timeout_ms: unsigned(&settings, "offsets.commit.timeout.ms"),
+            },
+            transactions: TransactionsConfig::new(&settings),
+            shares: super::queues::read(&settings)?,
+            host_name: host_name.to_owned(),
+            node,
+        };
+        Ok(config)
+    }
+
+    /// The same broker after requests have set values on all brokers of the cluster and on this one.
+    pub fn with_dynamic(&self, cluster_wide: &Overrides, this_broker: &Overrides) -> Result<Self, ConfigError> {
+        let settings = self.settings().with_dynamic(cluster_wide, this_broker)?;
+        let name = "max.connections";
+        if (cluster_wide.contains_key(name) || this_broker.contains_key(name)) && settings.count(name) == 0 {
+            // Kafka's limiter of connections refuses it; nobody could connect to change it back.
+            return Err(ConfigError::Conflict {
+                origin: Origin::Request("broker"),
+                problem: "max.connections must be at least 1, or nobody could connect to change it".to_owned(),
+            });
+        }
+        BrokerConfig::new(settings, &self.host_name)
+    }
+
+    /// What holds for a topic with these overrides.
+    pub fn topic(&self, overrides: &Overrides, kind: TopicKind) -> TopicConfig {
+        TopicConfig::resolve(self.settings(), overrides, kind)
+    }
+
+    /// The values with their sources.
+    pub fn settings(&self) -> &Settings {
+        self.node.settings()
+    }
+
+    /// What was set and has no effect, a sentence each, to be logged once at start.
+    pub fn warnings(&self) -> Vec<String> {
+        let mut warnings = super::warnings::without_effect(self.settings());
+        warnings.extend(self.settings().remarks().iter().cloned());
+        warnings.extend(self.listeners.warnings.iter().cloned());
+        if self.cluster.is_none() {
+            warnings.extend(lone_node::warnings(self.settings(), self.node_id));
+        }
+        warnings.extend(node_id::warning(self.settings()));
+        warnings.extend(access::warnings(self.settings()));
+        warnings.extend(super::secured::warnings(self.settings()));
+        warnings.extend(super::quotas::warnings(self.settings(), &self.listeners));
+        warnings.extend(hidden::warnings(self.settings()));
+        warnings
+    }
+}
+
+impl TransactionsConfig {
+    fn new(settings: &Settings) -> Self {
+        TransactionsConfig {
+            coordinator: TransactionConfig {
+                max_timeout_ms: settings.int("transaction.max.timeout.ms"),
+                id_expiration_ms: unsigned(settings, "transactional.id.expiration.ms"),
+                grace_ms: unsigned(settings, "transaction.abort.timed.out.transaction.cleanup.interval.ms"),
+                max_memory_bytes: settings.count("weir.max.transaction.memory.bytes"),
+            },
+            verifies_partitions: settings.bool("transaction.partition.verification.enable"),
+            topic_replication_factor: i16::try_from(settings.long("transaction.state.log.replication.factor"))
+                .expect("the table says SHORT, and the value was read as one"),
+        }
+    }
+}
+
+impl NetworkConfig {
+    fn new(settings: &Settings) -> Result<Self, ConfigError> {
+        let buffer = |name: &str| usize::try_from(settings.long(name)).ok().filter(|bytes| *bytes > 0);
+        let socket_request_max_bytes = settings.count("socket.request.max.bytes");
+        Ok(NetworkConfig {
+            socket_listen_backlog_size: settings.int("socket.listen.backlog.size"),
+            socket_receive_buffer_bytes: buffer("socket.receive.buffer.bytes"),
+            socket_send_buffer_bytes: buffer("socket.send.buffer.bytes"),
+            socket_request_max_bytes,
+            max_request_bytes: settings.count("weir.max.request.bytes").min(socket_request_max_bytes),
+            queued_max_request_bytes: buffer("queued.max.request.bytes"),
+            max_pipelined_requests: settings.count("weir.max.pipelined.requests"),
+            max_connection_response_bytes: settings.count("weir.max.connection.response.bytes"),
+            max_response_bytes: settings.count("weir.max.response.bytes"),
+            frame_timeout_ms: unsigned(settings, "weir.frame.timeout.ms"),
+            max_cold_reads: settings.count("weir.max.cold.reads"),
+            max_connections: settings.count("max.connections"),
+            max_connections_per_ip: settings.count("max.connections.per.ip"),
+            max_connections_per_ip_overrides: per_ip_overrides(settings)?,
+            quotas: super::quotas::QuotaConfig::new(settings),
+            connections_max_idle_ms: u64::try_from(settings.long("connections.max.idle.ms")).ok(),
+            max_incremental_fetch_session_cache_slots: settings.count("max.incremental.fetch.session.cache.slots"),
+            max_fetch_session_partitions: settings.count("weir.max.fetch.session.partitions"),
+            fetch_max_bytes: settings.count("fetch.max.bytes"),
+            reads_in_rack: settings.text("replica.selector.class").as_deref() == Some(RACK_SELECTOR),
+            max_request_partition_size_limit: settings.count("max.request.partition.size.limit"),
+            telemetry_max_bytes: settings.count("telemetry.max.bytes"),
+        })
+    }
+}
+
+/// A LONG or INT that its check keeps from being negative.
+fn unsigned(settings: &Settings, name: &str) -> u64 {
+    u64::try_from(settings.long(name)).expect("the table says that it is at least 0")
+}
+
+fn conflict<T>(settings: &Settings, name: &str, problem: impl Into<String>) -> Result<T, ConfigError> {
+    Err(ConfigError::Conflict {
+        origin: settings.origin(name),
+        problem: problem.into(),
+    })
+}
+
+/// What Kafka's broker checks beyond each property's own check.
+fn check_values(settings: &Settings) -> Result<(), ConfigError> {
+    if settings.long("group.initial.rebalance.delay.ms") < 0 {
+        let name = "group.initial.rebalance.delay.ms";
+        return conflict(settings, name, format!("{name} must be at least 0"));
+    }
+    for name in ["group.min.session.timeout.ms", "default.replication.factor"] {
+        if settings.long(name) < 1 {
+            return conflict(settings, name, format!("{name} must be at least 1"));
+        }
+    }
+    if settings.long("offset.metadata.max.bytes") < 0 {
+        let name = "offset.metadata.max.bytes";
+        return conflict(settings, name, "offset.metadata.max.bytes must be at least 0");
+    }
+    if settings.long("group.min.session.timeout.ms") > settings.long("group.max.session.timeout.ms") {
+        let problem = "group.min.session.timeout.ms must not be above group.max.session.timeout.ms";
+        return conflict(settings, "group.min.session.timeout.ms", problem);
+    }
+    if !settings.list("weir.doors").iter().any(|door| door == "kafka") {
+        let problem = "Kafka's protocol cannot be closed, for the tools speak it: let weir.doors name kafka, too";
+        return conflict(settings, "weir.doors", problem);
+    }
+    let roles = settings.list("process.roles");
+    if !roles.is_empty() && !roles.iter().any(|role| role == "broker") {
+        let problem = "Weir has no nodes that are controllers alone, and needs none: do not start this one. A broker has \
+                       process.roles=broker,controller";
+        return conflict(settings, "process.roles", problem);
+    }
+    Ok(())
+}
+
+fn admin_listen(settings: &Settings) -> Result<HostPort, ConfigError> {
+    const NAME: &str = "weir.admin.listen";
+    let value = settings.text(NAME).unwrap_or_default();
+    let parsed = match value.parse::<HostPort>() {
+        Ok(address) if address.host.is_empty() => Err(InvalidValue::Malformed { expected: "HOST:PORT" }),
+        parsed => parsed,
+    };
+    let origin = settings.origin(NAME);
+    parsed.map_err(|problem| ConfigError::Invalid {
+        origin,
+        name: NAME.to_owned(),
+        value,
+        problem,
+    })
+}
+
+fn per_ip_overrides(settings: &Settings) -> Result<BTreeMap<String, usize>, ConfigError> {
+    const NAME: &str = "max.connections.per.ip.overrides";
+    let value = settings.text(NAME).unwrap_or_default();
+    parse_per_ip_overrides(&value).ok_or_else(|| {
+        let problem = InvalidValue::Malformed {
+            expected: "a list of HOST:COUNT",
+        };
+        ConfigError::Invalid {
+            origin: settings.origin(NAME),
+            name: NAME.to_owned(),
+            value: value.clone(),
+            problem,
+        }
+    })
+}
+
+/// Reads a value of `max.connections.per.ip.overrides`: connections by host. `None`: it is none.
+pub fn parse_per_ip_overrides(value: &str) -> Option<BTreeMap<String, usize>> {
+    let entry = |entry: &str| {
+        let (host, count) = entry.trim().rsplit_once(':')?;
+        let host = host.trim_start_matches('[').trim_end_matches(']');
+        (!host.is_empty()).then_some(())?;
+        Some((host.to_owned(), count.trim().parse().ok()?))
+    };
+    value
+        .split(',')
+        .filter(|text| !text.trim().is_empty())
+        .map(entry)
+        .collect()
+}

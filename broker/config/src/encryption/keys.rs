@@ -1,0 +1,113 @@
+//! The operator's keys, of a file or of what a command prints: one a line, the one that is to hold first.
+//!
+//! Invariant: nothing of what is read here goes into an error or the log.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use storage::disk::encrypted::{KEY_LEN, MasterKey};
+use zeroize::Zeroizing;
+
+use super::KeyError;
+use crate::KeySource;
+
+const LOG_TARGET: &str = "broker::encryption::keys";
+
+/// The most bytes of a file, or of what a command prints.
+const MAX_BYTES: usize = 64 << 10;
+/// So long a command may take.
+const COMMAND_LIMIT: Duration = Duration::from_secs(60);
+/// Between two looks whether it has ended.
+const PAUSE: Duration = Duration::from_millis(2);
+
+/// The keys for the data directory `dir`; at least one.
+pub(super) fn load(source: &KeySource, dir: &Path) -> Result<Vec<MasterKey>, KeyError> {
+    let text = match source {
+        KeySource::File(path) if lies_in(path, dir) => return Err(KeyError::BesideTheData(path.clone())),
+        KeySource::File(path) => read_file(path),
+        KeySource::Command(command) => run(command, COMMAND_LIMIT),
+    };
+    let from = source.clone();
+    match text {
+        Ok(text) => parse(&text).map_err(|line| KeyError::Malformed { from, line }),
+        Err(problem) => Err(KeyError::Unavailable { from, problem }),
+    }
+}
+
+fn lies_in(path: &Path, dir: &Path) -> bool {
+    matches!((path.canonicalize(), dir.canonicalize()), (Ok(path), Ok(dir)) if path.starts_with(&dir))
+}
+
+fn read_file(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
+    let file = File::open(path)?;
+    if file.metadata()?.permissions().mode() & 0o004 != 0 {
+        tracing::warn!(target: LOG_TARGET, file = %path.display(), "every user of this machine may read the key: chmod o-r");
+    }
+    read_bounded(file)
+}
+
+fn read_bounded(from: impl Read) -> io::Result<Zeroizing<Vec<u8>>> {
+    // With room for all: a buffer that grows leaves copies.
+    let mut text = Zeroizing::new(Vec::with_capacity(2 * MAX_BYTES));
+    match from.take(MAX_BYTES as u64 + 1).read_to_end(&mut text)? {
+        ..=MAX_BYTES => Ok(text),
+        _ => Err(io::Error::other(format!("it has more than {MAX_BYTES} bytes"))),
+    }
+}
+
+/// What a command prints that ends well. What it says on standard error goes where ours does.
+pub(super) fn run(command: &str, limit: Duration) -> io::Result<Zeroizing<Vec<u8>>> {
+    let begun = Instant::now();
+    let mut shell = Command::new("/bin/sh");
+    shell.args(["-c", command]).stdin(Stdio::null()).stdout(Stdio::piped());
+    let mut child = shell
+        .spawn()
+        .map_err(|error| io::Error::new(error.kind(), format!("/bin/sh does not start: {error}")))?;
+    let output = child.stdout.take().expect("it was asked for");
+    let finish = || {
+        let too_slow = || io::Error::other(format!("it has not ended within {limit:?}"));
+        let (sender, printed) = mpsc::channel();
+        std::thread::Builder::new().spawn(move || drop(sender.send(read_bounded(output))))?;
+        let text = printed.recv_timeout(limit).map_err(|_| too_slow())??;
+        loop {
+            match child.try_wait()? {
+                Some(status) if status.success() => return Ok(text),
+                Some(status) => return Err(io::Error::other(format!("it has ended with {status}"))),
+                None if begun.elapsed() > limit => return Err(too_slow()),
+                None => std::thread::sleep(PAUSE),
+            }
+        }
+    };
+    let finished = finish();
+    // It has ended, unless it was too slow or printed too much.
+    let _ = child.kill().and_then(|()| child.wait());
+    finished
+}
+
+/// The keys of a text, or the number of the line that has none. Empty lines, and those that begin with `#`, are passed over.
+pub(super) fn parse(text: &[u8]) -> Result<Vec<MasterKey>, usize> {
+    let lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).zip(1usize..);
+    let lines = lines.filter(|(line, _)| !line.is_empty() && !line.starts_with(b"#"));
+    let keys: Vec<MasterKey> = lines
+        .map(|(line, number)| key(line).ok_or(number))
+        .collect::<Result<_, _>>()?;
+    if keys.is_empty() { Err(1) } else { Ok(keys) }
+}
+
+fn key(line: &[u8]) -> Option<MasterKey> {
+    let digit = |byte: u8| char::from(byte).to_digit(16).map(|digit| digit as u8);
+    let bytes = Zeroizing::new(match line.len() == 2 * KEY_LEN {
+        true => {
+            (line.chunks(2).map(|pair| Some(digit(pair[0])? << 4 | digit(pair[1])?))).collect::<Option<Vec<u8>>>()?
+        }
+        false => BASE64_STANDARD.decode(line).ok()?,
+    });
+    Some(MasterKey::new(bytes.as_slice().try_into().ok()?))
+}

@@ -1,0 +1,127 @@
+use super::{assignments, variable};
+use crate::tests::in_file;
+use crate::{BrokerConfig, Origin, properties, tests};
+
+fn pairs(variables: &[(&str, &str)]) -> Vec<(String, String)> {
+    let variables = variables.iter().map(|(name, value)| ((*name).into(), (*value).into()));
+    assignments(variables)
+        .into_iter()
+        .map(|assignment| (assignment.name, assignment.value))
+        .collect()
+}
+
+fn start(variables: &[(&str, &str)]) -> Result<BrokerConfig, String> {
+    let variables = variables.iter().map(|(name, value)| ((*name).into(), (*value).into()));
+    tests::start(assignments(variables)).map_err(|problems| problems.to_string())
+}
+
+#[test]
+fn every_property_has_a_variable_that_is_read() {
+    for property in properties::broker_properties() {
+        // No variable of Kafka's image can say upper case.
+        if property.name != "zookeeper.clientCnxnSocket" {
+            assert_eq!(
+                pairs(&[(&variable(property.name), "1")]),
+                [(property.name.to_owned(), "1".to_owned())]
+            );
+        }
+    }
+    assert_eq!(variable("a.b_c-d"), "KAFKA_A_B__C___D");
+    assert_eq!(pairs(&[("KAFKA_A_B__C___D", "1")])[0].0, "a.b_c-d");
+}
+
+#[test]
+fn what_others_put_there_is_passed_over() {
+    let others = [
+        ("KAFKA_PORT", "tcp://10.0.0.1:9092"),
+        ("KAFKA_SERVICE_HOST", "10.0.0.1"),
+        ("KAFKA_SERVICE_PORT", "9092"),
+        ("KAFKA_SERVICE_PORT_TCP_CLIENT", "9092"),
+        ("KAFKA_PORT_9092_TCP", "tcp://10.0.0.1:9092"),
+        ("KAFKA_PORT_9092_TCP_ADDR", "10.0.0.1"),
+        ("KAFKA_PORT_9092_TCP_PORT", "9092"),
+        ("KAFKA_PORT_9092_TCP_PROTO", "tcp"),
+        ("KAFKA_UI_SERVICE_HOST", "10.0.0.2"),
+        ("KAFKA_UI_PORT", "tcp://10.0.0.2:80"),
+        ("KAFKA_HEAP_OPTS", "-Xmx1g"),
+        ("KAFKA_OPTS", "-Dx=y"),
+        ("KAFKA_JVM_PERFORMANCE_OPTS", ""),
+        ("KAFKA_GC_LOG_OPTS", ""),
+        ("KAFKA_JMX_PORT", "9999"),
+        ("KAFKA_LOG4J_ROOT_LOGLEVEL", "INFO"),
+        ("KAFKA_TOOLS_LOG4J_LOGLEVEL", "ERROR"),
+        ("KAFKA_VERSION", "4.3.0"),
+        ("KAFKA_NUM_PARTITIONS", ""),
+        ("KAFKA_", "x"),
+        ("NUM_PARTITIONS", "3"),
+    ];
+    assert_eq!(pairs(&others), []);
+    assert_eq!(start(&others).unwrap().warnings(), Vec::<String>::new());
+}
+
+#[test]
+fn an_unknown_variable_is_one_warning_and_no_error() {
+    let config = start(&[
+        ("KAFKA_HOME", "/opt/kafka"),
+        ("KAFKA_NUM_PARTITION", "3"),
+        ("KAFKA_CONFLUENT_LICENSE", "secret"),
+    ]);
+    assert_eq!(
+        config.unwrap().warnings(),
+        [
+            "environment: each of KAFKA_CONFLUENT_LICENSE, KAFKA_HOME, KAFKA_NUM_PARTITION (did you mean KAFKA_NUM_PARTITIONS?) \
+             has no effect: unknown to Weir and to Kafka 4"
+        ]
+    );
+}
+
+#[test]
+fn a_wrong_value_of_a_known_property_stops_the_start() {
+    let said = start(&[("KAFKA_LOG_RETENTION_HOURS", "7d"), ("KAFKA_NUM_PARTITIONS", "\"3\"")]).unwrap_err();
+    assert!(said.starts_with("2 settings stop the start:\n  KAFKA_LOG_RETENTION_HOURS: log.retention.hours cannot be"));
+    assert!(start(&[("KAFKA_AUTHORIZER_CLASS_NAME", "Acl")]).is_err());
+}
+
+#[test]
+fn bitnamis_names_are_read_below_kafkas() {
+    let read = |variables: &[(&str, &str)]| start(variables).unwrap().topics.num_partitions;
+    assert_eq!(read(&[("KAFKA_CFG_NUM_PARTITIONS", "3")]), 3);
+    assert_eq!(
+        read(&[("KAFKA_NUM_PARTITIONS", "4"), ("KAFKA_CFG_NUM_PARTITIONS", "3")]),
+        4
+    );
+}
+
+#[test]
+fn where_only_advertised_listeners_are_set_their_ports_are_listened_on() {
+    let read = |variables: &[(&str, &str)]| {
+        let of = |(name, value): (String, String)| (name == "listeners").then_some(value);
+        pairs(variables).into_iter().find_map(of)
+    };
+    let advertised = ("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://broker:19092,OUT://[::1]:9");
+    assert_eq!(read(&[advertised]).as_deref(), Some("PLAINTEXT://:19092,OUT://:9"));
+    assert_eq!(
+        read(&[advertised, ("KAFKA_LISTENERS", "PLAINTEXT://:1")]).as_deref(),
+        Some("PLAINTEXT://:1")
+    );
+    assert_eq!(read(&[("KAFKA_ADVERTISED_LISTENERS", "x")]), None);
+}
+
+#[test]
+fn listeners_of_the_environment_do_not_take_the_files_advertised_ones() {
+    let mut assignments = in_file(&[
+        ("listeners", "PLAINTEXT://:9092"),
+        ("advertised.listeners", "PLAINTEXT://localhost:9092"),
+    ]);
+    let variable = ("KAFKA_LISTENERS".to_owned(), "PLAINTEXT://:9095".to_owned());
+    assignments.extend(super::assignments([variable]));
+    let config = tests::start(assignments).unwrap();
+    assert_eq!(config.settings().origin("advertised.listeners"), Origin::Default);
+    assert_eq!(
+        config.warnings(),
+        [
+            "server.properties, line 2: advertised.listeners has no effect: KAFKA_LISTENERS is set without \
+          KAFKA_ADVERTISED_LISTENERS"
+        ]
+    );
+}

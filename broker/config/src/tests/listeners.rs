@@ -1,0 +1,438 @@
+//! Listeners, what they advertise, and whether there are other nodes.
+
+use super::broker::{SHIPPED, address, assignment};
+use super::{BrokerConfig, Origin, broker, broker_of, in_file, refusal};
+use crate::environment;
+
+const TWO: [(&str, &str); 4] = [
+    ("listeners", "inside://:9092,OUTSIDE://0.0.0.0:9094,CONTROLLER://:9093"),
+    (
+        "listener.security.protocol.map",
+        "INSIDE:PLAINTEXT,OUTSIDE:PLAINTEXT,CONTROLLER:PLAINTEXT",
+    ),
+    ("controller.listener.names", "CONTROLLER"),
+    ("inter.broker.listener.name", "INSIDE"),
+];
+
+fn two(advertised: &str) -> Vec<(&str, &str)> {
+    let advertised = ("advertised.listeners", advertised);
+    TWO.into_iter().chain([advertised]).collect()
+}
+
+/// Each listener, as `NAME LISTEN ADVERTISED`.
+fn listeners(config: &BrokerConfig) -> Vec<String> {
+    let clients = config.listeners.clients.iter();
+    clients
+        .map(|it| format!("{} {} {}", it.name, it.listen, it.advertised))
+        .collect()
+}
+
+/// What is warned about, but for settings without effect.
+fn doubts(config: &BrokerConfig) -> Vec<String> {
+    let mut warnings = config.warnings();
+    warnings.retain(|warning| !warning.contains(" has no effect: "));
+    warnings
+}
+
+#[test]
+fn each_listener_has_its_own_address() {
+    let config = broker(&two("OUTSIDE://localhost:9094,INSIDE://broker:9092"));
+    assert_eq!(
+        listeners(&config),
+        ["INSIDE :9092 broker:9092", "OUTSIDE 0.0.0.0:9094 localhost:9094"]
+    );
+    assert_eq!(doubts(&config), Vec::<String>::new());
+    assert_eq!(
+        listeners(&broker(&TWO)),
+        [
+            "INSIDE :9092 host.example:9092",
+            "OUTSIDE 0.0.0.0:9094 host.example:9094"
+        ]
+    );
+    let more = [
+        ("listener.name.inside.max.connections", "5"),
+        ("listener.name.inside.sasl.enabled.mechanisms", "PLAIN"),
+        ("listener.name.outside.ssl.keystore.location", "/k"),
+        ("listener.name.outside.plain.sasl.jaas.config", "secret"),
+    ];
+    let config = broker(&[&TWO[..], &more].concat());
+    assert_eq!(
+        config.listeners.clients.len(),
+        2,
+        "settings of a listener do not stop the start"
+    );
+}
+
+#[test]
+fn an_advertised_name_without_a_listener_is_told() {
+    // Nothing is missing: it is only told to nobody.
+    let config = broker(&two("INSIDE://a:1,OUTSIDE://b:2,OTHER://c:3"));
+    assert_eq!(listeners(&config)[1], "OUTSIDE 0.0.0.0:9094 b:2");
+    assert!(doubts(&config)[0].contains("line 5: advertised.listeners has OTHER, and listeners does not"));
+    // A name that was mistyped.
+    let said = refusal(&two("INSIDE://a:1,OUTSDE://b:2"));
+    assert!(
+        said.contains("has OUTSDE, which is no listener, and none for OUTSIDE"),
+        "{said}"
+    );
+    let config = broker(&two("OUTSIDE://b:2"));
+    assert_eq!(listeners(&config)[0], "INSIDE :9092 host.example:9092");
+    assert!(doubts(&config)[0].contains("has none for INSIDE"));
+    let config = broker(&[&TWO[..3], &[("inter.broker.listener.name", "INSDE")]].concat());
+    let said = "inter.broker.listener.name is INSDE, which is no listener: give one of INSIDE, OUTSIDE";
+    assert!(doubts(&config)[0].contains(said), "{:?}", doubts(&config));
+    // One listener on top of a file for several.
+    let mut assignments = in_file(&two("INSIDE://a:1,OUTSIDE://b:2"));
+    assignments.push(assignment("listeners", "PLAINTEXT://h:7", Origin::Flag("--listen")));
+    let config = broker_of(assignments).unwrap();
+    assert_eq!(listeners(&config), ["PLAINTEXT h:7 h:7"]);
+    assert!(doubts(&config)[0].contains("without effect: --listen sets other listeners"));
+}
+
+#[test]
+fn listeners_do_not_take_each_others_name_or_port() {
+    let said = |listeners| refusal(&[("listeners", listeners), TWO[1]]);
+    assert!(said("INSIDE://:1,inside://:2").contains("has INSIDE twice"));
+    assert!(said("INSIDE://0.0.0.0:1,OUTSIDE://h:1").contains("INSIDE and OUTSIDE both listen on port 1"));
+    for fits in [
+        "INSIDE://:0,OUTSIDE://:0",
+        "INSIDE://127.0.0.1:1,OUTSIDE://[::1]:1",
+        "INSIDE://127.0.0.1:1,OUTSIDE://127.0.0.2:1",
+    ] {
+        broker(&[("listeners", fits), TWO[1]]);
+    }
+}
+
+#[test]
+fn a_flag_that_hides_a_promise_of_safety_is_told_with_it() {
+    let mut assignments = in_file(&[
+        ("listeners", "SASL_SSL://:9093"),
+        ("authorizer.class.name", "Some"),
+        ("num.partitions", "2"),
+    ]);
+    for (name, value, origin) in [
+        ("listeners", "PLAINTEXT://127.0.0.1:1", Origin::Flag("--listen")),
+        ("authorizer.class.name", "", Origin::Set),
+        ("num.partitions", "3", Origin::Set),
+    ] {
+        assignments.push(assignment(name, value, origin));
+    }
+    assert_eq!(
+        doubts(&broker_of(assignments).unwrap()),
+        [
+            "--listen hides listeners=SASL_SSL://:9093 of server.properties, line 1: connections are neither encrypted nor \
+             authenticated",
+            "--set hides authorizer.class.name=Some of server.properties, line 2: there is no authorizer, every client may \
+             do everything",
+        ]
+    );
+    let mut harmless = in_file(&SHIPPED);
+    harmless.push(assignment("listeners", "PLAINTEXT://h:7", Origin::Flag("--listen")));
+    assert_eq!(doubts(&broker_of(harmless).unwrap()), Vec::<String>::new());
+}
+
+#[test]
+fn kafkas_file_of_one_node_of_several_says_who_the_others_are() {
+    let voters = "controller.quorum.voters";
+    let of_second = [("node.id", "2"), (voters, "1@a:9093,2@b:9093,3@c:9093")];
+    let cluster = broker(&of_second).cluster.expect("there are three");
+    let told: Vec<_> = cluster
+        .founders
+        .iter()
+        .map(|it| (it.id, it.address.to_string()))
+        .collect();
+    assert_eq!(told[2], (Some(3), "c:9093".to_owned()));
+    assert_eq!(cluster.peer_listen, address("b:9093"));
+    let with_listener = [
+        ("controller.quorum.bootstrap.servers", "a:9093,b:9093"),
+        ("controller.listener.names", "CONTROLLER"),
+        ("listeners", "PLAINTEXT://:9092,CONTROLLER://:9093"),
+    ];
+    let cluster = broker(&with_listener).cluster.expect("there are two");
+    assert_eq!((cluster.founders[0].id, cluster.peer_listen), (None, address(":9093")));
+    assert!(refusal(&[(voters, "2@a:9093,3@b:9093")]).contains("weir.peer.listen"));
+    assert!(refusal(&[(voters, "1@a:9093,1@b:9093")]).contains("two nodes of the same id"));
+    assert_eq!(doubts(&broker(&[(voters, "1@a:9093")])), Vec::<String>::new());
+    for name in ["broker.id", "node.id"] {
+        let no_id = [(name, "-1"), ("broker.id.generation.enable", "true")];
+        let doubts = doubts(&broker(&no_id));
+        let said = format!("{name} asks for a number to be made, and this node is 1: set node.id to have another");
+        assert!(doubts.iter().any(|it| it.ends_with(&said)), "{doubts:?}");
+    }
+    for hint in [
+        ("process.roles", "broker"),
+        (voters, "2@other:9093"),
+        ("controller.quorum.auto.join.enable", "true"),
+        ("zookeeper.connect", "a:2181,b:2181,c:2181/kafka"),
+    ] {
+        let doubts = doubts(&broker(&[hint]));
+        let is_told = doubts.iter().any(|it| it.contains("it is a cluster of its own"));
+        assert!(is_told, "{doubts:?}");
+    }
+}
+
+#[test]
+fn an_address_for_others_on_a_loopback_listener_is_told() {
+    let doubts_of = |advertised| doubts(&broker(&[("advertised.listeners", advertised)]));
+    let said = doubts_of("PLAINTEXT://kafka1:9092");
+    assert!(
+        said[0].ends_with("only this machine reaches: set listeners=PLAINTEXT://:9092"),
+        "{said:?}"
+    );
+    for own in [
+        "PLAINTEXT://localhost:9092",
+        "PLAINTEXT://127.0.0.1:9092",
+        "PLAINTEXT://[::1]:9092",
+    ] {
+        assert_eq!(doubts_of(own), Vec::<String>::new());
+    }
+    let mut assignments = in_file(&TWO);
+    assignments.push(assignment("listeners", "PLAINTEXT://h:7", Origin::Flag("--listen")));
+    let hidden = doubts(&broker_of(assignments).unwrap());
+    assert!(
+        !hidden.iter().any(|it| it.contains("inter.broker.listener.name")),
+        "{hidden:?}"
+    );
+}
+
+#[test]
+fn who_brings_kafkas_file_without_listeners_is_told_that_only_this_machine_reaches_the_broker() {
+    let said = |file: &[(&str, &str)]| doubts(&broker(file)).concat();
+    let shipped_before_kafka_3 = said(&[("broker.id", "0"), ("zookeeper.connect", "localhost:2181")]);
+    assert!(
+        shipped_before_kafka_3.contains("server.properties has no listeners")
+            && shipped_before_kafka_3.contains("set listeners=PLAINTEXT://:9092"),
+        "{shipped_before_kafka_3}"
+    );
+    let older = [
+        ("port", "9093"),
+        ("host.name", "127.0.0.1"),
+        ("advertised.host.name", "broker.example"),
+        ("advertised.port", "19092"),
+    ];
+    let asked = "set listeners=PLAINTEXT://127.0.0.1:9093 and advertised.listeners=PLAINTEXT://broker.example:19092";
+    assert!(said(&older).contains(asked), "{}", said(&older));
+    assert!(said(&older[..1]).ends_with("set listeners=PLAINTEXT://:9093"));
+    assert_eq!(said(&[&older[..], &[("listeners", "PLAINTEXT://:1")]].concat()), "");
+}
+
+#[test]
+fn a_listener_that_is_written_wrong_is_told_with_the_right_way() {
+    for (value, advice) in [
+        ("\"PLAINTEXT://:9092\"", "leave out the quotes"),
+        ("PLAINTEXT://:9092 # all", "put the comment on a line of its own"),
+        ("PLAINTEXT://${HOST}:9092", "no value was found for ${…}"),
+    ] {
+        for name in ["listeners", "advertised.listeners"] {
+            let said = refusal(&[(name, value)]);
+            assert!(said.contains(advice), "{name}={value}: {said}");
+        }
+    }
+    let variable = (
+        "KAFKA_ADVERTISED_LISTENERS".to_owned(),
+        "\"PLAINTEXT://h:9092\"".to_owned(),
+    );
+    let said = broker_of(environment::assignments([variable])).unwrap_err().to_string();
+    assert!(
+        said.contains("advertised.listeners cannot be") && said.contains("leave out the quotes"),
+        "{said}"
+    );
+    let quorum = [
+        ("process.roles", "broker,controller"),
+        ("listeners", "PLAINTEXT://:1,CONTROLLER://:2"),
+    ];
+    assert!(refusal(&quorum).contains("set controller.listener.names=CONTROLLER"));
+}
+
+#[test]
+fn more_replicas_than_brokers_are_told_at_the_start() {
+    let doubts = doubts(&broker(&[("default.replication.factor", "3")]));
+    assert!(
+        doubts[0].contains("default.replication.factor is 3, and there is one broker"),
+        "{doubts:?}"
+    );
+}
+
+#[test]
+fn a_listener_is_found_among_those_of_the_quorum() {
+    let named = [
+        ("listeners", "CLIENTS://127.0.0.1:0,quorum://:9093"),
+        ("controller.listener.names", "QUORUM"),
+        ("listener.security.protocol.map", "clients:plaintext,QUORUM:SASL_SSL"),
+    ];
+    let config = broker(&named);
+    assert_eq!(config.listeners.first().name, "CLIENTS");
+    assert_eq!(config.listeners.first().advertised, address("127.0.0.1:0"));
+    assert!(refusal(&[("listeners", "A://:1")]).contains("add A:PLAINTEXT to listener.security.protocol.map"));
+    assert!(
+        refusal(&[
+            ("listeners", "PLAINTEXT://:1"),
+            ("controller.listener.names", "PLAINTEXT")
+        ])
+        .contains("none")
+    );
+    for bad in [
+        "PLAINTEXT",
+        "PLAINTEXT://x",
+        "://x:1",
+        "PLAINTEXT://x:70000",
+        "PLAINTEXT://a b:1",
+    ] {
+        assert!(refusal(&[("listeners", bad)]).contains("NAME://HOST:PORT"), "{bad}");
+    }
+}
+
+#[test]
+fn what_is_advertised_can_be_connected_to() {
+    for wildcard in ["PLAINTEXT://:7", "PLAINTEXT://0.0.0.0:7", "PLAINTEXT://[::]:7"] {
+        assert_eq!(
+            broker(&[("listeners", wildcard)]).listeners.first().advertised,
+            address("host.example:7")
+        );
+    }
+    let nameless = broker(&[("advertised.listeners", "PLAINTEXT://:7")]);
+    assert_eq!(nameless.listeners.first().advertised, address("host.example:7"));
+    let said = refusal(&[("advertised.listeners", "PLAINTEXT://0.0.0.0:7")]);
+    assert!(said.contains("clients cannot connect to 0.0.0.0:7"), "{said}");
+    let other_name = [("advertised.listeners", "OUTSIDE://h:7")];
+    assert_eq!(broker(&other_name).listeners.first().advertised, address("h:7"));
+}
+
+/// What clients are told where `--listen` and the file of another broker come together.
+fn told(file: &[(&str, &str)], listen: &str) -> (String, Vec<String>) {
+    let mut assignments = in_file(file);
+    let listeners = format!("PLAINTEXT://{listen}");
+    assignments.push(assignment("listeners", &listeners, Origin::Flag("--listen")));
+    let config = broker_of(assignments).unwrap();
+    let mut warnings = config.warnings();
+    warnings.retain(|warning| warning.contains("--advertise"));
+    (config.listeners.first().advertised.to_string(), warnings)
+}
+
+#[test]
+fn beside_another_broker_clients_are_not_sent_to_that_one() {
+    let advertised = ("advertised.listeners", "PLAINTEXT://kafka:9092");
+    let (address, warnings) = told(&[("listeners", "PLAINTEXT://:9092"), advertised], "127.0.0.1:9099");
+    assert_eq!(address, "127.0.0.1:9099");
+    assert_eq!(
+        warnings,
+        [
+            "server.properties, line 2: kafka:9092 of advertised.listeners has no effect: --listen listens on 127.0.0.1:9099 \
+             instead, and clients are told that. Set --advertise (or advertised.listeners) to tell them another address"
+        ]
+    );
+    assert_eq!(told(&SHIPPED, "127.0.0.1:9099").0, "127.0.0.1:9099");
+    // Kafka's default port, and another name of the listener.
+    assert_eq!(told(&[advertised], ":9099").0, "host.example:9099");
+    let outside = [
+        ("listeners", "OUTSIDE://:7"),
+        ("advertised.listeners", "outside://kafka:7"),
+    ];
+    assert_eq!(told(&outside, ":9099").0, "host.example:9099");
+}
+
+#[test]
+fn an_advertised_port_of_its_own_leads_to_any_listener() {
+    let listeners = ("listeners", "PLAINTEXT://:9092");
+    let mapped = ("advertised.listeners", "PLAINTEXT://balancer:443");
+    for (file, listen, address) in [
+        (&[listeners, mapped][..], ":9099", "balancer:443"),
+        (&[mapped], ":9099", "balancer:443"),
+        // The same port as before: only where it listens is another.
+        (&SHIPPED, "127.0.0.1:9092", "localhost:9092"),
+    ] {
+        assert_eq!(told(file, listen), (address.to_owned(), Vec::new()), "{file:?}");
+    }
+    // A container with a published port.
+    let variable = (
+        "KAFKA_ADVERTISED_LISTENERS".to_owned(),
+        "PLAINTEXT://localhost:19092".to_owned(),
+    );
+    let mut assignments = environment::assignments([variable]);
+    assignments.push(assignment("listeners", "PLAINTEXT://:9092", Origin::Flag("--listen")));
+    let config = broker_of(assignments).unwrap();
+    assert_eq!(config.listeners.first().advertised, address("localhost:19092"));
+}
+
+#[test]
+fn free_ports_by_default_are_not_those_that_a_file_advertises() {
+    let mut assignments = in_file(&[("advertised.listeners", "PLAINTEXT://kafka:9092")]);
+    let preset = Origin::Preset("--ephemeral");
+    assignments.push(assignment("listeners", "PLAINTEXT://127.0.0.1:0", preset));
+    let config = broker_of(assignments).unwrap();
+    assert_eq!(config.listeners.first().advertised, address("127.0.0.1:0"));
+}
+
+#[test]
+fn a_free_port_on_top_of_a_file_drops_the_files_advertised_port() {
+    let mut assignments = in_file(&SHIPPED);
+    assignments.push(assignment(
+        "listeners",
+        "PLAINTEXT://127.0.0.1:0",
+        Origin::Flag("--listen"),
+    ));
+    let config = broker_of(assignments.clone()).unwrap();
+    assert_eq!(config.listeners.first().advertised, address("127.0.0.1:0"));
+    assert!(
+        config
+            .warnings()
+            .iter()
+            .any(|warning| warning.contains("advertised.listeners has no effect"))
+    );
+    assignments.push(assignment(
+        "advertised.listeners",
+        "PLAINTEXT://h:1",
+        Origin::Flag("--advertise"),
+    ));
+    assert_eq!(
+        broker_of(assignments).unwrap().listeners.first().advertised,
+        address("h:1")
+    );
+}
+
+#[test]
+fn a_listener_has_its_protocol_and_its_own_settings_over_those_of_all() {
+    let config = broker(&[
+        ("listeners", "A://:1,SSL://:2"),
+        ("listener.security.protocol.map", "a:sasl_ssl"),
+        ("ssl.keystore.location", "/all"),
+        ("listener.name.a.ssl.keystore.location", "/own"),
+        ("listener.name.a.plain.sasl.jaas.config", "secret"),
+    ]);
+    let [a, ssl] = &config.listeners.clients[..] else {
+        panic!("there are two")
+    };
+    assert_eq!([a.protocol.name(), ssl.protocol.name()], ["SASL_SSL", "SSL"]);
+    assert_eq!(
+        [a, ssl].map(|it| it.security.get("ssl.keystore.location")),
+        [Some("/own"), Some("/all")]
+    );
+    assert_eq!(
+        [a, ssl].map(|it| it.security.get("plain.sasl.jaas.config")),
+        [Some("secret"), None]
+    );
+    let own_principals = refusal(&[("listeners", "SSL://:2"), ("principal.builder.class", "Own")]);
+    assert!(
+        own_principals.contains("ssl.principal.mapping.rules"),
+        "{own_principals}"
+    );
+}
+
+#[test]
+fn the_admin_listener_is_no_more_open_than_the_others() {
+    let of = |listeners, admin, name| {
+        let settings = [
+            ("listeners", listeners),
+            ("weir.admin.listen", admin),
+            ("weir.admin.listener.name", name),
+        ];
+        broker(&settings).admin_security.unwrap_or_default()
+    };
+    assert_eq!(of("SASL_SSL://:1", "0.0.0.0:2", ""), "SASL_SSL");
+    assert_eq!(of("PLAINTEXT://127.0.0.1:3,SSL://:1", "0.0.0.0:2", ""), "SSL");
+    assert_eq!(of("PLAINTEXT://:3,SSL://:1", "0.0.0.0:2", ""), "");
+    assert_eq!(of("SASL_SSL://:1", "127.0.0.1:2", ""), "");
+    assert_eq!(of("SASL_SSL://:1", "127.0.0.1:2", "sasl_ssl"), "SASL_SSL");
+    assert_eq!(of("SASL_SSL://:1", "0.0.0.0:2", "none"), "");
+    assert!(refusal(&[("weir.admin.listener.name", "X")]).contains("give one of PLAINTEXT, or none"));
+}

@@ -1,0 +1,5 @@
+//! Kafka messages that decode directly into the coordinators' types.
+
+pub mod share_fetch;
+pub mod share_state;
+pub mod write_txn_markers;

@@ -1,0 +1,236 @@
+//! The five APIs of the share coordinator, both ways. They differ only in what they say of a partition.
+//!
+//! ```text
+//! request:  group · topics, each: id · partitions, each: index i32 · what is asked
+//! response: topics, each: id · partitions, each: index i32 · error i16 · message · what is told
+//! ```
+//!
+//! A request with the tagged field 10000, which is Weir's own, asks [strictly](Ask::Strict).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::ApiKey;
+use uuid::Uuid;
+
+use crate::share::state::record::put_spans;
+use crate::share::state::{Ask, Span, Stored, UNSET};
+use crate::share::{Key, Refused};
+use weir_wire::reader::{DecodeError, Reader};
+use weir_wire::request::MAX_FIELDS;
+use weir_wire::{Writer, schema};
+
+/// From this version on a write and a summary have the count of settled records (KIP-1226).
+const COUNT_FROM: i16 = 1;
+const STRICT: u32 = 10_000;
+
+/// Something for each partition of some topics.
+pub type ByTopic<T> = Vec<(Uuid, Vec<(i32, T)>)>;
+/// What a partition is answered.
+pub type Told = Result<Arc<Stored>, Refused>;
+
+/// The API that asks this, and its newest version.
+pub fn api_of(ask: &Ask) -> (ApiKey, i16) {
+    match ask {
+        Ask::Initialize { .. } => (ApiKey::InitializeShareGroupState, 0),
+        Ask::Read { .. } => (ApiKey::ReadShareGroupState, 0),
+        Ask::Write(_) => (ApiKey::WriteShareGroupState, COUNT_FROM),
+        Ask::Delete => (ApiKey::DeleteShareGroupState, 0),
+        Ask::Summary => (ApiKey::ReadShareGroupStateSummary, COUNT_FROM),
+        Ask::Strict(ask) => api_of(ask),
+    }
+}
+
+/// The group of a request, and what it asks.
+pub fn decode_request(api: ApiKey, version: i16, body: &Bytes) -> Result<(Arc<str>, ByTopic<Ask>), DecodeError> {
+    schema::check_request(api as i16, version, body, MAX_FIELDS)?;
+    let mut body = body.clone();
+    let mut reader = Reader::new(&mut body, true);
+    let group = reader.string()?.as_str().into();
+    let mut topics = read_by_topic(&mut reader, |reader| {
+        Ok(match api {
+            ApiKey::InitializeShareGroupState => Ask::Initialize {
+                state_epoch: reader.i32()?,
+                start_offset: reader.i64()?,
+            },
+            ApiKey::ReadShareGroupState => Ask::Read {
+                leader_epoch: reader.i32()?,
+            },
+            ApiKey::WriteShareGroupState => {
+                let mut write = read_summary(reader, version)?;
+                write.spans = read_spans(reader)?;
+                Ask::Write(write)
+            }
+            ApiKey::DeleteShareGroupState => Ask::Delete,
+            _ => reader.i32().map(|_| Ask::Summary)?,
+        })
+    })?;
+    if reader.unsigned_varint()? > 0 && reader.unsigned_varint()? == STRICT {
+        for (_, ask) in topics.iter_mut().flat_map(|(_, partitions)| partitions) {
+            *ask = Ask::Strict(Box::new(std::mem::replace(ask, Ask::Summary)));
+        }
+    }
+    Ok((group, topics))
+}
+
+/// Appends a request about one key, in the version of [`api_of`].
+pub fn encode_request(frame: &mut BytesMut, key: &Key, ask: &Ask) {
+    let mut out = Writer::new(std::mem::take(frame), true);
+    out.string(&key.group);
+    let topics = vec![(key.topic_id, vec![(key.partition, ask.plain())])];
+    put_by_topic(&mut out, &topics, |out, ask| match ask {
+        Ask::Initialize {
+            state_epoch,
+            start_offset,
+        } => {
+            out.i32(*state_epoch);
+            out.i64(*start_offset);
+        }
+        Ask::Read { leader_epoch } => out.i32(*leader_epoch),
+        Ask::Write(write) => {
+            put_summary(out, write, COUNT_FROM);
+            put_spans(out, &write.spans);
+        }
+        Ask::Delete => {}
+        Ask::Summary => out.i32(UNSET),
+        Ask::Strict(_) => unreachable!("nothing is asked strictly twice"),
+    });
+    let tag = matches!(ask, Ask::Strict(_)).then_some((STRICT.cast_signed(), Bytes::new()));
+    out.tagged_fields(&BTreeMap::from_iter(tag));
+    *frame = out.bytes;
+}
+
+/// A response's body.
+pub fn encode_response(api: ApiKey, version: i16, topics: &ByTopic<Told>) -> Bytes {
+    let mut out = Writer::new(BytesMut::new(), true);
+    let mut nothing = Stored::default();
+    nothing.summary.start_offset = 0;
+    put_by_topic(&mut out, topics, |out, told| {
+        let refused = told.as_ref().err();
+        out.i16(refused.map_or(0, |refused| refused.error.code()));
+        out.nullable_string(refused.map(|refused| &*refused.message));
+        let stored = told.as_deref().unwrap_or(&nothing);
+        match api {
+            ApiKey::ReadShareGroupState => {
+                out.i32(stored.summary.state_epoch);
+                out.i64(stored.summary.start_offset);
+                put_spans(out, &stored.spans);
+            }
+            ApiKey::ReadShareGroupStateSummary => put_summary(out, stored, version),
+            _ => {}
+        }
+    });
+    out.no_tagged_fields();
+    out.bytes.freeze()
+}
+
+/// What a response's body tells of its first partition. Of the state it has only what its API tells.
+pub fn decode_response(api: ApiKey, version: i16, mut body: Bytes) -> Option<Told> {
+    let topics = read_by_topic(&mut Reader::new(&mut body, true), |reader| {
+        let (error, message) = (ResponseError::try_from_code(reader.i16()?), reader.nullable_string()?);
+        let stored = match api {
+            ApiKey::ReadShareGroupState => {
+                let mut stored = Stored::initialized(reader.i32()?, reader.i64()?);
+                stored.spans = read_spans(reader)?;
+                stored
+            }
+            ApiKey::ReadShareGroupStateSummary => read_summary(reader, version)?,
+            _ => Stored::default(),
+        };
+        let refused = error.map(|error| Refused::new(error, message.as_deref().unwrap_or_default()));
+        Ok(refused.map_or(Ok(Arc::new(stored)), Err))
+    });
+    let (_, partitions) = topics.ok()?.into_iter().next()?;
+    partitions.into_iter().next().map(|(_, told)| told)
+}
+
+/// Reads topics with their partitions, of each of which `read` takes what follows the index.
+pub(super) fn read_by_topic<T>(
+    reader: &mut Reader<'_>,
+    mut read: impl FnMut(&mut Reader<'_>) -> Result<T, DecodeError>,
+) -> Result<ByTopic<T>, DecodeError> {
+    read_structures(reader, |reader| {
+        let topic_id = reader.uuid()?;
+        let partitions = read_structures(reader, |reader| Ok((reader.i32()?, read(reader)?)))?;
+        Ok((topic_id, partitions))
+    })
+}
+
+/// Reads an array of structures, each with its tagged fields.
+pub(super) fn read_structures<T>(
+    reader: &mut Reader<'_>,
+    mut read: impl FnMut(&mut Reader<'_>) -> Result<T, DecodeError>,
+) -> Result<Vec<T>, DecodeError> {
+    let count = reader.count(1)?;
+    let one = |_| read(reader).and_then(|it| reader.skip_tagged_fields().map(|()| it));
+    (0..count).map(one).collect()
+}
+
+fn put_by_topic<T>(out: &mut Writer, topics: &ByTopic<T>, put: impl Fn(&mut Writer, &T)) {
+    out.length(topics.len());
+    for (topic_id, partitions) in topics {
+        out.uuid(*topic_id);
+        out.length(partitions.len());
+        for (index, item) in partitions {
+            out.i32(*index);
+            put(out, item);
+            out.no_tagged_fields();
+        }
+        out.no_tagged_fields();
+    }
+}
+
+fn read_summary(reader: &mut Reader<'_>, version: i16) -> Result<Stored, DecodeError> {
+    let (state_epoch, leader_epoch) = (reader.i32()?, reader.i32()?);
+    let mut stored = Stored::initialized(state_epoch, reader.i64()?);
+    stored.summary.leader_epoch = leader_epoch;
+    stored.summary.delivery_complete_count = if version >= COUNT_FROM { reader.i32()? } else { UNSET };
+    Ok(stored)
+}
+
+fn put_summary(out: &mut Writer, Stored { summary, .. }: &Stored, version: i16) {
+    out.i32(summary.state_epoch);
+    out.i32(summary.leader_epoch);
+    out.i64(summary.start_offset);
+    if version >= COUNT_FROM {
+        out.i32(summary.delivery_complete_count);
+    }
+}
+
+fn read_spans(reader: &mut Reader<'_>) -> Result<Vec<Span>, DecodeError> {
+    read_structures(reader, |reader| {
+        Ok(Span {
+            first: reader.i64()?,
+            last: reader.i64()?,
+            state: reader.i8()?,
+            deliveries: reader.i16()?,
+        })
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_one_broker_asks_the_other_reads() {
+        let key = Key::parse("workers:AAAAAAAAAAAAAAAAAAAABw:3").unwrap();
+        let all = [
+            Ask::Read { leader_epoch: 4 },
+            Ask::Write(Stored::initialized(2, 9)),
+            Ask::Delete,
+            Ask::Summary,
+        ];
+        for ask in all
+            .into_iter()
+            .flat_map(|ask| [ask.clone(), Ask::Strict(Box::new(ask))])
+        {
+            let ((api, version), mut frame) = (api_of(&ask), BytesMut::new());
+            encode_request(&mut frame, &key, &ask);
+            let expected = (key.group.clone(), vec![(key.topic_id, vec![(3, ask)])]);
+            assert_eq!(decode_request(api, version, &frame.freeze()), Ok(expected));
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! A shard's records become a batch of its partition.
+
+use std::fmt::Display;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use consensus::{AppendError, BatchEnd};
+use kafka_protocol::ResponseError;
+use storage::compression::Codec;
+use storage::log::LogError;
+use storage::record_batch::{Admitted, BatchBuilder, BatchHeader, Marker, ProducedBatch};
+
+use crate::error_codes::of_append;
+use crate::machine::Enlisted;
+use node::{Commit, Node, Partition};
+
+const LOG_TARGET: &str = "broker::coordinator::append";
+
+/// The offset of a batch's first record, and its end.
+type Appended = Result<(i64, BatchEnd), ResponseError>;
+
+/// Where a coordinator appends.
+pub(super) struct Appender<'a> {
+    pub(super) node: &'a Node,
+    pub(super) partition: &'a Arc<Partition>,
+    /// See [`Partition::append_ungated`].
+    pub(super) led: Option<i32>,
+}
+
+impl Appender<'_> {
+    /// Appends the records as one batch.
+    pub(super) fn records(&self, records: &[(Bytes, Option<Bytes>)], is_urgent: bool) -> Appended {
+        let batch = self.build(BatchBuilder::new(Codec::None), records)?;
+        self.append(&batch, is_urgent)
+    }
+
+    /// The same in a producer's transaction. They have no sequence: the producer does not number them.
+    pub(super) fn in_transaction(&self, records: &[(Bytes, Option<Bytes>)], producer: Enlisted) -> Appended {
+        let builder = BatchBuilder::new(Codec::None).producer(producer.id, producer.epoch, -1);
+        let mut batch = self.build(builder.transactional(), records)?;
+        batch.admitted = producer.admitted;
+        self.append(&batch, true)
+    }
+
+    /// Appends the end of a transaction.
+    pub(super) fn marker(&self, marker: Marker, bumps_epoch: bool, decided_ms: i64) -> Appended {
+        let mut batch = marker.batch(decided_ms);
+        if bumps_epoch {
+            batch.admitted = Admitted::InLaterEpoch;
+        }
+        self.append(&batch, true)
+    }
+
+    fn build(
+        &self,
+        mut batch: BatchBuilder,
+        records: &[(Bytes, Option<Bytes>)],
+    ) -> Result<ProducedBatch, ResponseError> {
+        let now_ms = self.node.clock().wall_ms();
+        for (key, value) in records {
+            batch.push(now_ms, Some(key), value.as_deref(), &[]);
+        }
+        let too_large = |code: ResponseError, setting: &str, most: usize| {
+            self.say_refused(&format_args!("they take more than the {most} bytes of {setting}"));
+            Err(code)
+        };
+        let Ok(bytes) = batch.try_build() else {
+            return too_large(ResponseError::RecordListTooLarge, "a batch", i32::MAX as usize);
+        };
+        let rules = &self.partition.settings().rules;
+        if bytes.len() > rules.max_message_bytes {
+            return too_large(
+                ResponseError::MessageTooLarge,
+                "max.message.bytes",
+                rules.max_message_bytes,
+            );
+        }
+        if bytes.len() > rules.segment_bytes {
+            return too_large(ResponseError::RecordListTooLarge, "segment.bytes", rules.segment_bytes);
+        }
+        let header = BatchHeader::parse(&bytes).expect("the builder builds whole batches");
+        Ok(ProducedBatch::new(header, bytes))
+    }
+
+    fn append(&self, batch: &ProducedBatch, is_urgent: bool) -> Appended {
+        if self.partition.lacks_replicas() {
+            return Err(ResponseError::NotEnoughReplicas);
+        }
+        let appended = self.node.append_in_lead(self.partition, batch, self.led);
+        let end = appended.map_err(|error| self.refused(&error))?.end();
+        if is_urgent {
+            // It hurries the flush as it goes.
+            drop(Commit::new(self.partition.clone(), end));
+        }
+        Ok((end.offset - i64::from(batch.header.record_count), end))
+    }
+
+    fn refused(&self, error: &AppendError) -> ResponseError {
+        // What a fenced producer is told is no news for the log.
+        if !matches!(error, AppendError::Log(LogError::Sequence(_))) {
+            self.say_refused(error);
+        }
+        of_append(error)
+    }
+
+    fn say_refused(&self, error: &dyn Display) {
+        if let Some(repeated) = self.node.may_say("a coordinator's records", error) {
+            tracing::warn!(target: LOG_TARGET, partition = %self.partition, %error, repeated, "a coordinator's records are not appended");
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! The coordinators' records as text, for `weir log dump`.
+
+use bytes::Bytes;
+
+use crate::group::records::share_group::ShareValue;
+use crate::group::records::{ConsumerValue, GroupMetadata, Key, Part, read_key, read_offset_value};
+use crate::machine::RecordError;
+use crate::share::state::{self, Span};
+use crate::transaction::record;
+
+/// Describes a record of `__transaction_state`.
+pub fn transaction(key: Option<&Bytes>, value: Option<&Bytes>) -> Result<String, RecordError> {
+    let Some(id) = record::read_key(key.map_or(&[], |key| key))? else {
+        return Ok("a record of a kind that is not decoded".to_owned());
+    };
+    let Some(stored) = value.map(|value| record::read_value(value)).transpose()?.flatten() else {
+        return Ok(format!("transactional id {id}: expired"));
+    };
+    let partitions = stored
+        .partitions
+        .iter()
+        .map(|(topic, index)| format!(", {topic}-{index}"));
+    Ok(format!(
+        "transactional id {id}: {}, producer {} epoch {}{}",
+        stored.status.name(),
+        stored.producer.id,
+        stored.producer.epoch,
+        partitions.collect::<String>()
+    ))
+}
+
+/// Describes a record of `__share_group_state`.
+pub fn share(key: Option<&Bytes>, value: Option<&Bytes>) -> Result<String, RecordError> {
+    let Some((kind, key)) = state::record::read_key(key.map_or(&[], |key| key))? else {
+        return Ok("a record of a kind that is not decoded".to_owned());
+    };
+    let Some(value) = value else {
+        return Ok(format!("share partition {key}: deleted"));
+    };
+    let stored = state::record::read_value(kind, value)?.stored;
+    let spans = stored.spans.iter().map(|span| {
+        let state = match span.state {
+            Span::ACCEPTED => "accepted",
+            Span::ARCHIVING => "waiting for dead letters",
+            Span::ARCHIVED => "archived",
+            _ => "available",
+        };
+        format!(
+            ", {}..{} {state} after {} deliveries",
+            span.first, span.last, span.deliveries
+        )
+    });
+    let (start, spans) = (stored.summary.start_offset, spans.collect::<String>());
+    Ok(format!("share partition {key}: from offset {start}{spans}"))
+}
+
+/// Describes a record of `__consumer_offsets`.
+pub fn group(offset: i64, key: Option<&Bytes>, value: Option<&Bytes>) -> String {
+    let Some(key) = key else {
+        return "a record without a key".to_owned();
+    };
+    let said = |problem: &dyn std::fmt::Display| format!("(not readable: {problem})");
+    match (read_key(key), value) {
+        (Err(problem), _) => said(&problem),
+        (Ok(None), _) => {
+            let kind = key.get(..2).map_or(-1, |kind| i16::from_be_bytes([kind[0], kind[1]]));
+            format!("a record of kind {kind}, which is not decoded")
+        }
+        (
+            Ok(Some(Key::Offset {
+                group,
+                topic,
+                partition,
+            })),
+            value,
+        ) => {
+            let what = match value.map(|value| read_offset_value(value, offset)) {
+                None => "deleted".to_owned(),
+                Some(Ok(it)) => format!(
+                    "{}, leader epoch {}, metadata {:?}, committed {}",
+                    it.offset, it.leader_epoch, it.metadata, it.commit_timestamp_ms
+                ),
+                Some(Err(problem)) => said(&problem),
+            };
+            format!("offset of group {group:?} for {topic}-{partition}: {what}")
+        }
+        (
+            Ok(Some(Key::Part {
+                group,
+                part: Part::Share(part),
+            })),
+            value,
+        ) => {
+            let what = match value.map(|value| ShareValue::decode(&part, value)) {
+                None => "deleted".to_owned(),
+                Some(Ok(it)) => it.to_string(),
+                Some(Err(problem)) => said(&problem),
+            };
+            format!("share group {group:?}{part}: {what}")
+        }
+        (
+            Ok(Some(Key::Part {
+                group,
+                part: Part::Streams(part),
+            })),
+            value,
+        ) => {
+            let what = match value.map(|value| part.read(value)) {
+                None => "deleted".to_owned(),
+                Some(Ok(it)) => it.to_string(),
+                Some(Err(problem)) => said(&problem),
+            };
+            format!("streams group {group:?}, {part}: {what}")
+        }
+        (Ok(Some(Key::Part { group, part })), value) => {
+            let what = match value.map(|value| ConsumerValue::decode(&part, value)) {
+                None => "deleted".to_owned(),
+                Some(Ok(Some(it))) => it.to_string(),
+                Some(Ok(None)) => "not decoded".to_owned(),
+                Some(Err(problem)) => said(&problem),
+            };
+            let of = match part {
+                Part::Epoch | Part::Classic | Part::Share(_) | Part::Streams(_) => String::new(),
+                Part::TargetEpoch => ", targets".to_owned(),
+                Part::Topics => ", topics".to_owned(),
+                Part::Member(id) => format!(", member {id:?}"),
+                Part::Target(id) => format!(", target of {id:?}"),
+                Part::Current(id) => format!(", assignment of {id:?}"),
+                Part::Regex(regex) => format!(", regular expression {regex:?}"),
+            };
+            format!("consumer group {group:?}{of}: {what}")
+        }
+        (Ok(Some(Key::Metadata { group })), value) => {
+            let what = match value.map(|value| GroupMetadata::decode(value)) {
+                None => "deleted".to_owned(),
+                Some(Ok(it)) => {
+                    let members: Vec<&str> = it.members.iter().map(|member| member.member_id.as_str()).collect();
+                    format!(
+                        "generation {}, protocol {:?} {:?}, leader {:?}, members {members:?}",
+                        it.generation, it.protocol_type, it.protocol, it.leader
+                    )
+                }
+                Some(Err(problem)) => said(&problem),
+            };
+            format!("group {group:?}: {what}")
+        }
+    }
+}

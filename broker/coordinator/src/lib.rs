@@ -1,0 +1,15 @@
+//! The group, transaction and share coordinators.
+//!
+//! [`group`], [`transaction`] and [`share`] are pure state machines; [`coordinator`] runs them on the partitions of their internal
+//! topics. Log targets start with `broker::`, because operators set log levels by those names.
+
+#![forbid(unsafe_code)]
+
+pub mod codec;
+pub mod coordinator;
+pub mod dump;
+pub mod error_codes;
+pub mod group;
+pub mod machine;
+pub mod share;
+pub mod transaction;

@@ -1,0 +1,137 @@
+//! The records of `__share_group_state`, in Kafka's schemas (`ShareSnapshotKey`, `ShareUpdateKey`, and their values).
+//!
+//! ```text
+//! key:      kind i16 (0 snapshot, 1 update) · group · topic id · partition i32
+//! snapshot: version i16 0 · snapshot epoch i32 · state epoch i32 · leader epoch i32 · start offset i64 · created i64 · written i64 · spans
+//! update:   version i16 0 · snapshot epoch i32 · leader epoch i32 · start offset i64 · spans
+//! span:     first i64 · last i64 · state i8 · deliveries i16
+//! tag 0:    delivery complete count i32
+//! ```
+//!
+//! Values are flexible. Only snapshots are written.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::{BufMut, Bytes, BytesMut};
+
+use super::stored::{Span, Stored, Summary, UNSET, combined};
+use crate::machine::{Reader, RecordError};
+use crate::share::Key;
+use weir_wire::Writer;
+
+const SNAPSHOT: i16 = 0;
+const UPDATE: i16 = 1;
+const VERSION: i16 = 0;
+
+/// A record's value.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Snapshot {
+    /// Counts the snapshots of a key.
+    pub(crate) epoch: i32,
+    pub(crate) written_ms: i64,
+    pub(crate) stored: Arc<Stored>,
+}
+
+/// What a record's value is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Snapshot,
+    /// To be laid over what came before. It has neither a state epoch nor a time.
+    Update,
+}
+
+pub(super) fn key(key: &Key) -> Bytes {
+    let mut out = Writer::new(BytesMut::with_capacity(24 + key.group.len()), false);
+    out.i16(SNAPSHOT);
+    out.string(&key.group);
+    out.uuid(key.topic_id);
+    out.i32(key.partition);
+    out.bytes.freeze()
+}
+
+pub(super) fn value(snapshot: &Snapshot) -> Bytes {
+    let Stored { summary, spans } = &*snapshot.stored;
+    let mut out = Writer::new(BytesMut::with_capacity(64 + 20 * spans.len()), true);
+    out.i16(VERSION);
+    out.i32(snapshot.epoch);
+    out.i32(summary.state_epoch);
+    out.i32(summary.leader_epoch);
+    out.i64(summary.start_offset);
+    out.i64(snapshot.written_ms);
+    out.i64(snapshot.written_ms);
+    put_spans(&mut out, spans);
+    let count = Some(summary.delivery_complete_count).filter(|count| *count != UNSET);
+    let tag = count.map(|count| (0, Bytes::copy_from_slice(&count.to_be_bytes())));
+    out.tagged_fields(&BTreeMap::from_iter(tag));
+    out.bytes.freeze()
+}
+
+/// As requests have them too.
+pub(crate) fn put_spans(out: &mut Writer, spans: &[Span]) {
+    out.length(spans.len());
+    for span in spans {
+        out.i64(span.first);
+        out.i64(span.last);
+        out.bytes.put_i8(span.state);
+        out.i16(span.deliveries);
+        out.no_tagged_fields();
+    }
+}
+
+/// `None` for a kind of key that only a later Kafka knows.
+pub(crate) fn read_key(bytes: &[u8]) -> Result<Option<(Kind, Key)>, RecordError> {
+    let mut reader = Reader::new(bytes);
+    let kind = match reader.int16("key version")? {
+        SNAPSHOT => Kind::Snapshot,
+        UPDATE => Kind::Update,
+        _ => return Ok(None),
+    };
+    let key = Key {
+        group: reader.string("group")?.into(),
+        topic_id: reader.uuid("topic id")?,
+        partition: reader.int32("partition")?,
+    };
+    Ok(Some((kind, key)))
+}
+
+pub(crate) fn read_value(kind: Kind, bytes: &[u8]) -> Result<Snapshot, RecordError> {
+    let mut reader = Reader::new(bytes);
+    let version = reader.int16("value version")?;
+    if version != VERSION {
+        let record = "share state";
+        return Err(RecordError::Version { record, version });
+    }
+    let epoch = reader.int32("snapshot epoch")?;
+    let state_epoch = match kind {
+        Kind::Snapshot => reader.int32("state epoch")?,
+        Kind::Update => UNSET,
+    };
+    let (leader_epoch, start_offset) = (reader.int32("leader epoch")?, reader.int64("start offset")?);
+    let written_ms = match kind {
+        Kind::Snapshot => reader.int64("created").and_then(|_| reader.int64("written"))?,
+        Kind::Update => 0,
+    };
+    let spans = reader.compact_array("state batches", |reader| {
+        let span = Span {
+            first: reader.int64("first offset")?,
+            last: reader.int64("last offset")?,
+            state: reader.take("delivery state", 1)?[0].cast_signed(),
+            deliveries: reader.int16("delivery count")?,
+        };
+        reader.first_tag().map(|_| span)
+    })?;
+    let count = reader.first_tag()?.map(|mut tag| tag.int32("delivery complete count"));
+    let summary = Summary {
+        state_epoch,
+        leader_epoch,
+        start_offset,
+        delivery_complete_count: count.transpose()?.unwrap_or(UNSET),
+    };
+    let spans = combined(spans.iter(), start_offset);
+    Ok(Snapshot {
+        epoch,
+        written_ms,
+        stored: Arc::new(Stored { summary, spans }),
+    })
+}

@@ -1,0 +1,190 @@
+use bytes::{BufMut, Bytes, BytesMut};
+use kafka_protocol::ResponseError;
+use proptest::prelude::*;
+use uuid::Uuid;
+
+use super::*;
+use crate::machine::{Effect, Machine, Now, Token};
+use crate::share::Key;
+use weir_wire::Writer;
+
+fn key() -> Key {
+    Key {
+        group: "a:group".into(),
+        topic_id: Uuid::from_u128(7),
+        partition: 3,
+    }
+}
+
+fn span(first: i64, last: i64, state: i8, deliveries: i16) -> Span {
+    Span {
+        first,
+        last,
+        state,
+        deliveries,
+    }
+}
+
+fn initialize(state_epoch: i32) -> Ask {
+    Ask::Initialize {
+        state_epoch,
+        start_offset: 0,
+    }
+}
+
+fn write(state_epoch: i32, leader_epoch: i32, start_offset: i64, spans: Vec<Span>) -> Ask {
+    let mut stored = Stored::initialized(state_epoch, start_offset);
+    (stored.summary.leader_epoch, stored.spans) = (leader_epoch, spans);
+    Ask::Write(stored)
+}
+
+/// A shard and its log.
+#[derive(Default)]
+struct Rig {
+    shard: Shard,
+    log: Vec<(Bytes, Option<Bytes>)>,
+}
+
+impl Rig {
+    /// Asks all at once, then commits. The start offset that each is told, or its error.
+    fn ask(&mut self, all: impl IntoIterator<Item = Ask>) -> Vec<Result<i64, ResponseError>> {
+        for (ask, token) in all.into_iter().zip(0..) {
+            self.shard.ask(Token(token), &key(), ask, Now::default());
+        }
+        let mut told = Vec::new();
+        while let Some(effect) = self.shard.poll_effect() {
+            match effect {
+                Effect::Respond { token, response } => {
+                    assert_eq!(token, Token(told.len() as u64));
+                    told.push(response.result.map(|it| it.summary.start_offset).map_err(|it| it.error));
+                }
+                Effect::Append { id, records } => {
+                    self.shard.appended(id, Ok(self.log.len() as i64), Now::default());
+                    self.log.extend(records);
+                }
+                other => panic!("{other:?}"),
+            }
+        }
+        told
+    }
+
+    fn replayed(&self) -> Shard {
+        let mut shard = Shard::default();
+        for ((key, value), offset) in self.log.iter().zip(0..) {
+            shard.load_record(key, value.as_deref(), offset, None).unwrap();
+        }
+        shard
+    }
+}
+
+#[test]
+fn a_key_is_read_as_it_is_printed() {
+    assert_eq!(key().to_string(), "a:group:AAAAAAAAAAAAAAAAAAAABw:3");
+    assert_eq!(Key::parse(&key().to_string()), Some(key()));
+    assert_eq!(Key::parse("group:topic:3"), None);
+}
+
+#[test]
+fn a_later_leader_and_a_later_initialization_fence() {
+    let read = |leader_epoch| Ask::Read { leader_epoch };
+    let (asked, expected): (Vec<_>, Vec<_>) = [
+        (read(1), Err(ResponseError::InvalidRequest)),
+        (initialize(1), Ok(0)),
+        (read(1), Ok(0)),
+        (write(1, 1, 5, vec![]), Ok(5)),
+        (read(2), Ok(5)),
+        (write(1, 1, 9, vec![]), Err(ResponseError::FencedLeaderEpoch)),
+        (read(1), Err(ResponseError::FencedLeaderEpoch)),
+        (write(1, 2, 3, vec![]), Ok(5)),
+        (initialize(2), Ok(0)),
+        (write(1, 2, 9, vec![]), Err(ResponseError::FencedStateEpoch)),
+        (initialize(1), Err(ResponseError::FencedStateEpoch)),
+        (Ask::Delete, Ok(-1)),
+    ]
+    .into_iter()
+    .unzip();
+    let mut rig = Rig::default();
+    assert_eq!(rig.ask(asked), expected);
+    assert_eq!((rig.shard.weight(), rig.replayed().get(&key())), (0, None));
+}
+
+#[test]
+fn what_is_left_of_a_deleted_group_does_not_touch_its_successor() {
+    let strict = |ask| Ask::Strict(Box::new(ask));
+    let fenced = Err(ResponseError::FencedStateEpoch);
+    let (asked, expected): (Vec<_>, Vec<_>) = [
+        (initialize(2), Ok(0)),
+        (write(2, 1, 500, vec![]), fenced),
+        (Ask::Read { leader_epoch: 1 }, Ok(0)),
+        (write(7, 1, 500, vec![]), fenced),
+        (write(2, 1, 5, vec![]), Ok(5)),
+        (
+            Ask::Initialize {
+                state_epoch: 2,
+                start_offset: -1,
+            },
+            Ok(5),
+        ),
+        (initialize(3), Ok(0)),
+    ]
+    .into_iter()
+    .unzip();
+    assert_eq!(Rig::default().ask(asked.into_iter().map(strict)), expected);
+}
+
+#[test]
+fn an_update_of_kafka_is_laid_over_its_snapshot() {
+    let mut rig = Rig::default();
+    rig.ask([initialize(4), write(4, -1, 0, vec![span(0, 9, Span::AVAILABLE, 1)])]);
+    let mut update_key = rig.log[0].0.to_vec();
+    update_key[1] = 1;
+    let mut out = Writer::new(BytesMut::new(), true);
+    out.bytes.put_slice(&[0, 0, 0, 0, 0, 1, 0, 0, 0, 6]);
+    out.i64(2);
+    record::put_spans(&mut out, &[span(5, 6, Span::ACCEPTED, 2)]);
+    out.no_tagged_fields();
+    rig.log.push((update_key.into(), Some(out.bytes.freeze())));
+    let stored = rig.replayed().get(&key()).cloned().unwrap();
+    let summary = stored.summary;
+    assert_eq!(
+        (summary.state_epoch, summary.leader_epoch, summary.start_offset),
+        (4, 6, 2)
+    );
+    assert_eq!(stored.spans, [span(2, 4, 0, 1), span(5, 6, 2, 2), span(7, 9, 0, 1)]);
+}
+
+#[test]
+fn a_deleted_topic_is_forgotten() {
+    let mut rig = Rig::default();
+    rig.ask([initialize(1)]);
+    rig.shard.forget_topics(|id| id == key().topic_id, Now::default());
+    rig.ask([]);
+    assert_eq!((rig.shard.get(&key()), rig.replayed().get(&key())), (None, None));
+}
+
+proptest! {
+    #[test]
+    fn what_is_settled_stays_and_log_and_checkpoint_say_the_same(
+        writes in prop::collection::vec((0..10i64, prop::collection::vec((-2..40i64, -2..9i64, 0..5i8, 0..4i16), 0..5)), 0..8),
+    ) {
+        let (mut rig, mut settled) = (Rig::default(), Vec::new());
+        rig.ask([initialize(1)]);
+        for (start, spans) in writes {
+            let spans: Vec<_> = spans.into_iter().map(|(at, more, state, count)| span(at, at + more, state, count)).collect();
+            settled.extend(spans.iter().filter(|it| it.state >= Span::ACCEPTED).flat_map(|it| it.first..=it.last));
+            settled.extend(0..start);
+            rig.ask([write(1, -1, start, spans)]);
+        }
+        let stored = rig.shard.get(&key()).unwrap();
+        prop_assert!(stored.spans.windows(2).all(|pair| pair[0].last < pair[1].first));
+        for offset in 0..50 {
+            let is_in = |it: &Span| it.state >= Span::ACCEPTED && (it.first..=it.last).contains(&offset);
+            let is_settled = offset < stored.summary.start_offset || stored.spans.iter().any(is_in);
+            prop_assert_eq!(is_settled, settled.contains(&offset), "{}", offset);
+        }
+        let mut restored = Shard::default();
+        prop_assert_eq!(restored.restore(&rig.shard.checkpoint()), Ok(rig.log.len() as i64));
+        prop_assert_eq!(&restored.states, &rig.shard.states);
+        prop_assert_eq!(&rig.replayed().states, &rig.shard.states);
+    }
+}

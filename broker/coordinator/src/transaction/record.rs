@@ -1,0 +1,164 @@
+//! The records of `__transaction_state`, in Kafka's schemas (`TransactionLogKey`, `TransactionLogValue`).
+//!
+//! ```text
+//! key:   version i16 0 · transactional id
+//! value: version i16 · producer id i64 · epoch i16 · time-out i32 · status i8 · topics, each with its partitions, or null
+//!        · updated i64 · started i64
+//! tags:  0 previous producer id i64 · 1 next producer id i64 · 2 the client's transaction version i16 · 10000 previous epoch i16
+//! ```
+//!
+//! Version 1, which is flexible, is written; version 0 is read, too. The last tag is Weir's own, and Kafka skips it: with it a producer
+//! that has missed an answer is known to the next coordinator as well.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::{BufMut, Bytes, BytesMut};
+
+use super::state::{Partitions, Producer, Status, Transaction};
+use crate::machine::{Reader, RecordError};
+use weir_wire::Writer;
+
+/// The longest id that a key has room for.
+pub(super) const MAX_ID_BYTES: usize = i16::MAX as usize;
+
+const KEY_VERSION: i16 = 0;
+const VALUE_VERSION: i16 = 1;
+
+const PREVIOUS_ID: u32 = 0;
+const NEXT_ID: u32 = 1;
+const CLIENT_VERSION: u32 = 2;
+const PREVIOUS_EPOCH: u32 = 10_000;
+
+/// The version of transactions whose ends take an epoch.
+const BUMPING_VERSION: i16 = 2;
+/// The status of an id that has expired.
+const DEAD: u8 = 6;
+
+pub(super) fn key(id: &str) -> Bytes {
+    let mut out = Writer::new(BytesMut::with_capacity(4 + id.len()), false);
+    out.i16(KEY_VERSION);
+    out.string(id);
+    out.bytes.freeze()
+}
+
+pub(super) fn value(stored: &Transaction) -> Bytes {
+    let mut out = Writer::new(BytesMut::with_capacity(128), true);
+    out.i16(VALUE_VERSION);
+    out.i64(stored.producer.id);
+    out.i16(stored.producer.epoch);
+    out.i32(stored.timeout_ms);
+    out.bytes.put_u8(stored.status as u8);
+    match stored.status {
+        Status::Empty => out.null_array(),
+        _ => put_partitions(&mut out, &stored.partitions),
+    }
+    out.i64(stored.updated_ms);
+    out.i64(stored.started_ms);
+    let mut tags = BTreeMap::new();
+    let mut tag = |tag: u32, bytes: &[u8]| tags.insert(tag as i32, Bytes::copy_from_slice(bytes));
+    if let Some(previous) = stored.previous {
+        tag(PREVIOUS_ID, &previous.id.to_be_bytes());
+        tag(PREVIOUS_EPOCH, &previous.epoch.to_be_bytes());
+    }
+    if let Some(next_id) = stored.next_id {
+        tag(NEXT_ID, &next_id.to_be_bytes());
+    }
+    if stored.bumps_epoch {
+        tag(CLIENT_VERSION, &BUMPING_VERSION.to_be_bytes());
+    }
+    out.tagged_fields(&tags);
+    out.bytes.freeze()
+}
+
+/// Topics with their partitions, as requests have them too.
+pub(crate) fn put_partitions(out: &mut Writer, partitions: &Partitions) {
+    let topics = super::by_topic(partitions);
+    out.length(topics.len());
+    for (topic, indexes) in topics {
+        out.string(topic);
+        out.length(indexes.len());
+        indexes.into_iter().for_each(|index| out.i32(index));
+        out.no_tagged_fields();
+    }
+}
+
+/// The transactional id; `None` for a kind of key that only a later Kafka knows.
+pub(crate) fn read_key(bytes: &[u8]) -> Result<Option<&str>, RecordError> {
+    let mut reader = Reader::new(bytes);
+    match reader.int16("key version")? {
+        KEY_VERSION => reader.string("transactional id").map(Some),
+        _ => Ok(None),
+    }
+}
+
+/// `None`: it says that the id has expired.
+pub(crate) fn read_value(bytes: &[u8]) -> Result<Option<Transaction>, RecordError> {
+    let mut reader = Reader::new(bytes);
+    let version = reader.int16("value version")?;
+    let unknown = |record, version| RecordError::Version { record, version };
+    if !(0..=VALUE_VERSION).contains(&version) {
+        return Err(unknown("transaction", version));
+    }
+    let is_flexible = version > 0;
+    let producer = Producer {
+        id: reader.int64("producer id")?,
+        epoch: reader.int16("producer epoch")?,
+    };
+    let timeout_ms = reader.int32("time-out")?;
+    let status = match reader.take("status", 1)?[0] {
+        DEAD => return Ok(None),
+        number => *(Status::ALL.get(usize::from(number))).ok_or(unknown("status", number.into()))?,
+    };
+    let mut stored = Transaction::empty(producer, None, timeout_ms, 0);
+    stored.status = status;
+    stored.partitions = read_partitions(&mut reader, is_flexible)?;
+    stored.updated_ms = reader.int64("updated")?;
+    stored.started_ms = reader.int64("started")?;
+    if is_flexible {
+        read_tags(&mut reader, &mut stored)?;
+    }
+    Ok(Some(stored))
+}
+
+fn read_partitions(reader: &mut Reader<'_>, is_flexible: bool) -> Result<Partitions, RecordError> {
+    // A null array has no elements.
+    let count = |reader: &mut Reader<'_>, field| match is_flexible {
+        true => Ok(reader.unsigned_varint(field)?.saturating_sub(1)),
+        false => reader.int32(field).map(|count| u32::try_from(count).unwrap_or(0)),
+    };
+    let mut partitions = Partitions::new();
+    for _ in 0..count(reader, "topics")? {
+        let topic: Arc<str> = match is_flexible {
+            true => reader.compact_string("topic")?.into(),
+            false => reader.string("topic")?.into(),
+        };
+        for _ in 0..count(reader, "partitions")? {
+            partitions.insert((topic.clone(), reader.int32("partition")?));
+        }
+        if is_flexible {
+            reader.tagged_fields(|_, _| Ok(()))?;
+        }
+    }
+    Ok(partitions)
+}
+
+fn read_tags(reader: &mut Reader<'_>, stored: &mut Transaction) -> Result<(), RecordError> {
+    let (mut previous_id, mut previous_epoch) = (None, None);
+    reader.tagged_fields(|tag, bytes| {
+        let mut field = Reader::new(bytes);
+        let given = |id: i64| (id >= 0).then_some(id);
+        match tag {
+            PREVIOUS_ID => previous_id = given(field.int64("previous producer id")?),
+            PREVIOUS_EPOCH => previous_epoch = Some(field.int16("previous epoch")?),
+            NEXT_ID => stored.next_id = given(field.int64("next producer id")?),
+            CLIENT_VERSION => stored.bumps_epoch = field.int16("client's version")? >= BUMPING_VERSION,
+            _ => {}
+        }
+        Ok(())
+    })?;
+    stored.previous = previous_id
+        .zip(previous_epoch)
+        .map(|(id, epoch)| Producer { id, epoch });
+    Ok(())
+}

@@ -1,0 +1,69 @@
+//! Connections and the bytes that pass through them.
+
+use metrics::{Counter, Gauge};
+
+use super::instruments::Instruments;
+
+/// Of all Kafka listeners together.
+#[derive(Debug)]
+pub struct NetworkMetrics {
+    /// Bytes read.
+    pub bytes_in: Counter,
+    /// Bytes written.
+    pub bytes_out: Counter,
+    /// Open connections.
+    pub connections: Gauge,
+    /// Connections accepted.
+    pub accepted: Counter,
+    /// Connections closed at once because their address had `max.connections.per.ip` already.
+    pub refused_per_ip: Counter,
+    /// Failed `accept` calls (no descriptors left).
+    pub accept_errors: Counter,
+    /// Connections that we closed because of malformed or unsupported requests.
+    pub closed_malformed: Counter,
+    /// Connections that we closed after `connections.max.idle.ms`, or stuck within a frame.
+    pub closed_idle: Counter,
+    /// Times that a connection waited because `queued.max.request.bytes` was used up.
+    pub budget_waits: Counter,
+    /// Ranges of files that had to be read from the device before they could be sent.
+    pub cold_reads: Counter,
+    pub(super) instruments: Instruments,
+}
+
+impl Default for NetworkMetrics {
+    fn default() -> Self {
+        let mut instruments = Instruments::default();
+        let connections = instruments.gauge("weir_connections", "Open connections.");
+        let mut counter = |name, help| instruments.counter(name, help, None);
+        NetworkMetrics {
+            bytes_in: counter("weir_network_received_bytes_total", "Bytes read from clients."),
+            bytes_out: counter("weir_network_sent_bytes_total", "Bytes written to clients."),
+            connections,
+            accepted: counter("weir_connections_accepted_total", "Connections accepted."),
+            refused_per_ip: counter(
+                "weir_connections_refused_per_ip_total",
+                "Connections over max.connections.per.ip.",
+            ),
+            accept_errors: counter("weir_accept_errors_total", "Failed accept calls."),
+            closed_malformed: counter("weir_connections_closed_malformed_total", "Closed for a bad request."),
+            closed_idle: counter(
+                "weir_connections_closed_idle_total",
+                "Closed as idle or stuck within a frame.",
+            ),
+            budget_waits: counter("weir_request_budget_waits_total", "Waits at queued.max.request.bytes."),
+            cold_reads: counter(
+                "weir_fetch_cold_reads_total",
+                "File ranges read in before they were sent.",
+            ),
+            instruments,
+        }
+    }
+}
+
+#[cfg(any(test, feature = "test-support"))]
+impl NetworkMetrics {
+    /// The value of a counter.
+    pub fn count(&self, name: &str) -> u64 {
+        self.instruments.count(name, None)
+    }
+}

@@ -1,0 +1,143 @@
+//! The table of bytes, as a program uses it: on a disk, from many threads, and after a kill.
+
+#![expect(clippy::print_stdout, reason = "a process that is killed tells what it was answered")]
+
+use std::io::{BufRead, BufReader};
+use std::os::unix::process::ExitStatusExt;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
+use std::thread::{self, Thread};
+
+use weir::{Error, Weir};
+
+/// Where the process writes that is going to be killed.
+const TO_BE_KILLED: &str = "WEIR_TEST_KILLED_DIR";
+const KILLS: u32 = 5;
+/// Threads that write there.
+const WRITERS: usize = 4;
+
+/// No runtime is needed: any executor will do, as this one.
+fn block_on<T>(future: impl Future<Output = T>) -> T {
+    struct Unpark(Thread);
+    impl Wake for Unpark {
+        fn wake(self: Arc<Self>) {
+            self.0.unpark();
+        }
+    }
+    let mut future = std::pin::pin!(future);
+    let waker = Waker::from(Arc::new(Unpark(thread::current())));
+    loop {
+        match future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            Poll::Ready(value) => return value,
+            Poll::Pending => thread::park(),
+        }
+    }
+}
+
+#[test]
+fn rows_are_there_after_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = Weir::open(dir.path()).unwrap();
+    block_on(async {
+        let kv = db.kv("sessions");
+        kv.put_many([("a", "1"), ("b", "1"), ("x", "1")]).await.unwrap();
+        kv.put("a", "3!").await.unwrap();
+        assert!(kv.delete("b").await.unwrap());
+        assert_eq!(kv.increment("n", -2).await.unwrap(), -2);
+    });
+    let locked = Weir::open(dir.path()).unwrap_err();
+    assert!(
+        matches!(&locked, Error::Locked(what) if what.contains("is in use by this program already")),
+        "{locked}"
+    );
+    drop(db);
+    let db = Weir::open(dir.path()).unwrap();
+    block_on(async {
+        let kv = db.kv("sessions");
+        let mut rows: Vec<_> = kv.scan().await.unwrap().map(Result::unwrap).collect();
+        rows.sort_by(|one, other| one.key.cmp(&other.key));
+        let rows: Vec<_> = rows
+            .iter()
+            .map(|row| (&row.key[..], &row.value[..], row.revision.offset))
+            .collect();
+        let expected: [(&[u8], &[u8], i64); 3] = [(b"a", b"3!", 3), (b"n", b"-2", 5), (b"x", b"1", 2)];
+        assert_eq!(rows, expected);
+        assert_eq!(kv.len().await.unwrap(), 3);
+    });
+}
+
+#[test]
+fn an_abandoned_write_leaves_the_table_in_order() {
+    let db = Weir::memory().unwrap();
+    let kv = db.kv("t");
+    block_on(kv.put("a", "1")).unwrap();
+    for round in 0..100 {
+        let mut write = Box::pin(kv.put("a", round.to_string()));
+        // Begun and given up: it may have happened.
+        let _ = write.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+    }
+    block_on(kv.put("b", "2")).unwrap();
+    assert_eq!(block_on(kv.get("a")).unwrap().as_deref(), Some(&b"99"[..]));
+}
+
+/// The process that is killed: tells each write that was answered.
+fn write_until_killed(dir: &Path) {
+    let db = Weir::open(dir).unwrap();
+    thread::scope(|scope| {
+        for writer in 0..WRITERS {
+            let kv = db.kv("t");
+            scope.spawn(move || {
+                loop {
+                    let count = block_on(kv.increment(format!("{writer}"), 1)).unwrap();
+                    println!("\ncount {writer} {count}");
+                }
+            });
+        }
+    });
+}
+
+#[test]
+fn answered_writes_survive_kills() {
+    if let Some(dir) = std::env::var_os(TO_BE_KILLED) {
+        return write_until_killed(Path::new(&dir));
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let mut answered = [0; WRITERS];
+    for kill in 0..KILLS {
+        let mut child = Command::new(std::env::current_exe().unwrap())
+            .args(["--exact", "kv::answered_writes_survive_kills", "--nocapture"])
+            .env(TO_BE_KILLED, dir.path())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let lines = BufReader::new(child.stdout.take().unwrap()).lines();
+        for (seen, line) in lines
+            .map_while(Result::ok)
+            .filter(|line| line.starts_with("count "))
+            .enumerate()
+        {
+            if seen == 200 * (kill as usize + 1) {
+                child.kill().unwrap();
+            }
+            // The last one may be cut off.
+            let mut words = line.split(' ').skip(1).filter_map(|word| word.parse::<i64>().ok());
+            if let (Some(writer), Some(count)) = (words.next(), words.next()) {
+                answered[writer as usize] = count.max(answered[writer as usize]);
+            }
+        }
+        let status = child.wait().unwrap();
+        assert_eq!(status.signal(), Some(9), "it ended by itself");
+        let db = Weir::open(dir.path()).unwrap();
+        for (writer, answered) in answered.iter_mut().enumerate() {
+            let found = block_on(db.kv("t").increment(format!("{writer}"), 0)).unwrap();
+            // One more may have been written and not answered.
+            assert!(
+                (*answered..=*answered + 1).contains(&found),
+                "{writer}: {found}, answered {answered}"
+            );
+            *answered = found;
+        }
+    }
+}

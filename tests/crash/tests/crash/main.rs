@@ -1,0 +1,14 @@
+//! The binary under load while it is killed, loses power or has its files corrupted.
+
+mod client;
+mod cluster_answers;
+mod cluster_damage;
+mod cluster_moves;
+mod cluster_operated;
+mod cluster_power_cuts;
+mod failover;
+mod kills;
+mod power_cuts;
+mod recover;
+mod tables;
+mod tables_in_cluster;

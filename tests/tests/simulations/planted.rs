@@ -1,0 +1,156 @@
+//! Each bug that is planted here is caught by one of the seeds that stand beside it, in the simulation of a node or in that of a cluster.
+//! Those of a group's promises have tests of their own, in `consensus/src/replica/tests/cluster`.
+//! `WEIR_SIM_SEED`, `WEIR_CLUSTER_SEED`, `WEIR_TRANSACTIONS_SEED`, `WEIR_GROUPS_SEED` and `WEIR_PLOTS_SEED` show what happens in one.
+
+use std::ops::Range;
+
+use storage::planted::{Bug, is_planted};
+use weir_tests::cluster::{
+    FIRST_WITH_GROUPS, FIRST_WITH_PLOT, FIRST_WITH_TRANSACTIONS, Plot, SEEDS_WITH_GROUPS, run_from,
+};
+use weir_tests::seeds::{catch, number};
+use weir_tests::simulation;
+
+fn in_a_node(bug: Bug, seeds: Range<u64>) {
+    catch(bug, seeds, "WEIR_SIM", |seed, is_verbose| {
+        let options = simulation::Options {
+            is_verbose,
+            ..simulation::Options::default()
+        };
+        simulation::run(seed, options)
+    });
+}
+
+/// Any change to the nodes changes what a seed does. A stale seed fails at once; `./test reseed` searches for a replacement.
+fn candidates(seed: u64) -> impl Iterator<Item = u64> {
+    std::iter::once(seed).chain(0..number("WEIR_SEARCH_SEEDS").unwrap_or(0))
+}
+
+fn in_a_cluster(bug: Bug, seed: u64) {
+    catch(bug, candidates(seed), "WEIR_CLUSTER", run_from(0));
+}
+
+/// The same, of the runs with transactions.
+fn with_transactions(bug: Bug, seed: u64) {
+    let seeds = candidates(seed);
+    catch(bug, seeds, "WEIR_TRANSACTIONS", run_from(FIRST_WITH_TRANSACTIONS));
+}
+
+/// The same, of the runs with the members of groups.
+fn with_groups(bug: Bug, seed: u64) {
+    let seeds = candidates(seed);
+    catch(bug, seeds, "WEIR_GROUPS", |seed, is_verbose| {
+        // That the first seeds pass without a bug is another test's affair.
+        match is_planted(bug) || seed >= SEEDS_WITH_GROUPS {
+            true => run_from(FIRST_WITH_GROUPS)(seed, is_verbose),
+            false => Ok(simulation::Report::default()),
+        }
+    });
+}
+
+/// For those that chance would need hundreds of seeds for.
+fn in_a_plot(bug: Bug, plot: Plot) {
+    let seeds = (plot as u64..).step_by(Plot::ALL.len()).take(20);
+    catch(bug, seeds, "WEIR_PLOTS", run_from(FIRST_WITH_PLOT));
+}
+
+macro_rules! caught {
+    ($seeds_to_catch:ident: $($name:ident: $bug:ident in $seeds:expr,)*) => {
+        $(#[test]
+        fn $name() {
+            $seeds_to_catch(Bug::$bug, $seeds);
+        })*
+    };
+}
+
+caught! {
+    in_a_node:
+    ack_before_sync: AckBeforeSync in 0..5,
+    watermark_above_synced_end: WatermarkAboveSyncedEnd in 0..5,
+    cut_below_synced_mark: CutBelowSyncedMark in 0..50,
+    dedupe_state_lost_at_restart: DedupeStateLostAtRestart in 0..5,
+    index_off_by_one: IndexOffByOne in 0..5,
+    offset_commit_answered_early: OffsetCommitAnsweredEarly in 0..5,
+    new_file_without_directory_sync: NewFileWithoutDirectorySync in 0..20,
+    journal_entry_lost: JournalEntryLost in 0..5,
+    retention_deletes_active_end: RetentionDeletesActiveEnd in 0..60,
+    latest_record_dropped: LatestRecordDropped in 0..5,
+    tombstone_dropped_at_once: TombstoneDroppedAtOnce in 0..20,
+    cleaned_without_sync: CleanedWithoutSync in 0..60,
+    cleaned_before_journal: CleanedBeforeJournal in 0..60,
+    last_batch_of_producer_dropped: LastBatchOfProducerDropped in 0..20,
+    refusal_taken_for_damage: RefusalTakenForDamage in 0..40,
+}
+
+caught! {
+    in_a_cluster:
+    ack_before_sync_in_a_cluster: AckBeforeSync in 0,
+    offset_commit_answered_early_in_a_cluster: OffsetCommitAnsweredEarly in 0,
+    deletion_kept_to_itself: DeletionKeptToItself in 0,
+    deeds_not_noted: DeedsNotNoted in 3,
+    leader_outside_its_members: LeaderOutsideItsMembers in 1,
+    target_drops_members: TargetDropsMembers in 1,
+    install_before_sync: InstallBeforeSync in 3,
+    decided_on_lost_records: DecidedOnLostRecords in 3,
+    loss_forgotten: LossForgotten in 42,
+    leader_not_told_of_loss: LeaderNotToldOfLoss in 21,
+    successor_keeps_log: SuccessorKeepsLog in 11,
+    dedupe_lost_at_failover: DedupeLostAtFailover in 0,
+    install_drops_vote: InstallDropsVote in 0,
+    no_commit_beside_entries: NoCommitBesideEntries in 8,
+    commit_taken_back: CommitTakenBack in 27,
+    member_id_reused: MemberIdReused in 2,
+    waiter_by_offset: WaiterByOffset in 28,
+    partial_install: PartialInstall in 3,
+    empty_disk_votes: EmptyDiskVotes in 4,
+}
+
+caught! {
+    with_transactions:
+    late_end_hits_next: LateEndHitsNext in 1,
+    abort_taken_for_repeat: AbortTakenForRepeat in 1,
+    markers_not_resumed: MarkersNotResumed in 1,
+    failed_marker_counts: FailedMarkerCounts in 2,
+    markers_name_next_id: MarkersNameNextId in 0,
+    successor_shares_epoch: SuccessorSharesEpoch in 0,
+    successor_leaves_open: SuccessorLeavesOpen in 1,
+    add_forgets_partitions: AddForgetsPartitions in 0,
+    unlisted_vouched_for: UnlistedVouchedFor in 10,
+    time_out_keeps_epoch: TimeOutKeepsEpoch in 0,
+    loaded_never_times_out: LoadedNeverTimesOut in 0,
+    aborted_offsets_count: AbortedOffsetsCount in 0,
+    pending_not_in_checkpoint: PendingNotInCheckpoint in 4,
+    pending_taken_for_stable: PendingTakenForStable in 12,
+    guard_outlives_marker: GuardOutlivesMarker in 0,
+    aborted_record_mapped: AbortedRecordMapped in 1,
+    marker_dropped_early: MarkerDroppedEarly in 11,
+}
+
+caught! {
+    with_groups:
+    group_gives_held_partition: HeldPartitionGiven in 0,
+    group_takes_revocation_for_done: RevocationTakenForDone in 3,
+    group_tells_member_early: MemberToldEarly in 0,
+    group_takes_stale_commit: StaleEpochCommits in 1,
+    group_keeps_loaded_member: LoadedMemberNeverExpires in 0,
+    group_not_in_checkpoint: MembersNotInCheckpoint in 3,
+    share_verdict_of_other_counts: VerdictOfOtherCounts in 17,
+    share_renewal_in_vain: RenewalInVain in 0,
+    share_save_covers_later_changes: SaveCoversLaterChanges in 0,
+    share_held_saved_as_settled: HeldSavedAsSettled in 0,
+    share_accepted_loaded_as_available: AcceptedLoadedAsAvailable in 0,
+    share_aborted_record: AbortedRecordShared in 0,
+    share_open_record: OpenRecordShared in 0,
+    streams_held_task_given: HeldTaskGiven in 1,
+    streams_silence_taken_for_revocation: SilenceTakenForRevocation in 5,
+    streams_old_epoch_commits_any_task: OldEpochCommitsAnyTask in 5,
+}
+
+caught! {
+    in_a_plot:
+    move_by_old_metadata: MoveByOldMetadata in Plot::CancelledMove,
+    settled_without_confirmation: SettledWithoutConfirmation in Plot::UnheardMove,
+    id_block_by_offset: IdBlockByOffset in Plot::LonelyController,
+    deposed_coordinator_answers: DeposedCoordinatorAnswers in Plot::SleepingCoordinator,
+    vote_before_sync: VoteBeforeSync in Plot::VoteInTheDark,
+}
