@@ -61,7 +61,7 @@ impl Delimiter {
         let (first, rest) = self.0.split_first()?;
         let mut at = from;
         loop {
-            at += bytes.get(at..)?.iter().position(|byte| byte == first)?;
+            at += memchr::memchr(*first, bytes.get(at..)?)?;
             if bytes[at + 1..].starts_with(rest) {
                 return Some(at);
             }

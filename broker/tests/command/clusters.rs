@@ -1,7 +1,6 @@
 //! How a tool finds its cluster, and what it says when it cannot; profiles, a watch, names for the shell.
 
 use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};

@@ -340,8 +340,9 @@ fn free_addresses(nodes: i32) -> Vec<SocketAddr> {
     let [.., high, low] = (std::process::id() % 62_500).to_be_bytes();
     let cluster = CLUSTERS.fetch_add(1, Ordering::Relaxed);
     let address = |node: i32| {
-        assert!(cluster < 15 && node < 16, "there are not so many addresses");
-        SocketAddr::from((Ipv4Addr::new(127, high + 1, low, (cluster + 1) * 16 + node as u8), 9291))
+        assert!(node < 16, "there are not so many addresses");
+        let host = Ipv4Addr::new(127, high + 1, low, (cluster % 15 + 1) * 16 + node as u8);
+        SocketAddr::from((host, 9291 + u16::from(cluster / 15)))
     };
     (1..=nodes).map(address).collect()
 }

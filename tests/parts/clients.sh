@@ -1,0 +1,62 @@
+# Runs the binary with real clients and tools.
+
+part_prepare() { python3 compat-tests/run.py --quick --prepare; }
+
+part_released() { WEIR_BIN=$weir python3 -B -m unittest discover -s tests/released; }
+
+part_clients() {
+    check in_folder compat-tests python3 -B -m unittest discover -q -s harness/tests -t .
+    check python3 compat-tests/run.py --quick --weir "$weir"
+}
+
+part_faults() {
+    local nodes kinds=()
+    size WEIR_FAULT_NODES 3 "3 5"
+    size WEIR_FAULT_SECONDS 0 90
+    read -ra nodes <<<"$WEIR_FAULT_NODES"
+    [ "$WEIR_FAULT_SECONDS" != 0 ] || kinds=(--only kill partition kill-all)
+    cd compat-tests
+    check python3 -B -m unittest -q faults.test_checker faults.test_transactions
+    check python3 -B -m faults --weir "$weir" --nodes "${nodes[@]}" --transactions "${WEIR_FAULT_TRANSACTIONS:-3}" \
+        --seconds "$WEIR_FAULT_SECONDS" --seed "${WEIR_FAULT_SEED:-3394099478}" "${kinds[@]}"
+}
+
+part_compat() {
+    need_node
+    need sidekiq:ruby-sidekiq redis-server chromium-headless-shell
+    check python3 compat-tests/run.py --weir "$optimized_weir" --broker "${WEIR_COMPAT_BROKER:-compared}"
+    check mypy --follow-imports silent --python-executable target/compat/grpc/venv/bin/python kv-layer/clients/python/weir_kv
+}
+
+part_docs() {
+    need jq
+    check in_folder tests/docs python3 -B -m unittest -q
+    check in_folder bench python3 -B -m unittest -q
+    check tests/docs/run.py --weir "$optimized_weir"
+}
+
+# The whole workspace is selected so that as many dependencies as possible keep the features they were already built with.
+sql_targets=(--locked --workspace --features "weir-broker/sql,weir-tests/planted-bugs" --test queries)
+sql_binary=$root/target/test-build/sql/weir
+
+part_sql_build() {
+    local messages=target/test-build/sql/messages.json status=0
+    low_priority
+    mkdir -p target/test-build/sql
+    rm -f "$sql_binary"
+    cargo_with_clippy build "${sql_targets[@]}" --bin weir --message-format json >"$messages" || status=$?
+    check no_diagnostics "$messages"
+    [ "$status" = 0 ]
+    strip -o "$sql_binary" target/debug/weir
+}
+
+part_sql() {
+    check cargo_with_clippy test "${sql_targets[@]}"
+    sql_clients "$sql_binary"
+}
+
+sql_clients() {
+    need psql:postgresql-client jq
+    check python3 compat-tests/run.py --broker weir --weir "$1" --suite sql
+    check tests/docs/run.py --weir "$1" --feature sql docs/sql.md
+}

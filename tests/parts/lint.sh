@@ -1,0 +1,34 @@
+# Formatters and linters run on all code, type checkers on source only.
+
+part_lint() {
+    low_priority
+    check no_diagnostics "$build_messages"
+    check cargo fmt --all --check
+    check cargo fmt --manifest-path compat-tests/rust/Cargo.toml --check
+    check cargo fmt --manifest-path compat-tests/redis/clients/rust/Cargo.toml --check
+    check "$tools/bin/cargo-deny" --workspace --log-level error check bans licenses sources
+    # The published crates.
+    check cargo package --quiet --locked --allow-dirty --no-verify -p weir-storage -p weir-consensus -p weir-node \
+        -p weir-security -p weir-client -p weir-model -p weir-text -p weir-tables -p weir-derive -p weir
+    check "$tools/bin/ruff" check --quiet
+    # Packages are also built with an older Python than the tests need.
+    check mypy --python-version 3.10 broker/package/*.py
+    check mypy bench/two_builds.py
+    check lint_shell
+    check lint_go
+}
+
+lint_shell() { git grep -lzE '^#!.*sh$' | xargs -0 "$tools/bin/shellcheck" --external-sources --check-sourced; }
+
+lint_go() {
+    if gofmt -l compat-tests/faults compat-tests/go bench/go | grep .; then return 1; fi
+    cd compat-tests/go
+    # The flags of harness/go.py, so that its compiled dependencies are reused.
+    CGO_ENABLED=0 go vet -trimpath '-gcflags=all=-l -dwarf=false' ../faults/clients/*.go
+    CGO_ENABLED=0 go vet -trimpath '-gcflags=all=-l -dwarf=false' ../../bench/go/*.go
+}
+
+part_api() {
+    low_priority
+    python3 -B tests/released/check_rust_api.py "$build_messages"
+}

@@ -1,0 +1,40 @@
+# Builds packages from a binary, installs them, and produces and consumes through them.
+
+part_package() {
+    need dpkg-shlibdeps:dpkg-dev skopeo systemd-analyze:systemd
+    pip_install -r broker/package/tests/requirements.txt
+    [ -x "$tools/prometheus/usr/bin/prometheus" ] || in_folder "$tools" unpack_prometheus
+    cd broker/package
+    WEIR_BIN=$optimized_weir check "$tools/bin/python" -m unittest tests.test_{image,clusters,monitoring,traces}
+    WEIR_BIN=$optimized_weir check python3 -m tests.throwaway python3 -m unittest tests.debian
+}
+
+# Installing the package would start a service.
+unpack_prometheus() {
+    [ "$(id -u)" != 0 ] || apt-get update -qq
+    apt-get download -qq prometheus
+    dpkg-deb -x prometheus_*.deb prometheus
+    rm prometheus_*.deb
+}
+
+part_testing() {
+    need_node
+    WEIR_BIN=$optimized_weir broker/package/testing/test
+}
+
+# Installs the last commit from outside the checkout, where neither uncommitted files nor its Cargo settings apply.
+part_ship_install() {
+    need jq
+    outside=$(mktemp -d)
+    trap 'rm -rf "$outside"' EXIT
+    time in_folder "$outside" cargo install --locked --root "$outside" --git "file://$root" weir-broker
+    tests/docs/run.py --weir "$outside/bin/weir" README.md docs/install.md docs/tables.md
+}
+
+# The build command is the one in docs/install.md and the Dockerfile.
+part_ship_packages() {
+    cargo build --locked --release -p weir-broker --features sql
+    WEIR_BIN=$root/target/release/weir check ./test --inside package
+    WEIR_BIN=$root/target/release/weir check ./test --inside testing
+    sql_clients target/release/weir
+}

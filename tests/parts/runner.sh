@@ -1,0 +1,111 @@
+# Runs parts and reports them. The part NAME is the function part_NAME. It runs in its own process group with a timeout, so a part
+# that fails or hangs does not stop the others.
+
+logs=$root/target/test-logs
+planned=()
+has_failed=0
+
+# Fails the part if the command fails, but lets the part continue. Any other failing command ends its part.
+check() {
+    local status
+    # Not `(…) || …`, which would disable `set -e` inside a function.
+    set +e
+    (set -e && "$@")
+    status=$?
+    set -e
+    [ "$status" = 0 ] && return
+    echo "test: FAILED with status $status: $*" >&2
+    has_failed=1
+}
+
+# For parts without deadlines: leaves the processors to the parts beside them.
+low_priority() { renice -n 19 -p $$ >/dev/null; }
+
+in_folder() {
+    (
+        cd "$1"
+        "${@:2}"
+    )
+}
+
+# Sets the default size of a campaign: `size VARIABLE SHORT FULL`.
+size() {
+    local default=$2
+    [ "${WEIR_TEST_SIZE:-}" != full ] || default=$3
+    export "$1=${!1:-$default}"
+}
+
+require_parts() {
+    local name
+    for name in "$@"; do
+        declare -F "part_${name//-/_}" >/dev/null && continue
+        echo "test: unknown part \`$name\`; see ./test --help" >&2
+        exit 2
+    done
+}
+
+run_here() {
+    "part_${1//-/_}"
+    exit "$has_failed"
+}
+
+# Runs parts one after another.
+run() {
+    local name
+    plan "$@"
+    for name in "$@"; do run_one "$name"; done
+}
+
+# The same, without waiting.
+in_background() {
+    local name
+    plan "$@"
+    for name in "$@"; do run_one "$name"; done &
+}
+
+wait_for_background() { wait; }
+
+plan() {
+    local name
+    mkdir -p "$logs"
+    for name in "$@"; do echo "NOT-RUN 0" >"$logs/$name.result"; done
+    planned+=("$@")
+}
+
+# Prints the output after the part ends, so that concurrent parts do not mix their lines.
+run_one() {
+    local name=$1 begin=$SECONDS status=0 result group
+    trap interrupt INT TERM HUP
+    echo "== $name: started, output in ${logs#"$root"/}/$name.log"
+    timeout --kill-after 30 "${WEIR_PART_TIMEOUT:-2h}" "$root/test" --inside "$name" </dev/null >"$logs/$name.log" 2>&1 &
+    group=$!
+    wait "$group" || status=$?
+    kill -KILL -- "-$group" 2>/dev/null || true
+    case $status in
+        0) result=passed ;;
+        124) result=TIMEOUT ;;
+        *) result=FAILED ;;
+    esac
+    echo "$result $((SECONDS - begin))" >"$logs/$name.result"
+    cat "$logs/$name.log"
+    echo "== $name: $result in $((SECONDS - begin)) s"
+}
+
+interrupt() {
+    jobs -p | xargs -r kill 2>/dev/null || true
+    wait
+    exit 130
+}
+
+summary() {
+    local name result seconds failed=0
+    echo
+    for name in "${planned[@]}"; do
+        read -r result seconds <"$logs/$name.result"
+        printf '%-14s %-8s %5d s\n' "$name" "$result" "$seconds"
+        [ "$result" = passed ] || failed=$((failed + 1))
+    done
+    printf '%-23s %5d s\n' elapsed "$SECONDS"
+    echo "parts: $((${#planned[@]} - failed)) passed, $failed failed"
+    [ "$failed" = 0 ]
+}

@@ -1,0 +1,125 @@
+# Builds and runs the Rust tests. Every part uses the same packages, features and profile, so nothing is compiled twice.
+
+export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} CARGO_PROFILE_DEV_DEBUG=${CARGO_PROFILE_DEV_DEBUG:-false}
+export CARGO_PROFILE_DEV_CODEGEN_UNITS=${CARGO_PROFILE_DEV_CODEGEN_UNITS:-1}
+# Cargo's report of the build: warnings for `lint`, artifacts for `api`.
+build_messages=$root/target/test-build/messages.json
+# A copy, because a build with other features replaces target/debug/weir.
+test_binary=$root/target/test-build/weir
+weir=$(realpath -m "${WEIR_BIN:-$test_binary}")
+optimized_weir=$(realpath -m "${WEIR_BIN:-target/installed/bin/weir}")
+
+cargo_with_clippy() { RUSTC_WORKSPACE_WRAPPER=$root/tests/rustc-with-clippy cargo "$@"; }
+cargo_test() { cargo_with_clippy test --locked --workspace --exclude weir-sql --features weir-tests/planted-bugs --no-fail-fast "$@"; }
+
+part_build() {
+    mkdir -p target/test-build
+    rm -f "$test_binary"
+    if ! cargo_test --no-run --message-format json >"$build_messages"; then
+        no_diagnostics "$build_messages"
+        return 1
+    fi
+    strip -o "$test_binary" target/debug/weir
+}
+
+# Prints the compiler's errors and warnings from Cargo's report, and fails if there are any.
+no_diagnostics() {
+    python3 - "$1" <<'END'
+import json, sys
+lines = map(json.loads, open(sys.argv[1]))
+sys.exit("".join(dict.fromkeys(line["message"]["rendered"] for line in lines if line["reason"] == "compiler-message")) or 0)
+END
+}
+
+# The README's install command.
+part_release() {
+    rm -f target/installed/bin/weir
+    cargo install --locked --quiet --force --path broker --root target/installed
+    target/installed/bin/weir --version
+}
+
+part_rust() {
+    size PROPTEST_CASES 64 256
+    check cargo_test --quiet --lib --bins --test command --test embedded -- --include-ignored --test-threads=$(($(nproc) + 1))
+    check cargo_test --quiet --doc
+}
+
+part_simulations() {
+    low_priority
+    size WEIR_CLUSTER_SEEDS 40 200
+    size WEIR_TRANSACTIONS_SEEDS 10 30
+    cargo_test --test simulations
+}
+
+part_fuzz() {
+    size WEIR_FUZZ_INPUTS 2000 20000
+    cargo_test --test replay
+}
+
+part_crash() {
+    size WEIR_KILLS 5 20
+    size WEIR_POWER_CUTS 10 20
+    size WEIR_CLUSTER_KILLS 3 6
+    WEIR_BIN=$weir cargo_test --test self_test --test crash -- --test-threads=3
+}
+
+part_hostile() { WEIR_BIN=$weir cargo_test --test hostile -- --test-threads=2 --skip attacks::; }
+
+# These assert on latency under overload, which needs an optimized binary.
+part_attacks() { WEIR_BIN=$optimized_weir cargo_test --test hostile -- --test-threads=1 attacks::; }
+
+# A program that only connects to a broker must not build the engine, and one that only embeds it must not build the network stack.
+part_features() {
+    low_priority
+    check feature_excludes client 'weir-(storage|consensus|node|tables|text) '
+    check feature_excludes embedded '(hyper|http|tantivy) '
+}
+
+# Checks the `weir` crate with a single feature: `feature_excludes FEATURE CRATES_REGEX`.
+feature_excludes() {
+    cargo check --quiet --locked -p weir --no-default-features --features "$1"
+    if cargo tree --locked -p weir --no-default-features --features "$1" -e normal --prefix none | grep -E "^$2"; then
+        echo "test: feature $1 of the weir crate depends on the crates above" >&2
+        return 1
+    fi
+}
+
+# Tests the disk code that systems other than Linux use, and checks that the rest compiles for macOS.
+part_portability() {
+    low_priority
+    local built mac=aarch64-apple-darwin
+    built=$(cargo rustc --locked --quiet -p weir-storage --lib --profile test --message-format json -- --cfg weir_portable)
+    check in_folder storage "$(sed -n 's/.*"executable":"\([^"]*\)".*/\1/p' <<<"$built" | tail -n 1)" disk::
+    # Nothing is linked, so no C cross-compiler is needed.
+    if command -v rustup >/dev/null && rustup target add "$mac"; then
+        CC_aarch64_apple_darwin=true AR_aarch64_apple_darwin=true \
+            cargo check --locked --quiet --target "$mac" -p weir -p weir-broker
+    else
+        echo "test: the standard library for macOS is not available; checking for this system instead"
+        cargo check --locked --quiet -p weir -p weir-broker
+    fi
+}
+
+# In batches, because the process keeps some memory for each seed.
+part_simulate() {
+    local all=${WEIR_CLUSTER_SEEDS:-5000} batch=2500 from
+    for ((from = 0; from < all; from += batch)); do
+        cargo run --locked --release --quiet -p weir-tests --bin simulate -- \
+            --from "$from" --seeds $((all - from < batch ? all - from : batch))
+    done
+}
+
+part_reseed() { WEIR_SEARCH_SEEDS=${WEIR_SEARCH_SEEDS:-1000} cargo_test --test simulations -- --nocapture planted::; }
+
+part_libfuzzer() {
+    local target
+    [ -x "$tools/bin/cargo-fuzz" ] || cargo install --locked --quiet --root "$tools" cargo-fuzz@0.13.2
+    for target in frames requests rows batches files commands peers; do
+        mkdir -p "target/fuzz/$target"
+        # New inputs go to target/fuzz. libFuzzer's entropic schedule would spend a third of the time on its own bookkeeping.
+        WEIR_FUZZ_HISTORY_DIR=target/fuzz WEIR_FUZZ_COUNTS=$root/target/fuzz/counts \
+            check "$tools/bin/cargo-fuzz" run --fuzz-dir tests/fuzz --sanitizer none --no-trace-compares --features libfuzzer \
+            "$target" "target/fuzz/$target" "tests/fuzz/corpus/$target" -- \
+            -max_total_time="${WEIR_FUZZ_SECONDS:-60}" -timeout=20 -rss_limit_mb=1024 -entropic=0 -print_final_stats=1
+    done
+}
