@@ -16,6 +16,7 @@ part_lint() {
     check mypy bench/two_builds.py
     check lint_shell
     check lint_go
+    check python3 -B -m unittest discover -q -s tests/parts
 }
 
 lint_shell() { git grep -lzE '^#!.*sh$' | xargs -0 "$tools/bin/shellcheck" --external-sources --check-sourced; }
