@@ -41,7 +41,6 @@ sql_binary=$root/target/test-build/sql/weir
 
 part_sql_build() {
     local messages=target/test-build/sql/messages.json status=0
-    low_priority
     mkdir -p target/test-build/sql
     rm -f "$sql_binary"
     cargo_with_clippy build "${sql_targets[@]}" --bin weir --message-format json >"$messages" || status=$?

@@ -1,7 +1,6 @@
 # Formatters and linters run on all code, type checkers on source only.
 
 part_lint() {
-    low_priority
     check no_diagnostics "$build_messages"
     check cargo fmt --all --check
     check cargo fmt --manifest-path compat-tests/rust/Cargo.toml --check
@@ -30,6 +29,5 @@ lint_go() {
 }
 
 part_api() {
-    low_priority
     python3 -B tests/released/check_rust_api.py "$build_messages"
 }

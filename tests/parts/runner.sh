@@ -18,9 +18,6 @@ check() {
     has_failed=1
 }
 
-# For parts without deadlines: leaves the processors to the parts beside them.
-low_priority() { renice -n 19 -p $$ >/dev/null; }
-
 in_folder() {
     (
         cd "$1"

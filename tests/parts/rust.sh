@@ -45,7 +45,6 @@ part_rust() {
 }
 
 part_simulations() {
-    low_priority
     size WEIR_CLUSTER_SEEDS 40 200
     size WEIR_TRANSACTIONS_SEEDS 10 30
     cargo_test --test simulations
@@ -70,7 +69,6 @@ part_attacks() { WEIR_BIN=$optimized_weir cargo_test --test hostile -- --test-th
 
 # A program that only connects to a broker must not build the engine, and one that only embeds it must not build the network stack.
 part_features() {
-    low_priority
     check feature_excludes client 'weir-(storage|consensus|node|tables|text) '
     check feature_excludes embedded '(hyper|http|tantivy) '
 }
@@ -86,7 +84,6 @@ feature_excludes() {
 
 # Tests the disk code that systems other than Linux use, and checks that the rest compiles for macOS.
 part_portability() {
-    low_priority
     local built mac=aarch64-apple-darwin
     built=$(cargo rustc --locked --quiet -p weir-storage --lib --profile test --message-format json -- --cfg weir_portable)
     check in_folder storage "$(sed -n 's/.*"executable":"\([^"]*\)".*/\1/p' <<<"$built" | tail -n 1)" disk::
