@@ -181,6 +181,16 @@ impl Fixture {
         .expect("the condition comes true");
     }
 
+    /// A connection releases its memory after it has called the service, and after it is no longer counted.
+    async fn until_request_memory_is_released(&self) {
+        self.until(|fixture| gauge(fixture, "weir_requests_in_flight_bytes ") == 0)
+            .await;
+    }
+
+    async fn until_limit_is_reached(&self, limit: Limit) {
+        self.until(|fixture| fixture.metrics.limits.get(limit) > 0).await;
+    }
+
     fn called(&self) -> usize {
         self.service.called.load(SeqCst)
     }
@@ -286,6 +296,7 @@ async fn only_produces_are_called_while_a_produce_is_not_answered() {
     client.nothing_comes().await;
     fixture.service.gate.add_permits(1);
     assert_eq!(client.receive().await.0, 1);
+    fixture.until(|fixture| fixture.called() >= 2).await;
     client.nothing_comes().await;
     assert_eq!(fixture.called(), 2);
     fixture.service.gate.add_permits(1);

@@ -108,7 +108,7 @@ async fn a_frame_of_a_client_that_does_not_read_is_late() {
     fixture.until(|fixture| fixture.server.connections() == 0).await;
     assert_eq!(fixture.metrics.limits.get(Limit::MaxConnectionResponseBytes), 1);
     assert_eq!(fixture.metrics.limits.get(Limit::FrameTimeoutMs), 1);
-    assert_eq!(gauge(&fixture, "weir_requests_in_flight_bytes "), 0);
+    fixture.until_request_memory_is_released().await;
 }
 
 #[tokio::test]
@@ -227,11 +227,11 @@ async fn slow_readers_are_bounded_together() {
         client.send(&all).await;
         clients.push(client);
     }
+    fixture.until_limit_is_reached(Limit::MaxResponseBytes).await;
     tokio::time::sleep(A_WHILE).await;
     // One answer of each beyond the limit.
     let held = gauge(&fixture, "weir_responses_in_memory_bytes ");
     assert!((6 << 20..17 << 20).contains(&held), "{held} bytes are held");
-    assert!(fixture.metrics.limits.get(Limit::MaxResponseBytes) > 0);
     let mut other = fixture.connect_from("127.0.0.2").await;
     other.send(&frame(1, b"x")).await;
     assert_eq!(other.receive().await.0, 1);
@@ -264,7 +264,7 @@ async fn who_does_not_read_is_closed_while_answers_take_too_much() {
     fixture
         .until(|fixture| fixture.metrics.network.count("weir_connections_closed_idle_total") == 1)
         .await;
-    assert_eq!(fixture.server.connections(), 0);
+    fixture.until(|fixture| fixture.server.connections() == 0).await;
 }
 
 #[tokio::test]
@@ -306,6 +306,7 @@ async fn connections_per_address_and_in_all() {
     first.receive().await;
     let mut second = fixture.connect().await;
     second.send(&frame(2, b"x")).await;
+    fixture.until_limit_is_reached(Limit::MaxConnections).await;
     second.nothing_comes().await;
     assert_eq!(fixture.metrics.limits.get(Limit::MaxConnections), 1);
     drop(first);

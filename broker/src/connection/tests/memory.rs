@@ -178,6 +178,8 @@ async fn requests_that_wait_keep_nothing_from_small_ones() {
         client.send(&frame(i, &vec![b'x'; 60_000])[..50_000]).await;
         clients.push(client);
     }
+    fixture.until_limit_is_reached(Limit::QueuedMaxRequestBytes).await;
+    fixture.until(|fixture| fixture.service.pressed.load(SeqCst) > 0).await;
     tokio::time::sleep(A_WHILE).await;
     let mut bystander = fixture.connect().await;
     for i in 0..10 {
@@ -186,11 +188,9 @@ async fn requests_that_wait_keep_nothing_from_small_ones() {
             assert_eq!(bystander.receive().await.0, i);
         }
     }
-    assert!(fixture.service.pressed.load(SeqCst) > 0, "nobody was told to hurry");
-    assert!(fixture.metrics.limits.get(Limit::QueuedMaxRequestBytes) > 0);
     drop(clients);
     fixture.until(|fixture| fixture.server.connections() == 1).await;
-    assert_eq!(gauge(&fixture, "weir_requests_in_flight_bytes "), 0);
+    fixture.until_request_memory_is_released().await;
 }
 
 #[tokio::test]
@@ -209,7 +209,7 @@ async fn requests_that_keep_nothing_of_their_frames_are_not_charged_while_they_w
         clients.push(client);
     }
     fixture.until(|fixture| fixture.called() == 20).await;
-    assert_eq!(gauge(&fixture, "weir_requests_in_flight_bytes "), 0);
+    fixture.until_request_memory_is_released().await;
     let mut other = fixture.connect().await;
     other.send(&frame_of(0, 3, 1, &vec![b'x'; 800_000])).await;
     assert_eq!(other.receive().await.0, 1);
@@ -229,9 +229,7 @@ async fn a_produce_behind_a_request_that_waits_gives_its_bytes_back() {
         .await;
     client.send(&frame_of(0, 3, 3, b"D small")).await;
     fixture.until(|fixture| fixture.called() == 3).await;
-    fixture
-        .until(|fixture| gauge(fixture, "weir_requests_in_flight_bytes ") == 0)
-        .await;
+    fixture.until_request_memory_is_released().await;
     client.nothing_comes().await;
     fixture.service.gate.add_permits(1);
     for i in 1..=3 {
@@ -255,5 +253,5 @@ async fn halves_of_small_frames_are_charged() {
         client.send(&[b'x'; 10_014]).await;
         assert_eq!(client.receive().await.1.len(), 60_000);
     }
-    assert_eq!(gauge(&fixture, "weir_requests_in_flight_bytes "), 0);
+    fixture.until_request_memory_is_released().await;
 }

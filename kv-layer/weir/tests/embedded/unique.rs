@@ -216,11 +216,11 @@ async fn of_many_who_want_a_value_one_gets_it() {
 async fn what_has_ended_lets_go_of_its_value() {
     let users = Weir::memory().unwrap().collection::<User>();
     users
-        .put_with_ttl(&user("ana", "a@x"), Duration::from_millis(300))
+        .put_with_ttl(&user("ana", "a@x"), Duration::from_secs(2))
         .await
         .unwrap();
     assert_eq!(taken(users.put(&user("bo", "a@x")).await).0, "bo");
-    tokio::time::sleep(Duration::from_millis(310)).await;
+    tokio::time::sleep(Duration::from_millis(2010)).await;
     users.put(&user("bo", "a@x")).await.unwrap();
     assert_eq!(users.all().await.unwrap(), [user("bo", "a@x")]);
 }
