@@ -31,6 +31,19 @@ part_ship_install() {
     tests/docs/run.py --weir "$outside/bin/weir" README.md docs/install.md docs/tables.md
 }
 
+# Builds the manual's first Rust program outside the checkout, with the manual's `cargo add` commands and no lock file.
+part_ship_embedded() {
+    local manual=$root/docs/tables.md
+    outside=$(mktemp -d)
+    trap 'rm -rf "$outside"' EXIT
+    cd "$outside"
+    cargo init --quiet --name example
+    sed -n "/^cargo add /{s|REPOSITORY|'file://$root'|;p}" "$manual" | bash -e
+    awk '/^```/ && inside { exit } inside; /^```rust/ { inside = 1 }' "$manual" >src/main.rs
+    time cargo build --quiet --release
+    target/release/example | grep -x 'ana is 31'
+}
+
 # The build command is the one in docs/install.md and the Dockerfile.
 part_ship_packages() {
     cargo build --locked --release -p weir-broker --features sql
