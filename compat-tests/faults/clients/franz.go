@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -94,6 +95,16 @@ func member(who string) []kgo.Opt {
 		kgo.SessionTimeout(10 * time.Second), kgo.HeartbeatInterval(time.Second), kgo.FetchMaxWait(500 * time.Millisecond)}
 }
 
+// commit retries once if the connection is refused: franz-go sometimes returns that error for a broker that has just stopped.
+func commit(client *kgo.Client, records []*kgo.Record) error {
+	err := client.CommitRecords(context.Background(), records...)
+	if errors.Is(err, syscall.ECONNREFUSED) {
+		log.Printf("retrying a commit: %v", err)
+		err = client.CommitRecords(context.Background(), records...)
+	}
+	return err
+}
+
 func consume(who string) {
 	client := connect(who, member(who)...)
 	for {
@@ -111,7 +122,7 @@ func consume(who string) {
 			}
 		}
 		sayEnds("commit")
-		if err := client.CommitRecords(context.Background(), fetches.Records()...); err != nil {
+		if err := commit(client, fetches.Records()); err != nil {
 			say(who, "error", "-", -1, err.Error())
 		} else {
 			sayEnds("committed")
