@@ -2,9 +2,7 @@
 //! broker was killed under a producer, and what that release printed of the first.
 
 use std::collections::BTreeSet;
-use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
@@ -66,12 +64,12 @@ fn unpacked(file: &PathBuf) -> Vec<u8> {
 /// A broker on a copy of a data directory.
 fn opened(release: &Path, name: &str) -> Weir {
     let dir = tempfile::tempdir().unwrap();
-    let mut tar = Command::new("tar");
-    tar.args(["-x", "--strip-components=1", "-C"]).arg(dir.path());
-    let mut tar = tar.stdin(Stdio::piped()).spawn().unwrap();
     let archive = unpacked(&release.join(format!("{name}.tar.zst")));
-    tar.stdin.take().unwrap().write_all(&archive).unwrap();
-    assert!(tar.wait().unwrap().success());
+    for entry in tar::Archive::new(archive.as_slice()).entries().unwrap() {
+        let mut entry = entry.unwrap();
+        let path = dir.path().join(entry.path().unwrap().strip_prefix(name).unwrap());
+        entry.unpack(path).unwrap();
+    }
     Weir::open(dir, &KEPT)
 }
 

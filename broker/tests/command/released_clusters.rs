@@ -29,13 +29,8 @@ fn address(node: u32, purpose: u32) -> String {
 impl Cluster {
     fn unpack(archive: &Path) -> Self {
         let data = tempfile::tempdir().unwrap();
-        let unpacked = Command::new("tar")
-            .arg("-xzf")
-            .arg(archive)
-            .arg("-C")
-            .arg(data.path())
-            .status();
-        assert!(unpacked.unwrap().success());
+        let unzipped = flate2::read::GzDecoder::new(std::fs::File::open(archive).unwrap());
+        tar::Archive::new(unzipped).unpack(data.path()).unwrap();
         Cluster {
             data,
             nodes: Vec::new(),
