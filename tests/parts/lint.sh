@@ -14,14 +14,23 @@ part_lint() {
     check mypy --python-version 3.10 broker/package/*.py
     check mypy bench/two_builds.py
     check lint_shell
+    check format_go
     check lint_go
     check python3 -B -m unittest discover -q -s tests/parts
 }
 
 lint_shell() { git grep -lzE '^#!.*sh$' | xargs -0 "$tools/bin/shellcheck" --external-sources --check-sourced; }
 
+# `gofmt -l` fails only on syntax errors, not on the files that it lists.
+format_go() {
+    local unformatted
+    unformatted=$(git ls-files -z '*.go' | xargs -0 gofmt -l)
+    [ -n "$unformatted" ] || return 0
+    echo "test: run gofmt on $unformatted" >&2
+    return 1
+}
+
 lint_go() {
-    if gofmt -l compat-tests/faults compat-tests/go bench/go | grep .; then return 1; fi
     cd compat-tests/go
     # The flags of harness/go.py, so that its compiled dependencies are reused.
     CGO_ENABLED=0 go vet -trimpath '-gcflags=all=-l -dwarf=false' ../faults/clients/*.go

@@ -2,6 +2,8 @@
 # that fails or hangs does not stop the others.
 
 logs=$root/target/test-logs
+# Per run, so that a concurrent run in the same checkout cannot overwrite a failure.
+results=$logs/results.$$
 planned=()
 has_failed=0
 
@@ -64,8 +66,8 @@ wait_for_background() { wait; }
 
 plan() {
     local name
-    mkdir -p "$logs"
-    for name in "$@"; do echo "NOT-RUN 0" >"$logs/$name.result"; done
+    mkdir -p "$results"
+    for name in "$@"; do echo "NOT-RUN 0" >"$results/$name"; done
     planned+=("$@")
 }
 
@@ -83,7 +85,7 @@ run_one() {
         124) result=TIMEOUT ;;
         *) result=FAILED ;;
     esac
-    echo "$result $((SECONDS - begin))" >"$logs/$name.result"
+    echo "$result $((SECONDS - begin))" >"$results/$name"
     cat "$logs/$name.log"
     echo "== $name: $result in $((SECONDS - begin)) s"
 }
@@ -98,10 +100,11 @@ summary() {
     local name result seconds failed=0
     echo
     for name in "${planned[@]}"; do
-        read -r result seconds <"$logs/$name.result"
+        read -r result seconds <"$results/$name"
         printf '%-14s %-8s %5d s\n' "$name" "$result" "$seconds"
         [ "$result" = passed ] || failed=$((failed + 1))
     done
+    rm -r "$results"
     printf '%-23s %5d s\n' elapsed "$SECONDS"
     echo "parts: $((${#planned[@]} - failed)) passed, $failed failed"
     [ "$failed" = 0 ]

@@ -75,8 +75,10 @@ part_features() {
 
 # Checks the `weir` crate with a single feature: `feature_excludes FEATURE CRATES_REGEX`.
 feature_excludes() {
+    local crates
     cargo check --quiet --locked -p weir --no-default-features --features "$1"
-    if cargo tree --locked -p weir --no-default-features --features "$1" -e normal --prefix none | grep -E "^$2"; then
+    crates=$(cargo tree --locked -p weir --no-default-features --features "$1" -e normal --prefix none)
+    if grep -E "^$2" <<<"$crates"; then
         echo "test: feature $1 of the weir crate depends on the crates above" >&2
         return 1
     fi

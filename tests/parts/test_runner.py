@@ -14,6 +14,7 @@ part_good() { check true; }
 part_stops() { false; echo unreachable; }
 part_continues() { check in_folder / part_stops; echo continued; }
 part_hangs() { sleep 600; }
+part_configurable() { [ -n "${PASS:-}" ]; }
 [ "$1" != --inside ] || run_here "$2"
 eval "$1"
 summary
@@ -49,6 +50,11 @@ class RunnerTest(unittest.TestCase):
         done = run("WEIR_PART_TIMEOUT=1 run hangs; run good")
         self.assertEqual(done.returncode, 1)
         self.assertRegex(done.stdout, r"\nhangs +TIMEOUT +\d+ s\ngood +passed")
+
+    def test_another_run_does_not_overwrite_a_failure(self):
+        done = run("run configurable; PASS=1 ./test 'run configurable'")
+        self.assertEqual(done.returncode, 1)
+        self.assertTrue(done.stdout.endswith("parts: 0 passed, 1 failed\n"), done.stdout)
 
     def test_an_unknown_part_is_rejected(self):
         done = run("require_parts good typo")
