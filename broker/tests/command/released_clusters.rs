@@ -2,7 +2,7 @@
 //! Each file in `released_clusters` has the data of three nodes, as `python3 -m faults.upgrade --pack` of `compat-tests` leaves it.
 
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
