@@ -104,8 +104,8 @@ def measure_round(binaries: list[Path], loads: list[str], rows: Path) -> dict[st
 
 
 def mean_ratio(ratios: list[float]) -> str:
-    """The geometric mean and twice its standard error."""
-    logs = [math.log(ratio) for ratio in ratios]
+    """The geometric mean and twice its standard error. Two rounds in opposite order are one sample, so that order is not noise."""
+    logs = [math.log(first * second) / 2 for first, second in zip(ratios[::2], ratios[1::2], strict=True)]
     return f"{math.exp(statistics.mean(logs)):.3f} ± {2 * statistics.stdev(logs) / math.sqrt(len(logs)):.3f}"
 
 
@@ -118,8 +118,8 @@ def main() -> None:
     parser.add_argument("--dir", type=Path, default=RELEASE.parent, help="where the brokers keep their data")
     options = parser.parse_args()
     pairs: dict[str, list[list[Sample]]] = {name: [] for name in LOADS if re.search(options.only, name)}
-    if options.rounds < 2 or not pairs:
-        parser.error("at least two rounds and one load are needed")
+    if options.rounds < 4 or options.rounds % 2 or not pairs:
+        parser.error("--rounds must be even and at least 4, and --only must match a load")
     with tempfile.TemporaryDirectory(dir=options.dir) as folder:
         rows = Path(folder) / "rows"
         write_rows(rows, ROWS)
