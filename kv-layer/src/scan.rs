@@ -7,6 +7,9 @@ use model::Result;
 use crate::keydir::{KeyHash, Place};
 use crate::{Row, Table};
 
+/// How many rows ahead a scan prefetches. The records of one shard are scattered over the log, so each is a cache miss.
+const PREFETCH_DISTANCE: usize = 2;
+
 /// Reads a table row by row while others write: a key that stays is seen exactly once, in no particular order.
 pub struct Scan {
     table: Arc<Table>,
@@ -20,6 +23,16 @@ impl Scan {
     pub(crate) fn with_ended(mut self) -> Self {
         self.with_ended = true;
         self
+    }
+
+    /// Only a hint to the processor: the row is looked up again when it is read, so a stale position is harmless.
+    fn prefetch(&self) {
+        if let Some((_, place)) = self.rows.as_slice().get(PREFETCH_DISTANCE)
+            && let Some(bytes) = place.bytes
+            && let Some(Some(file)) = self.table.files.load().get(usize::from(bytes.file))
+        {
+            file.prefetch(u64::from(bytes.position), bytes.len);
+        }
     }
 }
 
@@ -46,6 +59,7 @@ impl Iterator for Scan {
                 self.shard += 1;
                 continue;
             };
+            self.prefetch();
             // It may have been deleted since.
             let row = match self.with_ended {
                 true => self.table.stored(hash),

@@ -72,6 +72,7 @@ impl<'a> Reader<'a> {
         self.bytes.len()
     }
 
+    #[inline]
     fn need(&self, needed: usize) -> Result<(), DecodeError> {
         let left = self.bytes.len();
         if left < needed {
@@ -88,30 +89,35 @@ impl<'a> Reader<'a> {
     }
 
     /// An 8-bit integer.
+    #[inline]
     pub fn i8(&mut self) -> Result<i8, DecodeError> {
         self.need(1)?;
         Ok(self.bytes.get_i8())
     }
 
     /// A big-endian 16-bit integer.
+    #[inline]
     pub fn i16(&mut self) -> Result<i16, DecodeError> {
         self.need(2)?;
         Ok(self.bytes.get_i16())
     }
 
     /// A big-endian 32-bit integer.
+    #[inline]
     pub fn i32(&mut self) -> Result<i32, DecodeError> {
         self.need(4)?;
         Ok(self.bytes.get_i32())
     }
 
     /// A big-endian 64-bit integer.
+    #[inline]
     pub fn i64(&mut self) -> Result<i64, DecodeError> {
         self.need(8)?;
         Ok(self.bytes.get_i64())
     }
 
     /// A UUID: 16 bytes.
+    #[inline]
     pub fn uuid(&mut self) -> Result<Uuid, DecodeError> {
         self.need(16)?;
         let mut uuid = [0; 16];
@@ -120,6 +126,7 @@ impl<'a> Reader<'a> {
     }
 
     /// An unsigned varint of at most 32 bits.
+    #[inline]
     pub fn unsigned_varint(&mut self) -> Result<u32, DecodeError> {
         let mut value = 0u32;
         for shift in [0, 7, 14, 21, 28] {
@@ -134,6 +141,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The length of a field or array, `None` for null, of which `i16_length` says that it has two bytes when not compact.
+    #[inline]
     fn length(&mut self, i16_length: bool) -> Result<Option<usize>, DecodeError> {
         let length = if self.flexible {
             i64::from(self.unsigned_varint()?) - 1
@@ -167,6 +175,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Bytes or null.
+    #[inline]
     pub fn nullable_bytes(&mut self) -> Result<Option<Bytes>, DecodeError> {
         let Some(length) = self.length(false)? else {
             return Ok(None);
@@ -176,6 +185,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The count of an array or null, each element of which takes `least` bytes or more.
+    #[inline]
     pub fn nullable_count(&mut self, least: usize) -> Result<Option<usize>, DecodeError> {
         let Some(count) = self.length(false)? else {
             return Ok(None);
@@ -188,11 +198,13 @@ impl<'a> Reader<'a> {
     }
 
     /// The count of an array, each element of which takes `least` bytes or more.
+    #[inline]
     pub fn count(&mut self, least: usize) -> Result<usize, DecodeError> {
         self.nullable_count(least)?.ok_or(DecodeError::NegativeLength(-1))
     }
 
     /// Skips the tagged fields at the end of a structure; nothing where the version is not flexible.
+    #[inline]
     pub fn skip_tagged_fields(&mut self) -> Result<(), DecodeError> {
         if !self.flexible {
             return Ok(());

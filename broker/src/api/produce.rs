@@ -36,7 +36,7 @@ use crate::error_codes as errors;
 use crate::metrics::Limit;
 use crate::registry::{AT_END, Demand};
 use crate::wire::produce::{self, ProducePartition, ProduceTopic};
-use crate::wire::{ApiSpec, RequestHeader, Response};
+use crate::wire::{ApiSpec, RequestHeader};
 use node::metadata::topic_name::is_internal_topic;
 use node::{Commit, Committed, Partition};
 use tables::Layout;
@@ -66,9 +66,9 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         api: request.header.api,
         version,
         acks: body.acks,
+        responses: Vec::with_capacity(body.topics.len()),
         topics: body.topics,
         next: (0, 0),
-        responses: Vec::new(),
         waiting: Vec::new(),
         verdicts: None,
     };
@@ -94,7 +94,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         work.verdicts = unasked.as_ref().and_then(|unasked| unasked.known(context));
         unasked = unasked.filter(|_| work.verdicts.is_none());
         if unasked.is_none() {
-            weight = work.run(Place::Connection);
+            weight = work.run(context, Place::Connection);
             if weight.is_none() {
                 return finish(request.header, work, timeout_ms);
             }
@@ -243,7 +243,7 @@ fn answer(
     if failed {
         leader_hints::tell_producer(context, connection, header.api_version, &mut response);
     }
-    Response::encode(header, &response)
+    produce::encode_response(header, response)
         .map(|encoded| encoded.failed(failed))
         .into()
 }
@@ -288,13 +288,15 @@ struct Work {
 impl Work {
     /// Goes on with the request's batches: the next one at this place, those after it as on the connection's task. Stops
     /// before one that is too heavy for that, with the bytes that it may take.
-    fn run(&mut self, mut place: Place) -> Option<usize> {
+    ///
+    /// `context` is passed in because all threads contend for its reference count.
+    fn run(&mut self, context: &Context, mut place: Place) -> Option<usize> {
         let topics = std::mem::take(&mut self.topics);
         let mut stopped = None;
         while stopped.is_none()
             && let Some(topic) = topics.get(self.next.0)
         {
-            stopped = self.topic(topic, &mut place);
+            stopped = self.topic(context, topic, &mut place);
             if stopped.is_none() {
                 self.next = (self.next.0 + 1, 0);
             }
@@ -305,7 +307,7 @@ impl Work {
 
     /// As [`Work::run`], in the pool: the rest may take its time, and nobody may look at the answer for long.
     fn run_in_pool(&mut self, place: Place) -> Option<usize> {
-        let stopped = self.run(place);
+        let stopped = self.run(&self.context.clone(), place);
         self.hurry();
         stopped
     }
@@ -339,8 +341,7 @@ impl Work {
         &mut self.responses[self.next.0].partition_responses
     }
 
-    fn topic(&mut self, topic: &ProduceTopic, place: &mut Place) -> Option<usize> {
-        let context = self.context.clone();
+    fn topic(&mut self, context: &Context, topic: &ProduceTopic, place: &mut Place) -> Option<usize> {
         let locator = context.node.locator();
         let key = located::key(&topic.name, topic.id, self.version >= TOPIC_IDS_FROM);
         let allowed = context.gate_on(&self.connection, self.api).topic_by(key);

@@ -159,6 +159,9 @@ impl Pool {
 
     /// Serves waiters by the turns of their addresses; one whose address has its share already holds up nobody.
     fn grant(&self, state: &mut State) {
+        if state.waiters.is_empty() {
+            return;
+        }
         while let Some(index) = state.next(BYTES, |waiter| {
             let bytes = waiter.bytes?;
             (!self.has_shares() || state.held(waiter.address) + bytes <= self.share).then_some(())

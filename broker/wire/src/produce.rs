@@ -1,15 +1,18 @@
-//! Decodes Produce requests, versions 3 to 13.
+//! Decodes Produce requests, versions 3 to 13, and encodes their responses.
 //!
-//! Own code, because this is the hottest request and the one whose frames may be as large as
+//! The decoder is our own, because this is the hottest request and the one whose frames may be as large as
 //! `socket.request.max.bytes`: records stay slices of the frame, and the number of partitions is bounded, so that a
 //! frame of many tiny elements cannot become many times its size in memory.
 
 use bytes::Bytes;
+use kafka_protocol::messages::ProduceResponse;
 use kafka_protocol::protocol::StrBytes;
 use storage::record_batch::HEADER_LEN;
 use uuid::Uuid;
 
+use super::header::RequestHeader;
 use super::reader::{DecodeError, Reader};
+use super::response::{EncodeError, Response};
 
 /// Most partitions (and most topics) in one Produce request. A client sends at most one batch for each partition that
 /// the broker leads; at this bound the decoded request takes some 10 MB beside its frame.
@@ -99,6 +102,12 @@ pub fn decode(body: &Bytes, version: i16) -> Result<ProduceRequest, DecodeError>
         timeout_ms,
         topics,
     })
+}
+
+/// [`Response::encode`] for a Produce response. Generic code is compiled in the crate that calls it: release builds optimize this
+/// crate for speed, and the request handlers for size.
+pub fn encode_response(header: &RequestHeader, response: ProduceResponse) -> Result<Response, EncodeError> {
+    Response::encode(header, &response)
 }
 
 fn bounded(count: usize, limit: usize) -> Result<usize, DecodeError> {

@@ -157,13 +157,13 @@ impl<S: Service> Connection<S> {
             self.charge = None;
             return true;
         }
-        let pool = budget.produce.clone();
+        let pool = &budget.produce;
         if self
             .charge
             .as_ref()
-            .is_none_or(|charge| !Arc::ptr_eq(charge.pool(), &pool))
+            .is_none_or(|charge| !Arc::ptr_eq(charge.pool(), pool))
         {
-            let mut charge = Charge::new(&pool, self.address);
+            let mut charge = Charge::new(pool, self.address);
             if charge.try_take(pool.frame_cap(len)) {
                 self.charge = Some(charge);
                 return true;
@@ -174,7 +174,7 @@ impl<S: Service> Connection<S> {
                 return true;
             }
         }
-        self.charge_to(&pool, len, len)
+        self.charge_to(&pool.clone(), len, len)
     }
 
     /// Brings the charge of the current frame, which is to be `whole` in the end, to `total` of a pool; false if that has

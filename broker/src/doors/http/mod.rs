@@ -337,7 +337,7 @@ impl Inner {
             }
             (Path::Row(topic, key), &Method::GET | &Method::HEAD) => {
                 let reading = reading::of_row(request.uri().query())?;
-                let headers = request.headers().clone();
+                let headers = request.into_parts().0.headers;
                 let topic = self.topic(&topic, Values::Json).reading(reading);
                 let room = in_time(async { Ok(client.room().await) }).await?;
                 in_time(async { Ok(topic.exists().await?) }).await?;

@@ -40,9 +40,10 @@ impl Commit {
     pub fn settle(&self, node: &Node) -> bool {
         // The others write while this node syncs.
         self.partition.dispatch();
-        if !self.is_done() {
-            node.flusher.pass_if_fast();
+        if self.is_done() {
+            return true;
         }
+        node.flusher.pass_if_fast();
         self.is_done()
     }
 

@@ -127,9 +127,12 @@ impl Partition {
 
     /// Whether a committed batch is kept by as many replicas as are asked for.
     pub(super) fn is_kept(&self, end: BatchEnd) -> bool {
+        if !self.has_company() {
+            return true;
+        }
         let wanted = self.settings().in_sync.min_replicas;
         let quorum = self.company.in_sync.quorum.load(Ordering::Relaxed).max(1);
-        wanted <= quorum || !self.has_company() || self.lock_replica().is_held_by(end.offset, wanted)
+        wanted <= quorum || self.lock_replica().is_held_by(end.offset, wanted)
     }
 
     /// Waits until it is; `false` where too few are in sync by now, or another node leads.
