@@ -2,6 +2,7 @@
 //! they can, and nothing that was acknowledged is lost, group commits included. Needs root, ext4's tools and strace.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crash_tests::broker_process::Broker;
@@ -12,7 +13,7 @@ use hostile_tests::failing_calls::FailingCalls;
 use hostile_tests::metrics::get;
 use hostile_tests::small_disk::{ReadOnlyRoot, SmallDisk};
 use hostile_tests::steady::{Heard, SteadyLoad, verify};
-use storage::disk::{Disk, RealDisk, write_all_at};
+use storage::disk::{Disk, DiskFile, RealDisk, write_all_at};
 
 const STORAGE_ERROR: i16 = 56;
 const DISK_BYTES: u64 = 400 << 20;
@@ -184,9 +185,11 @@ fn what_is_synced_while_the_disk_breaks_is_there() {
     for round in 0..BREAKS {
         let disk = SmallDisk::new(DISK_BYTES).unwrap();
         let path = |writer: usize| disk.mount_point().join(format!("synced-{writer}"));
+        let files: Vec<_> = (0..16).map(|writer| create_durably(&path(writer))).collect();
         let synced: Vec<u64> = std::thread::scope(|scope| {
-            let writers: Vec<_> = (0..16)
-                .map(|writer| scope.spawn(move || append_until_refused(&path(writer))))
+            let writers: Vec<_> = files
+                .into_iter()
+                .map(|file| scope.spawn(move || append_until_refused(&*file)))
                 .collect();
             std::thread::sleep(Duration::from_millis(200));
             disk.break_it().unwrap();
@@ -204,14 +207,20 @@ fn what_is_synced_while_the_disk_breaks_is_there() {
     }
 }
 
-/// Writes and syncs little by little. How many bytes were synced.
-fn append_until_refused(path: &Path) -> u64 {
-    const PIECE: [u8; 700] = [1; 700];
-    let disk = RealDisk::new(10);
-    disk.create_dir_all(path.parent().unwrap()).unwrap();
+/// Creates a file that must survive a disk failure, even if its writer is not scheduled before the failure.
+fn create_durably(path: &Path) -> Arc<dyn DiskFile> {
+    let (disk, dir) = (RealDisk::new(10), path.parent().unwrap());
+    disk.create_dir_all(dir).unwrap();
     let file = disk.create(path).unwrap();
+    disk.sync_dir(dir).unwrap();
+    file
+}
+
+/// Writes and syncs little by little. How many bytes were synced.
+fn append_until_refused(file: &dyn DiskFile) -> u64 {
+    const PIECE: [u8; 700] = [1; 700];
     let mut synced = 0;
-    while write_all_at(&*file, &[&PIECE], synced)
+    while write_all_at(file, &[&PIECE], synced)
         .and_then(|()| file.sync_data())
         .is_ok()
     {
