@@ -2,7 +2,7 @@
 #
 #   docker build -t weir -f broker/package/Dockerfile .
 #
-# at the top of the project.
+# at the top of the project. The build needs 10 GB of memory.
 FROM rust:1.95-slim-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends python3
 WORKDIR /source
