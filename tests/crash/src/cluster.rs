@@ -43,6 +43,12 @@ pub fn hurried(_: i32) -> Vec<Setting> {
     ]
 }
 
+/// Settings for tests that need stable leaders. Any replica can win a new partition's first election, and rebalancing would then move
+/// the leadership in the middle of the test.
+pub fn without_rebalancing(_: i32) -> Vec<Setting> {
+    vec![("auto.leader.rebalance.enable", "false".to_owned())]
+}
+
 /// Brokers with the ids from 1 on.
 #[derive(Debug)]
 pub struct Cluster {

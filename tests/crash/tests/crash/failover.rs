@@ -9,7 +9,7 @@ use std::thread::{scope, sleep};
 use std::time::{Duration, Instant, SystemTime};
 
 use crash_tests::client::{Acks, ClientError, Connection, ProducerIdentity};
-use crash_tests::cluster::{Addresses, Cluster, PATIENCE, create_topic, hurried};
+use crash_tests::cluster::{Addresses, Cluster, PATIENCE, create_topic, hurried, without_rebalancing};
 use crash_tests::ending::Ending;
 use crash_tests::payload;
 use crash_tests::summary::{Durations, from_env, say};
@@ -295,8 +295,7 @@ fn a_broker_that_was_away_for_longer_than_the_log_goes_back_takes_over_files() {
 #[test]
 fn deleted_records_stay_deleted_under_the_next_leader() {
     const TRIES: i64 = 3;
-    // Who leads stays, until it is killed.
-    let mut cluster = Cluster::start(NODES, |_| vec![("auto.leader.rebalance.enable", "false".to_owned())]);
+    let mut cluster = Cluster::start(NODES, without_rebalancing);
     create_topic(cluster.any(), TOPIC, (PARTITIONS, 3), &[]);
     let identity = cluster.identity();
     for first in 0..TRIES * 10 {

@@ -7,7 +7,7 @@ use crash_tests::client::{Acks, ClientError, EARLIEST};
 use crash_tests::cluster::{Cluster, Setting};
 use kafka_protocol::messages::{DescribeQuorumRequest, describe_quorum_request};
 
-use super::{TOPIC, await_in_sync, await_leader, batch, code_of, create, fetch, name, plain, produce};
+use super::{TOPIC, await_in_sync, await_leader, batch, code_of, create, fetch, name, produce, without_rebalancing};
 
 /// Racks `a`, `a`, `b`, `b`.
 fn in_racks(id: i32) -> Vec<Setting> {
@@ -94,7 +94,7 @@ fn replicas_are_spread_over_racks_and_read_in_their_own() {
 
 #[test]
 fn who_may_have_been_deposed_answers_nothing_that_could_be_old() {
-    let cluster = Cluster::start(3, plain);
+    let cluster = Cluster::start(3, without_rebalancing);
     create(&cluster, TOPIC, 1, 3, &[]);
     await_in_sync(&cluster, 1, 3);
     let group = "g";

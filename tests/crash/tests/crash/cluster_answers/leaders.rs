@@ -7,11 +7,13 @@ use crash_tests::client::Connection;
 use crash_tests::cluster::Cluster;
 use kafka_protocol::messages::MetadataRequest;
 
-use super::{TOPIC, await_in_sync, await_leader, code_of, create, elect, fetch, fetch_by, plain, produce};
+use super::{
+    TOPIC, await_in_sync, await_leader, code_of, create, elect, fetch, fetch_by, produce, without_rebalancing,
+};
 
 #[test]
 fn who_asks_the_wrong_broker_is_told_the_leader() {
-    let cluster = Cluster::start(3, plain);
+    let cluster = Cluster::start(3, without_rebalancing);
     // Of the first partition's replicas each broker has one; of a topic without other replicas two have none.
     for replicas in [3, 1] {
         create(&cluster, TOPIC, 1, replicas, &[]);
@@ -51,7 +53,7 @@ fn who_asks_the_wrong_broker_is_told_the_leader() {
 /// librdkafka leaves a wrong broker only when it is told of another leader than the last time.
 #[test]
 fn who_keeps_asking_the_wrong_broker_is_told_once_that_nobody_leads() {
-    let cluster = Cluster::start(3, plain);
+    let cluster = Cluster::start(3, without_rebalancing);
     create(&cluster, TOPIC, 1, 1, &[]);
     let led = await_in_sync(&cluster, 1, 1);
     let (leader, epoch) = (led.leader_id.0, led.leader_epoch);
@@ -77,7 +79,7 @@ fn who_keeps_asking_the_wrong_broker_is_told_once_that_nobody_leads() {
 /// Told -1, librdkafka forgets its epoch and checks its position again, by which it can pass over records.
 #[test]
 fn a_partition_without_a_leader_has_the_epoch_of_its_last_one() {
-    let mut cluster = Cluster::start(3, plain);
+    let mut cluster = Cluster::start(3, without_rebalancing);
     create(&cluster, TOPIC, 1, 2, &[]);
     let led = await_in_sync(&cluster, 1, 2);
     // One of them has a replica, and one has none.
@@ -100,7 +102,7 @@ fn a_partition_without_a_leader_has_the_epoch_of_its_last_one() {
 fn the_lead_goes_to_the_preferred_replica_when_somebody_asks() {
     const PREFERRED: i8 = 0;
     const UNCLEAN: i8 = 1;
-    let mut cluster = Cluster::start(3, plain);
+    let mut cluster = Cluster::start(3, without_rebalancing);
     create(&cluster, TOPIC, 1, 3, &[]);
     cluster.await_whole();
     let first = await_in_sync(&cluster, 1, 3).replica_nodes[0].0;
@@ -158,7 +160,7 @@ fn a_broker_that_hears_no_other_sends_clients_to_them() {
 /// Clients that always ask the same broker would stay with a node that has long been succeeded.
 #[test]
 fn who_hears_nobody_names_in_turns_all_that_may_lead() {
-    let cluster = Cluster::start(3, plain);
+    let cluster = Cluster::start(3, without_rebalancing);
     create(&cluster, TOPIC, 1, 3, &[]);
     let coordinator = |at: i32| {
         let found = cluster.connect(at).find_coordinator("readers");
@@ -189,7 +191,7 @@ fn who_hears_nobody_names_in_turns_all_that_may_lead() {
 
 #[test]
 fn a_leader_that_is_not_heard_is_known_through_a_third_node() {
-    let mut cluster = Cluster::start(3, plain);
+    let mut cluster = Cluster::start(3, without_rebalancing);
     create(&cluster, TOPIC, 3, 1, &[]);
     let metadata = cluster.connect(1).call(&MetadataRequest::default());
     let witness = metadata.expect("an answer").controller_id.0;

@@ -9,7 +9,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use crash_tests::client::Connection;
-use crash_tests::cluster::{Cluster, Setting};
+use crash_tests::cluster::{Cluster, without_rebalancing};
 use crash_tests::payload;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
@@ -32,11 +32,6 @@ fn text(text: &str) -> StrBytes {
 
 fn name(name: &str) -> TopicName {
     TopicName(text(name))
-}
-
-/// The lead is only moved by who asks for it.
-fn plain(_: i32) -> Vec<Setting> {
-    vec![("auto.leader.rebalance.enable", "false".to_owned())]
 }
 
 fn create(cluster: &Cluster, topic: &str, partitions: i32, replicas: i16, configs: &[(&str, &str)]) {

@@ -7,7 +7,9 @@ use kafka_protocol::messages::IncrementalAlterConfigsRequest;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use storage::compression::Codec;
 
-use super::{TIMESTAMP, TOPIC, await_in_sync, await_leader, batch, code_of, create, elect, plain, produce, text};
+use super::{
+    TIMESTAMP, TOPIC, await_in_sync, await_leader, batch, code_of, create, elect, produce, text, without_rebalancing,
+};
 
 fn set(cluster: &Cluster, at: i32, setting: &str, value: &str) {
     let config = AlterableConfig::default()
@@ -24,7 +26,7 @@ fn set(cluster: &Cluster, at: i32, setting: &str, value: &str) {
 
 #[test]
 fn acks_all_needs_as_many_replicas_as_are_asked_for() {
-    let mut cluster = Cluster::start(3, plain);
+    let mut cluster = Cluster::start(3, without_rebalancing);
     create(&cluster, TOPIC, 1, 3, &[("min.insync.replicas", "3")]);
     let leader = await_leader(&cluster);
     let mut connection = cluster.connect(leader);
@@ -61,7 +63,7 @@ fn acks_all_needs_as_many_replicas_as_are_asked_for() {
 /// The code with which the topic's partition is answered.
 #[test]
 fn the_next_leader_knows_a_repeat_of_a_batch_before_the_last_five() {
-    let mut cluster = Cluster::start(3, plain);
+    let mut cluster = Cluster::start(3, without_rebalancing);
     create(&cluster, TOPIC, 1, 3, &[]);
     let identity = cluster.identity();
     // The offset that it gets, or the error.
@@ -99,7 +101,7 @@ fn the_next_leader_knows_a_repeat_of_a_batch_before_the_last_five() {
 /// Told of a gap, librdkafka sends anew, under other numbers, what other partitions have not answered yet and may have written.
 #[test]
 fn a_batch_behind_one_that_went_with_an_earlier_lead_is_told_to_come_again() {
-    let mut cluster = Cluster::start(3, plain);
+    let mut cluster = Cluster::start(3, without_rebalancing);
     create(&cluster, TOPIC, 1, 3, &[]);
     let identity = cluster.identity();
     let leader = await_in_sync(&cluster, 1, 3).replica_nodes[0].0;

@@ -12,7 +12,7 @@ use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
 
 use crash_tests::client::Connection;
-use crash_tests::cluster::{Addresses, Cluster, PATIENCE, create_topic, hurried};
+use crash_tests::cluster::{Addresses, Cluster, PATIENCE, create_topic, hurried, without_rebalancing};
 use crash_tests::ending::Ending;
 use crash_tests::summary::{Durations, from_env, say};
 use rand::RngExt;
@@ -334,7 +334,7 @@ fn rows_are_written_and_read_through_all_nodes_while_leaders_are_killed() {
 
 #[test]
 fn a_table_of_several_partitions_is_one_at_each_node() {
-    let cluster = Cluster::start(3, hurried);
+    let cluster = Cluster::start(3, without_rebalancing);
     let addresses: Vec<SocketAddr> = cluster.addresses.lock().values().copied().collect();
     let ask = |node: usize, request: &str, body: &str| {
         let (status, text) = Client::open(addresses[node]).unwrap().http(request, body).unwrap();
@@ -409,7 +409,7 @@ fn a_table_of_several_partitions_is_one_at_each_node() {
 
 #[test]
 fn redis_is_served_by_nodes_that_lack_the_table_or_lead_a_part_of_it() {
-    let cluster = Cluster::start(3, hurried);
+    let cluster = Cluster::start(3, without_rebalancing);
     let addresses: Vec<SocketAddr> = cluster.addresses.lock().values().copied().collect();
     let configs = [
         ("cleanup.policy", "compact"),

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::{scope, sleep};
 use std::time::Duration;
 
-use crash_tests::cluster::{Addresses, Cluster, create_topic, hurried};
+use crash_tests::cluster::{Addresses, Cluster, create_topic, hurried, without_rebalancing};
 use crash_tests::ending::Ending;
 use crash_tests::summary::{from_env, say};
 use rand::RngExt;
@@ -194,7 +194,7 @@ fn no_money_is_lost_or_made_while_leaders_and_the_decider_are_killed() {
 
 #[test]
 fn redis_has_keys_of_several_partitions_together_at_each_node() {
-    let cluster = Cluster::start(3, hurried);
+    let cluster = Cluster::start(3, without_rebalancing);
     create_topic(cluster.any(), "spread", (6, 3), &BYTES);
     // Two nodes lack this one.
     create_topic(
