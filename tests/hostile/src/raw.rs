@@ -7,14 +7,15 @@ use std::time::Duration;
 use broker::wire::versions;
 use fuzz_bodies::schema::put_varint;
 use kafka_protocol::messages::ApiKey;
-use rustix::net::{AddressFamily, SocketType, bind, connect, socket};
+use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, connect, socket_with};
 
 /// Nothing waits longer, so that an attack ends.
 const TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Connects from 127.0.0.`from`.
 pub fn connect_from(to: SocketAddr, from: u8) -> io::Result<TcpStream> {
-    let socket = socket(AddressFamily::INET, SocketType::STREAM, None)?;
+    // Without CLOEXEC, brokers that other tests start meanwhile would inherit it.
+    let socket = socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
     bind(&socket, &SocketAddr::from((Ipv4Addr::new(127, 0, 0, from), 0)))?;
     connect(&socket, &to)?;
     let stream = TcpStream::from(socket);
