@@ -53,19 +53,22 @@ fn a_power_cut_leaves_what_was_acknowledged() {
 
 #[test]
 fn with_write_caching_a_power_cut_costs_records() {
-    let tally = run(Syncs::WriteCaching, few_images());
-    assert!(
-        tally.lost_records > 0,
-        "a test that cannot see a loss shows nothing: {tally}"
-    );
+    run_until_seen(Syncs::WriteCaching, |tally| tally.lost_records > 0);
 }
 
 #[test]
 fn without_syncs_a_power_cut_costs_records_commits_and_topics() {
-    let tally = run(Syncs::Nothing, few_images());
+    run_until_seen(Syncs::Nothing, |tally| {
+        tally.lost_records > 0 && tally.lost_commits > 0 && tally.lost_topics > 0
+    });
+}
+
+/// The cuts are random, and on a busy machine all of one run can fall before the first commit.
+fn run_until_seen(syncs: Syncs, shows_loss: impl Fn(&Tally) -> bool) {
+    const RUNS: usize = 5;
     assert!(
-        tally.lost_records > 0 && tally.lost_commits > 0 && tally.lost_topics > 0,
-        "a test that cannot see a loss shows nothing: {tally}"
+        (0..RUNS).any(|_| shows_loss(&run(syncs, few_images()))),
+        "a test that cannot see a loss shows nothing: none of {RUNS} runs with {syncs:?} has seen one"
     );
 }
 
