@@ -235,6 +235,32 @@ fn scripts_reach_nothing_outside_and_come_to_an_end() {
 }
 
 #[test]
+fn each_script_gets_new_random_numbers_unless_it_sets_a_seed() {
+    let mut rows = InMemory::default();
+    let mut distinct = |script: &str| {
+        let answers = (0..20).map(|_| ask(&mut rows, &format!("EVAL {script} 0")));
+        answers.collect::<BTreeSet<_>>().len()
+    };
+    assert!(distinct("return(math.random(1e9))") > 15);
+    assert_eq!(distinct("math.randomseed(7)return(math.random(1e9))"), 1);
+}
+
+#[test]
+fn json_is_decoded_within_the_memory_limit() {
+    let mut rows = InMemory::default();
+    let json = r#"{"a":[1,-2,2.5,"\u00e9",true,null],"b":{}}"#;
+    let decoded = ask(
+        &mut rows,
+        &format!("EVAL return(cjson.encode(cjson.decode(ARGV[1]).a)) 0 {json}"),
+    );
+    assert!(decoded.ends_with(r#" [1,-2,2.5,"é",true,null]"#), "{decoded}");
+    assert!(ask(&mut rows, "EVAL return(cjson.decode('[1]x')) 0").contains("no JSON"));
+    // A decoder that parses the whole text first would report the syntax error at its end.
+    let large = ask(&mut rows, "EVAL return(cjson.decode('['..('[[[]]],'):rep(1e6)..'!')) 0");
+    assert!(large.contains("64 MiB") || large.contains("has run for"), "{large}");
+}
+
+#[test]
 fn matching_channels_with_patterns_is_bounded() {
     let long = "c".repeat(1_025);
     assert!(ask(&mut InMemory::default(), &format!("PUBLISH {long} m")).contains("1 KiB"));

@@ -1,7 +1,10 @@
 //! `cjson`: Lua's values as JSON, and back.
 
+use std::cell::Cell;
+use std::fmt;
+
 use mlua::{Lua, LuaString, Table, Value};
-use serde_json::Value as Json;
+use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 
 use super::{DEEPEST, refusal};
 use crate::score::with_exponent;
@@ -16,33 +19,87 @@ pub(super) fn decode(lua: &Lua, text: LuaString) -> mlua::Result<Value> {
     if text.len() > LONGEST {
         return refusal("JSON has 8 MiB at most");
     }
-    match serde_json::from_slice(&text) {
-        Ok(json) => value(lua, json),
-        Err(error) => refusal(&format!("this is no JSON: {error}")),
+    let failure = Cell::new(None);
+    let mut json = serde_json::Deserializer::from_slice(&text);
+    let decoded = Decoder { lua, failure: &failure }.deserialize(&mut json);
+    match (decoded.and_then(|value| json.end().map(|()| value)), failure.take()) {
+        (Ok(value), _) => Ok(value),
+        (Err(_), Some(error)) => Err(error),
+        (Err(error), None) => refusal(&format!("this is no JSON: {error}")),
     }
 }
 
-fn value(lua: &Lua, json: Json) -> mlua::Result<Value> {
-    Ok(match json {
-        Json::Null => Value::NULL,
-        Json::Bool(is) => Value::Boolean(is),
-        Json::Number(number) => Value::Number(number.as_f64().unwrap_or(f64::NAN)),
-        Json::String(text) => Value::String(lua.create_string(text)?),
-        Json::Array(values) => {
-            let table = lua.create_table()?;
-            values
-                .into_iter()
-                .try_for_each(|json| table.raw_push(value(lua, json)?))?;
-            Value::Table(table)
+/// Builds Lua values while parsing, so that they count against the script's memory limit. A tree in between would not.
+#[derive(Clone, Copy)]
+struct Decoder<'a> {
+    lua: &'a Lua,
+    /// Lua's own error, which serde cannot carry.
+    failure: &'a Cell<Option<mlua::Error>>,
+}
+
+impl Decoder<'_> {
+    fn check<T, E: de::Error>(self, result: mlua::Result<T>) -> Result<T, E> {
+        result.map_err(|error| {
+            self.failure.set(Some(error));
+            E::custom("Lua failed")
+        })
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for Decoder<'_> {
+    type Value = Value;
+
+    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<Value, D::Error> {
+        json.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for Decoder<'_> {
+    type Value = Value;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a JSON value")
+    }
+
+    fn visit_unit<E>(self) -> Result<Value, E> {
+        Ok(Value::NULL)
+    }
+
+    fn visit_bool<E>(self, value: bool) -> Result<Value, E> {
+        Ok(Value::Boolean(value))
+    }
+
+    fn visit_i64<E>(self, number: i64) -> Result<Value, E> {
+        Ok(Value::Number(number as f64))
+    }
+
+    fn visit_u64<E>(self, number: u64) -> Result<Value, E> {
+        Ok(Value::Number(number as f64))
+    }
+
+    fn visit_f64<E>(self, number: f64) -> Result<Value, E> {
+        Ok(Value::Number(number))
+    }
+
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<Value, E> {
+        self.check(self.lua.create_string(text).map(Value::String))
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut values: A) -> Result<Value, A::Error> {
+        let table = self.check::<_, A::Error>(self.lua.create_table())?;
+        while let Some(value) = values.next_element_seed(self)? {
+            self.check::<_, A::Error>(table.raw_push(value))?;
         }
-        Json::Object(fields) => {
-            let table = lua.create_table()?;
-            fields
-                .into_iter()
-                .try_for_each(|(name, json)| table.raw_set(name, value(lua, json)?))?;
-            Value::Table(table)
+        Ok(Value::Table(table))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Value, A::Error> {
+        let table = self.check::<_, A::Error>(self.lua.create_table())?;
+        while let Some((name, value)) = fields.next_entry_seed(self, self)? {
+            self.check::<_, A::Error>(table.raw_set(name, value))?;
         }
-    })
+        Ok(Value::Table(table))
+    }
 }
 
 pub(super) fn encode(lua: &Lua, value: Value) -> mlua::Result<LuaString> {

@@ -140,6 +140,7 @@ impl Host<'_> {
         host.raw_set("pack", lua.create_function(msgpack::pack)?)?;
         host.raw_set("unpack", lua.create_function(msgpack::unpack)?)?;
         host.raw_set("most_memory", MOST_MEMORY)?;
+        host.raw_set("seed", rand::random_range(1..i32::MAX))?;
         host.raw_set("null", Value::NULL)?;
         lua.scope(|scope| {
             host.raw_set("check", scope.create_function(|_, ()| self.check())?)?;

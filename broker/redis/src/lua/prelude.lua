@@ -86,8 +86,8 @@ function string.gsub(text, pattern, with, most)
   depth = depth + 1
   return left(raw_pcall(gsub, text, pattern, with, most))
 end
--- Those of C have one state for the whole process.
-local seed = 1
+-- Those of C have one state for the whole process. As in Redis 7, a script gets new numbers on each run unless it sets a seed.
+local seed = host.seed
 function math.randomseed(number) seed = floor(number) % 2147483646 + 1 end
 function math.random(low, high)
   seed = seed * 48271 % 2147483647
