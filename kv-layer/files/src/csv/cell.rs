@@ -88,6 +88,17 @@ fn behind_comma(cell: &[u8]) -> Option<usize> {
     (!digits.is_empty() && digits.iter().all(u8::is_ascii_digit)).then_some(digits.len())
 }
 
+/// Whether a number is written as `1.200`, which is 1200 where the comma is the decimal separator.
+pub(super) fn may_have_thousands_point(cell: &[u8]) -> bool {
+    let digits = cell.strip_prefix(b"-").unwrap_or(cell);
+    match digits.split_last_chunk::<4>() {
+        Some((whole @ [b'1'..=b'9', ..], [b'.', group @ ..])) => {
+            whole.len() <= 3 && whole.iter().chain(group).all(u8::is_ascii_digit)
+        }
+        _ => false,
+    }
+}
+
 /// Whether people would take a text for an amount: `1,234.50`, `$ 5`, `(7)`, `12 %`. Dates and codes with leading zeros are none.
 pub(super) fn is_amount(cell: &str) -> bool {
     let digits = cell.trim_matches(|letter: char| letter.is_whitespace() || "$€£¥%()-−".contains(letter));

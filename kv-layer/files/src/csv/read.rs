@@ -6,7 +6,7 @@ use std::io::Read;
 use bytes::Bytes;
 
 use super::SOURCE;
-use super::cell::{Guess, Kind, decoded, is_amount, unguarded};
+use super::cell::{Guess, Kind, decoded, is_amount, may_have_thousands_point, unguarded};
 use super::head::{Head, is_blank};
 use crate::columns::{KEY, KEY_BASE64, VALUE, VALUE_BASE64};
 use crate::error::quoted;
@@ -33,6 +33,20 @@ struct Seen {
     other: Option<(At, String)>,
     /// Whether people would take that for one.
     is_amount: bool,
+    /// The first number such as `1.200`.
+    ambiguous_point: Option<(At, String)>,
+    /// Whether a number such as `1.5` shows that points are decimal separators.
+    has_decimal_point: bool,
+}
+
+impl Seen {
+    fn note_point(&mut self, at: At, number: &[u8]) {
+        if may_have_thousands_point(number) {
+            self.ambiguous_point.get_or_insert_with(|| (at, quoted(number)));
+        } else {
+            self.has_decimal_point |= number.contains(&b'.');
+        }
+    }
 }
 
 impl<'f> Sheet<'f> {
@@ -64,7 +78,11 @@ impl<'f> Sheet<'f> {
             sums = Some(at).filter(|_| !head.is_export && is_of_sums(cells));
             for (cell, seen) in cells.iter().zip(&mut seen) {
                 note_encoding(at, cell);
-                if seen.guess.note(decoded(cell).as_bytes()) == Some(false) && seen.other.is_none() {
+                let is_number = seen.guess.note(decoded(cell).as_bytes());
+                if is_number == Some(true) {
+                    seen.note_point(at, cell.trim_ascii());
+                }
+                if is_number == Some(false) && seen.other.is_none() {
                     seen.is_amount = is_amount(&decoded(cell));
                     seen.other = Some((at, quoted(decoded(cell).as_bytes())));
                 }
@@ -118,6 +136,9 @@ impl<'f> Sheet<'f> {
 
 fn kinds(head: &Head, seen: &[Seen], notes: &mut Vec<String>) -> Vec<Kind> {
     let mut kinds = Vec::new();
+    // Spreadsheets separate with semicolons where the comma is the decimal separator.
+    let has_decimal_commas =
+        head.separator == b';' || seen.iter().any(|it| it.guess.kind(head.separator) == Kind::CommaNumber);
     for (column, seen) in head.columns.iter().zip(seen) {
         let is_bytes = head.is_export && [KEY, KEY_BASE64, VALUE, VALUE_BASE64].contains(&column.name.as_str());
         if column.is_text || is_bytes {
@@ -125,6 +146,18 @@ fn kinds(head: &Head, seen: &[Seen], notes: &mut Vec<String>) -> Vec<Kind> {
             continue;
         }
         let (kind, name) = (seen.guess.kind(head.separator), quoted(&column.name));
+        if let Some((at, cell)) = &seen.ambiguous_point
+            && kind == Kind::Number
+            && has_decimal_commas
+            && !seen.has_decimal_point
+        {
+            notes.push(format!(
+                "the column {name} is text, since the point in {cell} ({at}) may separate thousands; save the file without \
+                 thousands separators"
+            ));
+            kinds.push(Kind::Text);
+            continue;
+        }
         match (kind, &seen.other) {
             (Kind::Text, Some((at, cell))) if (seen.guess.has_numbers() || seen.is_amount) && !head.is_export => notes
                 .push(format!(
@@ -147,6 +180,13 @@ fn is_of_sums(cells: &[Bytes]) -> bool {
     first.is_some_and(|first| words.iter().any(|word| first.eq_ignore_ascii_case(word.as_bytes())))
 }
 
+/// Whether a cell has a line break and the tabs of a whole row. Many programs write TSV without any quoting, so its first quote
+/// was probably text.
+fn holds_rows(cell: &[u8], columns: usize) -> bool {
+    let tabs = || cell.iter().filter(|byte| **byte == b'\t').count();
+    columns > 1 && cell.iter().any(|byte| matches!(byte, b'\n' | b'\r')) && tabs() >= columns - 1
+}
+
 /// Shows the rows below the names, each with a cell for every column.
 fn each_row(file: &File, head: &Head, mut take: impl FnMut(At, &[Bytes]) -> Result<()>) -> Result<()> {
     let (mut rows, mut whole) = (Rows::new(head.separator, SOURCE), Vec::new());
@@ -164,6 +204,12 @@ fn each_row(file: &File, head: &Head, mut take: impl FnMut(At, &[Bytes]) -> Resu
                 continue;
             }
             let at = At::Line(line);
+            if head.separator == b'\t' && cells.iter().any(|cell| holds_rows(cell, needed)) {
+                return Err(at.wrong(
+                    "a cell starts with a quote and would take in the rows below it: write a quote that is text as in \
+                     \"\"\"5 pipe\", or save the file with commas if the cell really has tabs and line breaks",
+                ));
+            }
             if cells.len() < needed || !is_blank(cells.get(count..).unwrap_or_default()) {
                 return Err(at.wrong(format!(
                     "it has {} cells, and line {} names {needed} columns: give each a cell, and put quotes around one that has {:?} in it",

@@ -75,6 +75,32 @@ fn what_may_be_read_in_two_ways_stays_text_and_is_told() {
 }
 
 #[test]
+fn a_point_that_may_separate_thousands_is_not_read_as_a_decimal_point() {
+    let read = |text: &str| lines(text, &reading(&["id"])).unwrap();
+    for separator in [";", "\t"] {
+        let (rows, notes) = read(&"id;qty;price\na;950;1,5\nb;1.200;2,75\n".replace(';', separator));
+        assert_eq!(rows[1], r#"b {"id":"b","qty":"1.200","price":2.75}"#);
+        assert!(notes.contains("\"qty\" is text") && notes.contains("line 3"), "{notes}");
+    }
+    for text in [
+        "id,n\na,1.125\n",
+        "id\tn\na\t1.125\n",
+        "id;n\na;1.125\nb;0.125\n",
+        "id;n\na;1.125\nb;2.5\n",
+    ] {
+        assert_eq!(read(text).0[0], r#"a {"id":"a","n":1.125}"#, "{text}");
+    }
+}
+
+#[test]
+fn a_quote_in_a_file_with_tabs_does_not_swallow_rows() {
+    let problem = lines("id\tsize\n1\t\"big\n2\tsmall\n3\t6\"\n", &reading(&["id"])).unwrap_err();
+    assert!(problem.starts_with("line 2: a cell starts with a quote"), "{problem}");
+    let rows = lines("id\tnote\n1\t\"two\nlines\"\n", &reading(&["id"])).unwrap().0;
+    assert_eq!(rows, [r#"1 {"id":1,"note":"two\nlines"}"#]);
+}
+
+#[test]
 fn what_is_wrong_is_named_with_its_line() {
     for (text, said) in [
         (
