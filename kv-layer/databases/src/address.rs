@@ -5,8 +5,8 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use sqlx::mysql::MySqlConnectOptions;
-use sqlx::postgres::PgConnectOptions;
+use sqlx::mysql::{MySqlConnectOptions, MySqlSslMode};
+use sqlx::postgres::{PgConnectOptions, PgSslMode};
 
 use crate::dialect::Dialect;
 use crate::{Error, Result};
@@ -92,10 +92,20 @@ impl Address {
         let whole = format!("{scheme}://{rest}");
         let unread = |_| wrong(&format!("look at its host, port and sslmode; {ESCAPES}"));
         let way = if dialect == Dialect::Postgres {
-            let options: PgConnectOptions = whole.parse().map_err(unread)?;
+            let mut options: PgConnectOptions = whole.parse().map_err(unread)?;
+            // As in libpq. The driver would ignore the certificate.
+            let has_root = names.contains(&"sslrootcert") || std::env::var_os("PGSSLROOTCERT").is_some();
+            if has_root && matches!(options.get_ssl_mode(), PgSslMode::Require) {
+                options = options.ssl_mode(PgSslMode::VerifyCa);
+            }
             Way::Postgres(Box::new(password.into_iter().fold(options, PgConnectOptions::password)))
         } else {
-            let options: MySqlConnectOptions = whole.parse().map_err(unread)?;
+            let mut options: MySqlConnectOptions = whole.parse().map_err(unread)?;
+            // As in the mysql client, a CA implies that the server's certificate is checked against it.
+            let has_root = names.iter().any(|name| matches!(*name, "sslca" | "ssl-ca"));
+            if has_root && matches!(options.get_ssl_mode(), MySqlSslMode::Preferred | MySqlSslMode::Required) {
+                options = options.ssl_mode(MySqlSslMode::VerifyCa);
+            }
             if options.get_database().is_none() {
                 return Err(wrong(&format!("it names no database: write it as {FORMS}")));
             }

@@ -1,6 +1,7 @@
 use proptest::prelude::*;
 
 use crate::Address;
+use crate::address::Way;
 
 fn said(name: &str) -> String {
     match Address::named(name, Some("from-the-environment")) {
@@ -35,6 +36,29 @@ fn names_are_told_apart() {
         ("sqlite:", "name a file"),
     ] {
         assert!(said(name).contains(advice), "{name}: {}", said(name));
+    }
+}
+
+#[test]
+fn a_root_certificate_is_used() {
+    for (name, mode) in [
+        ("postgres://db/shop?sslmode=require&sslrootcert=ca.pem", "VerifyCa"),
+        (
+            "postgres://db/shop?sslmode=verify-full&sslrootcert=ca.pem",
+            "VerifyFull",
+        ),
+        ("postgres://db/shop?sslmode=disable&sslrootcert=ca.pem", "Disable"),
+        ("mysql://db/shop?ssl-ca=ca.pem", "VerifyCa"),
+        ("mysql://db/shop?sslmode=required&sslca=ca.pem", "VerifyCa"),
+        ("mysql://db/shop?sslmode=verify_identity&sslca=ca.pem", "VerifyIdentity"),
+        ("mysql://db/shop?sslmode=required", "Required"),
+    ] {
+        let found = match Address::named(name, None).unwrap().unwrap().way {
+            Way::Postgres(options) => format!("{:?}", options.get_ssl_mode()),
+            Way::MySql(options) => format!("{:?}", options.get_ssl_mode()),
+            Way::Sqlite(_) => unreachable!(),
+        };
+        assert_eq!(found, mode, "{name}");
     }
 }
 
