@@ -5,13 +5,21 @@ use std::time::Duration;
 use client::Options;
 use node::config::HostPort;
 use node::metadata::image::{Image, Overrides, ResourceType};
-use node::metadata::topic_name::validate_topic_name;
+use node::metadata::topic_name::{is_internal_topic, validate_topic_name};
 use security::Properties;
 use security::client::Settings;
 
 use crate::marks;
 use crate::patterns::Patterns;
 
+/// Prefixes of the topics that other brokers keep for themselves. Applications such as Debezium also use `__`.
+const SOURCE_TOPICS: [&str; 5] = [
+    "__cluster_metadata",
+    "__remote_log_metadata",
+    "__amazon_msk_",
+    "__confluent",
+    "__redpanda",
+];
 /// Brokers of the source.
 pub const BOOTSTRAP: &str = "bootstrap.servers";
 /// Patterns of topics.
@@ -100,7 +108,8 @@ impl Definition {
 
     /// Whether it is about a topic of this name. A cluster's own topics are never copied.
     pub(crate) fn has_topic(&self, name: &str) -> bool {
-        !name.starts_with("__") && self.topics.has(name)
+        let is_of_source = is_internal_topic(name) || SOURCE_TOPICS.iter().any(|prefix| name.starts_with(prefix));
+        !is_of_source && self.topics.has(name)
     }
 
     /// How the source is reached. It reads the files of keys and certificates, as they are now.

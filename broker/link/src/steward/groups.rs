@@ -61,10 +61,18 @@ impl Groups {
         listed.retain(|group| link.groups.has(&group.name));
         let (shared, listed): (Vec<_>, Vec<_>) = listed.into_iter().partition(|it| it.kind.as_deref() == Some("share"));
         let mut before = std::mem::take(&mut self.0);
-        let each = listed.into_iter().map(|group| {
+        let each = listed.into_iter().map(|mut group| {
             let mut placed = before.remove(&group.name).unwrap_or_default();
             async move {
-                let outcome = follow(&group.name, (source, here), ends, &mut placed).await;
+                let mut outcome = follow(&group.name, (source, here), ends, &mut placed).await;
+                if group.state.is_none() && matches!(outcome, Ok(Some(_))) {
+                    // Before Kafka 2.6, ListGroups has no states.
+                    match source.group(&group.name).await {
+                        Ok(described) => group.state = Some(described.state),
+                        Err(problem) if problem.code() == Some(ErrorCode::GROUP_ID_NOT_FOUND) => {}
+                        Err(problem) => outcome = Err(problem),
+                    }
+                }
                 (group, placed, outcome)
             }
         });

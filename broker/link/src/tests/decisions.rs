@@ -36,6 +36,15 @@ fn a_star_stands_for_anything_and_a_dot_for_itself() {
 }
 
 #[test]
+fn an_applications_topic_is_followed_although_it_looks_internal() {
+    let name = "__debezium-heartbeat.shop";
+    assert!(link(&[("topics", name)]).unwrap().has_topic(name));
+    let all = link(&[("topics", "*")]).unwrap();
+    assert!(all.has_topic(name));
+    assert!(!all.has_topic("__transaction_state") && !all.has_topic("__amazon_msk_canary"));
+}
+
+#[test]
 fn wrong_settings_are_named_and_passwords_are_not() {
     for (name, value) in [
         ("bootstrap.servers", "a"),
