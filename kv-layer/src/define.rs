@@ -408,7 +408,7 @@ pub(crate) fn own_topic(topic: &str) -> Refusal {
 
 pub(crate) fn no_table(topic: &str) -> Refusal {
     let message = format!(
-        "topic '{topic}' is no table: set cleanup.policy=compact and kv.enable=true on it, or choose another name"
+        "topic '{topic}' is no table: set cleanup.policy=compact and kv.enable=true on it (compaction then deletes all but the latest record of each key), or choose another name"
     );
     Refusal::new(RefusalKind::Config, message)
 }

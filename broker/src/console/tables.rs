@@ -52,7 +52,8 @@ pub(super) async fn rows(visit: &Visit, asked: &Asked) -> Result<Value, Refusal>
     visit.topic(Operation::Read, name)?;
     if !visit.is_table(name) {
         return Err(Refusal::invalid(format!(
-            "the topic '{name}' is no table: it becomes one by `weir config set cleanup.policy=compact kv.enable=true --topic {name}`"
+            "the topic '{name}' is no table: it becomes one by `weir config set cleanup.policy=compact kv.enable=true --topic {name}`. \
+             Warning: compaction then deletes all but the latest record of each key"
         )));
     }
     if !visit.console.exposure.has_http {

@@ -298,7 +298,7 @@ async fn what_cannot_be_done_is_told_with_what_to_do() {
         &[],
         "",
         400,
-        "is no table: set cleanup.policy=compact and kv.enable=true",
+        "is no table: set cleanup.policy=compact and kv.enable=true on it (compaction then deletes",
     );
     refused("PUT /kv/users/x", &[], "[1]", 400, "is no JSON object");
     refused(

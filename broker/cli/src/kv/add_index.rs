@@ -38,7 +38,8 @@ pub(super) async fn run(args: &AddIndexArgs) -> Result<(), ToolError> {
         .any(|entry| entry.name == "kv.enable" && entry.value.as_deref() == Some("true"));
     if !is_table {
         return Err(ToolError::Failed(format!(
-            "{0} is no table\n  it becomes one with `weir topic alter {0} --set cleanup.policy=compact --set kv.enable=true`",
+            "{0} is no table\n  it becomes one with `weir topic alter {0} --set cleanup.policy=compact --set kv.enable=true`\n  \
+             warning: compaction then deletes all but the latest record of each key",
             args.table.table
         )));
     }

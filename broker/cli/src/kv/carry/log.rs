@@ -54,7 +54,8 @@ impl Log {
         let value = |name: &str| entries.iter().find(|entry| entry.name == name)?.value.as_deref();
         if value("kv.enable") != Some("true") {
             return Err(ToolError::Failed(format!(
-                "{name} is no table\n  it becomes one with `weir topic alter {name} --set cleanup.policy=compact --set kv.enable=true`"
+                "{name} is no table\n  it becomes one with `weir topic alter {name} --set cleanup.policy=compact --set kv.enable=true`\n  \
+                 warning: compaction then deletes all but the latest record of each key; to save every record, use `weir consume {name} --exit`"
             )));
         }
         let kept = entries.iter().filter(|entry| match entry.source {
