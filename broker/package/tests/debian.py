@@ -58,7 +58,11 @@ class Debian(unittest.TestCase):
 
         settings = CONFIG.read_text() + "num.partitions=5\n"
         CONFIG.write_text(settings)
+        self.assertEqual(run("stat", "-c", "%U:%G %a", CONFIG), "root:weir 640\n")
+        # As earlier packages left it.
+        CONFIG.chmod(0o644)
         run("dpkg", "--install", self.second)
+        self.assertEqual(run("stat", "-c", "%U:%G %a", CONFIG), "root:weir 640\n")
         self.assertEqual(CONFIG.read_text(), settings)
         with Unit(UNIT) as service:
             self.assertEqual(run("weir", "consume", "greetings", "-e", "-f", "%s\n"), "hello\n")
