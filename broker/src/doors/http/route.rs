@@ -21,13 +21,15 @@ use tables::{ServedAt, Tables};
 use super::answer::Refusal;
 use super::each::Touched;
 use super::memory::Client;
-use super::others::PASSED_ON;
+use super::others::{Failure, PASSED_ON};
 use super::request::{Path, query};
 use super::{Inner, TIME_ALLOWED, answer, each, parsed, transaction};
 use crate::connection::budget::Held;
 
 /// Before it is looked again who has the rows.
 const PAUSE: Duration = Duration::from_millis(25);
+/// Between two checks whether the node that a request was forwarded to has been replaced.
+const REPLACEMENT_POLL: Duration = Duration::from_millis(200);
 /// The most bytes of the answers to the parts of a request.
 const MOST_ANSWERED: usize = 64 << 20;
 
@@ -124,7 +126,12 @@ impl Inner {
                 ServedAt::Nowhere => route.no_node(),
                 ServedAt::Node(node) => {
                     let left = TIME_ALLOWED.saturating_sub(begun.elapsed());
-                    match others.ask(node, whole, left).await {
+                    let answered = tokio::select! {
+                        biased;
+                        answered = others.ask(node, whole, left) => answered,
+                        failure = self.until_replaced(node, route) => Err(failure),
+                    };
+                    match answered {
                         Ok(answer) if answer.status() == StatusCode::MISDIRECTED_REQUEST => route.no_node(),
                         Ok(answer) => return Ok(answer),
                         Err(failure) if !failure.was_sent || whole.only_reads(route) => failure.reason,
@@ -142,6 +149,21 @@ impl Inner {
                 return Err(Error::Unavailable(problem).into());
             }
             tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    /// Waits until a node is silent and another serves in its place. A frozen node keeps its connections open, so a forwarded
+    /// request would otherwise wait for its whole timeout.
+    async fn until_replaced(&self, node: i32, route: &Route) -> Failure {
+        loop {
+            tokio::time::sleep(REPLACEMENT_POLL).await;
+            let serves_still = || route.served(&self.tables).is_ok_and(|at| at == ServedAt::Node(node));
+            if !self.node.is_known_to_run(node) && !serves_still() {
+                return Failure {
+                    was_sent: true,
+                    reason: format!("node {node} has stopped responding"),
+                };
+            }
         }
     }
 

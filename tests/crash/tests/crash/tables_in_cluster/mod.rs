@@ -471,3 +471,22 @@ fn redis_is_served_by_nodes_that_lack_the_table_or_lead_a_part_of_it() {
     }
     cluster.stop();
 }
+
+#[test]
+fn a_read_forwarded_to_a_frozen_leader_is_retried_at_its_successor() {
+    let cluster = Cluster::start(4, without_rebalancing);
+    let configs = [("cleanup.policy", "compact"), ("kv.enable", "true")];
+    create_topic(cluster.any(), TABLE, (1, 3), &configs);
+    let topic = cluster.await_topic(1, TABLE, "it is created", |topic| !topic.partitions.is_empty());
+    let replicas = &topic.partitions[0].replica_nodes;
+    let outsider = (1..=4).find(|id| !replicas.iter().any(|it| it.0 == *id)).unwrap();
+    let mut client = Client::open(cluster.address(outsider)).unwrap();
+    client.put(Door::Http, "a", 1).unwrap();
+
+    let frozen = cluster.describe(outsider, TABLE).partitions[0].leader_id.0;
+    cluster.pause(frozen);
+    let read = client.get(Door::Http, "a");
+    cluster.resume(frozen);
+    assert_eq!(read.unwrap(), 1);
+    cluster.stop();
+}
