@@ -4,9 +4,10 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
-use node::Clock;
+use node::{Clock, Node};
 use parking_lot::Mutex;
 
 use crate::keydir::KeyHash;
@@ -38,6 +39,8 @@ pub(crate) struct Ends {
     ttl: Mutex<Ttl>,
     /// How long those live; 0 unless that is in force.
     ttl_ms: AtomicI64,
+    /// The setting is suspended while this node's metadata is not confirmed: it may have been raised.
+    node: Option<Arc<Node>>,
 }
 
 #[derive(Default)]
@@ -86,6 +89,13 @@ impl List {
 }
 
 impl Ends {
+    pub(crate) fn new(node: Arc<Node>) -> Self {
+        Ends {
+            node: Some(node),
+            ..Ends::default()
+        }
+    }
+
     /// The key's latest record lies at this offset now, and has this end or none.
     pub(crate) fn note(&self, hash: KeyHash, offset: i64, at_ms: Option<i64>) {
         self.note_own(hash, offset, at_ms);
@@ -146,7 +156,11 @@ impl Ends {
 
     /// How long rows live that have no end of their own, if that is in force.
     pub(crate) fn ttl_ms(&self) -> Option<i64> {
-        Some(self.ttl_ms.load(Ordering::Acquire)).filter(|ttl_ms| *ttl_ms > 0)
+        let ttl_ms = || Some(self.ttl_ms.load(Ordering::Acquire)).filter(|ttl_ms| *ttl_ms > 0);
+        ttl_ms()?;
+        // Read again, because the confirmation may have come with a new value.
+        let is_confirmed = self.node.as_ref().is_none_or(|node| node.is_metadata_confirmed());
+        is_confirmed.then(ttl_ms)?
     }
 
     /// Goes by what the setting says; whether that is anything. It is asked under a lock: who asks later stores later.

@@ -152,7 +152,7 @@ impl Table {
             keydir: Keydir::new(setup.secret),
             files: Files::new(),
             indexes: Indexes::default(),
-            ends: Ends::default(),
+            ends: Ends::new(node.clone()),
             uniques: Uniques::opening(&setup.indexes),
             window: Mutex::default(),
             holds: Holds::default(),

@@ -163,14 +163,22 @@ impl Tables {
         &self.memory
     }
 
-    /// Waits until this node has the metadata as it is now.
-    pub(crate) async fn know_newest(&self) {
+    /// Waits until this node has the metadata as it is now. After an error, a topic that is unknown here may still exist.
+    pub(crate) async fn know_newest(&self) -> Result<()> {
+        let unconfirmed = || {
+            let reason =
+                "this node cannot reach the controller to check whether the table exists: retry, or use another node";
+            Error::Unavailable(reason.to_owned())
+        };
+        if self.node.is_metadata_stale() {
+            return Err(unconfirmed());
+        }
         let metadata = self.node.metadata_partition();
         if let Some(readable) = metadata.readable() {
-            // Where nobody leads it, what is known here has to do.
-            let _ = readable.await;
+            readable.await.map_err(|_| unconfirmed())?;
         }
         self.know_committed(&metadata).await;
+        Ok(())
     }
 
     /// Waits until this node has applied all that this replica of the metadata knows to be committed.
@@ -185,7 +193,7 @@ impl Tables {
         let mut partitions = self.partitions(topic)?;
         if partitions.is_none() && self.is_clustered() {
             // Another node may have made it, and answered somebody.
-            self.know_newest().await;
+            self.know_newest().await?;
             partitions = self.partitions(topic)?;
         }
         let Some(partitions) = partitions else {

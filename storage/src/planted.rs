@@ -255,3 +255,33 @@ pub fn is_planted(bug: Bug) -> bool {
 pub const fn is_planted(_: Bug) -> bool {
     false
 }
+
+/// Like [`Bug`], which is released as an exhaustive enum and cannot grow. New bugs go here.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Defect {
+    /// Retention and compaction act on settings that the controller has not confirmed.
+    DeletesOnUnconfirmedSettings,
+}
+
+#[cfg(feature = "planted-bugs")]
+thread_local! {
+    static DEFECT: std::cell::Cell<Option<Defect>> = const { std::cell::Cell::new(None) };
+}
+
+impl Defect {
+    /// Plants a defect in this thread, or removes it.
+    #[cfg(feature = "planted-bugs")]
+    pub fn plant(defect: Option<Defect>) {
+        DEFECT.set(defect);
+    }
+
+    /// Whether this defect is planted in this thread.
+    #[inline]
+    pub fn is_planted(self) -> bool {
+        #[cfg(feature = "planted-bugs")]
+        return DEFECT.get() == Some(self);
+        #[cfg(not(feature = "planted-bugs"))]
+        false
+    }
+}

@@ -19,6 +19,7 @@ part_faults() {
     check python3 -B -m unittest -q faults.test_checker faults.test_transactions
     check python3 -B -m faults --weir "$weir" --nodes "${nodes[@]}" --transactions "${WEIR_FAULT_TRANSACTIONS:-3}" \
         --seconds "$WEIR_FAULT_SECONDS" --seed "${WEIR_FAULT_SEED:-3394099478}" "${kinds[@]}"
+    check python3 -B -m faults.partial_cut --weir "$weir"
 }
 
 part_compat() {

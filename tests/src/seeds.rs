@@ -8,7 +8,7 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
 
 #[cfg(feature = "planted-bugs")]
-use storage::planted::{Bug, plant};
+use storage::planted::{Bug, Defect, plant};
 
 use crate::simulation::{Report, Violation};
 
@@ -67,22 +67,43 @@ pub fn run_all(first: u64, count: u64, threads: u64, run: impl Fn(u64) -> Option
     total.into_inner().expect(UNPOISONED)
 }
 
+/// A bug that a test can plant in its own thread.
+#[cfg(feature = "planted-bugs")]
+pub trait Plantable: Copy + std::fmt::Debug {
+    /// Plants it, or removes the one that is planted.
+    fn plant(bug: Option<Self>);
+}
+
+#[cfg(feature = "planted-bugs")]
+impl Plantable for Bug {
+    fn plant(bug: Option<Self>) {
+        plant(bug);
+    }
+}
+
+#[cfg(feature = "planted-bugs")]
+impl Plantable for Defect {
+    fn plant(bug: Option<Self>) {
+        Defect::plant(bug);
+    }
+}
+
 /// Plants a bug, which one of these seeds has to show.
 #[cfg(feature = "planted-bugs")]
-pub fn catch(
-    bug: Bug,
+pub fn catch<B: Plantable>(
+    bug: B,
     seeds: impl Iterator<Item = u64>,
     prefix: &str,
     run: impl Fn(u64, bool) -> Result<Report, Violation>,
 ) {
-    plant(Some(bug));
+    B::plant(Some(bug));
     if let Some(seed) = replayed(prefix) {
         run(seed, true).expect_err("the bug shows");
         return;
     }
     for seed in seeds {
         if let Err(violation) = run(seed, false) {
-            plant(None);
+            B::plant(None);
             if let Err(violation) = run(seed, false) {
                 panic!("without {bug:?} it fails, too: {violation}");
             }

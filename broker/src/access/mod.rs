@@ -2,6 +2,7 @@
 //!
 //! Invariant: a question is decided by the rules of the metadata as this node has them at that moment: nobody has to be told of a
 //! change, and there is no time after a start in which they are not loaded. Without an authorizer, and for nodes, all is allowed.
+//! A node with stale metadata may have missed a revocation, and allows clients nothing.
 
 mod records;
 
@@ -17,6 +18,10 @@ use node::metadata::image::Acls;
 
 pub use records::{record_of, rule_of};
 pub use security::acl::{CLUSTER, Operation, ResourceType};
+
+/// Why a client is refused if [`Access::is_stale_for`] it.
+pub(crate) const STALE_ACLS: &str =
+    "this node cannot reach the controller, so its ACLs may be out of date: use another node";
 
 /// Says who may do what.
 pub struct Access {
@@ -50,6 +55,12 @@ impl Access {
     #[inline]
     pub fn is_on(&self) -> bool {
         self.in_force.is_some()
+    }
+
+    /// Whether this client cannot be authorized here for now. Callers should report that as a retriable error, not as a denial.
+    #[inline]
+    pub(crate) fn is_stale_for(&self, connection: &ConnectionInfo) -> bool {
+        self.is_on() && self.node.is_metadata_stale() && !connection.identity().is_node()
     }
 
     /// Whether the client of a connection may do what it has asked for. A refusal goes into the audit log.
@@ -114,7 +125,7 @@ impl Access {
             principal: &identity.principal,
             address: connection.peer.ip(),
         };
-        identity.is_node() || question(&self.newest(in_force).authorizer, caller)
+        identity.is_node() || (!self.node.is_metadata_stale() && question(&self.newest(in_force).authorizer, caller))
     }
 
     fn newest<'a>(&self, lock: &'a RwLock<InForce>) -> RwLockReadGuard<'a, InForce> {

@@ -34,6 +34,13 @@ const OF_CONTROLLER: [ApiKey; 18] = [
     ApiKey::RenewDelegationToken,
     ApiKey::ExpireDelegationToken,
 ];
+/// The APIs that are acknowledged only when their change is in force on every broker.
+const IN_FORCE_EVERYWHERE: [ApiKey; 4] = [
+    ApiKey::CreateAcls,
+    ApiKey::DeleteAcls,
+    ApiKey::AlterConfigs,
+    ApiKey::IncrementalAlterConfigs,
+];
 /// Where what is passed on has arrived.
 const NOWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 /// Kafka's number of a broker's loggers, which are its own.
@@ -56,10 +63,31 @@ impl Context {
 
 /// Has a request answered: by the controller if it is for that, else by its handler here.
 pub(super) fn where_it_belongs(context: &Arc<Context>, request: Request, handler: Handler) -> Outcome {
-    match is_for_other(context, &request) {
+    let must_propagate = |_: &&Arc<Cluster>| {
+        IN_FORCE_EVERYWHERE.iter().any(|key| request.header.api.is(*key)) && !is_passed_on(&request)
+    };
+    let cluster = context.cluster.as_ref().filter(must_propagate);
+    let propagation = cluster.map(|cluster| (cluster.clone(), *context.node.applied().borrow()));
+    let outcome = match is_for_other(context, &request) {
         true => forward(context, request, handler),
         false => handler(context, request),
+    };
+    match propagation {
+        Some((cluster, before)) => Outcome::later(once_in_force(context.clone(), cluster, before, outcome)),
+        None => outcome,
     }
+}
+
+/// Delays a response until the other brokers have what was applied here after the metadata offset `before`.
+async fn once_in_force(context: Arc<Context>, cluster: Arc<Cluster>, before: i64, mut outcome: Outcome) -> Outcome {
+    while let Outcome::Later(later) | Outcome::Detached(later) = outcome {
+        outcome = later.await;
+    }
+    let applied = *context.node.applied().borrow();
+    if applied > before {
+        cluster.await_applied_by_others(applied).await;
+    }
+    outcome
 }
 
 /// Whether a request has come by another broker, and not by a connection.

@@ -92,7 +92,7 @@ use kafka_protocol::protocol::Encodable;
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 
-use crate::access::Access;
+use crate::access::{Access, STALE_ACLS};
 use crate::audit::Audit;
 use crate::config::BrokerConfig;
 use crate::connection::{Outcome, Request, Service};
@@ -340,6 +340,10 @@ impl Api {
 
     fn dispatch(&self, request: Request) -> Outcome {
         let api = request.header.api;
+        if self.context.access.is_stale_for(&request.connection) {
+            // Clients treat an authorization error as fatal, but try another broker after a disconnect.
+            return Outcome::Close(STALE_ACLS.into());
+        }
         match self.handlers.get(api.key as usize).copied().flatten() {
             Some(handler) => match listener_settings::changed_by(&self.context, &request) {
                 Some(change) => listener_settings::try_out(&self.context, request, change, handler),

@@ -47,7 +47,7 @@ pub(super) fn describe<R>(context: &Context, request: &Request, describe: impl F
     // Any broker passes admin requests on, and waits for an election. librdkafka asks no more once it is told of nobody.
     let controller = match request.header.api.is(ApiKey::Metadata) {
         true => controller
-            .filter(|id| image.broker(*id).is_some_and(|it| !it.fenced))
+            .filter(|id| image.broker(*id).is_some_and(|it| !it.fenced) && !context.node.has_stopped(*id))
             .or(Some(config.node_id)),
         false => controller,
     };
@@ -133,6 +133,10 @@ impl PartitionLeaders for LocalLeaders<'_> {
 
     fn leads_though_fenced(&self, broker: i32) -> bool {
         self.node.is_known_to_run(broker) && self.node.peers().leaders().leads_any(broker)
+    }
+
+    fn has_stopped(&self, broker: i32) -> bool {
+        self.node.has_stopped(broker)
     }
 }
 

@@ -70,6 +70,11 @@ impl Rights {
         self.access.is_on() && !visitor.info().identity().is_node()
     }
 
+    /// See [`Access::is_stale_for`].
+    pub(super) fn are_stale_for(&self, visitor: &Visitor) -> bool {
+        self.access.is_stale_for(visitor.info())
+    }
+
     /// Whether somebody may describe the cluster; `audits`: a refusal is noted.
     pub fn of_cluster(&self, visitor: &Visitor, audits: bool) -> Result<(), Denied> {
         match self.decide(visitor, Operation::Describe, (ResourceType::Cluster, CLUSTER), audits) {

@@ -17,6 +17,8 @@ use node::{CleanRound, CleanerSettings, Node};
 /// The shortest time between two looks for a log to be cleaned, whatever `log.cleaner.backoff.ms` says: a look is not for
 /// nothing.
 const LEAST_BACKOFF: Duration = Duration::from_millis(100);
+/// Between two checks whether the controller has confirmed the settings of a round.
+const CONFIRMATION_POLL: Duration = Duration::from_millis(10);
 /// The most bytes of one thread's map, as in Kafka.
 const MAX_MAP_BYTES: usize = i32::MAX as usize;
 
@@ -136,6 +138,9 @@ impl Shared {
             };
             let (more, bytes) = self.node.cleaner().step(at, step);
             self.pace.lock().add(bytes);
+            if more.as_ref().is_some_and(CleanRound::awaits_confirmation) {
+                self.wait(CONFIRMATION_POLL);
+            }
             round = more;
         }
     }

@@ -49,6 +49,11 @@ impl ClusterCollector {
                 "1 on the node that decides on the metadata",
                 usize::from(self.0.is_controller()),
             ),
+            (
+                "weir_metadata_confirmed",
+                "1 while the controller confirms this node's metadata; retention, compaction and kv.ttl.ms pause without that",
+                usize::from(self.0.is_metadata_confirmed()),
+            ),
             ("weir_partitions_led", "Partitions that this node leads", led.len()),
             (
                 "weir_partitions_under_replicated",

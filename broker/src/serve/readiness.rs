@@ -1,23 +1,42 @@
 //! Whether the broker serves, for `/readyz`.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use crate::admin_http::{Readiness, ReadinessReport, TroubledPartition};
 use crate::coordinator::{Coordinators, Service};
 use crate::machine::Machine;
 use crate::{group, transaction};
-use node::{Node, Trouble, TroubleKind};
+use node::{Node, Partition, Trouble, TroubleKind};
+
+/// How long a node of a cluster waits after its start for all of its partitions to have a leader.
+const STARTUP_GRACE: Duration = Duration::from_secs(10);
 
 /// Ready means that every partition without a trouble, the metadata's own included, takes batches, and that the groups of every partition of
 /// `__consumer_offsets` that is not out of service are loaded.
+///
+/// In a cluster, a partition without a leader is only listed if this node still reaches the majority of another one. Otherwise
+/// the loss of one partition would take all surviving nodes out of their load balancer.
 pub(super) struct NodeReadiness {
+    started: Instant,
     node: Arc<Node>,
     coordinators: Arc<Coordinators>,
 }
 
 impl NodeReadiness {
     pub(super) fn new(node: Arc<Node>, coordinators: Arc<Coordinators>) -> Self {
-        NodeReadiness { node, coordinators }
+        NodeReadiness {
+            started: Instant::now(),
+            node,
+            coordinators,
+        }
+    }
+
+    /// Whether a replicated partition, or the metadata, has a leader.
+    fn reaches_a_majority(&self) -> bool {
+        let (image, topics) = (self.node.image(), self.node.topics().load_full());
+        let is_replicated = |it: &Partition| image.partition(it.id).is_some_and(|known| known.replicas.len() > 1);
+        has_leader(&self.node.metadata_partition()) || topics.partitions().any(|it| has_leader(it) && is_replicated(it))
     }
 }
 
@@ -26,6 +45,8 @@ impl Readiness for NodeReadiness {
         let mut report = ReadinessReport::default();
         let topics = self.node.topics().load_full();
         let metadata = self.node.metadata_partition();
+        let tolerates_leaderless =
+            self.node.meta().place.is_some() && self.started.elapsed() >= STARTUP_GRACE && self.reaches_a_majority();
         for partition in topics.partitions().chain([&metadata]) {
             if let Some(Trouble { kind, reason }) = partition.trouble() {
                 let (topic, partition) = (partition.topic.to_string(), partition.id.partition);
@@ -35,14 +56,30 @@ impl Readiness for NodeReadiness {
                     partition,
                     reason,
                 });
-            } else if partition.leader_epoch().is_none() && partition.known_leader().is_none() {
+            } else if has_leader(partition) {
+                continue;
+            } else if tolerates_leaderless {
+                report.troubled.push(TroubledPartition {
+                    word: "leaderless",
+                    topic: partition.topic.to_string(),
+                    partition: partition.id.partition,
+                    reason: "no majority of its replicas is reachable".to_owned(),
+                });
+            } else {
                 report.waiting_for = Some(format!("{partition} has no leader yet"));
             }
+        }
+        if self.node.is_metadata_stale() {
+            report.waiting_for = Some("other nodes have newer metadata".to_owned());
         }
         add_coordinators::<group::Shard>(&mut report, self.coordinators.groups.not_serving());
         add_coordinators::<transaction::Shard>(&mut report, self.coordinators.transactions.not_serving());
         report
     }
+}
+
+fn has_leader(partition: &Partition) -> bool {
+    partition.leader_epoch().is_some() || partition.known_leader().is_some()
 }
 
 /// What scripts look for where a partition is damaged, and the kind's own word for what may pass.

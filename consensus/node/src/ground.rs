@@ -11,6 +11,7 @@ use storage::journal::Journal;
 
 use crate::Clock;
 use crate::dirs::Dirs;
+use crate::metadata::lease::MetadataLease;
 use crate::repeats::Repeats;
 
 /// The disk, the clock and the journal of a node.
@@ -21,6 +22,7 @@ pub(crate) struct Ground {
     pub(crate) dirs: Dirs,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) journal: Arc<Journal>,
+    pub(crate) lease: MetadataLease,
     /// What was logged of things that go wrong again and again.
     pub(crate) repeats: Mutex<Repeats>,
 }

@@ -33,6 +33,7 @@ pub use clock::{Clock, SystemClock};
 pub use dirs::find::check_first;
 pub use flush::{FlushCounters, FlushPass, Flusher};
 pub use follow::{Errand, Errands, Follower};
+pub use metadata::lease::METADATA_LEASE_MS;
 pub use metadata::log::{
     MetadataError, Proposal, TOPIC as METADATA_TOPIC, TOPIC_ID as METADATA_TOPIC_ID, replay_files,
 };

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use arc_swap::Guard;
 use consensus::{Append, AppendError};
@@ -65,6 +66,8 @@ pub struct Node {
     pub(crate) schedule: Schedule,
     pub(crate) peers: Arc<Peers>,
     pub(crate) sessions: Sessions,
+    /// See [`Node::is_metadata_stale`].
+    pub(crate) is_stale: AtomicBool,
     pub(crate) tell_all: TellAll,
     pub(crate) installs: Installs,
     pub(crate) changes: Changes,
@@ -278,6 +281,10 @@ impl Node {
     ) -> Result<Append, AppendError> {
         let append = || append(partition, batch, self.ground.clock.wall_ms());
         let append = match partition.has_company() {
+            // A marker only ends a transaction whose records are in the log already.
+            true if self.is_too_stale_for(partition) && !batch.header.attributes.is_control() => {
+                return Err(AppendError::NotLeader);
+            }
             true => self.peers.appending(urgency, append)?,
             false => append()?,
         };
@@ -346,6 +353,7 @@ impl Node {
     /// Does what is due. To be called every few tens of milliseconds.
     pub fn housekeep(&self) {
         let (now, first) = (self.ground.clock.monotonic_ms(), self.ground.dirs.first());
+        self.ground.lease.renew(now, self);
         if self.schedule.marks.is_due(now) {
             self.flusher.write_marks();
         }

@@ -74,7 +74,7 @@ impl Topic {
     /// `None` where the topic does not exist.
     pub(super) async fn placed(&self) -> Result<Option<Placed>> {
         if self.tables.id_of(&self.name).is_none() {
-            self.tables.know_newest().await;
+            self.tables.know_newest().await?;
         }
         let layout = self.tables.layout_of(&self.name)?;
         Ok(layout.map(|(topic_id, layout)| Placed { topic_id, layout }))

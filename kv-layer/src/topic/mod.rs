@@ -288,6 +288,15 @@ impl Topic {
         Watch::new(&tables, from, prefix)
     }
 
+    /// As [`Topic::watch`], but returns `None` instead of creating the topic.
+    pub async fn watch_existing(&self, from: &From, prefix: &[u8]) -> Result<Option<Watch>> {
+        let Some(tables) = self.tables().await? else {
+            return Ok(None);
+        };
+        self.all_fresh(&tables).await?;
+        Watch::new(&tables, from, prefix).map(Some)
+    }
+
     /// The row of a key, if there is one.
     pub(crate) async fn lone(&self, key: &[u8]) -> Result<Rows> {
         if let Some(as_of) = self.past() {

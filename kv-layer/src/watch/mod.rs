@@ -130,13 +130,18 @@ impl Watch {
     /// Other replicas of the table may have more than this one: asks how much there is by now, so that the place can say what is known. To be
     /// called now and then.
     pub async fn look_around(&mut self) {
+        _ = self.confirm().await;
+    }
+
+    /// As [`Watch::look_around`], but fails if a replica here is cut off from its leader: silence then does not mean that nothing
+    /// has changed, and the watcher should resume at another node.
+    pub async fn confirm(&mut self) -> Result<()> {
         let now_ms = self.now_ms();
         for watched in self.partitions.iter().filter(|watched| watched.table.has_company()) {
-            if watched.table.fresh().await.is_err() {
-                return;
-            }
+            watched.table.fresh().await?;
         }
         self.aim(now_ms);
+        Ok(())
     }
 
     /// What was written by this time is here.

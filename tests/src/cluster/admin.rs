@@ -23,7 +23,7 @@ pub(super) const TOPICS: [(&str, i32); 4] = [("a", 2), ("b", 1), (FRAGILE, 1), (
 /// The id of a run's first topic; the others that stay have the next ones.
 pub(super) const FIRST_TOPIC_ID: u128 = 100;
 /// This one keeps little: who was away for a while lacks files.
-const EXPIRING: &str = "b";
+pub(super) const EXPIRING: &str = "b";
 /// This one is deleted and made anew.
 pub(super) const PASSING: &str = "c";
 /// Replicas of a partition that moves, at most.

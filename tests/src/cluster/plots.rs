@@ -2,15 +2,20 @@
 
 use std::sync::Arc;
 
-use node::Partition;
-use node::metadata::image::Partition as Assignment;
+use node::metadata::Decision;
+use node::metadata::image::{Partition as Assignment, ResourceType};
+use node::metadata::record::{ConfigRecord, Record};
 use node::metadata::topic_name::CONSUMER_OFFSETS_TOPIC;
 use node::peers::Frame;
+use node::{METADATA_LEASE_MS, Partition};
 
+use super::admin::EXPIRING;
 use super::world::{Event, World};
 use crate::simulation::Broken;
 
 const BRIEFED: &str = "a leader changes no members by metadata that is older than its election";
+const RETAINED: &str = "no replica deletes records by a retention that was lifted before they were written";
+const STALE_LEADER: &str = "a node with stale metadata transfers its leaderships";
 const PLAYS: &str = "without other faults a plot can be played";
 /// Long enough for the others to elect a leader, and to go on.
 const AWAY_MS: u64 = 4_000;
@@ -32,16 +37,19 @@ pub enum Plot {
     SleepingCoordinator,
     /// The power is cut as soon as a vote is told, where disks are slow.
     VoteInTheDark,
+    /// A leader is cut off from the controller alone, and its topic's retention is lifted meanwhile.
+    StaleLeader,
 }
 
 impl Plot {
     /// In the order of their numbers.
-    pub const ALL: [Plot; 5] = [
+    pub const ALL: [Plot; 6] = [
         Plot::CancelledMove,
         Plot::UnheardMove,
         Plot::LonelyController,
         Plot::SleepingCoordinator,
         Plot::VoteInTheDark,
+        Plot::StaleLeader,
     ];
 }
 
@@ -56,6 +64,7 @@ impl World {
             Plot::LonelyController => self.cut_off_the_controller(),
             Plot::SleepingCoordinator => self.pause_the_coordinator(),
             Plot::VoteInTheDark => self.cut_power_at_a_vote(),
+            Plot::StaleLeader => self.lift_retention_unheard(),
         }
     }
 
@@ -131,6 +140,61 @@ impl World {
         self.lose_power(leader);
         self.step_until("somebody votes", |world| world.promises.votes_told() > votes)?;
         (1..=self.options.nodes).for_each(|id| self.lose_power(id));
+        Ok(())
+    }
+
+    fn lift_retention_unheard(&mut self) -> Result<(), Broken> {
+        let controller = self.await_controller()?;
+        let stale = if controller == 1 { 2 } else { 1 };
+        let (leader, partition) = self.await_leader(EXPIRING)?;
+        let hand_over = [Frame::HandOver(partition.id, stale)];
+        self.with_node(leader, |node| node.receive_all(stale, hand_over.into_iter()))?;
+        self.run_until(self.now + 300)?;
+        for pair in [(controller, stale), (stale, controller)] {
+            self.link(pair).is_silent = true;
+        }
+        // Sometimes within the lease, and sometimes after it.
+        let delay = self.random.between(0, METADATA_LEASE_MS + 1_000);
+        self.run_until(self.now + delay)?;
+
+        let node = self.member(controller).node.clone().expect("it runs");
+        let record = Record::Config(ConfigRecord {
+            resource_type: ResourceType::Topic.code(),
+            resource_name: EXPIRING.to_owned(),
+            name: "retention.bytes".to_owned(),
+            value: None,
+        });
+        _ = node.propose(|_| Decision {
+            records: vec![record],
+            response: (),
+        });
+        self.send_all();
+        self.step_until("the retention is lifted", |_| {
+            !node
+                .image()
+                .overrides(ResourceType::Topic, EXPIRING)
+                .contains_key("retention.bytes")
+        })?;
+        let nodes = self
+            .members
+            .iter()
+            .filter_map(|member| Some((member.id, member.node.as_ref()?)));
+        let replicas = nodes.filter_map(|(id, node)| Some((id, node.topics().partition(EXPIRING, 0)?)));
+        let replicas: Vec<_> = replicas.collect();
+        let ends = replicas.iter().map(|(_, replica)| replica.reader().end_offset());
+        let end = ends.max().expect("the topic has replicas");
+
+        self.run_until(self.now + METADATA_LEASE_MS + 2_500)?;
+        for (id, replica) in &replicas {
+            let start = replica.reader().start_offset();
+            if start > end {
+                let detail = format!("node {id} begins at {start}, but it was lifted at {end}");
+                return Err(Broken::new(RETAINED, detail));
+            }
+            if *id == stale && replica.leader_epoch().is_some() {
+                return Err(Broken::new(STALE_LEADER, format!("node {id} still leads {replica}")));
+            }
+        }
         Ok(())
     }
 

@@ -4,11 +4,11 @@
 
 use std::ops::Range;
 
-use storage::planted::{Bug, is_planted};
+use storage::planted::{Bug, Defect, is_planted};
 use weir_tests::cluster::{
     FIRST_WITH_GROUPS, FIRST_WITH_PLOT, FIRST_WITH_TRANSACTIONS, Plot, SEEDS_WITH_GROUPS, run_from,
 };
-use weir_tests::seeds::{catch, number};
+use weir_tests::seeds::{Plantable, catch, number};
 use weir_tests::simulation;
 
 fn in_a_node(bug: Bug, seeds: Range<u64>) {
@@ -49,7 +49,7 @@ fn with_groups(bug: Bug, seed: u64) {
 }
 
 /// For those that chance would need hundreds of seeds for.
-fn in_a_plot(bug: Bug, plot: Plot) {
+fn in_a_plot(bug: impl Plantable, plot: Plot) {
     let seeds = (plot as u64..).step_by(Plot::ALL.len()).take(20);
     catch(bug, seeds, "WEIR_PLOTS", run_from(FIRST_WITH_PLOT));
 }
@@ -84,59 +84,59 @@ caught! {
 
 caught! {
     in_a_cluster:
-    ack_before_sync_in_a_cluster: AckBeforeSync in 0,
+    ack_before_sync_in_a_cluster: AckBeforeSync in 1,
     offset_commit_answered_early_in_a_cluster: OffsetCommitAnsweredEarly in 0,
-    deletion_kept_to_itself: DeletionKeptToItself in 0,
-    deeds_not_noted: DeedsNotNoted in 2,
+    deletion_kept_to_itself: DeletionKeptToItself in 1,
+    deeds_not_noted: DeedsNotNoted in 42,
     leader_outside_its_members: LeaderOutsideItsMembers in 1,
     target_drops_members: TargetDropsMembers in 1,
     install_before_sync: InstallBeforeSync in 3,
-    decided_on_lost_records: DecidedOnLostRecords in 3,
-    loss_forgotten: LossForgotten in 42,
+    decided_on_lost_records: DecidedOnLostRecords in 2,
+    loss_forgotten: LossForgotten in 140,
     leader_not_told_of_loss: LeaderNotToldOfLoss in 35,
-    successor_keeps_log: SuccessorKeepsLog in 11,
+    successor_keeps_log: SuccessorKeepsLog in 33,
     dedupe_lost_at_failover: DedupeLostAtFailover in 0,
-    install_drops_vote: InstallDropsVote in 0,
+    install_drops_vote: InstallDropsVote in 2,
     no_commit_beside_entries: NoCommitBesideEntries in 8,
-    commit_taken_back: CommitTakenBack in 27,
-    member_id_reused: MemberIdReused in 2,
-    waiter_by_offset: WaiterByOffset in 28,
+    commit_taken_back: CommitTakenBack in 69,
+    member_id_reused: MemberIdReused in 1,
+    waiter_by_offset: WaiterByOffset in 90,
     partial_install: PartialInstall in 3,
-    empty_disk_votes: EmptyDiskVotes in 4,
+    empty_disk_votes: EmptyDiskVotes in 2,
 }
 
 caught! {
     with_transactions:
-    late_end_hits_next: LateEndHitsNext in 1,
-    abort_taken_for_repeat: AbortTakenForRepeat in 1,
-    markers_not_resumed: MarkersNotResumed in 1,
+    late_end_hits_next: LateEndHitsNext in 6,
+    abort_taken_for_repeat: AbortTakenForRepeat in 6,
+    markers_not_resumed: MarkersNotResumed in 2,
     failed_marker_counts: FailedMarkerCounts in 2,
-    markers_name_next_id: MarkersNameNextId in 0,
-    successor_shares_epoch: SuccessorSharesEpoch in 0,
-    successor_leaves_open: SuccessorLeavesOpen in 1,
+    markers_name_next_id: MarkersNameNextId in 1,
+    successor_shares_epoch: SuccessorSharesEpoch in 1,
+    successor_leaves_open: SuccessorLeavesOpen in 0,
     add_forgets_partitions: AddForgetsPartitions in 0,
     unlisted_vouched_for: UnlistedVouchedFor in 4,
-    time_out_keeps_epoch: TimeOutKeepsEpoch in 0,
+    time_out_keeps_epoch: TimeOutKeepsEpoch in 6,
     loaded_never_times_out: LoadedNeverTimesOut in 0,
     aborted_offsets_count: AbortedOffsetsCount in 0,
-    pending_not_in_checkpoint: PendingNotInCheckpoint in 3,
-    pending_taken_for_stable: PendingTakenForStable in 12,
-    guard_outlives_marker: GuardOutlivesMarker in 0,
+    pending_not_in_checkpoint: PendingNotInCheckpoint in 5,
+    pending_taken_for_stable: PendingTakenForStable in 0,
+    guard_outlives_marker: GuardOutlivesMarker in 32,
     aborted_record_mapped: AbortedRecordMapped in 1,
-    marker_dropped_early: MarkerDroppedEarly in 11,
+    marker_dropped_early: MarkerDroppedEarly in 59,
 }
 
 caught! {
     with_groups:
     group_gives_held_partition: HeldPartitionGiven in 0,
     group_takes_revocation_for_done: RevocationTakenForDone in 3,
-    group_tells_member_early: MemberToldEarly in 0,
+    group_tells_member_early: MemberToldEarly in 13,
     group_takes_stale_commit: StaleEpochCommits in 1,
     group_keeps_loaded_member: LoadedMemberNeverExpires in 0,
-    group_not_in_checkpoint: MembersNotInCheckpoint in 0,
-    share_verdict_of_other_counts: VerdictOfOtherCounts in 17,
-    share_renewal_in_vain: RenewalInVain in 3,
-    share_save_covers_later_changes: SaveCoversLaterChanges in 5,
+    group_not_in_checkpoint: MembersNotInCheckpoint in 1,
+    share_verdict_of_other_counts: VerdictOfOtherCounts in 56,
+    share_renewal_in_vain: RenewalInVain in 6,
+    share_save_covers_later_changes: SaveCoversLaterChanges in 9,
     share_held_saved_as_settled: HeldSavedAsSettled in 0,
     share_accepted_loaded_as_available: AcceptedLoadedAsAvailable in 0,
     share_aborted_record: AbortedRecordShared in 0,
@@ -153,4 +153,9 @@ caught! {
     id_block_by_offset: IdBlockByOffset in Plot::LonelyController,
     deposed_coordinator_answers: DeposedCoordinatorAnswers in Plot::SleepingCoordinator,
     vote_before_sync: VoteBeforeSync in Plot::VoteInTheDark,
+}
+
+#[test]
+fn deletes_on_unconfirmed_settings() {
+    in_a_plot(Defect::DeletesOnUnconfirmedSettings, Plot::StaleLeader);
 }

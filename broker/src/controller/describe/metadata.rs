@@ -103,8 +103,9 @@ pub fn metadata(view: &View<'_>, request: &MetadataRequest, version: i16) -> Met
         let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
         partitions.any(|partition| partition.leader_id == BrokerId(id))
     };
+    let runs = |broker: &Broker| !broker.fenced && !view.leaders.has_stopped(broker.id);
     let told =
-        |(broker, _): &(&Broker, _)| !broker.fenced || leads(broker.id) || view.leaders.leads_though_fenced(broker.id);
+        |(broker, _): &(&Broker, _)| runs(broker) || leads(broker.id) || view.leaders.leads_though_fenced(broker.id);
     let brokers: Vec<_> = view.brokers(true).filter(told).collect();
     let operations = if request.include_topic_authorized_operations {
         ON_TOPIC

@@ -65,6 +65,11 @@ pub trait PartitionLeaders {
     fn leads_though_fenced(&self, _broker: i32) -> bool {
         false
     }
+
+    /// Whether a broker's process has ended, although it may not be fenced yet.
+    fn has_stopped(&self, _broker: i32) -> bool {
+        false
+    }
 }
 
 /// Tells the leaders that the image holds.

@@ -17,6 +17,7 @@ use super::deeds::Deeds;
 use super::request::Path;
 use super::route::Whole;
 use super::{Inner, each, parsed, transaction};
+use crate::access::STALE_ACLS;
 use crate::doors::Rights;
 use crate::doors::rights::{Denied, Need, TO_CHANGE, TO_PUT, TOO_MANY_MADE};
 use crate::entrance::Visitor;
@@ -31,6 +32,9 @@ impl Inner {
         visitor: &Visitor,
         toll: &Toll,
     ) -> Result<Deeds, Refusal> {
+        if self.rights.are_stale_for(visitor) {
+            return Err(model::Error::Unavailable(STALE_ACLS.to_owned()).into());
+        }
         let forbidden = |denied: Denied| Refusal::of_guard(denied.to_string());
         if *path == Path::Cluster {
             self.rights.of_cluster(visitor, true).map_err(forbidden)?;

@@ -101,7 +101,8 @@ pub(super) async fn run(topic: Topic, asked: Asked, client: Client, places: Arc<
             &asked.from,
         ));
     }
-    let watch = topic.watch(&asked.from, &asked.prefix).await?;
+    let watch = topic.watch_existing(&asked.from, &asked.prefix).await?;
+    let watch = watch.ok_or_else(|| Refusal::no_topic(topic.name()))?;
     let (send, events) = mpsc::channel(1);
     tokio::spawn(tell(Watcher { watch, values, sieve }, client, places, send));
     let mut response = Response::new(Body::new(Events(events)));
@@ -123,7 +124,7 @@ struct Watcher {
 /// Some events, and the room that they take.
 type Told = (Bytes, Room);
 
-/// Sends changes until nobody listens, the server stops, or the table is gone.
+/// Sends changes until nobody listens, the server stops, the table is gone, or this node is cut off from its leader.
 async fn tell(watcher: Watcher, client: Client, places: Arc<Places>, send: mpsc::Sender<Told>) {
     let mut ending = client.ending();
     let gone = send.clone();
@@ -141,7 +142,7 @@ async fn go_on(mut watcher: Watcher, client: Client, places: Arc<Places>, send: 
     let mut looked = sent;
     loop {
         if looked.elapsed() >= HEARTBEAT {
-            watcher.watch.look_around().await;
+            watcher.watch.confirm().await.ok()?;
             looked = Instant::now();
         }
         if !text.is_empty() {

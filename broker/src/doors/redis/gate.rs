@@ -12,6 +12,7 @@ use super::reply::Replies;
 use super::rows::Halt;
 use super::run::Runner;
 use super::talk;
+use crate::access::STALE_ACLS;
 use crate::doors::Rights;
 use crate::doors::rights::{Denied, Need, TO_CHANGE, TO_PUT};
 use crate::entrance::{Credential, Guest, Visitor};
@@ -114,6 +115,9 @@ impl Gate {
                 Err(NO_AUTH.into())
             };
         };
+        if self.rights.are_stale_for(visitor) {
+            return Err(Halt::Error(format!("TRYAGAIN {STALE_ACLS}").into()));
+        }
         let no_perm = |denied: Denied| Halt::Error(format!("NOPERM {denied}").into());
         let (command, topic) = (Command::of(words)?, runner.session.topic.name());
         let mut granted = Vec::new();

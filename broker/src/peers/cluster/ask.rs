@@ -22,8 +22,8 @@ const SLOW: Duration = Duration::from_secs(40);
 const ELECTED_WITHIN: Duration = Duration::from_secs(3);
 /// So long a change of a topic does.
 const CHANGED_WITHIN: Duration = Duration::from_secs(15);
-/// So long a node that hangs, and is not fenced yet, holds its answer up.
-pub(super) const APPLIED_WITHIN: Duration = Duration::from_secs(5);
+/// How long a change waits for a broker that runs but does not apply it. That broker's lease expires in this time.
+pub(super) const APPLIED_WITHIN: Duration = Duration::from_millis(node::METADATA_LEASE_MS + 1_000);
 /// Between two tries to pass one on.
 const AGAIN: Duration = Duration::from_millis(50);
 
@@ -150,26 +150,41 @@ impl Cluster {
         }
     }
 
-    /// The same of the other nodes that serve clients, as far as they answer soon.
-    async fn await_applied_by_others(self: &Arc<Self>, until: i64) {
-        let Some(image) = self.node().map(|node| node.image().clone()) else {
-            return;
-        };
-        let others = image.brokers().filter(|it| it.id != self.node_id && !it.fenced);
-        let asking = others.filter_map(|it| self.address_of(it.id)).map(|address| {
-            let (cluster, question) = (self.clone(), Question::Applied { until });
-            let ask = move || {
-                ask(
-                    &address,
-                    &cluster.identity(),
-                    &cluster.keys,
-                    (&question, &[]),
-                    APPLIED_WITHIN,
-                )
-            };
-            tokio::task::spawn_blocking(ask)
+    /// Waits until every other running broker has applied the metadata below an offset, or has had the time to lose its lease and
+    /// to learn that it is stale.
+    pub(crate) async fn await_applied_by_others(self: &Arc<Self>, until: i64) {
+        let Some(node) = self.node() else { return };
+        let image = node.image().clone();
+        let others = image.brokers().filter(|it| it.id != self.node_id);
+        let waiting = others.map(|broker| {
+            let (node, id) = (&node, broker.id);
+            // A broker that is fenced and that no node hears has lost its lease already.
+            let may_serve = move || node.is_known_to_run(id) || (!broker.fenced && !node.has_stopped(id));
+            async move {
+                while may_serve() && !self.has_applied(id, until).await {
+                    tokio::time::sleep(AGAIN).await;
+                }
+            }
         });
-        _ = tokio::time::timeout(APPLIED_WITHIN, join_all(asking)).await;
+        _ = tokio::time::timeout(APPLIED_WITHIN, join_all(waiting)).await;
+    }
+
+    async fn has_applied(self: &Arc<Self>, node_id: i32, until: i64) -> bool {
+        let Some(address) = self.address_of(node_id) else {
+            return false;
+        };
+        let (cluster, question) = (self.clone(), Question::Applied { until });
+        let ask = move || {
+            ask(
+                &address,
+                &cluster.identity(),
+                &cluster.keys,
+                (&question, &[]),
+                APPLIED_WITHIN,
+            )
+        };
+        let answer = tokio::task::spawn_blocking(ask).await;
+        matches!(answer, Ok(Ok((Answer::Done { applied }, _))) if applied >= until)
     }
 
     /// Has the node that decides on the metadata change a topic, which may be this one. The next request of who has asked for that may be

@@ -7,6 +7,7 @@ pub mod decide;
 pub mod features;
 pub mod image;
 pub(crate) mod known;
+pub(crate) mod lease;
 pub(crate) mod log;
 pub(crate) mod reconcile;
 pub mod record;

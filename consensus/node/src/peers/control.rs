@@ -62,6 +62,7 @@ impl Node {
         self.tell_alive();
         self.tell_stranded();
         self.tend_full_disk();
+        self.transfer_leaderships_if_stale();
         self.tend_members();
         self.drop_paused_installs();
         self.follow_starts();

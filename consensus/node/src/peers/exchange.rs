@@ -120,6 +120,7 @@ impl Node {
         if self.meta.place.is_none() || !self.schedule.ticks.is_due(now_ms) {
             return;
         }
+        self.check_staleness();
         let all = self.tell_all.0.swap(false, Ordering::AcqRel) || self.schedule.leads.is_due(now_ms);
         let mut led = Vec::new();
         let tick = |partition: &Arc<Partition>| {

@@ -66,7 +66,9 @@ impl Node {
             let Some(known) = known.filter(|known| !known.is_changing()) else {
                 continue;
             };
-            if let Some(first) = known.replicas.first().filter(|first| **first != self.meta.node_id) {
+            // A fenced node has stale metadata, and would transfer the leadership again.
+            let may_lead = |id: &&i32| **id != self.meta.node_id && image.broker(**id).is_none_or(|it| !it.fenced);
+            if let Some(first) = known.replicas.first().filter(may_lead) {
                 partition.hand_over(Some(*first), now_ms);
             }
         }

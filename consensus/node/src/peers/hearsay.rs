@@ -39,6 +39,11 @@ impl Node {
         self.hears(node_id) || self.is_vouched_for(node_id)
     }
 
+    /// Whether a node's process has ended, and no successor is known. That is seen long before the controller fences it.
+    pub fn has_stopped(&self, node_id: i32) -> bool {
+        self.sessions.has_died(node_id) && !self.peers.connected().contains(&node_id) && !self.is_vouched_for(node_id)
+    }
+
     pub(super) fn is_vouched_for(&self, node_id: i32) -> bool {
         let now_ms = self.ground.clock.monotonic_ms();
         self.sessions.is_vouched_for(node_id, VOUCHED_MS, now_ms)

@@ -19,6 +19,7 @@ mod outbox;
 mod quorum;
 mod rescue;
 mod sessions;
+mod stale_metadata;
 mod standing;
 mod stranded;
 

@@ -81,6 +81,13 @@ impl Sessions {
         self.heard.lock().get(&node_id).copied()
     }
 
+    /// The nodes that have reported a later applied metadata offset.
+    pub(super) fn ahead_of(&self, applied: i64) -> Vec<i32> {
+        let sessions = self.heard.lock();
+        let ahead = sessions.iter().filter(|(_, it)| it.applied > applied && !it.has_died);
+        ahead.map(|(node_id, _)| *node_id).collect()
+    }
+
     /// All sessions start anew: a new controller has not listened before.
     pub(crate) fn begin(&self, nodes: impl Iterator<Item = i32>, now_ms: u64) {
         let mut sessions = self.heard.lock();

@@ -17,6 +17,7 @@ use crate::config::metadata_partition;
 use crate::dirs::Dirs;
 use crate::flush::{FlushCounters, FlushQueue, Urgency};
 use crate::ground::Ground;
+use crate::metadata::lease::MetadataLease;
 use crate::metadata::log::{TOPIC, TOPIC_ID};
 use crate::metadata::reconcile::ApplyMetadata;
 use crate::partition::PartitionSettings;
@@ -148,6 +149,7 @@ impl RecoverMetadata {
             data_dir,
             clock: Arc::new(SystemClock::default()),
             journal: Arc::new(journal),
+            lease: MetadataLease::new(true),
             repeats: Mutex::default(),
         };
         let shared = OpenMetadata::default();

@@ -24,6 +24,7 @@ use crate::flush::{Flusher, Urgency};
 use crate::follow::Errands;
 use crate::ground::Ground;
 use crate::metadata::known::Metadata;
+use crate::metadata::lease::MetadataLease;
 use crate::metadata::log::{MetadataError, TOPIC};
 use crate::metadata::reconcile::Reconciler;
 use crate::partition::{Held, PartitionSettings};
@@ -191,6 +192,7 @@ impl OpenNode {
             data_dir: self.data_dir.clone(),
             clock: self.clock.clone(),
             journal: Arc::new(journal),
+            lease: MetadataLease::new(meta.place.is_none()),
             repeats: Mutex::default(),
         });
         let node = Arc::new(self.assemble(ground, meta, stop_kind(&recovered, &boot_id))?);
@@ -252,6 +254,7 @@ impl OpenNode {
             errands,
             peers,
             sessions: Sessions::default(),
+            is_stale: Default::default(),
             tell_all: TellAll::default(),
             installs: Installs::default(),
             changes: Changes::default(),

@@ -19,7 +19,7 @@ use storage::compaction::{
     Choice, Clean, CleanError, CleanOptions, CleanStats, LastBatch, Progress, SegmentFacts, choose,
 };
 use storage::journal::{GroupId, Record};
-use storage::log::{HeaderWalk, LogError, Replacement, Step};
+use storage::log::{HeaderWalk, LogConfig, LogError, Replacement, Step};
 use storage::planted::{Bug, is_planted};
 
 use super::removals::Removals;
@@ -116,9 +116,16 @@ pub struct CleanRound {
     partition: Arc<Partition>,
     clean: Clean,
     counted: CleanStats,
+    /// When the round was planned and with which settings, until the controller has confirmed them.
+    unconfirmed: Option<(u64, Arc<LogConfig>)>,
 }
 
 impl CleanRound {
+    /// Whether the last step did nothing because the topic's settings are not confirmed yet. Pause before the next one.
+    pub fn awaits_confirmation(&self) -> bool {
+        self.unconfirmed.is_some()
+    }
+
     /// The partition.
     pub fn partition(&self) -> &Arc<Partition> {
         &self.partition
@@ -129,6 +136,8 @@ impl CleanRound {
 struct Candidate {
     partition: Arc<Partition>,
     choice: Choice,
+    /// Read before the choice was made.
+    config: Arc<LogConfig>,
 }
 
 impl Cleaner {
@@ -169,12 +178,19 @@ impl Cleaner {
         self.counters
             .last_look_ms
             .store(self.ground.clock.monotonic_ms(), Ordering::Relaxed);
+        if !self.has_lease() {
+            return None;
+        }
         let mut due = self.candidates(now_ms);
         due.retain(|it| it.choice.is_due(&it.partition.settings().log.compaction));
         // The filthiest first; where two are alike, the first.
         due.sort_by(|a, b| b.choice.dirty_ratio().total_cmp(&a.choice.dirty_ratio()));
         let candidate = due.into_iter().find(|candidate| self.is_ready(candidate))?;
-        let Candidate { partition, choice } = candidate;
+        let Candidate {
+            partition,
+            choice,
+            config: log,
+        } = candidate;
         if !self.work.lock().at_work.insert(partition.id) {
             return None;
         }
@@ -184,7 +200,6 @@ impl Cleaner {
             self.work.lock().at_work.remove(&partition.id);
             return None;
         }
-        let log = partition.settings().log.clone();
         let options = CleanOptions {
             now_ms,
             // From now on, whichever clock is right.
@@ -209,7 +224,12 @@ impl Cleaner {
             partition,
             clean,
             counted: CleanStats::default(),
+            unconfirmed: Some((self.ground.clock.monotonic_ms(), log)),
         })
+    }
+
+    fn has_lease(&self) -> bool {
+        self.ground.lease.is_valid(self.ground.clock.monotonic_ms())
     }
 
     /// Makes sure that the journal knows, durably, of the partition's last cleaned segment that it is in its place. There
@@ -230,6 +250,17 @@ impl Cleaner {
     /// Goes on with a round for about `budget` bytes read and written. Answers the round while there is more to do, and the
     /// bytes.
     pub fn step(&self, mut round: CleanRound, budget: u64) -> (Option<CleanRound>, u64) {
+        if let Some((planned_ms, config)) = &round.unconfirmed {
+            let is_confirmed = self.ground.lease.confirms(*planned_ms);
+            if !is_confirmed && self.has_lease() {
+                return (Some(round), 0);
+            }
+            if !is_confirmed || round.partition.settings().log != *config {
+                self.abandon(round);
+                return (None, 0);
+            }
+            round.unconfirmed = None;
+        }
         if round.partition.is_closed() || !round.partition.settings().log.compact {
             self.abandon(round);
             return (None, 0);
@@ -299,11 +330,16 @@ impl Cleaner {
             if !self.may_be_tried(partition) {
                 continue;
             }
+            let config = partition.settings().log.clone();
             match self.choose(partition, now_ms) {
                 Ok(Some(choice)) => {
                     max_dirty = max_dirty.max(choice.dirty_ratio());
                     let partition = partition.clone();
-                    found.push(Candidate { partition, choice });
+                    found.push(Candidate {
+                        partition,
+                        choice,
+                        config,
+                    });
                 }
                 Ok(None) => {}
                 Err(error) => self.leave_out(partition, &error),
@@ -359,7 +395,7 @@ impl Cleaner {
 
     /// Whether a round over it can begin. What is not durable yet in the segment that stays is with the next flush.
     fn is_ready(&self, candidate: &Candidate) -> bool {
-        let Candidate { partition, choice } = candidate;
+        let Candidate { partition, choice, .. } = candidate;
         // Who is away gets entries when it is back, and not all files. A disk that would be full before long does not wait for that.
         let room = self.room.of(partition);
         if partition.awaits_replica(self.ground.clock.monotonic_ms()) && room.has_for(partition.reader().size()) {

@@ -1,12 +1,14 @@
 //! Retention: segments whose records have expired go, and those below a log start that was moved by request.
 //!
-//! Order: the segment that stays is synced, and its name; then the journal is told; then the old ones go.
+//! Order: the controller [confirms](crate::metadata::lease) the settings; the segment that stays is synced, and its name; then the
+//! journal is told; then the old ones go.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use storage::journal::{GroupId, Record};
+use storage::log::LogConfig;
 
 use super::removals::Removals;
 use super::segments::Segments;
@@ -23,8 +25,18 @@ pub(crate) struct Retention {
     pub(super) flusher: Arc<Flusher>,
     removals: Arc<Removals>,
     segments: Arc<Segments>,
+    /// Decisions whose settings are not confirmed yet.
+    unconfirmed: Mutex<BTreeMap<GroupId, Expiry>>,
     /// Partitions with expired segments, and the base offset of the first that stays.
     to_trim: Mutex<BTreeMap<GroupId, (Arc<Partition>, i64)>>,
+}
+
+/// The segments below `base` had expired at `decided_ms`, according to `config`.
+struct Expiry {
+    partition: Arc<Partition>,
+    base: i64,
+    config: Arc<LogConfig>,
+    decided_ms: u64,
 }
 
 impl Retention {
@@ -40,6 +52,7 @@ impl Retention {
             flusher,
             removals,
             segments,
+            unconfirmed: Mutex::default(),
             to_trim: Mutex::default(),
         }
     }
@@ -54,18 +67,42 @@ impl Retention {
     /// Decides which segments have expired in a directory. They go once the log is synced into the segment that stays.
     pub(crate) fn run(&self, dir: &LogDir) {
         let now = self.segments.settled_wall_ms();
+        self.take_confirmed();
         for partition in self.held.topics.load_full().partitions_in(dir) {
-            let base = partition.with_replica(|replica| replica.expired_before(now)).flatten();
-            if let Some(base) = base {
+            // Settings change under the replica's lock.
+            let decided = partition.with_replica(|replica| {
+                let base = replica.expired_before(now)?;
+                Ok(base.map(|base| (base, partition.settings().log.clone())))
+            });
+            if let Some((base, config)) = decided.flatten() {
                 self.flusher.push(partition, Urgency::Now);
-                self.trim_later(partition, base);
+                let expiry = Expiry {
+                    partition: partition.clone(),
+                    base,
+                    config,
+                    decided_ms: self.ground.clock.monotonic_ms(),
+                };
+                // Keep the earlier decision, or frequent checks would always be ahead of their confirmation.
+                self.unconfirmed.lock().entry(partition.id).or_insert(expiry);
             }
         }
         self.trim(dir);
     }
 
+    /// Schedules the confirmed decisions, and drops those whose settings turned out to have changed.
+    fn take_confirmed(&self) {
+        let is_confirmed = |_: &GroupId, it: &mut Expiry| self.ground.lease.confirms(it.decided_ms);
+        let confirmed: Vec<_> = self.unconfirmed.lock().extract_if(.., is_confirmed).collect();
+        for (_, expiry) in confirmed {
+            if expiry.partition.settings().log == expiry.config {
+                self.trim_later(&expiry.partition, expiry.base);
+            }
+        }
+    }
+
     /// Removes expired segments where the successor is durable: one sync of the journal for all.
     pub(crate) fn trim(&self, dir: &LogDir) {
+        self.take_confirmed();
         let _no_replacement = self.segments.change(dir);
         let is_there = |_: &GroupId, (it, _): &mut (Arc<Partition>, i64)| it.dir().place == dir.place;
         let waiting: BTreeMap<_, _> = self.to_trim.lock().extract_if(.., is_there).collect();

@@ -122,7 +122,9 @@ impl Member {
         });
         // As a broker, which registers before it serves.
         process.begin(async move {
-            tables.know_newest().await;
+            while tables.know_newest().await.is_err() {
+                wires.pause(20).await;
+            }
             tables.join(wires);
             node.set_observer(Arc::new(Observer(Arc::downgrade(&tables))));
         });

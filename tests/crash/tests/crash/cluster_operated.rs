@@ -5,12 +5,16 @@ use std::net::TcpStream;
 
 use crash_tests::cluster::{Cluster, create_topic};
 
+fn page(cluster: &Cluster, id: i32, path: &str) -> String {
+    let mut stream = TcpStream::connect(cluster.admin(id)).unwrap();
+    write!(stream, "GET {path} HTTP/1.0\r\n\r\n").unwrap();
+    std::io::read_to_string(stream).unwrap()
+}
+
 /// Waits until what a broker's admin listener answers is so.
 fn await_page(cluster: &Cluster, id: i32, path: &str, is_so: impl Fn(&str) -> bool) {
     cluster.await_that(&format!("{path} of node {id} says so"), || {
-        let mut stream = TcpStream::connect(cluster.admin(id)).unwrap();
-        write!(stream, "GET {path} HTTP/1.0\r\n\r\n").unwrap();
-        let page = std::io::read_to_string(stream).unwrap();
+        let page = page(cluster, id, path);
         if is_so(&page) { Ok(()) } else { Err(page) }
     });
 }
@@ -36,6 +40,7 @@ fn nodes_that_know_only_addresses_are_one_cluster_and_ready_while_they_have_a_ma
     }
     cluster.start_together(&[1, 2, 3]);
     create_topic(cluster.any(), "t", (3, 3), &[]);
+    create_topic(cluster.any(), "pair", (3, 2), &[]);
     cluster.await_whole();
     (1..=3).for_each(|id| await_readiness(&cluster, id, "200"));
 
@@ -52,6 +57,12 @@ fn nodes_that_know_only_addresses_are_one_cluster_and_ready_while_they_have_a_ma
         counts.any(|count| count != "0")
     });
     await_readiness(&cluster, last, "200");
+    cluster.await_that("a survivor is ready although it has a leaderless partition", || {
+        let pages = [next, last].map(|id| page(&cluster, id, "/readyz"));
+        let are_ready = pages.iter().all(|page| page.split(' ').nth(1) == Some("200"));
+        let is_listed = pages.iter().any(|page| page.contains("leaderless pair-"));
+        (are_ready && is_listed).then_some(()).ok_or(pages.concat())
+    });
     cluster.await_that("health names the node that is gone", || {
         let said = cluster.tool(last, &["cluster", "health"]).err().unwrap_or_default();
         let is_named = said.contains(&format!("problem  broker {leader}: "));

@@ -214,3 +214,21 @@ fn a_leader_that_is_not_heard_is_known_through_a_third_node() {
         (epochs.0 == epochs.1).then_some(()).ok_or(format!("{epochs:?}"))
     });
 }
+
+#[test]
+fn a_stopped_broker_leaves_the_metadata_before_its_session_expires() {
+    let mut cluster = Cluster::start(3, |_| vec![("broker.session.timeout.ms", "600000".to_owned())]);
+    let await_brokers = |cluster: &Cluster, expected: &[i32]| {
+        cluster.await_that("Metadata lists the brokers that run", || {
+            let brokers = cluster.connect(1).call(&MetadataRequest::default()).unwrap().brokers;
+            let ids: BTreeSet<_> = brokers.iter().map(|broker| broker.node_id.0).collect();
+            ids.iter().eq(expected).then_some(()).ok_or(format!("{ids:?}"))
+        });
+    };
+    cluster.await_whole();
+    cluster.end(3);
+    await_brokers(&cluster, &[1, 2]);
+    cluster.restart(3);
+    await_brokers(&cluster, &[1, 2, 3]);
+    cluster.stop();
+}

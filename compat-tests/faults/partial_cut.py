@@ -1,0 +1,201 @@
+"""Cuts only the link between the controller and one other node, and checks that changes acknowledged meanwhile are in force."""
+
+import argparse
+import http.client
+import json
+import secrets
+import shutil
+import socket
+import struct
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+from harness import paths
+from harness.process import Failure
+
+from .machines import CLIENT_PORT, Network, host
+from .nodes import Node
+
+NUMBERS = [1, 2, 3]
+TIMEOUT_SECONDS = 120
+# Records and rows expire after this time until the change.
+EXPIRY_MS = 2000
+KEYS = [f"key-{number}" for number in range(24)]
+SETTINGS = {"log.retention.check.interval.ms": "200", "auto.create.topics.enable": "true", "default.replication.factor": "3"}
+AUTHORIZER = {
+    "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "allow.everyone.if.no.acl.found": "true",
+}
+
+
+class Cluster:
+    """Three nodes. `cut` names them by their roles: `stale` cannot reach `controller`, and `bridge` reaches both."""
+
+    controller: Node
+    stale: Node
+    bridge: Node
+
+    def __init__(self, directory: Path, network: Network, settings: dict[str, str]):
+        directory.mkdir()
+        secret = directory / "secret"
+        secret.touch(0o600)
+        secret.write_text(secrets.token_hex())
+        self.network = network
+        self.nodes = {number: Node(number, NUMBERS, directory, secret, network) for number in NUMBERS}
+        for node in self.nodes.values():
+            node.settings |= SETTINGS | settings
+
+    def await_whole(self) -> None:
+        for node in self.nodes.values():
+            wait("the cluster is whole", lambda node=node: not node.lacks())
+
+    def await_balanced(self) -> None:
+        """Every topic has one partition per node, so each node then leads a part of each."""
+        self.await_whole()
+        wait("the preferred replicas lead", lambda: len({node["leads"] for node in status(self.nodes[1])["nodes"]}) == 1)
+
+    def cut(self) -> None:
+        self.await_balanced()
+        self.controller = self.nodes[status(self.nodes[1])["controller"]]
+        self.stale, self.bridge = (node for node in self.nodes.values() if node is not self.controller)
+        self.separate(self.controller, self.stale)
+
+    def separate(self, one: Node, other: Node) -> None:
+        self.network.cut([one.number], [other.number])
+        self.network.cut([other.number], [one.number])
+
+
+@contextmanager
+def running(directory: Path, network: Network, settings: dict[str, str]) -> Iterator[Cluster]:
+    cluster = Cluster(directory, network, settings)
+    try:
+        for node in cluster.nodes.values():
+            node.launch()
+        cluster.await_whole()
+        yield cluster
+    finally:
+        network.heal()
+        for node in cluster.nodes.values():
+            node.kill()
+            node.disk.remove()
+
+
+def wait(what: str, is_so: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + TIMEOUT_SECONDS
+    while not is_so():
+        if time.monotonic() > deadline:
+            raise Failure(f"timed out waiting until {what}")
+        time.sleep(0.2)
+
+
+def expect(what: str, found: object, expected: object) -> None:
+    if found != expected:
+        raise Failure(f"{what}: expected {expected!r}, found {found!r}")
+
+
+def request(node: Node, method: str, path: str, body: object = None) -> tuple[int, bytes]:
+    with closing(http.client.HTTPConnection(node.listens, timeout=TIMEOUT_SECONDS)) as connection:
+        connection.request(method, path, None if body is None else json.dumps(body))
+        response = connection.getresponse()
+        return response.status, response.read()
+
+
+def status(node: Node) -> dict:
+    return json.loads(request(node, "GET", "/cluster")[1])
+
+
+def weir(node: Node, command: str, stdin: str = "") -> str:
+    done = subprocess.run([node.binary, *command.split(), "--bootstrap-server", node.listens], input=stdin, capture_output=True,
+                          text=True, timeout=TIMEOUT_SECONDS)
+    if done.returncode:
+        raise Failure(f"weir {command}: {done.stdout}{done.stderr}")
+    return done.stdout
+
+
+def create(node: Node, topic: str, *configs: str) -> None:
+    weir(node, f"topic create {topic} --partitions 3 --replication-factor 3 " + " ".join(f"--config {it}" for it in configs))
+
+
+def answers_kafka(node: Node) -> bool:
+    """Whether an ApiVersions request gets a response."""
+    with socket.create_connection((host(node.number), CLIENT_PORT), TIMEOUT_SECONDS) as connection:
+        connection.sendall(struct.pack(">ihhih", 10, 18, 0, 1, -1))
+        return bool(connection.recv(4))
+
+
+def settings_are_in_force(cluster: Cluster) -> None:
+    create(cluster.nodes[1], "events", f"retention.ms={EXPIRY_MS}")
+    create(cluster.nodes[1], "users", "cleanup.policy=compact", "kv.enable=true", f"kv.ttl.ms={EXPIRY_MS}")
+    cluster.cut()
+    bridge, stale = cluster.bridge, cluster.stale
+    weir(bridge, "config set retention.ms=-1 --topic events")
+    weir(bridge, "produce events -K =", "".join(f"{key}={key}\n" for key in KEYS))
+    weir(bridge, "config set kv.ttl.ms=-1 kv.indexes=email:unique --topic users")
+    # Once the stale node has transferred its leaderships, the leaders that check unique values all reach each other.
+    wait("the stale node leads nothing", lambda: all(it["leads"] == 0 for it in status(bridge)["nodes"] if it["id"] == stale.number))
+    for key in KEYS:
+        wait(f"{key} is written", lambda key=key: request(bridge, "PUT", f"/kv/users/{key}", {"email": key})[0] == 200)
+        expect("a duplicate", request(bridge, "PUT", f"/kv/users/other-{key}", {"email": key})[0], 409)
+
+    expect("a new table", request(bridge, "PUT", "/kv/new/ana", {})[0], 200)
+    expect("its row at the stale node", request(stale, "GET", "/kv/new/ana")[0], 503)
+    weir(bridge, "topic delete new --yes")
+
+    # Each replica applies retention by itself, so the stale node has to lead again to show what it kept.
+    time.sleep(2 * EXPIRY_MS / 1000)
+    cluster.network.heal()
+    cluster.await_balanced()
+    expect("the records", sorted(weir(bridge, "consume events --exit").split()), sorted(KEYS))
+    expect("the rows", json.loads(request(stale, "GET", "/kv/users?count")[1]), {"count": len(KEYS)})
+
+
+def a_watch_on_an_isolated_node_ends(cluster: Cluster) -> None:
+    with closing(http.client.HTTPConnection(cluster.stale.listens, timeout=TIMEOUT_SECONDS)) as connection:
+        connection.request("GET", "/kv/users?watch")
+        response = connection.getresponse()
+        expect("the watch", response.status, 200)
+        cluster.separate(cluster.stale, cluster.controller)
+        cluster.separate(cluster.stale, cluster.bridge)
+        wait("the watch ends", lambda: not response.readline())
+
+
+def a_revoked_permission_is_in_force(cluster: Cluster) -> None:
+    create(cluster.nodes[1], "users", "cleanup.policy=compact", "kv.enable=true")
+    expect("a write", request(cluster.nodes[1], "PUT", "/kv/users/ana", {})[0], 200)
+    cluster.cut()
+    expect("Kafka before the change", answers_kafka(cluster.stale), True)
+    weir(cluster.bridge, "acl deny * read topic:users")
+    expect("a read at the stale node", request(cluster.stale, "GET", "/kv/users/ana")[0], 503)
+    expect("Kafka at the stale node", answers_kafka(cluster.stale), False)
+    expect("a read elsewhere", request(cluster.bridge, "GET", "/kv/users/ana")[0], 403)
+    cluster.network.heal()
+    wait("the node has caught up", lambda: request(cluster.stale, "GET", "/kv/users/ana")[0] == 403)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="python3 -m faults.partial_cut", description=__doc__)
+    parser.add_argument("--weir", type=Path, default=paths.WEIR, help="the binary (target/release/weir)")
+    Node.binary = parser.parse_args().weir.resolve()
+    directory = paths.TARGET / "faults" / "partial-cut"
+    shutil.rmtree(directory, ignore_errors=True)
+    directory.mkdir(parents=True)
+    try:
+        network = Network(directory, NUMBERS)
+        with running(directory / "open", network, {}) as cluster:
+            settings_are_in_force(cluster)
+            a_watch_on_an_isolated_node_ends(cluster)
+        with running(directory / "authorizer", network, AUTHORIZER) as cluster:
+            a_revoked_permission_is_in_force(cluster)
+    except Failure as failure:
+        print(f"partial cut: {failure}\nlogs are in {directory}", file=sys.stderr)
+        return 1
+    print("partial cut: settings, indexes and ACLs were in force")
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
