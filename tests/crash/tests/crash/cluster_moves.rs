@@ -10,7 +10,7 @@ use crash_tests::cluster::{Cluster, Setting, create_topic, hurried};
 use crash_tests::payload;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::{
-    AlterPartitionReassignmentsRequest, BrokerId, DescribeQuorumRequest, MetadataRequest, TopicName,
+    AlterPartitionReassignmentsRequest, BrokerId, DescribeClusterRequest, DescribeQuorumRequest, TopicName,
     describe_quorum_request,
 };
 use kafka_protocol::protocol::StrBytes;
@@ -192,7 +192,11 @@ fn the_cleaner_waits_for_a_replica_that_is_away() {
         "{:?}",
         sizes(&cluster)
     );
-    let brokers = cluster.connect(1).call(&MetadataRequest::default()).unwrap().brokers;
+    let brokers = cluster
+        .connect(1)
+        .call(&DescribeClusterRequest::default())
+        .unwrap()
+        .brokers;
     assert_eq!(brokers.len(), 3, "its session has not ended");
 
     cluster.restart(3);

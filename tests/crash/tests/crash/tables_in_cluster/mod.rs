@@ -483,7 +483,10 @@ fn a_read_forwarded_to_a_frozen_leader_is_retried_at_its_successor() {
     let mut client = Client::open(cluster.address(outsider)).unwrap();
     client.put(Door::Http, "a", 1).unwrap();
 
-    let frozen = cluster.describe(outsider, TABLE).partitions[0].leader_id.0;
+    let topic = cluster.await_topic(outsider, TABLE, "it has a leader", |topic| {
+        topic.partitions.first().is_some_and(|it| it.leader_id.0 > 0)
+    });
+    let frozen = topic.partitions[0].leader_id.0;
     cluster.pause(frozen);
     let read = client.get(Door::Http, "a");
     cluster.resume(frozen);
