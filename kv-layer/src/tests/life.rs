@@ -180,17 +180,18 @@ pub(crate) fn open_node(disk: &SimulatedDisk, clock: &Arc<TestClock>, node_id: i
     open.run().unwrap()
 }
 
+pub(crate) const CLEANER: CleanerSettings = CleanerSettings {
+    map_bytes: 1 << 20,
+    load_factor: 0.9,
+    io_bytes: 64 << 10,
+    max_decompressed: 1 << 20,
+    secret: (1, 2),
+};
+
 /// Has the cleaner do all that it can.
 pub(crate) fn clean(node: &Node) {
-    let settings = CleanerSettings {
-        map_bytes: 1 << 20,
-        load_factor: 0.9,
-        io_bytes: 64 << 10,
-        max_decompressed: 1 << 20,
-        secret: (1, 2),
-    };
     let cleaner = node.cleaner();
-    while let Some(mut round) = cleaner.begin(&settings) {
+    while let Some(mut round) = cleaner.begin(&CLEANER) {
         while let Some(more) = cleaner.step(round, 500).0 {
             round = more;
         }

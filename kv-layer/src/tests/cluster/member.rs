@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use storage::disk::{Disk, SimulatedDisk};
 use tokio::sync::oneshot;
 
-use crate::tests::life::{TestClock, open_node};
+use crate::tests::life::{CLEANER, TestClock, open_node};
 use crate::{Lost, Network, Tables, Task};
 
 /// Who waits for an answer. Dropped, he learns that the connection has broken.
@@ -149,6 +149,21 @@ impl node::TopicObserver for Observer {
 }
 
 impl Process {
+    /// Runs the cleaner as a task, because each round waits for the controller to confirm its settings.
+    pub(super) fn begin_cleaning(&self) {
+        let (node, wires) = (self.node.clone(), self.wires.clone());
+        self.wires.spawn(Box::pin(async move {
+            while let Some(mut round) = node.cleaner().begin(&CLEANER) {
+                while let Some(more) = node.cleaner().step(round, 500).0 {
+                    if more.awaits_confirmation() {
+                        wires.pause(1).await;
+                    }
+                    round = more;
+                }
+            }
+        }));
+    }
+
     /// Once it serves.
     pub(super) fn tables(&self) -> Option<Arc<Tables>> {
         self.node.has_observer().then(|| self.tables.clone())

@@ -29,7 +29,6 @@ use crate::Lost;
 use crate::apply::for_each_batch;
 use crate::spread::DECISIONS;
 use crate::tests::history::{Logs, check};
-use crate::tests::life::clean;
 
 const NODES: i32 = 3;
 /// Milliseconds of a step.
@@ -203,7 +202,7 @@ impl World {
             25..30 => {
                 self.process(id)
                     .filter(|it| it.tables().is_some())
-                    .inspect(|it| clean(&it.node));
+                    .inspect(|it| it.begin_cleaning());
                 "cleans".to_owned()
             }
             30 if self.away.is_none() => {
