@@ -84,6 +84,29 @@ impl Table {
         has_to
     }
 
+    /// Waits for a state of a rule. Only the leader advances that state, so the wait fails once this node no longer leads.
+    pub(super) async fn wait_as_leader(&self, rule: &Rule, is_reached: impl Fn(&UniqueState) -> bool) -> Result<()> {
+        let mut states = rule.state.subscribe();
+        let state = states.wait_for(|state| is_reached(state) || self.is_follower()).await;
+        match state.is_ok_and(|state| is_reached(&state)) {
+            true => Ok(()),
+            false => Err(self.led_elsewhere()),
+        }
+    }
+
+    /// Ends those waits. To be called periodically.
+    pub(super) fn wake_waiters_if_follower(&self) {
+        if self.is_follower() {
+            for rule in self.uniques.0.load().iter() {
+                rule.state.send_modify(|_| ());
+            }
+        }
+    }
+
+    fn is_follower(&self) -> bool {
+        self.has_company() && self.partition.leader_epoch().is_none()
+    }
+
     fn is_due(&self, rule: &Rule) -> bool {
         let tending = rule.tending.lock();
         if !self.holds_office() || tending.is_busy || self.node.clock().monotonic_ms() < tending.not_before {

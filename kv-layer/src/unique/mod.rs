@@ -297,10 +297,8 @@ impl Table {
         self.check_values(writes).await?;
         let rules = self.uniques.0.load_full();
         for rule in rules.iter() {
-            let mut told = rule.state.subscribe();
-            let _ = told
-                .wait_for(|state| !state.do_writes_wait() || state.is_settled())
-                .await;
+            self.wait_as_leader(rule, |state| !state.do_writes_wait() || state.is_settled())
+                .await?;
             let state = rule.state.borrow().clone();
             if state.do_writes_wait() {
                 return Err(Error::Unavailable(format!("the unique index {}: {state}", rule.name)));

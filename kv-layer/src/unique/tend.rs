@@ -76,6 +76,7 @@ impl Tables {
         let mut tables: Vec<_> = tables.into_iter().map(|(table, _)| table).collect();
         for table in &tables {
             table.forget_unfetched();
+            table.wake_waiters_if_follower();
             table.survey_if_due();
         }
         tables.retain(|table| table.has_to_tend());

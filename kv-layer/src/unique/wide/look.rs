@@ -63,8 +63,8 @@ impl Table {
     pub(super) async fn built_for(&self, sought: &Sought) {
         for (name, _) in &sought.0 {
             if let Some(rule) = self.rule_named(name) {
-                // It lives as long as its rule.
-                _ = rule.state.subscribe().wait_for(UniqueState::is_settled).await;
+                // The lookup that follows reports a lost leadership.
+                _ = self.wait_as_leader(&rule, UniqueState::is_settled).await;
             }
         }
     }
