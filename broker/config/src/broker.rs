@@ -348,6 +348,15 @@ impl BrokerConfig {
         self.node.settings()
     }
 
+    /// Why this broker must not start on a new data directory: its settings are for one of several brokers, but make it join none.
+    /// `local` returns those addresses of a host name that belong to this machine.
+    pub fn refusal_to_start_alone(&self, local: &dyn Fn(&str) -> Vec<std::net::IpAddr>) -> Option<String> {
+        match self.cluster {
+            None => lone_node::refusal(self.settings(), self.node_id, local),
+            Some(_) => None,
+        }
+    }
+
     /// What was set and has no effect, a sentence each, to be logged once at start.
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = super::warnings::without_effect(self.settings());

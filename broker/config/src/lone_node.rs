@@ -1,14 +1,84 @@
-//! What in the configuration of a node that is alone hints at others: it is warned about.
+//! Settings of a single broker that were written for one broker among several.
+//!
+//! Brokers that share such settings would each form a healthy cluster of their own, and split their clients' data. So clear
+//! evidence refuses a new data directory; weaker hints, and existing directories, get a warning.
 
+use std::net::IpAddr;
+
+use super::HostPort;
 use super::settings::Settings;
 
 const VOTERS: &str = "controller.quorum.voters";
+const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
+const ZOOKEEPER: &str = "zookeeper.connect";
+/// Settings that are above 1 only if there are several brokers.
+const REPLICA_COUNTS: [&str; 2] = ["default.replication.factor", "min.insync.replicas"];
+
+/// Those addresses of a host name that belong to this machine.
+pub(super) type LocalAddresses<'a> = &'a dyn Fn(&str) -> Vec<IpAddr>;
+
+/// Why a new broker must not start alone with these settings.
+pub(super) fn refusal(settings: &Settings, node_id: i32, local: LocalAddresses<'_>) -> Option<String> {
+    let (name, evidence) = match (&settings.list(VOTERS)[..], &settings.list(BOOTSTRAP)[..]) {
+        ([voter, ..], _) if !is(voter, node_id) => (VOTERS, format!("names only {voter}, and this is node {node_id}")),
+        ([], [server, ..]) if is_another_node(settings, node_id, &server.parse().ok()?, local) => {
+            (BOOTSTRAP, format!("names only {server}, which is another node"))
+        }
+        ([], []) => (ZOOKEEPER, shared_zookeeper(settings, node_id)?),
+        _ => return None,
+    };
+    Some(format!(
+        "{}: {name} {evidence}. This broker would join nobody and form a separate cluster. For one cluster, give every broker the \
+         same list of all brokers: {VOTERS}=1@HOST1:9093,2@HOST2:9093,3@HOST3:9093 (--cluster). For a single broker, remove the \
+         setting or add `--set {name}=`",
+        settings.origin(name)
+    ))
+}
+
+/// Kafka's own file has this node as the only entry, so the address has to be compared with where this node would listen.
+fn is_another_node(settings: &Settings, node_id: i32, server: &HostPort, local: LocalAddresses<'_>) -> bool {
+    let (here, advertised) = (local(&server.host), addresses(&settings.list("advertised.listeners")));
+    let is_this_machine = !here.is_empty() || advertised.iter().any(|own| own.host == server.host);
+    // The first node keeps working if only the ports of its listeners were changed.
+    if is_this_machine && node_id <= 1 {
+        return false;
+    }
+    let hidden = settings.hidden().iter().filter(|it| it.name == "listeners");
+    let mut listeners = settings.list("listeners");
+    listeners.extend(hidden.flat_map(|it| it.value.split(',').map(str::to_owned)));
+    listeners.extend(settings.text("weir.peer.listen"));
+    let is_at = |own: &HostPort| match own.host.as_str() {
+        "" | "0.0.0.0" | "::" | "[::]" => is_this_machine,
+        host => host == server.host || local(host).iter().any(|address| here.contains(address)),
+    };
+    !addresses(&listeners)
+        .iter()
+        .any(|own| own.port == server.port && is_at(own))
+}
+
+fn addresses(listeners: &[String]) -> Vec<HostPort> {
+    let address = |listener: &String| listener.rsplit("://").next()?.trim().parse().ok();
+    listeners.iter().filter_map(address).collect()
+}
+
+/// Kafka's old files for a single broker have one ZooKeeper and the id 0 or 1.
+fn shared_zookeeper(settings: &Settings, node_id: i32) -> Option<String> {
+    let zookeepers = settings.text(ZOOKEEPER).filter(|text| !text.is_empty())?;
+    let evidence = match REPLICA_COUNTS.into_iter().find(|name| settings.int(name) > 1) {
+        _ if node_id > 1 => format!("this is node {node_id}"),
+        _ if zookeepers.contains(',') => "it names an ensemble".to_owned(),
+        name => format!("{} is above 1", name?),
+    };
+    Some(format!(
+        "is not used by Weir, and there seem to be other brokers: {evidence}"
+    ))
+}
 
 /// Sentences for what may mean that there are other nodes.
 pub(super) fn warnings(settings: &Settings, node_id: i32) -> Vec<String> {
     let roles = settings.list("process.roles");
     let voters = settings.list(VOTERS);
-    let zookeepers = settings.text("zookeeper.connect").unwrap_or_default();
+    let zookeepers = settings.text(ZOOKEEPER).unwrap_or_default();
     let hints = [
         (
             "process.roles",
@@ -22,7 +92,7 @@ pub(super) fn warnings(settings: &Settings, node_id: i32) -> Vec<String> {
             VOTERS,
             !voters.is_empty() && !voters.iter().any(|voter| is(voter, node_id)),
         ),
-        ("zookeeper.connect", zookeepers.contains(',')),
+        (ZOOKEEPER, zookeepers.contains(',')),
     ];
     let factor = settings.int("default.replication.factor");
     let too_many = (factor > 1).then(|| {

@@ -1,5 +1,6 @@
 //! The data directories: made, locked, and opened as a node.
 
+use std::net::{IpAddr, ToSocketAddrs, UdpSocket};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,6 +19,22 @@ use crate::peers::Cluster;
 
 /// Bytes kept free on the disk for the journal, offsets and deletions.
 const RESERVE_BYTES: u64 = 64 << 20;
+
+/// Refuses to found a cluster by accident. A directory that has run alone before keeps starting.
+pub(super) fn check_not_alone_by_mistake(config: &BrokerConfig) -> Result<(), ServeError> {
+    if config.data_dir.join(META).exists() {
+        return Ok(());
+    }
+    let refusal = config.refusal_to_start_alone(&local_addresses);
+    refusal.map_or(Ok(()), |refusal| Err(ServeError::NotAlone(refusal)))
+}
+
+/// Those addresses of a host that belong to this machine: only they can be bound.
+fn local_addresses(host: &str) -> Vec<IpAddr> {
+    let addresses = (host, 0).to_socket_addrs().into_iter().flatten();
+    let local = addresses.filter(|address| UdpSocket::bind(address).is_ok());
+    local.map(|address| address.ip()).collect()
+}
 
 pub(super) fn lock(config: &BrokerConfig) -> Result<DirLock, ServeError> {
     let path = config.data_dir.clone();

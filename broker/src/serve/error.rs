@@ -33,6 +33,9 @@ pub enum ServeError {
         /// What is wrong.
         problem: String,
     },
+    /// The settings are for one of several brokers, but make this one join none.
+    #[error("{0}")]
+    NotAlone(String),
     /// A socket.
     #[error("cannot listen on {address}: {source}: {}choose another with {flag}", in_use_hint(.source))]
     Listen {

@@ -85,6 +85,9 @@ pub fn run(args: &ServeArgs) -> Result<(), ServeError> {
         Some(folder) => args.in_dir(folder.data_dir()).load(&host_name())?,
         None => args.load(&host_name())?,
     });
+    if folder.is_none() {
+        data_dir::check_not_alone_by_mistake(&config)?;
+    }
     for warning in config.warnings() {
         tracing::warn!("{warning}");
     }

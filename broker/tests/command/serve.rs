@@ -37,6 +37,25 @@ fn a_host_that_cannot_be_looked_up_is_named() {
     );
 }
 
+#[test]
+fn a_new_node_does_not_found_a_cluster_of_its_own_by_mistake() {
+    let data = tempfile::tempdir().unwrap();
+    let mut command = serve(data.path());
+    command.args([
+        "--node-id",
+        "2",
+        "--set",
+        "controller.quorum.bootstrap.servers=127.0.0.1:9093",
+    ]);
+    let output = command.output().unwrap();
+    let said = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(
+        !output.status.success() && said.contains("list of all brokers"),
+        "{said}"
+    );
+    assert_eq!(std::fs::read_dir(data.path()).unwrap().count(), 0);
+}
+
 /// Whether SIGTERM no longer just ends the process.
 fn catches_term(process: &Child) -> bool {
     let status = std::fs::read_to_string(format!("/proc/{}/status", process.id())).unwrap();

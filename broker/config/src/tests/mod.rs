@@ -5,6 +5,7 @@ mod describe;
 mod hint;
 mod java_properties;
 mod listeners;
+mod lone_node;
 mod properties;
 mod topic;
 
