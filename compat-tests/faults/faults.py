@@ -64,7 +64,7 @@ class Faults:
         left, right = others[::2], others[1::2]
         self._note("bridged partition", f"between {left} and {right}")
         self._separate(left, right)
-        self._hold(len(left), may_part_leaders=True)
+        self._hold(len(left))
         self._scene.network.heal()
 
     def full_disk(self) -> None:
@@ -144,7 +144,7 @@ class Faults:
     def _hold(self, without: int, may_part_leaders: bool = False) -> None:
         """A fault of a minority lasts a while, and then until clients have got around it.
 
-        Transactions cannot where two nodes that both go on leading do not reach each other: one may be their coordinator.
+        Transactions cannot where two nodes that both go on leading do not reach each other, not even through a third: one may be their coordinator.
         """
         self._scene.watch(self._random.choice(HOLD_SECONDS))
         if not self._awaits_clients or (may_part_leaders and self._scene.has_transactions):

@@ -1,4 +1,7 @@
-"""Cuts only the link between the controller and one other node, and checks that changes acknowledged meanwhile are in force."""
+"""Cuts only the link between the controller and one other node.
+
+The third node relays, and everything keeps working. With relaying disabled, changes acknowledged meanwhile are still in force.
+"""
 
 import argparse
 import http.client
@@ -26,6 +29,7 @@ TIMEOUT_SECONDS = 120
 EXPIRY_MS = 2000
 KEYS = [f"key-{number}" for number in range(24)]
 SETTINGS = {"log.retention.check.interval.ms": "200", "auto.create.topics.enable": "true", "default.replication.factor": "3"}
+NO_RELAY = {"weir.peer.relay.enable": "false"}
 AUTHORIZER = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "allow.everyone.if.no.acl.found": "true",
@@ -127,6 +131,34 @@ def answers_kafka(node: Node) -> bool:
         return bool(connection.recv(4))
 
 
+def health(node: Node) -> set[str]:
+    done = subprocess.run([node.binary, "cluster", "health", "--output", "json", "--bootstrap-server", node.listens],
+                          capture_output=True, timeout=TIMEOUT_SECONDS)
+    return {finding["kind"] for finding in json.loads(done.stdout)["findings"]}
+
+
+def the_third_node_relays(cluster: Cluster) -> None:
+    create(cluster.nodes[1], "users", "cleanup.policy=compact", "kv.enable=true", "kv.indexes=email:unique")
+    cluster.cut()
+    ends = (cluster.controller, cluster.stale)
+    for node, other in (ends, ends[::-1]):
+        route = [{"from": node.number, "to": other.number, "through": cluster.bridge.number}]
+        wait("the link is relayed", lambda node=node, route=route: status(node)["relayed"] == route)
+    cluster.await_balanced()
+    expect("health tells of the link", "link_down" in health(cluster.bridge), True)
+    # Each write asks the leaders of all three partitions whether its value is free.
+    for number, key in enumerate(KEYS):
+        node, other = ends[number % 2], ends[1 - number % 2]
+        wait(f"{key} is written", lambda key=key, node=node: request(node, "PUT", f"/kv/users/{key}", {"email": key})[0] == 200)
+        expect("a duplicate", request(other, "PUT", f"/kv/users/other-{key}", {"email": key})[0], 409)
+    create(cluster.stale, "events")
+    weir(cluster.stale, "produce events", "one\n")
+    expect("the record", weir(cluster.controller, "consume events --exit"), "one\n")
+    cluster.network.heal()
+    wait("the link is direct again", lambda: not any(status(node)["relayed"] for node in ends))
+    cluster.await_whole()
+
+
 def settings_are_in_force(cluster: Cluster) -> None:
     create(cluster.nodes[1], "events", f"retention.ms={EXPIRY_MS}")
     create(cluster.nodes[1], "users", "cleanup.policy=compact", "kv.enable=true", f"kv.ttl.ms={EXPIRY_MS}")
@@ -185,15 +217,17 @@ def main() -> int:
     directory.mkdir(parents=True)
     try:
         network = Network(directory, NUMBERS)
-        with running(directory / "open", network, {}) as cluster:
+        with running(directory / "relay", network, {}) as cluster:
+            the_third_node_relays(cluster)
+        with running(directory / "open", network, NO_RELAY) as cluster:
             settings_are_in_force(cluster)
             a_watch_on_an_isolated_node_ends(cluster)
-        with running(directory / "authorizer", network, AUTHORIZER) as cluster:
+        with running(directory / "authorizer", network, NO_RELAY | AUTHORIZER) as cluster:
             a_revoked_permission_is_in_force(cluster)
     except Failure as failure:
         print(f"partial cut: {failure}\nlogs are in {directory}", file=sys.stderr)
         return 1
-    print("partial cut: settings, indexes and ACLs were in force")
+    print("partial cut: the link was relayed; without a relay, settings, indexes and ACLs were in force")
     return 0
 
 

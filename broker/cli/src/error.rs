@@ -142,6 +142,9 @@ fn of_refusal(subject: &str, code: ErrorCode, message: Option<&str>) -> Option<S
         ErrorCode(54) => {
             "start the brokers with authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
         }
+        ErrorCode::NOT_CONTROLLER => {
+            "this broker reaches no controller, and nothing was changed: see `weir cluster health`, or try another broker"
+        }
         ErrorCode::KAFKA_STORAGE_ERROR => {
             "its broker cannot read or write it: see `weir cluster health`, and the broker's log"
         }

@@ -27,6 +27,8 @@ pub struct ClusterConfig {
     pub secret_file: Option<PathBuf>,
     /// `None`: what the nodes send each other is not encrypted.
     pub tls: Option<PeerTls>,
+    /// `weir.peer.relay.enable`.
+    pub relays: bool,
     /// So often the lead of partitions goes back to their first replicas; `None` with `auto.leader.rebalance.enable=false`.
     pub leads_return_each: Option<Duration>,
     /// `broker.session.timeout.ms`.
@@ -125,6 +127,7 @@ impl ClusterConfig {
             peer_listen,
             secret_file: settings.text("weir.cluster.secret.file").map(PathBuf::from),
             tls: PeerTls::new(settings)?,
+            relays: settings.bool("weir.peer.relay.enable"),
             leads_return_each: settings
                 .bool("auto.leader.rebalance.enable")
                 .then(|| Duration::from_secs(settings.count("leader.imbalance.check.interval.seconds") as u64)),

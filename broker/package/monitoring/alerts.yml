@@ -176,11 +176,11 @@ groups:
           summary: "{{ $value }} partitions of {{ $labels.job }} lack a replica"
           description: Stop no further node. `weir cluster status` says which one is behind.
       - alert: WeirPeerDisconnected
-        expr: weir_peer_connected == 0
+        expr: weir_peer_connected == 0 or weir_peer_relayed == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has no connection to node {{ $labels.node }}"
+          summary: "{{ $labels.instance }} has no direct connection to node {{ $labels.node }}"
           description: If that node runs, look at the network between the two, and at both logs.
       - alert: WeirReplicaFallsBehind
         expr: sum by (job, node) (deriv(weir_replication_lag_batches[10m])) > 1

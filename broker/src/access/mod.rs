@@ -60,7 +60,9 @@ impl Access {
     /// Whether this client cannot be authorized here for now. Callers should report that as a retriable error, not as a denial.
     #[inline]
     pub(crate) fn is_stale_for(&self, connection: &ConnectionInfo) -> bool {
-        self.is_on() && self.node.is_metadata_stale() && !connection.identity().is_node()
+        // A stored password may have been changed or deleted, too.
+        let has_rules = || self.is_on() || !self.node.image().credentials().is_empty();
+        self.node.is_metadata_stale() && has_rules() && !connection.identity().is_node()
     }
 
     /// Whether the client of a connection may do what it has asked for. A refusal goes into the audit log.

@@ -153,12 +153,22 @@ fn leader_elsewhere<M: Machine>(context: &Context, of: Of<M>, key: &str) -> Opti
     (node_id != context.config.load().node_id).then_some(Server { node_id, is_believed })
 }
 
+/// Whether the partition of this key has had a leader, and this node is not its next one yet. That can take any time.
+fn is_in_election<M: Machine>(context: &Context, of: Of<M>, key: &str) -> bool {
+    let (image, topics) = (context.node.image(), context.node.topics());
+    let partition = || topics.partition_by_id(image.topic(M::TOPIC)?.id, of(context).partition_of(key)?);
+    context.cluster.is_some() && partition().is_some_and(|it| it.made_at().is_none() && it.leader_epoch().is_none())
+}
+
 /// Makes the topic if it is not there, and waits until the partitions of these keys take batches.
 async fn make_ready<M: Machine>(context: &Context, of: Of<M>, request: &Request, keys: &[StrBytes]) {
     context
         .pass_on_if(context.node.image().topic(M::TOPIC).is_none(), request)
         .await;
     if context.node.image().topic(M::TOPIC).is_none() {
+        if context.node.lacks_controller() {
+            return;
+        }
         let names = [M::TOPIC];
         let change = propose(context, request, |decide| {
             auto_create_topics(decide, names, &mut Uuid::new_v4)
@@ -170,7 +180,7 @@ async fn make_ready<M: Machine>(context: &Context, of: Of<M>, request: &Request,
             return;
         }
     }
-    for key in keys {
+    for key in keys.iter().filter(|key| !is_in_election(context, of, key)) {
         if let Ok(coordinator) = of(context).find(key) {
             // An error: it never will. That is answered.
             let _ = coordinator.writable().await;

@@ -35,7 +35,10 @@ const OF_CONTROLLER: [ApiKey; 18] = [
     ApiKey::ExpireDelegationToken,
 ];
 /// The APIs that are acknowledged only when their change is in force on every broker.
-const IN_FORCE_EVERYWHERE: [ApiKey; 4] = [
+const IN_FORCE_EVERYWHERE: [ApiKey; 7] = [
+    ApiKey::AlterClientQuotas,
+    ApiKey::AlterUserScramCredentials,
+    ApiKey::ExpireDelegationToken,
     ApiKey::CreateAcls,
     ApiKey::DeleteAcls,
     ApiKey::AlterConfigs,
@@ -53,9 +56,10 @@ impl Context {
     }
 
     /// Has the controller answer the same request, for what it makes of that, where something is to be made; this broker answers it
-    /// afterwards.
+    /// afterwards. Without a controller it does not wait for one, because other requests share the connection.
     pub(super) async fn pass_on_if(&self, is_missing: bool, request: &Request) {
-        if let Some(cluster) = self.controlled_by_other().filter(|_| is_missing) {
+        let should_forward = is_missing && !self.node.lacks_controller();
+        if let Some(cluster) = self.controlled_by_other().filter(|_| should_forward) {
             let _ = cluster.forward(Asker::on(&request.connection), frame(request)).await;
         }
     }
@@ -112,6 +116,7 @@ fn is_for_other(context: &Context, request: &Request) -> bool {
     match key {
         ApiKey::IncrementalAlterConfigs => !is_of_loggers(),
         // One with a transactional id is for its coordinator.
+        ApiKey::InitProducerId if context.node.lacks_controller() => false,
         ApiKey::InitProducerId => {
             let body = request.decode::<InitProducerIdRequest>();
             body.is_ok_and(|body| body.transactional_id.is_none())

@@ -10,6 +10,7 @@ use kafka_protocol::messages::ApiKey;
 use super::Context;
 use crate::connection::{Astray, Request};
 use crate::controller::describe::{LeaderAndEpoch, PartitionLeaders, View};
+use crate::peers::Cluster;
 use node::metadata::image::{self, Image, Topic};
 use node::peers::KnownLeader;
 use node::{Node, Partition, Topics};
@@ -35,6 +36,7 @@ pub(super) fn describe<R>(context: &Context, request: &Request, describe: impl F
         topics: context.node.topics().load_full(),
         node_id: config.node_id,
         astray: &request.connection.astray,
+        cluster: context.cluster.as_deref(),
     };
     let controller = match context.node.metadata_partition().leader_epoch() {
         Some(_) => Some(config.node_id),
@@ -65,6 +67,7 @@ struct LocalLeaders<'a> {
     topics: Arc<Topics>,
     node_id: i32,
     astray: &'a Astray,
+    cluster: Option<&'a Cluster>,
 }
 
 impl PartitionLeaders for LocalLeaders<'_> {
@@ -87,7 +90,8 @@ impl PartitionLeaders for LocalLeaders<'_> {
                 }
                 let known = known.filter(|_| self.can_be_led(partition));
                 let last_epoch = last_epoch();
-                if known.is_none() && last_epoch.is_none() && self.can_be_led(partition) {
+                let is_new = || index as usize >= self.cluster.map_or(0, |it| it.partitions_at_start(topic.id));
+                if known.is_none() && last_epoch.is_none() && self.can_be_led(partition) && is_new() {
                     // It is being made.
                     told = told.min(index as usize);
                 }

@@ -11,10 +11,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::hello::{Identity, Purpose};
-use super::keys::Keys;
+use super::hello::Identity;
 use super::wire::Wire;
-use crate::config::HostPort;
 use crate::connection::ConnectionInfo;
 
 /// The most bytes of a part.
@@ -48,6 +46,8 @@ pub(super) enum Question {
     Applied { until: i64 },
     /// What a third node leads, which who asks does not hear.
     LedBy { node_id: i32 },
+    /// To [relay](super::relay) this connection to a third node. Earlier releases hang up.
+    Relay { node_id: i32 },
 }
 
 /// Whose request is passed on.
@@ -140,15 +140,13 @@ pub(super) enum Answer {
     Later(String),
 }
 
-/// Asks, and waits for the answer.
+/// Asks on a new connection for a call, and waits for the answer.
 pub(super) fn ask(
-    address: &HostPort,
-    own: &Identity,
-    keys: &Keys,
+    dialled: io::Result<(Wire, Identity)>,
     (question, body): (&Question, &[u8]),
     patience: Duration,
 ) -> Result<(Answer, Bytes), AskError> {
-    let (mut stream, _) = keys.dial(address, own, Purpose::Call).map_err(AskError::NotAsked)?;
+    let (mut stream, _) = dialled.map_err(AskError::NotAsked)?;
     stream
         .socket()
         .set_read_timeout(Some(patience))

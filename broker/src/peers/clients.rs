@@ -76,9 +76,7 @@ impl Cluster {
     }
 
     fn dial_for_clients(&self, node_id: i32) -> io::Result<Wire> {
-        let unknown = || io::Error::new(io::ErrorKind::NotFound, format!("node {node_id} has no known address"));
-        let address = self.address_of(node_id).ok_or_else(unknown)?;
-        let (stream, there) = self.keys.dial(&address, &self.identity(), Purpose::Client)?;
+        let (stream, there) = self.dial(node_id, Purpose::Client)?;
         if there.node_id != node_id || there.cluster_id != self.cluster_id() {
             return Err(io::Error::other(format!("node {} answers in its place", there.node_id)));
         }
@@ -90,7 +88,7 @@ impl Cluster {
 
 /// Has a connection end when the other node has vanished without a word: who watches a table there waits without a limit, and sends nothing.
 #[cfg(target_os = "linux")]
-fn miss_silent(stream: &TcpStream) -> io::Result<()> {
+pub(super) fn miss_silent(stream: &TcpStream) -> io::Result<()> {
     use rustix::net::sockopt;
 
     // After 5 s of silence it is asked three times, 2 s apart.

@@ -31,6 +31,7 @@ use super::founding::Told;
 use super::hello::Identity;
 use super::keys::Keys;
 use super::listen::Streams;
+use super::relay::Relayed;
 use super::secret::{self, SecretError};
 use super::{brokers, clients, dial, files, listen};
 use crate::api::Api;
@@ -122,9 +123,12 @@ pub struct Cluster {
     cluster_id: ArcSwap<String>,
     node: OnceLock<Arc<Node>>,
     api: OnceLock<Arc<Api>>,
+    /// The number of partitions of each topic when this node began to serve.
+    partitions_at_start: OnceLock<BTreeMap<Uuid, usize>>,
     /// Where the other nodes listen, as far as the list or they themselves have said it.
     addresses: Mutex<BTreeMap<i32, HostPort>>,
     streams: Streams,
+    pub(super) relayed: Relayed,
     pub(super) transfers: files::Transfers,
     runtime: Handle,
     /// What is served to clients, whom other nodes' clients are like.
@@ -182,8 +186,10 @@ impl Cluster {
             cluster_id: ArcSwap::from_pointee(String::new()),
             node: OnceLock::new(),
             api: OnceLock::new(),
+            partitions_at_start: OnceLock::new(),
             addresses: Mutex::new(known.collect()),
             streams: Streams::default(),
+            relayed: Relayed::default(),
             transfers: files::Transfers::default(),
             runtime: Handle::current(),
             served: clients::Served::default(),
@@ -270,6 +276,17 @@ impl Cluster {
     /// What answers the requests that other nodes pass on.
     pub fn serve(&self, api: &Arc<Api>) {
         _ = self.api.set(api.clone());
+        if let Some(node) = self.node() {
+            let image = node.image();
+            let counts = image.topics().map(|topic| (topic.id, topic.partitions.len()));
+            _ = self.partitions_at_start.set(counts.collect());
+        }
+    }
+
+    /// The number of partitions that a topic had when this node began to serve. They may have had leaders that it never heard of.
+    pub(crate) fn partitions_at_start(&self, topic_id: Uuid) -> usize {
+        let counts = self.partitions_at_start.get();
+        counts.and_then(|counts| counts.get(&topic_id)).copied().unwrap_or(0)
     }
 
     /// As requests have set them, once the node takes requests.
@@ -331,6 +348,10 @@ impl Cluster {
 
     pub(super) fn node(&self) -> Option<Arc<Node>> {
         self.node.get().cloned()
+    }
+
+    pub(super) fn config(&self) -> &ClusterConfig {
+        &self.config
     }
 
     pub(super) fn streams(&self) -> &Streams {

@@ -4,7 +4,10 @@ mod line;
 pub(super) mod parts;
 
 use std::io;
+use std::net::Shutdown;
 use std::sync::Arc;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread::{Builder, scope};
 use std::time::{Duration, Instant};
 
 use node::Node;
@@ -25,8 +28,12 @@ const MAX_HASTY: u32 = 20;
 /// A connection ends when the other side has acknowledged nothing for so long.
 #[cfg(target_os = "linux")]
 const UNACKNOWLEDGED_MS: u32 = 3_000;
+/// How often a relayed stream checks that its relay is heard,
+const RELAY_CHECK: Duration = Duration::from_millis(500);
+/// and whether the direct link works again.
+const DIRECT_RETRY: Duration = Duration::from_secs(2);
 
-/// Keeps a stream to another node, until the cluster is left.
+/// Keeps a stream to another node, until the cluster is left. It also chooses the route of all other connections to that node.
 pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
     // The life of the process that was last spoken to, until it is known to be over.
     let mut known: Option<Uuid> = None;
@@ -34,17 +41,16 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
     let mut hasty = 0;
     // The last connection broke as soon as it was made.
     let mut was_brief = false;
+    // The relay of the next attempt.
+    let mut relay = None;
+    let mut relay_attempts = 0;
     while !cluster.is_ending() {
         let Some(address) = cluster.address_of(peer) else {
             cluster.pause(PAUSE);
             continue;
         };
-        let greeted = cluster.keys.dial(&address, &cluster.identity(), Purpose::Stream);
-        let greeted = greeted.and_then(|(stream, identity)| match cluster.is_out(&identity) {
-            None if identity.node_id == peer => Ok((stream, identity.life)),
-            None => Err(io::Error::other(format!("node {} answers there", identity.node_id))),
-            Some(reason) => Err(io::Error::other(reason)),
-        });
+        let greeted = greet(cluster, relay, peer);
+        node.peers().set_relay(peer, relay.filter(|_| greeted.is_ok()));
         match greeted {
             Ok((stream, life)) => {
                 if known.replace(life).is_some_and(|known| known != life) {
@@ -53,8 +59,18 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
                 hasty = 0;
                 let begun = Instant::now();
                 let outbox = node.connect_peer(peer);
-                tracing::info!(peer, %address, tls = stream.plain().is_none(), "connected to another node");
-                let ended = send(cluster, stream, &outbox);
+                let ended = match relay {
+                    None => {
+                        tracing::info!(peer, %address, tls = stream.plain().is_none(), "connected to another node");
+                        send(cluster, stream, &outbox)
+                    }
+                    Some(through) => {
+                        tracing::warn!(peer, %address, through, "no direct link to another node: a third node relays");
+                        let ended = send_relayed(cluster, stream, &outbox, through, peer);
+                        relay = node.peers().relay_to(peer);
+                        ended
+                    }
+                };
                 node.disconnect_peer(peer, &outbox);
                 if !cluster.is_ending() {
                     let reason = ended
@@ -69,6 +85,13 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
                 }
                 continue;
             }
+            // This says nothing about the node: it may be the relay that is gone.
+            Err(error) if relay.is_some() => {
+                tracing::debug!(peer, through = relay, %error, "a node does not relay");
+                relay = None;
+                cluster.pause(PAUSE);
+                continue;
+            }
             Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
                 if known.take().is_some() {
                     tracing::warn!(peer, "another node is gone: what it led elects new leaders");
@@ -76,7 +99,7 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
                 }
             }
             // A process that is just ending still takes connections, and drops them.
-            Err(_) if known.is_some() && hasty < MAX_HASTY => {
+            Err(error) if !is_timeout(&error) && known.is_some() && hasty < MAX_HASTY => {
                 hasty += 1;
                 cluster.pause(HASTE);
                 continue;
@@ -87,8 +110,62 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
                 }
             }
         }
-        cluster.pause(PAUSE);
+        // No relay is asked for a node that nobody hears.
+        let mut relays = cluster.direct_peers(node);
+        relays.retain(|id| *id != peer);
+        if !relays.is_empty() && node.is_known_to_run(peer) {
+            relay = Some(relays[relay_attempts % relays.len()]);
+            relay_attempts += 1;
+        } else {
+            cluster.pause(PAUSE);
+        }
     }
+}
+
+fn is_timeout(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock)
+}
+
+/// A stream to the node, and the life of its process.
+fn greet(cluster: &Cluster, relay: Option<i32>, peer: i32) -> io::Result<(Wire, Uuid)> {
+    let (stream, identity) = cluster.dial_by(relay, peer, Purpose::Stream)?;
+    match cluster.is_out(&identity) {
+        None if identity.node_id == peer => Ok((stream, identity.life)),
+        None => Err(io::Error::other(format!("node {} answers there", identity.node_id))),
+        Some(reason) => Err(io::Error::other(reason)),
+    }
+}
+
+/// Sends until the stream breaks, the relay falls silent or the direct link works. In the last two cases the route is forgotten.
+fn send_relayed(cluster: &Cluster, stream: Wire, outbox: &Outbox, relay: i32, peer: i32) -> io::Result<()> {
+    let socket = stream.socket().try_clone()?;
+    let (sending, is_sending) = mpsc::channel::<()>();
+    let watch_route = move || {
+        let mut tried = Instant::now();
+        while is_sending.recv_timeout(RELAY_CHECK) == Err(RecvTimeoutError::Timeout) {
+            let is_direct = tried.elapsed() >= DIRECT_RETRY && {
+                let dialled = cluster.dial_by(None, peer, Purpose::Call);
+                tried = Instant::now();
+                dialled.is_ok_and(|(_, identity)| identity.node_id == peer)
+            };
+            if is_direct || !cluster.streams().is_heard(relay) {
+                if let Some(node) = cluster.node() {
+                    node.peers().set_relay(peer, None);
+                }
+                outbox.close();
+                // A write to a frozen relay may be blocked.
+                _ = socket.shutdown(Shutdown::Both);
+                return;
+            }
+        }
+    };
+    scope(|scope| {
+        let thread = Builder::new().name("weir-route".to_owned());
+        thread.spawn_scoped(scope, watch_route)?;
+        let ended = send(cluster, stream, outbox);
+        drop(sending);
+        ended
+    })
 }
 
 fn send(cluster: &Cluster, stream: Wire, outbox: &Outbox) -> io::Result<()> {

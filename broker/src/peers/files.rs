@@ -115,8 +115,7 @@ fn take_over(cluster: &Cluster, node: &Node, group: GroupId, leader: i32) -> Res
 
 /// `None`: not now. The leader says again that files are missing.
 fn ask_for_manifest(cluster: &Cluster, group: GroupId, leader: i32) -> io::Result<Option<(Manifest, Wire)>> {
-    let address = cluster.address_of(leader).ok_or(io::ErrorKind::NotFound)?;
-    let (stream, _) = cluster.keys.dial(&address, &cluster.identity(), Purpose::Call)?;
+    let (stream, _) = cluster.dial(leader, Purpose::Call)?;
     let mut stream = stream.read_ahead();
     be_patient(&stream)?;
     let question = Question::Files {

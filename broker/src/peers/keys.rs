@@ -58,7 +58,18 @@ impl Keys {
 
     /// Connects to a node and greets it; who it is.
     pub(super) fn dial(&self, address: &HostPort, own: &Identity, purpose: Purpose) -> io::Result<(Wire, Identity)> {
-        let greeted = self.open(address).and_then(|mut wire| {
+        self.dial_over(&|| connect(address), address, own, purpose)
+    }
+
+    /// The same over a socket that `connect` has opened to that address.
+    pub(super) fn dial_over(
+        &self,
+        connect: &dyn Fn() -> io::Result<TcpStream>,
+        address: &HostPort,
+        own: &Identity,
+        purpose: Purpose,
+    ) -> io::Result<(Wire, Identity)> {
+        let greeted = self.open(connect, address).and_then(|mut wire| {
             let peer = hello::dial(&mut wire, own, purpose, &self.secret)?;
             wire.set_deadline(None)?;
             Ok((wire, peer))
@@ -116,8 +127,12 @@ impl Keys {
     }
 
     /// A connection on which the greeting comes next.
-    fn open(&self, address: &HostPort) -> io::Result<Wire> {
-        let mut wire = connect(address)?;
+    fn open(&self, connect: &dyn Fn() -> io::Result<TcpStream>, address: &HostPort) -> io::Result<Wire> {
+        let new_wire = || {
+            let mut wire = Wire::new(connect()?);
+            wire.set_deadline(Some(Instant::now() + PATIENCE)).map(|()| wire)
+        };
+        let mut wire = new_wire()?;
         let Some(config) = self.tls.as_ref().and_then(|tls| tls.dialling()) else {
             return Ok(wire);
         };
@@ -132,7 +147,7 @@ impl Keys {
             {
                 Err(error)
             }
-            Err(_) if self.allows_plaintext => connect(address),
+            Err(_) if self.allows_plaintext => new_wire(),
             Err(error) => {
                 let what = "it hangs up on TLS; while some nodes have none, set weir.peer.plaintext.allowed=true on those that have";
                 *self.refusal.lock() = Some(format!("{address}: {what}"));
@@ -150,16 +165,11 @@ impl Session {
 }
 
 /// Connects to the first of a host's addresses that answers.
-fn connect(address: &HostPort) -> io::Result<Wire> {
+pub(super) fn connect(address: &HostPort) -> io::Result<TcpStream> {
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the host has no address");
     for address in (address.host.as_str(), address.port).to_socket_addrs()? {
         match TcpStream::connect_timeout(&address, CONNECTS_WITHIN) {
-            Ok(socket) => {
-                socket.set_nodelay(true)?;
-                let mut wire = Wire::new(socket);
-                wire.set_deadline(Some(Instant::now() + PATIENCE))?;
-                return Ok(wire);
-            }
+            Ok(socket) => return socket.set_nodelay(true).map(|()| socket),
             Err(error) => last = error,
         }
     }

@@ -54,6 +54,11 @@ impl Streams {
         lives.then_some(known.level)
     }
 
+    /// Whether a node has sent something a moment ago.
+    pub(super) fn is_heard(&self, node_id: i32) -> bool {
+        self.level_of(node_id).is_some()
+    }
+
     /// Why a process cannot be the node that it says: another one that lives is it.
     fn twin(&self, peer: &Identity) -> Option<String> {
         let streams = self.0.lock();
@@ -131,6 +136,9 @@ fn greet(cluster: &Arc<Cluster>, socket: TcpStream, place: Place) -> io::Result<
         if let Question::Files { topic_id, partition } = question {
             return files::send(cluster, &mut stream, GroupId { topic_id, partition });
         }
+        if let Question::Relay { node_id } = question {
+            return cluster.relay(stream, node_id);
+        }
         if matches!(question, Question::Register { .. })
             && let Some(reason) = cluster.streams().twin(&peer)
         {
@@ -167,8 +175,9 @@ fn greet(cluster: &Arc<Cluster>, socket: TcpStream, place: Place) -> io::Result<
         node.peers().leaders().forget_node(peer.node_id);
     }
     if let Some(older) = older {
-        _ = older.stream.shutdown(Shutdown::Both);
+        // In this order, or its reader would take the end for a sign that the node is gone.
         *older.turn.lock() = false;
+        _ = older.stream.shutdown(Shutdown::Both);
     }
     let ended = match stream.plain() {
         // The socket itself reads into memory that nobody has had to zero.

@@ -2,7 +2,7 @@
 //!
 //! Each node dials each other. A connection is either a stream, on which only who dialled sends ([`dial`], [`listen`]), or a call,
 //! a question and its answer ([`call`]), or it has what clients ask ([`clients`]), or brokers for their transactions ([`brokers`]). Who is spoken to is proven by a common secret ([`hello`], [`secret`]).
-//! All of them are encrypted where Kafka's settings ask for TLS between nodes ([`keys`], [`wire`]).
+//! All of them are encrypted where Kafka's settings ask for TLS between nodes ([`keys`], [`wire`]). Where a link is cut they go through a third node ([`relay`]).
 
 mod between_tables;
 mod brokers;
@@ -15,6 +15,7 @@ mod founding;
 mod hello;
 mod keys;
 mod listen;
+mod relay;
 mod secret;
 mod wire;
 

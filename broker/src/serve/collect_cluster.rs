@@ -95,5 +95,11 @@ impl ClusterCollector {
         for node in lags.keys() {
             out.sample(&[("node", &node.to_string())], f64::from(connected.contains(node)));
         }
+        let help = "1 while this node reaches that one only through a third node";
+        out.family("weir_peer_relayed", Kind::Gauge, help);
+        for node in lags.keys() {
+            let is_relayed = self.0.peers().relay_to(*node).is_some();
+            out.sample(&[("node", &node.to_string())], f64::from(is_relayed));
+        }
     }
 }

@@ -156,7 +156,7 @@ async fn serve(
             tokio::spawn(chores::housekeep_node(node.clone()));
             let (cluster, registration) = (cluster.clone(), listen::registration(&config, &listeners));
             let registering = notify.opening(stop.or_exit(move || cluster.register(registration)));
-            registering.await.map_err(ServeError::Threads)?;
+            registering.await.map_err(ServeError::Threads)??;
         }
     }
     let in_force = Arc::new(LiveConfig::of(&config, &node.image()));

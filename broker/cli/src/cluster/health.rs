@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
+use futures_util::future::join_all;
 use jiff::Timestamp;
 use serde::Serialize;
 
 use super::judge::{Facts, Finding, Severity, judge, told_together};
-use super::{ready, status};
+use super::ready;
+use super::status::{self, Status};
 use crate::cluster_args::{ClusterArgs, block_on};
 use crate::door::Door;
 use crate::error::ToolError;
@@ -180,18 +182,30 @@ async fn look(cluster: &Cluster, place: &ClusterArgs) -> Result<Health, ToolErro
 
 async fn facts(cluster: &Cluster, place: &ClusterArgs) -> Result<Facts, ToolError> {
     let facts = facts_of(cluster).await?;
-    // One that has just answered, and the controller if that has: it hears a majority.
     let answering = facts
         .nodes
         .iter()
         .filter(|node| facts.disks.dirs.iter().any(|dir| dir.broker == node.id));
-    let asked = answering.min_by_key(|node| Some(node.id) != facts.controller);
-    let status = match asked.filter(|_| facts.disks.are_of_nodes) {
+    let mut asking = Vec::new();
+    for node in answering.filter(|_| facts.disks.are_of_nodes) {
+        let (id, door) = (node.id, Door::new(place)?.at(node.address.clone()));
         // Where HTTP is switched off, the rest is still judged.
-        Some(node) => status::ask_at(&Door::new(place)?.at(node.address.clone())).await.ok(),
-        None => None,
-    };
+        asking.push(async move { Some((id, status::ask_at(&door).await.ok()?)) });
+    }
+    let status = best_informed(join_all(asking).await.into_iter().flatten().collect());
     Ok(Facts { status, ..facts })
+}
+
+/// The status that the controller gives, which hears a majority, or else the node that hears most; with the relayed links of all.
+fn best_informed(mut all: Vec<(i32, Status)>) -> Option<Status> {
+    let relayed = all.iter_mut().flat_map(|(_, it)| std::mem::take(&mut it.relayed));
+    let relayed = relayed.collect();
+    let rank = |(id, it): &(i32, Status)| {
+        let heard = it.nodes.iter().filter(|node| node.lives).count();
+        (it.controller == Some(*id), it.controller.is_some(), heard)
+    };
+    let (_, best) = all.into_iter().max_by_key(rank)?;
+    Some(Status { relayed, ..best })
 }
 
 /// What a cluster tells over Kafka's protocol: all but how its nodes stand.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use super::status::{self, Status};
+use super::status::{self, Relayed, Status};
 use crate::error::advice;
 use crate::output::human_bytes;
 use client::admin::{Disks, Partition, Topic, TopicPartition};
@@ -155,7 +155,13 @@ fn of_brokers(facts: &Facts) -> Vec<Finding> {
         );
         Some((dir.broker, trouble, detail))
     });
-    if facts.controller.is_none() {
+    // Metadata names the broker that was asked if there is no controller.
+    if facts
+        .status
+        .as_ref()
+        .map_or(facts.controller, |it| it.controller)
+        .is_none()
+    {
         let (detail, step) = match troubled.next() {
             Some((broker, trouble, detail)) => (
                 format!("there is no controller: on broker {broker} {detail}"),
@@ -247,7 +253,12 @@ fn of_nodes(status: &Status, disks: &Disks, is_told: impl Fn(i32) -> bool) -> Ve
         })
     };
     let untold = status.nodes.iter().filter(|node| !is_told(node.id));
-    untold.filter_map(of_node).collect()
+    let relayed = status.relayed.iter().map(|&Relayed { from, to, through }| {
+        let detail = format!("it cannot connect to broker {to}; broker {through} relays their traffic");
+        let step = format!("repair the network between them before you stop broker {through}");
+        of_broker(Severity::Problem, "link_down", Some(from), detail, step)
+    });
+    untold.filter_map(of_node).chain(relayed).collect()
 }
 
 fn of_disks(disks: &Disks) -> Vec<Finding> {
@@ -539,7 +550,22 @@ mod tests {
             controller: Some(1),
             nodes: vec![node(1, true), node(2, true), node(3, third_lives)],
             lacking: Vec::new(),
+            relayed: Vec::new(),
         };
+        facts.status = Some(Status {
+            controller: None,
+            relayed: vec![Relayed {
+                from: 2,
+                to: 1,
+                through: 3,
+            }],
+            ..status(true)
+        });
+        let found = [
+            problem("link_down", "broker 2"),
+            problem("no_controller", "the cluster"),
+        ];
+        assert_eq!(kinds(&facts), found);
         facts.status = Some(status(true));
         assert_eq!(
             kinds(&facts),

@@ -28,6 +28,16 @@ pub struct Status {
     pub controller: Option<i32>,
     pub nodes: Vec<Node>,
     pub lacking: Vec<Lacking>,
+    #[serde(default)]
+    pub relayed: Vec<Relayed>,
+}
+
+/// A link between two nodes that does not work, and the node that relays for it.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Relayed {
+    pub from: i32,
+    pub to: i32,
+    pub through: i32,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

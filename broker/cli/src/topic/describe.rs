@@ -105,7 +105,12 @@ fn row(it: &Partition) -> Vec<Cell> {
         Cell::some(it.earliest),
         Cell::some(it.latest),
         Cell::some(it.bytes.map(human_bytes)),
-        it.trouble.as_ref().map_or_else(|| Cell::good("ok"), Cell::bad),
+        match (&it.trouble, it.leader) {
+            (Some(trouble), _) => Cell::bad(trouble),
+            (None, None) => Cell::bad("no leader"),
+            (None, Some(_)) if it.latest.is_none() => Cell::bad("no answer"),
+            (None, Some(_)) => Cell::good("ok"),
+        },
     ]
 }
 

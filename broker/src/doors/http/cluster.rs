@@ -1,20 +1,27 @@
 //! How the cluster stands, `/cluster`, as the node that is asked knows it.
 
 use axum::response::Response;
-use node::peers::{NodeStanding, PartitionName, PartitionStanding, Standing, Stranded};
+use node::Node;
+use node::peers::{NodeStanding, PartitionName, PartitionStanding, Stranded};
 use serde_json::{Value, json};
 
 use super::answer::json as answer;
 use axum::http::StatusCode;
 
-pub(super) fn get(standing: &Standing) -> Response {
-    answer(StatusCode::OK, &standing_as_json(standing))
+pub(super) fn get(asked: &Node) -> Response {
+    answer(StatusCode::OK, &standing_as_json(asked))
 }
 
 /// As tools read it.
-pub(crate) fn standing_as_json(standing: &Standing) -> Value {
+pub(crate) fn standing_as_json(asked: &Node) -> Value {
+    let standing = asked.standing();
+    let relayed = standing.nodes.iter().filter_map(|to| {
+        let through = asked.peers().relay_to(to.id)?;
+        Some(json!({"from": asked.meta().node_id, "to": to.id, "through": through}))
+    });
     json!({
         "controller": standing.controller,
+        "relayed": relayed.collect::<Vec<_>>(),
         "nodes": standing.nodes.iter().map(node).collect::<Vec<_>>(),
         "lacking": standing.lacking.iter().map(partition).collect::<Vec<_>>(),
     })

@@ -256,7 +256,7 @@ impl Inner {
         let path = Path::read(request.uri().path())?;
         match (path, request.method()) {
             (Path::Elsewhere, _) => Err(self.elsewhere()),
-            (Path::Cluster, &Method::GET | &Method::HEAD) => Ok(cluster::get(&self.node.standing())),
+            (Path::Cluster, &Method::GET | &Method::HEAD) => Ok(cluster::get(&self.node)),
             (Path::Cluster, _) => Err(Refusal::method("GET")),
             (Path::Tables, &Method::POST) => {
                 reading::check_newest(request.uri().query())?;

@@ -79,7 +79,7 @@ impl Cluster {
             }
             Question::LedBy { node_id } => self.led_by(node_id),
             // Answered where the connection is.
-            Question::Files { .. } => Answer::Refused("it is asked for apart".to_owned()),
+            Question::Files { .. } | Question::Relay { .. } => Answer::Refused("it is asked for apart".to_owned()),
         };
         (answer, Bytes::new())
     }

@@ -13,6 +13,7 @@ use super::{Cluster, Forwarded};
 use crate::config::HostPort;
 use crate::peers::call::{Answer, AskError, Asker, Question, TableChange, ask};
 use crate::peers::founding::Told;
+use crate::peers::hello::Purpose;
 
 /// So long a question may take that is answered at once.
 const QUICK: Duration = Duration::from_secs(2);
@@ -32,7 +33,8 @@ impl Cluster {
     pub(super) fn ask_all(&self) -> (BTreeMap<String, Option<Told>>, bool) {
         let identity = &self.identity();
         let asked: Vec<_> = std::thread::scope(|scope| {
-            let ask_one = |address: &HostPort| ask(address, identity, &self.keys, (&Question::State, &[]), QUICK);
+            let dial = |address: &HostPort| self.keys.dial(address, identity, Purpose::Call);
+            let ask_one = move |address: &HostPort| ask(dial(address), (&Question::State, &[]), QUICK);
             let founders = self.config.founders.iter();
             let asking: Vec<_> = founders
                 .map(|founder| (founder.address.clone(), scope.spawn(move || ask_one(&founder.address))))
@@ -93,10 +95,10 @@ impl Cluster {
         next.extend(known.map(|(leader, _)| leader).filter(|leader| *leader != self.node_id));
         let mut asked = BTreeSet::new();
         while let Some(id) = next.pop() {
-            let Some(address) = self.address_of(id).filter(|_| asked.insert(id)) else {
+            if !asked.insert(id) {
                 continue;
-            };
-            match ask(&address, &self.identity(), &self.keys, (question, body), SLOW) {
+            }
+            match ask(self.dial(id, Purpose::Call), (question, body), SLOW) {
                 Ok((Answer::NotController { controller }, _)) => {
                     next.extend(controller.filter(|id| *id != self.node_id))
                 }
@@ -170,19 +172,8 @@ impl Cluster {
     }
 
     async fn has_applied(self: &Arc<Self>, node_id: i32, until: i64) -> bool {
-        let Some(address) = self.address_of(node_id) else {
-            return false;
-        };
         let (cluster, question) = (self.clone(), Question::Applied { until });
-        let ask = move || {
-            ask(
-                &address,
-                &cluster.identity(),
-                &cluster.keys,
-                (&question, &[]),
-                APPLIED_WITHIN,
-            )
-        };
+        let ask = move || ask(cluster.dial(node_id, Purpose::Call), (&question, &[]), APPLIED_WITHIN);
         let answer = tokio::task::spawn_blocking(ask).await;
         matches!(answer, Ok(Ok((Answer::Done { applied }, _))) if applied >= until)
     }

@@ -7,6 +7,7 @@ use storage::journal::GroupId;
 
 use super::Cluster;
 use crate::peers::call::{Answer, Lead, Question, ask};
+use crate::peers::hello::Purpose;
 
 /// Between two rounds of questions; an answer may take as long.
 const ROUND: Duration = Duration::from_secs(1);
@@ -26,9 +27,11 @@ impl Cluster {
     }
 
     fn ask_witness(&self, witness: i32, node_id: i32) -> Option<Vec<Led>> {
-        let address = self.address_of(witness).filter(|_| !self.is_ending())?;
+        if self.is_ending() {
+            return None;
+        }
         let question = Question::LedBy { node_id };
-        match ask(&address, &self.identity(), &self.keys, (&question, &[]), ROUND) {
+        match ask(self.dial(witness, Purpose::Call), (&question, &[]), ROUND) {
             Ok((Answer::Leads(leads), _)) => Some(leads.into_iter().map(Led::from).collect()),
             _ => None,
         }

@@ -3,10 +3,13 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread::Builder;
 use std::time::{Duration, Instant};
 
 use consensus::{FOUNDER, member_of};
 use node::metadata::decide::Registration;
+use node::metadata::image::Image;
 use node::metadata::record::{BrokerEndpoint, Directory};
 use node::{DataDirError, Meta, Node, Place, read_meta, topic_id, write_meta};
 use storage::disk::{Disk, read_file, replace_file};
@@ -17,6 +20,8 @@ use crate::config::HostPort;
 use crate::peers::call::{Answer, Endpoint, Question};
 use crate::peers::founding::{Decision, decide};
 
+/// How long a restarted broker waits for a controller before it serves without one.
+const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(10);
 /// So long a start waits to hear who leads: the others connect anew, and may have to elect.
 const LEADERS_HEARD_WITHIN: Duration = Duration::from_secs(3);
 /// Between two looks at that.
@@ -133,9 +138,11 @@ impl Cluster {
     /// Registers this broker with the addresses that clients are told, and waits until all nodes that found the cluster have done
     /// so, and enough of them keep the metadata: until then new topics would get too few replicas, and a node that dies could take
     /// the cluster with it.
-    pub fn register(&self, registration: Registration) {
-        let Some(node) = self.node() else { return };
-        let mut registration = registration;
+    ///
+    /// Without a controller, a broker that is registered with the same addresses returns after [`CONTROLLER_TIMEOUT`], because its
+    /// partitions need it. It registers when there is a controller again.
+    pub fn register(self: &Arc<Self>, mut registration: Registration) -> Result<(), ClusterError> {
+        let Some(node) = self.node() else { return Ok(()) };
         let own_address = self.reachable_address();
         registration.endpoints.push(BrokerEndpoint {
             name: PEER_LISTENER.to_owned(),
@@ -143,32 +150,31 @@ impl Cluster {
             port: own_address.port,
             security_protocol: 0,
         });
-        let mut said = false;
+        let (tell, registered) = mpsc::channel();
+        let (cluster, own, wanted) = (self.clone(), node.clone(), registration.clone());
+        let thread = Builder::new().name("weir-register".to_owned());
+        let register = move || _ = tell.send(cluster.register_with_controller(&own, &wanted));
+        thread.spawn(register).map_err(ClusterError::Threads)?;
+        let begun = Instant::now();
         let registered_until = loop {
-            let answer = match node.is_controller() {
-                true => self
-                    .runtime
-                    .block_on(self.register_here(&registration, node.further_dirs())),
-                false => self
-                    .ask_controller(&question_of(
-                        &registration,
-                        self.identity().directory,
-                        node.further_dirs(),
-                    ))
-                    .unwrap_or(Answer::Later(String::new())),
-            };
-            if let Answer::Done { applied } = answer {
-                break applied;
+            match registered.recv_timeout(ROUND) {
+                Ok(applied) => break applied,
+                Err(error) => assert_eq!(
+                    error,
+                    RecvTimeoutError::Timeout,
+                    "registration ends only with an answer"
+                ),
             }
-            if let Answer::Refused(reason) = &answer
-                && node.may_say("registering", reason).is_some()
-            {
-                tracing::error!(reason, "the cluster's controller refuses this node");
+            if begun.elapsed() < CONTROLLER_TIMEOUT || !node.lacks_controller() {
+                continue;
             }
-            if !std::mem::replace(&mut said, true) {
-                tracing::info!("waiting for the cluster's controller");
+            // A node that no other one connects to may have been replaced.
+            if is_registered(&node.image(), &registration) && !node.heard_and_unheard().0.is_empty() {
+                tracing::warn!("there is no controller: serving with the metadata on this node's disk");
+                return Ok(());
             }
-            self.pause(ROUND);
+            // Clients cannot reach it, so it must not lead.
+            node.hand_over(&mut node.begin_hand_over());
         };
         let mut applied = node.applied();
         _ = self
@@ -185,7 +191,8 @@ impl Cluster {
                 .filter(|broker| has_registered(broker) || is_given_up(broker));
             let known = known.count();
             if image.topic_count() > 0 || (known >= wanted && node.has_metadata_voters()) {
-                return self.await_leaders(&node);
+                self.await_leaders(&node);
+                return Ok(());
             }
             if !std::mem::replace(&mut said, true) {
                 tracing::info!(
@@ -198,7 +205,32 @@ impl Cluster {
         }
     }
 
-    /// A topic whose leaders were not heard yet is taken for one that is being made, of which clients are not told.
+    /// Asks until a controller has registered this broker. Returns the metadata offset below which that is recorded.
+    fn register_with_controller(&self, node: &Node, registration: &Registration) -> i64 {
+        let question = question_of(registration, self.identity().directory, node.further_dirs());
+        let mut said = false;
+        loop {
+            let here = || self.register_here(registration, node.further_dirs());
+            let answer = match node.is_controller() {
+                _ if self.is_ending() => return 0,
+                true => Some(self.runtime.block_on(here())),
+                false => self.ask_controller(&question),
+            };
+            match answer {
+                Some(Answer::Done { applied }) => return applied,
+                Some(Answer::Refused(reason)) if node.may_say("registering", &reason).is_some() => {
+                    tracing::error!(reason, "the cluster's controller refuses this node");
+                }
+                _ => {}
+            }
+            if !std::mem::replace(&mut said, true) {
+                tracing::info!("waiting for the cluster's controller");
+            }
+            self.pause(ROUND);
+        }
+    }
+
+    /// So that the first clients are told the leaders.
     fn await_leaders(&self, node: &Node) {
         let begun = Instant::now();
         while !node.has_heard_all_leaders() && begun.elapsed() < LEADERS_HEARD_WITHIN && !self.is_ending() {
@@ -222,6 +254,12 @@ impl Cluster {
             self.pause(ROUND);
         }
     }
+}
+
+/// Whether clients of other brokers are already told these addresses, and there is something to serve.
+fn is_registered(image: &Image, registration: &Registration) -> bool {
+    let known = image.broker(registration.node_id);
+    image.topic_count() > 0 && known.is_some_and(|known| known.endpoints == registration.endpoints)
 }
 
 /// The id of this data directory, which is on the disk before anybody is asked to admit it: who is killed before the answer comes

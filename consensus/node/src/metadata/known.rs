@@ -96,9 +96,12 @@ impl Metadata {
     ) -> Result<Proposal<R>, MetadataError> {
         let mut appended = self.appended.lock();
         let log = self.held.metadata();
-        let prepared = self.prepare(&mut appended, &log);
+        if let Err(error) = self.prepare(&mut appended, &log) {
+            // Callers need a response to attach the error to. On a follower the appended image is as old as its last leadership.
+            decide(&self.image.load());
+            return Err(error);
+        }
         let mut decision = decide(&appended.image);
-        prepared?;
         let is_new = |record: &Record| record.is_of_security() || record.is_of_newer_tables() || record.is_of_links();
         if appended.image.feature_level(WEIR_VERSION) == 0 && decision.records.iter().any(is_new) {
             if !knows_security(&appended.image) {

@@ -66,8 +66,9 @@ impl Node {
             let Some(known) = known.filter(|known| !known.is_changing()) else {
                 continue;
             };
-            // A fenced node has stale metadata, and would transfer the leadership again.
-            let may_lead = |id: &&i32| **id != self.meta.node_id && image.broker(**id).is_none_or(|it| !it.fenced);
+            // A node with stale metadata would transfer the leadership again.
+            let is_stale = |id| image.broker(id).is_some_and(|it| it.fenced) || self.cannot_catch_up(id);
+            let may_lead = |id: &&i32| **id != self.meta.node_id && !is_stale(**id);
             if let Some(first) = known.replicas.first().filter(may_lead) {
                 partition.hand_over(Some(*first), now_ms);
             }

@@ -28,6 +28,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use consensus::{Outbound, node_of};
+use parking_lot::Mutex;
 use storage::journal::GroupId;
 
 pub(crate) use changes::Changes;
@@ -52,6 +53,8 @@ pub use stranded::Stranded;
 pub struct Peers {
     /// The ways to those that are connected.
     outboxes: ArcSwap<BTreeMap<i32, Arc<Outbox>>>,
+    /// For each node that is not reached directly, the node that relays.
+    relays: Mutex<BTreeMap<i32, i32>>,
     leaders: Leaders,
     backlog: backlog::Backlog,
     pub(crate) full_disks: full_disk::FullDisks,
@@ -105,6 +108,19 @@ impl Peers {
     /// The nodes that are connected.
     pub fn connected(&self) -> Vec<i32> {
         self.outboxes.load().keys().copied().collect()
+    }
+
+    /// The node through which connections to `node_id` go, if they are not direct.
+    pub fn relay_to(&self, node_id: i32) -> Option<i32> {
+        self.relays.lock().get(&node_id).copied()
+    }
+
+    /// Records that route.
+    pub fn set_relay(&self, node_id: i32, relay: Option<i32>) {
+        match relay {
+            Some(relay) => self.relays.lock().insert(node_id, relay),
+            None => self.relays.lock().remove(&node_id),
+        };
     }
 
     /// Who leads the partitions, as the leaders say.

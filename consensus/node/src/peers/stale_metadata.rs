@@ -58,6 +58,18 @@ impl Node {
         }
     }
 
+    /// Whether another node has less metadata than this one, while there is no controller to get the rest from.
+    pub(super) fn cannot_catch_up(&self, node_id: i32) -> bool {
+        let session = self.sessions.of(node_id);
+        !self.is_metadata_confirmed() && session.is_some_and(|it| it.applied < self.applied_end())
+    }
+
+    /// Whether the controller is gone for longer than an election takes, as far as this node can tell.
+    pub fn lacks_controller(&self) -> bool {
+        let leader = self.held.metadata().known_leader();
+        !self.is_metadata_confirmed() && leader.is_none_or(|(leader, _)| !self.lives(leader))
+    }
+
     fn nodes_ahead(&self) -> Vec<i32> {
         let mut ahead = self.sessions.ahead_of(self.applied_end());
         ahead.retain(|node| self.lives(*node));

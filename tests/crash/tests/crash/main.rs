@@ -8,6 +8,7 @@ mod cluster_operated;
 mod cluster_power_cuts;
 mod failover;
 mod kills;
+mod no_controller;
 mod power_cuts;
 mod recover;
 mod tables;

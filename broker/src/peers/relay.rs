@@ -1,0 +1,167 @@
+//! Connections through a third node, for two nodes that cannot reach each other.
+//!
+//! The dialler asks the relay with [`Question::Relay`]. After the answer the relay only copies bytes between two sockets, and TLS and
+//! the greeting start again, end to end. So the target needs no support for this, and trusts the relay with nothing.
+//!
+//! Invariants: a route has one relay, which reaches both ends directly. A relay connects only to nodes of its cluster, and only for them.
+
+use std::io::{self, BufReader};
+use std::net::{Shutdown, TcpStream};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread::{Builder, scope};
+use std::time::Duration;
+
+use node::Node;
+
+use super::call::{self, Answer, Question};
+use super::cluster::Cluster;
+use super::hello::{Identity, Purpose};
+use super::keys;
+use super::wire::Wire;
+
+/// Connections that one node relays at a time. Each takes two threads.
+const MAX_RELAYED: usize = 512;
+/// How long a relay may take to connect to the target.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const BUFFER_BYTES: usize = 64 << 10;
+
+/// The number of connections that this node relays.
+#[derive(Debug, Default)]
+pub(super) struct Relayed(AtomicUsize);
+
+impl Cluster {
+    /// Connects to another node by the route that the stream to it has taken.
+    pub(super) fn dial(&self, peer: i32, purpose: Purpose) -> io::Result<(Wire, Identity)> {
+        let relay = self.node().and_then(|node| node.peers().relay_to(peer));
+        self.dial_by(relay, peer, purpose)
+    }
+
+    /// Connects to another node through `relay`, or directly.
+    pub(super) fn dial_by(&self, relay: Option<i32>, peer: i32, purpose: Purpose) -> io::Result<(Wire, Identity)> {
+        let unknown = || io::Error::new(io::ErrorKind::NotFound, format!("node {peer} has no known address"));
+        let (address, own) = (self.address_of(peer).ok_or_else(unknown)?, self.identity());
+        match relay {
+            None => self.keys.dial(&address, &own, purpose),
+            Some(relay) => self
+                .keys
+                .dial_over(&|| self.open_tunnel(relay, peer), &address, &own, purpose),
+        }
+    }
+
+    fn open_tunnel(&self, relay: i32, node_id: i32) -> io::Result<TcpStream> {
+        let mut wire = self.dial_by(None, relay, Purpose::Call)?.0;
+        wire.socket().set_read_timeout(Some(CONNECT_TIMEOUT))?;
+        call::write(&mut wire, &Question::Relay { node_id }, &[])?;
+        match call::read(&mut wire)?.0 {
+            // The target speaks second, so no byte of it has been read.
+            Answer::Done { .. } => Ok(wire.into_parts().0),
+            Answer::Later(reason) | Answer::Refused(reason) => Err(io::Error::other(format!("node {relay}: {reason}"))),
+            _ => Err(io::ErrorKind::InvalidData.into()),
+        }
+    }
+
+    /// The nodes that this one reaches directly and hears.
+    pub(super) fn direct_peers(&self, node: &Node) -> Vec<i32> {
+        let mut peers = node.peers().connected();
+        peers.retain(|id| node.peers().relay_to(*id).is_none() && self.streams().is_heard(*id));
+        peers
+    }
+
+    /// Answers [`Question::Relay`], and copies until the connection ends.
+    pub(super) fn relay(&self, mut asker: Wire, target: i32) -> io::Result<()> {
+        let count = self.relayed.0.fetch_add(1, Ordering::Relaxed);
+        let ended = match self.connect_onward(target, count) {
+            Ok(onward) => call::write(&mut asker, &Answer::Done { applied: 0 }, &[])
+                .and_then(|()| copy_both_ways(&asker.into_parts().0, &onward)),
+            Err(error) => call::write(&mut asker, &Answer::Later(error.to_string()), &[]),
+        };
+        self.relayed.0.fetch_sub(1, Ordering::Relaxed);
+        ended
+    }
+
+    fn connect_onward(&self, target: i32, relayed: usize) -> io::Result<TcpStream> {
+        if !self.config().relays {
+            return Err(io::Error::other("weir.peer.relay.enable is false"));
+        }
+        if relayed >= MAX_RELAYED {
+            return Err(io::Error::other(format!("it relays {MAX_RELAYED} connections already")));
+        }
+        let is_direct = self
+            .node()
+            .is_some_and(|node| self.direct_peers(&node).contains(&target));
+        match self.address_of(target).filter(|_| is_direct) {
+            Some(address) => keys::connect(&address),
+            None => Err(io::Error::other(format!("it does not reach node {target} either"))),
+        }
+    }
+}
+
+fn copy_both_ways(one: &TcpStream, other: &TcpStream) -> io::Result<()> {
+    #[cfg(target_os = "linux")]
+    for socket in [one, other] {
+        super::clients::miss_silent(socket)?;
+    }
+    scope(|scope| {
+        let thread = Builder::new().name("weir-relay".to_owned());
+        thread.spawn_scoped(scope, || copy(other, one))?;
+        copy(one, other);
+        Ok(())
+    })
+}
+
+/// Passes on an orderly close as such, and an error as a reset: a request that its sender has aborted must not be delivered later.
+fn copy(from: &TcpStream, mut to: &TcpStream) {
+    let copied = io::copy(&mut BufReader::with_capacity(BUFFER_BYTES, from), &mut to);
+    if copied.and_then(|_| to.shutdown(Shutdown::Write)).is_err() {
+        for socket in [from, to] {
+            _ = rustix::net::sockopt::set_socket_linger(socket, Some(Duration::ZERO));
+            _ = socket.shutdown(Shutdown::Both);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+    use std::net::TcpListener;
+
+    use super::*;
+
+    /// The two ends of a connection through a relay, and the relay's thread.
+    fn tunnel() -> (TcpStream, TcpStream, std::thread::JoinHandle<io::Result<()>>) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let pair = || {
+            let end = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+            (end, listener.accept().unwrap().0)
+        };
+        let ((dialler, one), (target, other)) = (pair(), pair());
+        let relay = std::thread::spawn(move || copy_both_ways(&one, &other));
+        (dialler, target, relay)
+    }
+
+    #[test]
+    fn an_answer_arrives_after_the_dialler_has_closed_its_half() {
+        let (mut dialler, mut target, relay) = tunnel();
+        let question = "q".repeat(3 * BUFFER_BYTES + 1);
+        scope(|scope| {
+            scope.spawn(|| {
+                assert_eq!(io::read_to_string(&target).unwrap(), question);
+                target.write_all(b"answer").unwrap();
+                target.shutdown(Shutdown::Write).unwrap();
+            });
+            dialler.write_all(question.as_bytes()).unwrap();
+            dialler.shutdown(Shutdown::Write).unwrap();
+            assert_eq!(io::read_to_string(&dialler).unwrap(), "answer");
+        });
+        relay.join().unwrap().unwrap();
+    }
+
+    #[test]
+    fn a_reset_ends_the_relay_although_the_target_stays_silent() {
+        let (dialler, target, relay) = tunnel();
+        rustix::net::sockopt::set_socket_linger(&dialler, Some(Duration::ZERO)).unwrap();
+        drop(dialler);
+        relay.join().unwrap().unwrap();
+        assert_eq!(io::read_to_string(&target).unwrap_or_default(), "");
+    }
+}

@@ -1,0 +1,69 @@
+//! Four brokers, of which two voters of the metadata are dead.
+
+use std::time::{Duration, Instant};
+
+use crash_tests::cluster::{Cluster, create_topic};
+use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::{DescribeQuorumRequest, FindCoordinatorRequest, InitProducerIdRequest, MetadataRequest};
+use kafka_protocol::protocol::StrBytes;
+
+/// Each of these requests would wait 3 s or more for a controller if it waited at all.
+const REQUESTS: u32 = 20;
+
+fn voters(cluster: &Cluster) -> Vec<i32> {
+    let topic = TopicData::default()
+        .with_topic_name(StrBytes::from_static_str("__cluster_metadata").into())
+        .with_partitions(vec![PartitionData::default()]);
+    let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
+    let answer = cluster.connect(1).call(&request).unwrap();
+    let voters = &answer.topics[0].partitions[0].current_voters;
+    voters.iter().map(|voter| voter.replica_id.0).collect()
+}
+
+#[test]
+fn a_restarted_broker_serves_and_no_request_waits_for_a_controller() {
+    let mut cluster = Cluster::start(4, |_| Vec::new());
+    create_topic(cluster.any(), "t", (4, 1), &[]);
+    cluster.await_whole();
+    let [first, second, survivor] = voters(&cluster)[..] else {
+        panic!("there are three voters");
+    };
+    cluster.kill(first);
+    cluster.kill(second);
+    let listener = format!("PLAINTEXT://{}", cluster.address(survivor));
+    cluster.end(survivor);
+    cluster
+        .options(survivor)
+        .settings
+        .push(("listeners".to_owned(), listener));
+    cluster.restart(survivor);
+    cluster.await_topic(survivor, "t", "it leads its partition", |topic| {
+        topic.partitions.iter().any(|it| it.leader_id.0 == survivor)
+    });
+
+    let unknown = MetadataRequestTopic::default().with_name(Some(StrBytes::from_static_str("new").into()));
+    let create = MetadataRequest::default()
+        .with_topics(Some(vec![unknown]))
+        .with_allow_auto_topic_creation(true);
+    let find = FindCoordinatorRequest::default().with_coordinator_keys(vec![StrBytes::from_static_str("group")]);
+    let producer_id = InitProducerIdRequest::default().with_transactional_id(None);
+    let (mut connection, begun) = (cluster.connect(survivor), Instant::now());
+    for _ in 0..REQUESTS {
+        assert_ne!(connection.call(&create).unwrap().topics[0].error_code, 0);
+        assert_ne!(connection.call(&producer_id).unwrap().error_code, 0);
+        assert_ne!(connection.call(&find).unwrap().coordinators[0].error_code, 0);
+    }
+    assert!(begun.elapsed() < REQUESTS * Duration::from_secs(2));
+
+    let health = cluster.tool(survivor, &["cluster", "health"]).unwrap_err();
+    assert!(health.contains("there is no controller"), "{health}");
+    let alter = ["config", "set", "retention.ms=-1", "--topic", "t", "--timeout", "20"];
+    let refusal = cluster.tool(survivor, &alter).unwrap_err();
+    assert!(refusal.contains("NOT_CONTROLLER"), "{refusal}");
+
+    cluster.start_together(&[first, second]);
+    cluster.await_whole();
+    cluster.await_that("a change is made", || cluster.tool(survivor, &alter));
+    cluster.stop();
+}
