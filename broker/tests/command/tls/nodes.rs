@@ -132,6 +132,37 @@ async fn a_cluster_is_moved_to_tls_while_it_serves() {
     });
 }
 
+#[test]
+fn a_third_node_relays_for_one_whose_connections_are_refused() {
+    let nodes = &Nodes::new(203);
+    let mut brokers = thread::scope(|scope| {
+        let start = |node: usize| nodes.start(node, tempfile::tempdir().unwrap(), &nodes.tls(node));
+        let starting = [0, 1, 2].map(|node| scope.spawn(move || start(node)));
+        starting.map(|broker| broker.join().unwrap())
+    });
+    brokers[0].ok(&["topic", "create", "t", "-p", "3", "-r", "3"], "");
+    // The first node looks for the second at a closed port, as if a firewall rejected its connections.
+    let [one, two, three] = &nodes.hosts;
+    let mut settings = nodes.tls(0);
+    settings.push(format!(
+        "controller.quorum.voters=1@{one}:9392,2@{two}:9393,3@{three}:9392"
+    ));
+    brokers[0].stop();
+    let data = std::mem::replace(&mut brokers[0].data, tempfile::tempdir().unwrap());
+    brokers[0] = nodes.start(0, data, &settings);
+    await_that("health names the relay", || {
+        let health = brokers[1].say(&["cluster", "health"]).out;
+        health.contains("broker 1: it cannot connect to broker 2; broker 3 relays")
+    });
+    assert!(brokers[0].metrics().contains(r#"weir_peer_relayed{node="2"} 1"#));
+    await_that("all replicas are in sync", || is_whole(&brokers[0]));
+    // Some of these keys are in partitions that the second node leads.
+    let mut client = redis::Client::connect(&brokers[0]);
+    for key in 0..24 {
+        assert_eq!(client.ask(&format!("INCR key-{key}")), ":1");
+    }
+}
+
 fn is_whole(broker: &Weir) -> bool {
     let described = broker.say(&["topic", "describe", "t", "--output", "json"]).out;
     let described = serde_json::from_str::<serde_json::Value>(&described).unwrap_or_default();
