@@ -14,11 +14,14 @@ from functools import partial
 from pathlib import Path
 
 import following
+import guards
 import once
 import tool
 from servers import PASSWORD, Database, MariaDb, Postgres, Sqlite
 
-OF_EACH = [once.there_and_back, once.their_types, once.their_table, following.exactly_once, following.later_rows, following.polling]
+OF_EACH = [once.there_and_back, once.their_types, once.their_table, following.exactly_once, following.later_rows, following.polling,
+           guards.other_tables, guards.colliding_keys, guards.changed_values]
+OF_SERVERS = [guards.hidden_rows, guards.certificates]
 
 
 def tell(*words: object) -> None:
@@ -33,7 +36,7 @@ def run(name: str, check: tool.Check) -> None:
         outcome, detail = "ok", check()
     except Exception as problem:
         traceback.print_exc()
-        lines = [frame.lineno for frame in traceback.extract_tb(problem.__traceback__) if Path(frame.filename).stem in ("once", "following")]
+        lines = [frame.lineno for frame in traceback.extract_tb(problem.__traceback__) if Path(frame.filename).stem in ("once", "following", "guards")]
         outcome, detail = "fail", f"lines {lines}: {problem!r}"[:1500]
     tell("CHECK", name, outcome, int((time.monotonic() - begun) * 1000), detail)
 
@@ -54,7 +57,8 @@ def main() -> None:
             run(name, check)
 
     def run_on(kind: str, start: Callable[[ExitStack], Database]) -> None:
-        checks = {name: check for check in OF_EACH if is_planned(name := f"databases.{kind}.{check.__name__}")}
+        fitting: list[Callable[..., str]] = [*OF_EACH, *([] if kind == "sqlite" else OF_SERVERS)]
+        checks = {name: check for check in fitting if is_planned(name := f"databases.{kind}.{check.__name__}")}
         if checks:
             with ExitStack() as stack:
                 database = start(stack)

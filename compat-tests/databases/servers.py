@@ -33,6 +33,16 @@ def started(stack: ExitStack, command: list[str], log: Path, signal: str = "KILL
     return process
 
 
+def certify(folder: Path) -> Path:
+    """Fills a folder with two CAs, and the first one's certificates for 127.0.0.1 and for the user carl."""
+    signed = ["-CA", "ca.pem", "-CAkey", "ca.key", "-addext", "basicConstraints=CA:FALSE"]
+    for name, more in (("ca", []), ("other-ca", []), ("server", [*signed, "-addext", "subjectAltName=IP:127.0.0.1"]), ("carl", signed)):
+        subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2", "-subj",
+                        f"/CN={name}", "-keyout", f"{name}.key", "-out", f"{name}.pem", *more], check=True, capture_output=True, cwd=folder)
+    (folder / "empty.pem").touch()
+    return folder
+
+
 class Database:
     """Statements here have names in double quotes, and texts without backslashes' escapes."""
 
@@ -76,9 +86,18 @@ class Server(Database):
     """One with a client of its own."""
 
     client: list[str]
+    # The folder of `certify`.
+    certificates: Path
 
     def ask(self, sql: str) -> list[list[str]]:
-        done = subprocess.run(self.client, input=sql, capture_output=True, text=True, errors="backslashreplace", timeout=SECONDS)
+        return self._ask(self.client, sql)
+
+    def as_admin(self, sql: str) -> list[list[str]]:
+        """The same with all privileges, which ana has in PostgreSQL."""
+        return self._ask([word.replace("-uana", "-uadmin") for word in self.client], sql)
+
+    def _ask(self, client: list[str], sql: str) -> list[list[str]]:
+        done = subprocess.run(client, input=sql, capture_output=True, text=True, errors="backslashreplace", timeout=SECONDS)
         assert done.returncode == 0, f"{sql[:200]}: {done.stderr}"
         return [line.split("\t") for line in done.stdout.splitlines()]
 
@@ -106,10 +125,7 @@ class Postgres(Server):
                 shutil.copytree(unpacked / part, copy / part, symlinks=True, ignore=shutil.ignore_patterns("bitcode", "mysql"))
             home, unpacked = copy / "postgres", copy
         home.mkdir()
-        self.certificate = home / "certificate.pem"
-        subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2",
-                        "-subj", "/CN=localhost", "-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE",
-                        "-keyout", home / "key.pem", "-out", self.certificate], check=True, capture_output=True)
+        self.certificates = certify(home)
         (home / "password").write_text(PASSWORD)
         for path in [home, *home.iterdir()] if user else []:
             os.chown(path, nobody.pw_uid, nobody.pw_gid)
@@ -118,20 +134,21 @@ class Postgres(Server):
         made = subprocess.run(["setpriv", *user, *env, str(programs / "initdb"), "-D", "data", "-U", "ana", "--pwfile=password",
                                "--auth=scram-sha-256", "--no-sync", "--locale=C", "-E", "UTF8"], capture_output=True, text=True)
         assert made.returncode == 0, made.stderr
+        (home / "data/pg_hba.conf").write_text("hostssl all carl 127.0.0.1/32 cert\nhost all all 127.0.0.1/32 scram-sha-256\n")
         settings = ["listen_addresses=127.0.0.1", f"port={self.port}", "unix_socket_directories=", "fsync=off", "jit=off", "ssl=on",
-                    f"ssl_cert_file={self.certificate}", f"ssl_key_file={home / 'key.pem'}", "timezone=XYZ-5"]
+                    f"ssl_cert_file={home / 'server.pem'}", f"ssl_key_file={home / 'server.key'}", f"ssl_ca_file={home / 'ca.pem'}", "timezone=XYZ-5"]
         process = started(stack, [*user, *env, str(programs / "postgres"), "-D", "data", *(f"--{it}" for it in settings)], log, "QUIT")
         self.client = [*env, f"PGPASSWORD={PASSWORD}", "PGTZ=UTC", "PGCLIENTENCODING=UTF8", str(programs / "psql"), "-XqAt", "-F", "\t",
                        "-P", "null=NULL", "-v", "ON_ERROR_STOP=1", "-h", "127.0.0.1", "-p", str(self.port), "-U", "ana", "postgres"]
         self.await_ready(process, log)
 
     def address(self, port: int = 0) -> str:
-        security = "sslmode=disable" if port else f"sslmode=verify-full&sslrootcert={self.certificate}"
+        security = "sslmode=disable" if port else f"sslmode=verify-full&sslrootcert={self.certificates / 'ca.pem'}"
         return f"postgres://ana@127.0.0.1:{port or self.port}/postgres?{security}"
 
 
 class MariaDb(Server):
-    """As lax as it can be, in Latin-1 and in a zone that is not UTC."""
+    """With TLS, as lax as it can be, in Latin-1 and in a zone that is not UTC."""
 
     name = "mariadb"
 
@@ -147,8 +164,11 @@ class MariaDb(Server):
         made = subprocess.run([*server, "--bootstrap"], input=first, capture_output=True, text=True)
         assert made.returncode == 0, made.stderr
         (home / "first.sql").write_text(f"create database shop;\ncreate user ana@'127.0.0.1' identified by '{PASSWORD}';\n"
-                                        "grant all on shop.* to ana@'127.0.0.1';\n")
+                                        "grant all on shop.* to ana@'127.0.0.1';\n"
+                                        f"grant all on *.* to admin@'127.0.0.1' identified by '{PASSWORD}' with grant option;\n")
+        self.certificates = certify(home)
         process = started(stack, [*server, "--bind-address=127.0.0.1", f"--port={self.port}", "--socket=./own.sock", "--skip-name-resolve",
+                                  f"--ssl-ca={home / 'ca.pem'}", f"--ssl-cert={home / 'server.pem'}", f"--ssl-key={home / 'server.key'}",
                                   "--sql-mode=", "--default-time-zone=+05:00", f"--init-file={home / 'first.sql'}"], log)
         self.client = [*env, str(unpacked / "usr/bin/mariadb"), "--no-defaults", "--protocol=tcp", "-h127.0.0.1", f"-P{self.port}", "-uana",
                        f"-p{PASSWORD}", "-NBr", "--default-character-set=utf8mb4",
@@ -156,7 +176,8 @@ class MariaDb(Server):
         self.await_ready(process, log)
 
     def address(self, port: int = 0) -> str:
-        return f"mysql://ana@127.0.0.1:{port or self.port}/shop"
+        security = "sslmode=disabled" if port else f"sslmode=verify_identity&ssl-ca={self.certificates / 'ca.pem'}"
+        return f"mysql://ana@127.0.0.1:{port or self.port}/shop?{security}"
 
 
 def _libraries(unpacked: Path) -> str:

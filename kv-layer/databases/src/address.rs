@@ -5,10 +5,11 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use sqlx::mysql::{MySqlConnectOptions, MySqlSslMode};
-use sqlx::postgres::{PgConnectOptions, PgSslMode};
+use sqlx::mysql::MySqlConnectOptions;
+use sqlx::postgres::PgConnectOptions;
 
 use crate::dialect::Dialect;
+use crate::tls::{Verification, mysql_verification, postgres_verification};
 use crate::{Error, Result};
 
 /// What may stand behind the `?`. The drivers pass over anything else, and so over a mistyped wish for TLS.
@@ -21,6 +22,8 @@ const ESCAPES: &str = "write @ / ? # & in a name or password as %40 %2F %3F %23 
 #[derive(Clone)]
 pub struct Address {
     pub(crate) way: Way,
+    /// Overrides the TLS mode of `way`.
+    pub(crate) verification: Option<Verification>,
     shown: String,
 }
 
@@ -65,7 +68,11 @@ impl Address {
             return Err(wrong("name a file and nothing else, as in sqlite:shop.db"));
         }
         let (way, shown) = (Way::Sqlite(path.into()), format!("sqlite:{path}"));
-        Ok(Address { way, shown })
+        Ok(Address {
+            way,
+            verification: None,
+            shown,
+        })
     }
 
     fn of_server(dialect: Dialect, rest: &str, password: Option<&str>) -> Result<Self> {
@@ -91,30 +98,26 @@ impl Address {
         let password = password.filter(|_| !login.contains(':') && !names.contains(&"password"));
         let whole = format!("{scheme}://{rest}");
         let unread = |_| wrong(&format!("look at its host, port and sslmode; {ESCAPES}"));
-        let way = if dialect == Dialect::Postgres {
-            let mut options: PgConnectOptions = whole.parse().map_err(unread)?;
-            // As in libpq. The driver would ignore the certificate.
-            let has_root = names.contains(&"sslrootcert") || std::env::var_os("PGSSLROOTCERT").is_some();
-            if has_root && matches!(options.get_ssl_mode(), PgSslMode::Require) {
-                options = options.ssl_mode(PgSslMode::VerifyCa);
-            }
-            Way::Postgres(Box::new(password.into_iter().fold(options, PgConnectOptions::password)))
+        let (way, verification) = if dialect == Dialect::Postgres {
+            let options: PgConnectOptions = whole.parse().map_err(unread)?;
+            let options = password.into_iter().fold(options, PgConnectOptions::password);
+            let verification = postgres_verification(&options, query, &variable)?;
+            (Way::Postgres(Box::new(options)), verification)
         } else {
-            let mut options: MySqlConnectOptions = whole.parse().map_err(unread)?;
-            // As in the mysql client, a CA implies that the server's certificate is checked against it.
-            let has_root = names.iter().any(|name| matches!(*name, "sslca" | "ssl-ca"));
-            if has_root && matches!(options.get_ssl_mode(), MySqlSslMode::Preferred | MySqlSslMode::Required) {
-                options = options.ssl_mode(MySqlSslMode::VerifyCa);
-            }
+            let options: MySqlConnectOptions = whole.parse().map_err(unread)?;
             if options.get_database().is_none() {
                 return Err(wrong(&format!("it names no database: write it as {FORMS}")));
             }
-            Way::MySql(Box::new(
-                password.into_iter().fold(options, MySqlConnectOptions::password),
-            ))
+            let options = password.into_iter().fold(options, MySqlConnectOptions::password);
+            let verification = mysql_verification(&options, query);
+            (Way::MySql(Box::new(options)), verification)
         };
         let shown = format!("{scheme}://{host}{path}");
-        Ok(Address { way, shown })
+        Ok(Address {
+            way,
+            verification,
+            shown,
+        })
     }
 
     /// One of its tables. A dot is a part of the name.
@@ -170,6 +173,10 @@ impl fmt::Display for Theirs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} in {}", self.sql(), self.address)
     }
+}
+
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
 fn wrong(advice: &str) -> Error {

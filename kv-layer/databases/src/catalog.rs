@@ -23,6 +23,7 @@ const POSTGRES_COLUMNS: &str = "SELECT a.attname::text, format_type(a.atttypid, 
 /// MariaDB's JSON is a text with a check; MySQL passes over that comment.
 const MYSQL_COLUMNS: &str = "SELECT CAST(c.column_name AS CHAR), CAST(c.column_type AS CHAR), \
     CAST(CASE WHEN c.data_type = 'datetime' AND c.column_comment = 'UTC' THEN REPLACE(c.column_type, 'datetime', 'timestamp') \
+     WHEN c.data_type = 'longtext' AND c.column_comment = 'JSON' THEN 'json' \
      /*M! WHEN CONCAT('json_valid(`', REPLACE(c.column_name, '`', '``'), '`)') IN (SELECT check_clause \
       FROM information_schema.check_constraints WHERE constraint_schema = DATABASE() AND table_name = @weir_table) THEN 'json' */ \
      ELSE c.column_type END AS CHAR), \
@@ -36,11 +37,21 @@ const MYSQL_COLUMNS: &str = "SELECT CAST(c.column_name AS CHAR), CAST(c.column_t
 const SQLITE_DEPENDENTS: &str = "SELECT t.name FROM sqlite_schema t, pragma_foreign_key_list(t.name) k \
     WHERE t.type = 'table' AND k.\"table\" = ?1 COLLATE NOCASE AND t.name <> ?1 COLLATE NOCASE \
     AND k.on_delete NOT IN ('NO ACTION', 'RESTRICT')";
-const POSTGRES_DEPENDENTS: &str = "SELECT conrelid::regclass::text FROM pg_constraint \
-    WHERE confrelid = to_regclass($1) AND conrelid <> confrelid AND confdeltype IN ('c', 'n', 'd')";
+const POSTGRES_DEPENDENTS: &str = "SELECT DISTINCT conrelid::regclass::text FROM pg_constraint \
+    WHERE confrelid IN (SELECT oid FROM storage) AND confdeltype IN ('c', 'n', 'd') AND conrelid <> to_regclass($1) \
+    AND conrelid NOT IN (SELECT relid FROM pg_partition_tree(to_regclass($1)))";
 const MYSQL_DEPENDENTS: &str = "SELECT CAST(table_name AS CHAR) FROM information_schema.referential_constraints \
-    WHERE unique_constraint_schema = DATABASE() AND referenced_table_name = ? AND table_name <> referenced_table_name \
+    WHERE unique_constraint_schema = DATABASE() AND referenced_table_name = ? \
+    AND NOT (BINARY table_name = BINARY referenced_table_name AND BINARY constraint_schema = BINARY unique_constraint_schema) \
     AND delete_rule NOT IN ('NO ACTION', 'RESTRICT')";
+/// Defines `storage`: the relation `$1`, the tables under it if it is a view, and their partitions or TimescaleDB chunks.
+pub(crate) const POSTGRES_STORAGE: &str = "WITH RECURSIVE storage(oid) AS (SELECT to_regclass($1)::oid UNION \
+    SELECT below.oid FROM storage s, LATERAL (SELECT c.oid FROM pg_inherits i JOIN pg_class c ON c.oid = i.inhrelid \
+     WHERE i.inhparent = s.oid AND (c.relispartition OR c.relnamespace::regnamespace::text = '_timescaledb_internal') \
+     UNION ALL SELECT d.refobjid FROM pg_rewrite r JOIN pg_depend d ON d.objid = r.oid \
+     WHERE r.ev_class = s.oid AND r.ev_type = '1' AND d.classid = 'pg_rewrite'::regclass AND d.refclassid = 'pg_class'::regclass) below)";
+const SQLITE_CONFLICT_CLAUSE: &str = "SELECT 'yes' FROM sqlite_schema WHERE type = 'table' AND name = ? COLLATE NOCASE \
+    AND (sql LIKE '%on%conflict%replace%' OR sql LIKE '%on%conflict%ignore%')";
 
 const POSTGRES_SCHEMA: &str = "SELECT COALESCE((SELECT n.nspname FROM pg_class c \
     JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.oid = to_regclass($1)), current_schema())::text";
@@ -56,6 +67,8 @@ pub(crate) struct Column {
     pub(crate) name: String,
     /// Its type, as the database spells it.
     pub(crate) declared: String,
+    /// The same in lower case; of a domain, the underlying type.
+    pub(crate) base: String,
     pub(crate) kind: Kind,
     pub(crate) has_default: bool,
     /// A row keeps the value that it was inserted with.
@@ -70,6 +83,8 @@ pub(crate) struct Table {
     /// As a statement names it.
     pub(crate) sql: String,
     pub(crate) columns: Vec<Column>,
+    /// A constraint of SQLite may delete or skip a row instead of failing.
+    pub(crate) has_conflict_clause: bool,
     primary: Vec<usize>,
 }
 
@@ -95,6 +110,7 @@ impl Table {
             columns.push(Column {
                 name: name.text().to_owned(),
                 declared: declared.text().to_owned(),
+                base: base.text().to_ascii_lowercase(),
                 kind: Kind::of(base.text(), dialect),
                 has_default: has_default.whole() > 0,
                 is_fixed: has_default.whole() == 2,
@@ -102,10 +118,13 @@ impl Table {
             });
         }
         primary.sort_unstable();
+        let has_conflict_clause =
+            dialect == Dialect::Sqlite && !link.ask(SQLITE_CONFLICT_CLAUSE, &[parameter(theirs)]).await?.is_empty();
         Ok((!columns.is_empty()).then(|| Table {
             dialect,
             sql: theirs.sql(),
             columns,
+            has_conflict_clause,
             primary: primary.into_iter().map(|(_, at)| at).collect(),
         }))
     }
@@ -151,21 +170,15 @@ pub(crate) async fn located(link: &mut Link, theirs: &Theirs) -> Result<Theirs> 
     Ok(theirs)
 }
 
-/// Refuses to empty a table whose rows would take those of others with them.
-pub(crate) async fn check_emptying(link: &mut Link, theirs: &Theirs) -> Result<()> {
+/// The other tables that a foreign key changes when a row is deleted. MySQL shows only those that the user has privileges on.
+pub(crate) async fn dependents(link: &mut Link, theirs: &Theirs) -> Result<Vec<String>> {
     let sql = match link.dialect {
         Dialect::Sqlite => SQLITE_DEPENDENTS,
-        Dialect::Postgres => POSTGRES_DEPENDENTS,
+        Dialect::Postgres => &format!("{POSTGRES_STORAGE} {POSTGRES_DEPENDENTS}"),
         Dialect::MySql => MYSQL_DEPENDENTS,
     };
     let rows = link.ask(sql, &[parameter(theirs)]).await?;
-    match rows.is_empty() {
-        true => Ok(()),
-        false => Err(Error::Wrong(format!(
-            "to empty it would delete or change rows of {}, by a foreign key: leave --replace out, or empty it yourself",
-            listed(rows.iter().flatten().map(Cell::text))
-        ))),
-    }
+    Ok(rows.iter().flatten().map(|name| name.text().to_owned()).collect())
 }
 
 /// Refuses what MySQL would take without a word: a table without transactions, and a key that it does not keep unique.
@@ -195,7 +208,7 @@ pub(crate) async fn check_writing(link: &mut Link, theirs: &Theirs, key: &[&str]
 }
 
 /// How a catalog is asked for a table.
-fn parameter(theirs: &Theirs) -> Cell {
+pub(crate) fn parameter(theirs: &Theirs) -> Cell {
     match theirs.address.dialect() {
         Dialect::Postgres => Cell::Text(theirs.sql()),
         _ => Cell::Text(theirs.name.clone()),

@@ -37,6 +37,15 @@ impl Dialect {
             .fold(first, |sql, (at, piece)| format!("{sql}${at}{piece}"))
     }
 
+    /// An expression for a text that is compared by its bytes, whatever its collation.
+    pub(crate) fn bytewise(self, text: &str) -> String {
+        match self {
+            Dialect::Sqlite => format!("{text} COLLATE BINARY"),
+            Dialect::Postgres => format!("{text}::text COLLATE \"C\""),
+            Dialect::MySql => format!("CAST(CONVERT({text} USING utf8mb4) AS BINARY)"),
+        }
+    }
+
     /// Whether it keeps such a name as it is. PostgreSQL would cut a long one short without a word.
     pub(crate) fn takes_name(self, name: &str) -> bool {
         let fits = match self {

@@ -36,6 +36,11 @@ impl From<sqlx::Error> for Error {
                 "a writer has died in a transaction, and the next one takes that back: start it, or read the file once with sqlite3"
                     .to_owned(),
             ),
+            sqlx::Error::Database(said) if is_row_security(&**said) => Error::Wrong(format!(
+                "{}\n  row-level security may hide rows from this user: connect as a role with BYPASSRLS, or accept the visible \
+                 rows by adding options=-c%20row_security=on to the address",
+                words(&**said)
+            )),
             sqlx::Error::Database(said) if may_pass(&**said) => Error::Away(words(&**said)),
             sqlx::Error::Database(said) => Error::Wrong(words(&**said)),
             sqlx::Error::Io(problem) => Error::Away(format!("no connection: {problem}")),
@@ -46,6 +51,10 @@ impl From<sqlx::Error> for Error {
             _ => Error::Wrong(printable(&problem.to_string())),
         }
     }
+}
+
+fn is_row_security(said: &dyn DatabaseError) -> bool {
+    said.try_downcast_ref().and_then(PgDatabaseError::routine) == Some("check_enable_rls")
 }
 
 /// Servers that stop, start, are full or have become replicas; locks; connections that were ended.

@@ -15,6 +15,7 @@ mod export;
 mod import;
 mod kind;
 mod link;
+mod tls;
 mod value;
 
 #[cfg(test)]

@@ -5,14 +5,17 @@
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, try_join};
 use futures_util::stream::BoxStream;
+use sqlx::mysql::MySqlSslMode;
+use sqlx::postgres::PgSslMode;
 use sqlx::sqlite::{SqliteConnectOptions, SqliteRow};
 use sqlx::{AssertSqlSafe, Connection, Executor, Row, TypeInfo, ValueRef};
 use sqlx::{MySqlConnection, PgConnection, SqliteConnection};
 
 use crate::address::{Address, Way};
 use crate::dialect::Dialect;
+use crate::tls::Relay;
 use crate::value::Cell;
 use crate::{Error, Result};
 
@@ -23,9 +26,13 @@ const PATIENCE: Duration = Duration::from_secs(600);
 /// hangs does not keep his locks.
 const IDLE: Duration = Duration::from_secs(60);
 const POSTGRES_SESSION: &str = "SET TIME ZONE 'UTC'; SET idle_in_transaction_session_timeout = '120s'";
-/// Without the strict mode MySQL cuts what does not fit.
+/// With this a statement fails if a policy would hide rows from it, unless the address's `options` ask for the policies.
+const POSTGRES_ALL_ROWS: &str =
+    "SELECT set_config(name, 'off', false) FROM pg_settings WHERE name = 'row_security' AND source <> 'client'";
+/// Without the strict mode MySQL cuts what does not fit, and a server-wide `sql_select_limit` would cut an import short.
 const MYSQL_SESSION: &str = "SET SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION,NO_AUTO_VALUE_ON_ZERO', \
-                             time_zone = '+00:00', autocommit = 1, wait_timeout = 120";
+                             time_zone = '+00:00', autocommit = 1, wait_timeout = 120, foreign_key_checks = 1, unique_checks = 1, \
+                             sql_select_limit = 18446744073709551615";
 
 /// Whether a link may write, and so make a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,13 +73,16 @@ impl Link {
     pub(crate) async fn open(address: &Address, access: Access) -> Result<Self> {
         let mut link = Link {
             dialect: address.dialect(),
-            wire: within(CONNECT_PATIENCE, Wire::open(&address.way, access)).await??,
+            wire: within(CONNECT_PATIENCE, Wire::connect(address, access)).await??,
             used: Instant::now(),
         };
         match link.dialect {
             Dialect::Sqlite => {}
             Dialect::Postgres => link.command(POSTGRES_SESSION).await?,
             Dialect::MySql => link.command(MYSQL_SESSION).await?,
+        }
+        if access == Access::Read {
+            link.require_all_rows().await?;
         }
         Ok(link)
     }
@@ -83,6 +93,14 @@ impl Link {
             *self = Link::open(address, access).await?;
         }
         Ok(())
+    }
+
+    /// Makes statements fail that row-level security would restrict to some of the rows.
+    pub(crate) async fn require_all_rows(&mut self) -> Result<()> {
+        match self.dialect {
+            Dialect::Postgres => self.command(POSTGRES_ALL_ROWS).await,
+            _ => Ok(()),
+        }
     }
 
     /// Runs statements without parameters.
@@ -127,6 +145,22 @@ impl Link {
 
 /// What these give is boxed, so that the drivers' code is made once, here.
 impl Wire {
+    fn connect(address: &Address, access: Access) -> BoxFuture<'_, Result<Self>> {
+        Box::pin(async move {
+            let Some(server) = &address.verification else {
+                return Ok(Wire::open(&address.way, access).await?);
+            };
+            let relay = Relay::listen(server, address.dialect())?;
+            let way = match address.way.clone() {
+                Way::Postgres(it) => Way::Postgres(Box::new(it.socket(relay.socket()).ssl_mode(PgSslMode::Require))),
+                Way::MySql(it) => Way::MySql(Box::new(it.socket(relay.socket()).ssl_mode(MySqlSslMode::Required))),
+                file @ Way::Sqlite(_) => file,
+            };
+            let driver = async { Ok(Wire::open(&way, access).await?) };
+            Ok(try_join(driver, relay.connect()).await?.0)
+        })
+    }
+
     fn open(way: &Way, access: Access) -> BoxFuture<'_, sqlx::Result<Self>> {
         Box::pin(async move {
             Ok(match way {

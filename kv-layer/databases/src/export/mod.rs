@@ -1,5 +1,6 @@
 //! Rows into a table of theirs, in one transaction.
 
+mod emptying;
 mod plan;
 mod position;
 mod statement;
@@ -21,11 +22,15 @@ use statement::Batches;
 
 /// Statements that are made ahead of the one that runs.
 const WAITING: usize = 2;
+const SAME_KEY: &str = "its key column takes two different keys for the same, such as Ana and ana: give it a binary collation, or \
+                        delete one of the rows";
 
 /// A table of theirs that is written to. After an error it is of no more use.
 pub struct Sink {
     link: Link,
     theirs: Theirs,
+    /// Whether the foreign keys that deletions act on were looked up.
+    knows_dependents: bool,
 }
 
 /// What rows are, beside those that the table has.
@@ -76,7 +81,11 @@ impl Sink {
         }
         let mut link = Link::open(&theirs.address, Access::Write).await?;
         let theirs = catalog::located(&mut link, theirs).await?;
-        Ok(Sink { link, theirs })
+        Ok(Sink {
+            link,
+            theirs,
+            knows_dependents: false,
+        })
     }
 
     /// How far a follower has brought the table.
@@ -95,7 +104,11 @@ impl Sink {
 
     /// Writes all of these rows and their position, or nothing. A table that is not there is made.
     pub async fn write(&mut self, mut rows: Rows, mut writing: Writing) -> Result<Written> {
-        let Sink { link, theirs } = self;
+        let Sink {
+            link,
+            theirs,
+            knows_dependents,
+        } = self;
         let positions = Positions::of(theirs);
         link.refresh(&theirs.address, Access::Write).await?;
         let (plan, creation) = match Table::describe(link, theirs).await? {
@@ -122,6 +135,10 @@ impl Sink {
             positions.forget(link, writing.before.take()).await?;
             link.command(creation).await?;
         }
+        // Row-level security makes an upsert fail, but a deletion would skip hidden rows.
+        if writing.extent != Extent::Rows || writing.after.is_some() {
+            link.require_all_rows().await?;
+        }
         let is_sqlite = link.dialect == Dialect::Sqlite;
         link.command(if is_sqlite { "BEGIN IMMEDIATE" } else { "BEGIN" })
             .await?;
@@ -138,12 +155,19 @@ impl Sink {
             }
         };
         catalog::check_writing(link, theirs, &plan.key_names()).await?;
+        let mut notes = BTreeSet::new();
         if writing.extent == Extent::Whole {
-            catalog::check_emptying(link, theirs).await?;
-            link.command(&format!("DELETE FROM {}", theirs.sql())).await?;
+            notes = emptying::empty(link, theirs, &plan.table).await?;
+        } else if writing.after.is_some() && !std::mem::replace(knows_dependents, true) {
+            let dependents = catalog::dependents(link, theirs).await?;
+            notes.extend(dependents.iter().map(|name| {
+                let name = files::quoted(name);
+                format!("each deletion will also delete or change rows of {name}, by a foreign key")
+            }));
         }
         let position = claim.map(|position| position.feeding(plan.fed_names()));
-        let written = fill(link, plan, rows, writing.extent).await?;
+        let mut written = fill(link, plan, rows, writing.extent).await?;
+        written.notes.append(&mut notes);
         if let Some(position) = &position {
             positions.write(link, position).await?;
         }
@@ -164,8 +188,9 @@ async fn fill(link: &mut Link, plan: Plan, mut rows: Rows, extent: Extent) -> Re
     while let Some((sql, cells)) = statements.recv().await {
         link.change(&sql, &cells).await.map_err(|problem| match problem {
             Error::Wrong(said) if said.contains(statement::MET_ANOTHER) => Error::Wrong(
-                "two rows with different keys have the same in one of its unique indexes: change one, or drop the index".to_owned(),
+                format!("two rows with different keys have the same value in one of its unique indexes: change one, or drop the index\n  or {SAME_KEY}"),
             ),
+            Error::Wrong(said) if statement::KEY_COLLISION.iter().any(|it| said.contains(it)) => Error::Wrong(SAME_KEY.to_owned()),
             other => other,
         })?;
     }

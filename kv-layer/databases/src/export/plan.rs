@@ -1,6 +1,7 @@
 //! Which part of a row goes to which column. Pure but for reading the rows.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::hash::{BuildHasher, RandomState};
 
 use files::columns::{self, EXPIRES, KEY, REST, VALUE};
 use files::{Field, Row, Rows, quoted};
@@ -10,7 +11,7 @@ use super::Writing;
 use crate::catalog::Table;
 use crate::kind::Kind;
 use crate::value::number::{self, Digits};
-use crate::value::{Cell, Fit, json_text, text_of, to_cell};
+use crate::value::{Cell, Fit, Loss, json_text, loss, text_of, to_cell};
 use crate::{Error, Result};
 
 /// So many things are told of one write.
@@ -74,13 +75,42 @@ impl Plan {
     /// Sees that all rows fit, and which columns they have something for.
     pub(super) fn check(mut self, rows: &mut Rows) -> Result<Self> {
         let mut fed = self.fed.clone();
+        // Only these types have several spellings of one value: 1.0 and 1.00, or one time in two zones.
+        let has_spellings =
+            |at: &usize| !matches!(self.table.columns[*at].kind, Kind::Text | Kind::Whole | Kind::Bytes);
+        let (has_spellings, hasher, mut keys) =
+            (self.key.iter().any(has_spellings), RandomState::new(), HashSet::new());
         rows.each(|row| {
-            let cells = self.cells(row, &mut BTreeSet::new())?.unwrap_or_default();
+            let Some(cells) = self.cells(row, &mut BTreeSet::new())? else { return Ok(()) };
+            if has_spellings && !keys.insert(hasher.hash_one(self.stored_key(&cells))) {
+                return Err(files::Error::File(format!(
+                    "the row {}: its key is another spelling of another row's key, and the table would keep only one: delete one, \
+                     or give the key a text column",
+                    quoted(row.key)
+                )));
+            }
             fed.iter_mut().zip(cells).for_each(|(fed, cell)| *fed |= cell.is_some());
             Ok(())
         })?;
         self.fed = fed;
         Ok(self)
+    }
+
+    /// The key of a row, in one spelling for each value.
+    fn stored_key(&self, cells: &Cells) -> Vec<String> {
+        let part = |at: &usize| {
+            let kind = self.table.columns[*at].kind;
+            let text = match &cells[*at] {
+                Some(Cell::Text(text)) => text.clone(),
+                Some(Cell::Whole(number)) => number.to_string(),
+                other => format!("{other:?}"),
+            };
+            match Digits::of(&text).filter(|_| kind.is_number() || kind == Kind::Any) {
+                Some(digits) => format!("{} {digits:?}", text.starts_with('-')),
+                None => text,
+            }
+        };
+        self.key.iter().map(part).collect()
     }
 
     pub(super) fn key_names(&self) -> Vec<&str> {
@@ -153,10 +183,12 @@ impl Plan {
                 Kind::Any => number::whole(part).is_some(),
                 _ => kind.is_number() && Digits::of(part).is_some(),
             };
-            match self.fit(&if is_number { part.clone() } else { json_text(part) }, *at) {
-                Fit::Exact(cell) => Ok(cell),
+            match self.fit_with_loss(&if is_number { part.clone() } else { json_text(part) }, *at) {
+                (Fit::Exact(cell), _) => Ok(cell),
                 // Else two keys could become one.
-                Fit::Near(cell) if matches!(kind, Kind::Instant(_) | Kind::Local(_) | Kind::Uuid) => Ok(cell),
+                (Fit::Near(cell), Loss::None) if matches!(kind, Kind::Instant(_) | Kind::Local(_) | Kind::Uuid) => {
+                    Ok(cell)
+                }
                 _ => Err(self.misfit(part.as_bytes(), *at)),
             }
         };
@@ -183,7 +215,18 @@ impl Plan {
             if self.table.columns[at].is_computed {
                 continue;
             }
-            let fit = self.fit(field.value, at);
+            let (fit, loss) = self.fit_with_loss(field.value, at);
+            match (loss, self.rest) {
+                (Loss::Precision, Some(_)) => note(
+                    &name,
+                    "has values that its column may round or cut; _rest has them exactly",
+                ),
+                (Loss::Precision, None) => note(&name, "has values that its column may round or cut"),
+                _ => {}
+            }
+            if cells[at].is_some() {
+                note(&name, "has the same column as another field, and overwrites it");
+            }
             if !matches!(fit, Fit::Exact(_)) {
                 rest.push(*field);
             }
@@ -222,13 +265,31 @@ impl Plan {
     }
 
     fn fit(&self, json: &str, at: usize) -> Fit {
-        to_cell(json, self.table.columns[at].kind, self.table.dialect)
+        self.fit_with_loss(json, at).0
+    }
+
+    fn fit_with_loss(&self, json: &str, at: usize) -> (Fit, Loss) {
+        let (column, dialect) = (&self.table.columns[at], self.table.dialect);
+        let fit = to_cell(json, column.kind, dialect);
+        let loss = match &fit {
+            Fit::Exact(cell) | Fit::Near(cell) => loss(json, cell, column, dialect),
+            Fit::No => Loss::None,
+        };
+        match (fit, loss) {
+            (_, Loss::Value) => (Fit::No, loss),
+            (Fit::Exact(cell), Loss::Precision) => (Fit::Near(cell), loss),
+            unchanged => unchanged,
+        }
     }
 
     fn misfit(&self, value: &[u8], at: usize) -> String {
         let column = &self.table.columns[at];
         let (value, name, wants) = (quoted(value), quoted(&column.name), column.kind.wants());
-        format!("it has {value} for the column {name}, which takes {wants}: change the row, or the column's type")
+        let declared = &column.declared;
+        format!(
+            "it has {value} for the column {name}, which takes {wants}, and only what the type {declared} stores unchanged: change \
+             the row, or the column's type"
+        )
     }
 }
 

@@ -22,6 +22,10 @@ const MOST_CELLS: usize = 30_000;
 /// What MySQL says where a row has met one with another key; see [`upsert`].
 pub(super) const MET_ANOTHER: &str = "out of range in 'exp(";
 
+/// What PostgreSQL and SQLite say if two keys are equal by their column's collation: see [`key_guard`]. The second is
+/// PostgreSQL's message for two in one statement.
+pub(super) const KEY_COLLISION: [&str; 2] = ["weir: key collision", "cannot affect row a second time"];
+
 /// A statement and its parameters.
 pub(super) type Statement = (String, Vec<Cell>);
 
@@ -98,17 +102,61 @@ impl<'b> Batches<'b> {
 }
 
 fn deletion(plan: &Plan, key: &[usize], cells: Vec<Cell>) -> Statement {
-    let (rows, cells) = rows(plan, key, cells, widest);
+    let (rows, mut cells) = rows(plan, key, cells, widest);
     let rows = match plan.table.dialect {
         Dialect::MySql => rows.trim_start_matches("VALUES "),
         _ => &rows,
     };
-    let sql = format!(
-        "DELETE FROM {} WHERE ({}) IN ({rows})",
-        plan.table.sql,
-        names(plan, key)
-    );
+    let (table, names) = (&plan.table, names(plan, key));
+    let mut sql = format!("DELETE FROM {} WHERE ({names}) IN ({rows})", table.sql);
+    // The first condition uses the index. The second keeps a deletion of `ana` from taking the row `Ana`.
+    if key.iter().any(|at| is_collated(plan, *at)) {
+        let exact = key.iter().map(|at| match is_collated(plan, *at) {
+            true => table.dialect.bytewise(&table.quoted(*at)),
+            false => table.quoted(*at),
+        });
+        sql += &format!(" AND ({}) IN ({rows})", joined(exact, ", "));
+        if table.dialect != Dialect::Postgres {
+            cells.extend_from_within(..);
+        }
+    }
     (sql, cells)
+}
+
+/// Whether a column may take different texts for equal.
+fn is_collated(plan: &Plan, at: usize) -> bool {
+    let column = &plan.table.columns[at];
+    match plan.table.dialect {
+        Dialect::MySql => column.kind == Kind::Text && (column.base.contains("char(") || column.base.ends_with("text")),
+        _ => matches!(column.kind, Kind::Text | Kind::Any),
+    }
+}
+
+/// What follows `ON CONFLICT` in PostgreSQL and SQLite. It fails if the row's key is equal only by a collation.
+fn key_guard(plan: &Plan, set: &str) -> String {
+    let (table, marker) = (&plan.table, KEY_COLLISION[0]);
+    let collated = plan.key.iter().filter(|at| is_collated(plan, **at));
+    let names: Vec<_> = collated.map(|at| table.quoted(*at)).collect();
+    let Some(first) = names.first() else {
+        return match set {
+            "" => "DO NOTHING".to_owned(),
+            set => format!("DO UPDATE SET {set}"),
+        };
+    };
+    let exact = |row: &str, name: &str| table.dialect.bytewise(&format!("{row}.{name}"));
+    let same = names
+        .iter()
+        .map(|it| format!("{} = {}", exact("theirs", it), exact("excluded", it)));
+    let same = joined(same, " AND ");
+    // Neither can raise an error in an expression, other than by a conversion that fails.
+    let failure = match table.dialect {
+        Dialect::Postgres => format!("('{marker} ' || excluded.{first}::text)::boolean"),
+        _ => format!("json_extract('{{}}', '{marker} ' || excluded.{first})"),
+    };
+    match set {
+        "" => format!("DO UPDATE SET {first} = excluded.{first} WHERE CASE WHEN {same} THEN 1 = 0 ELSE {failure} END"),
+        set => format!("DO UPDATE SET {set} WHERE CASE WHEN {same} THEN 1 = 1 ELSE {failure} END"),
+    }
 }
 
 fn upsert(plan: &Plan, columns: &[usize], cells: Vec<Cell>) -> Statement {
@@ -119,7 +167,14 @@ fn upsert(plan: &Plan, columns: &[usize], cells: Vec<Cell>) -> Statement {
     let otherwise = if table.dialect == Dialect::MySql {
         // MySQL takes a row with the same in any unique index for the one that is meant. That has to fail, and a number too large does.
         let key: Vec<_> = plan.key.iter().map(|at| table.quoted(*at)).collect();
-        let same = joined(key.iter().map(|name| format!("{name} = VALUES({name})")), " AND ");
+        let same = key
+            .iter()
+            .zip(&plan.key)
+            .map(|(name, at)| match is_collated(plan, *at) {
+                true => format!("CAST({name} AS BINARY) = CAST(VALUES({name}) AS BINARY)"),
+                false => format!("{name} = VALUES({name})"),
+            });
+        let same = joined(same, " AND ");
         let guard = format!("{0} = IF(EXP(1000 * (NOT ({same}))), {0}, {0})", key[0]);
         let set = set.map(|name| format!("{name} = VALUES({name})"));
         format!(
@@ -131,10 +186,7 @@ fn upsert(plan: &Plan, columns: &[usize], cells: Vec<Cell>) -> Statement {
             names(plan, &plan.key),
             set.map(|name| format!("{name} = excluded.{name}")),
         );
-        match joined(set, ", ").as_str() {
-            "" => format!("ON CONFLICT ({key}) DO NOTHING"),
-            set => format!("ON CONFLICT ({key}) DO UPDATE SET {set}"),
-        }
+        format!("ON CONFLICT ({key}) {}", key_guard(plan, &joined(set, ", ")))
     };
     // A table of theirs that has the name of the new row needs another.
     let (alias, overriding) = match table.dialect {
@@ -143,8 +195,10 @@ fn upsert(plan: &Plan, columns: &[usize], cells: Vec<Cell>) -> Statement {
         Dialect::MySql => ("", ""),
     };
     let columns = names(plan, columns);
+    // Not always, since it also overrides the conflict clauses of triggers.
+    let abort = if table.has_conflict_clause { " OR ABORT" } else { "" };
     let sql = format!(
-        "INSERT INTO {}{alias} ({columns}){overriding} {rows} {otherwise}",
+        "INSERT{abort} INTO {}{alias} ({columns}){overriding} {rows} {otherwise}",
         table.sql
     );
     (sql, cells)

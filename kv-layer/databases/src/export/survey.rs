@@ -10,8 +10,11 @@ use super::Writing;
 use crate::dialect::Dialect;
 use crate::kind::Kind;
 use crate::value::number::{self, Digits};
-use crate::value::{text_of, time};
+use crate::value::{Loss, in_mysql_json, text_of, time};
 use crate::{Error, Result, Theirs};
+
+/// The type for JSON with numbers that MySQL's JSON type would round. The catalog finds it by its comment.
+const MYSQL_EXACT_JSON: &str = "LONGTEXT COMMENT 'JSON'";
 
 /// What the values of a field have in common.
 #[derive(Debug, Clone, Copy)]
@@ -36,6 +39,8 @@ struct Survey {
     fields: Vec<(String, Seen)>,
     places: HashMap<String, usize>,
     identities: HashSet<String>,
+    /// The places of fields that need [`MYSQL_EXACT_JSON`] instead of JSON.
+    long_numbers: HashSet<usize>,
 }
 
 /// The statement that makes it.
@@ -46,6 +51,7 @@ pub(super) fn creation(rows: &mut Rows, theirs: &Theirs, writing: &Writing) -> R
         fields: Vec::new(),
         places: HashMap::new(),
         identities: HashSet::new(),
+        long_numbers: HashSet::new(),
     };
     for name in &writing.keys {
         if survey.add(name).is_none() {
@@ -84,11 +90,13 @@ pub(super) fn creation(rows: &mut Rows, theirs: &Theirs, writing: &Writing) -> R
             format!("{} NOT NULL", dialect.type_of_key(kind, key.len())),
         ));
     }
-    columns.extend(
-        fields
-            .iter()
-            .map(|(name, seen)| (name.as_str(), dialect.type_of(seen.kind()))),
-    );
+    for (at, (name, seen)) in (named.len()..).zip(fields) {
+        let declared = match dialect.type_of(seen.kind()) {
+            json if json == "JSON" && survey.long_numbers.contains(&at) => MYSQL_EXACT_JSON.to_owned(),
+            other => other,
+        };
+        columns.push((name.as_str(), declared));
+    }
     columns.push(match (is_json, dialect) {
         (false, _) => (VALUE, dialect.type_of(Kind::Bytes)),
         // These take whatever a row has, which JSONB and MySQL's JSON do not.
@@ -116,6 +124,9 @@ impl Survey {
         if let Some(at) = self.places.get(&*name).copied().or_else(|| self.add(&name)) {
             let seen = &mut self.fields[at].1;
             *seen = seen.and(Seen::of(field.value));
+            if self.dialect == Dialect::MySql && in_mysql_json(field.value) != Loss::None {
+                self.long_numbers.insert(at);
+            }
         }
     }
 

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use files::Field;
 use files::columns::{KEY, KEY_BASE64, REST, VALUE, VALUE_BASE64};
+use serde_json::Value;
 
 use crate::catalog::Table;
 use crate::kind::Kind;
@@ -52,6 +53,28 @@ fn stands_for(column: &str, exact: &str, kind: Kind, table: &Table) -> bool {
                 .and_then(|one| Ok((one - other.parse::<f64>()?).abs()));
             apart.is_ok_and(|apart| apart <= 0.51 * 0.1f64.powf(scale.into()))
         }
+        (Kind::Json, Some(Cell::Text(one)), Some(Cell::Text(other))) => {
+            let values = serde_json::from_str(&one).ok().zip(serde_json::from_str(&other).ok());
+            values.is_some_and(|(one, other)| is_rounded(&one, &other))
+        }
         (_, one, other) => one.is_some() && one == other,
+    }
+}
+
+/// Whether two values differ at most as MySQL's JSON type rounds floats.
+fn is_rounded(one: &Value, other: &Value) -> bool {
+    match (one, other) {
+        (Value::Number(one), Value::Number(other)) if other.is_f64() => {
+            let floats = one.as_f64().zip(other.as_f64());
+            floats.is_some_and(|(one, other)| (one - other).abs() <= 8.0 * f64::EPSILON * other.abs())
+        }
+        (Value::Array(one), Value::Array(other)) => {
+            one.len() == other.len() && one.iter().zip(other).all(|(one, other)| is_rounded(one, other))
+        }
+        (Value::Object(one), Value::Object(other)) => {
+            let has = |(name, one): (&String, &Value)| other.get(name).is_some_and(|other| is_rounded(one, other));
+            one.len() == other.len() && one.iter().all(has)
+        }
+        _ => one == other,
     }
 }

@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use crate::Address;
-use crate::address::Way;
+use crate::tls::{Verification, postgres_verification};
 
 fn said(name: &str) -> String {
     match Address::named(name, Some("from-the-environment")) {
@@ -39,26 +39,50 @@ fn names_are_told_apart() {
     }
 }
 
+/// The trusted roots, and whether the host name is checked.
+fn checks(verification: Option<Verification>) -> String {
+    verification.map_or("none".to_owned(), |it| {
+        let host = if it.checks_host { " and host" } else { "" };
+        format!("{}{host}", it.roots.as_deref().unwrap_or("system"))
+    })
+}
+
 #[test]
-fn a_root_certificate_is_used() {
-    for (name, mode) in [
-        ("postgres://db/shop?sslmode=require&sslrootcert=ca.pem", "VerifyCa"),
-        (
-            "postgres://db/shop?sslmode=verify-full&sslrootcert=ca.pem",
-            "VerifyFull",
-        ),
-        ("postgres://db/shop?sslmode=disable&sslrootcert=ca.pem", "Disable"),
-        ("mysql://db/shop?ssl-ca=ca.pem", "VerifyCa"),
-        ("mysql://db/shop?sslmode=required&sslca=ca.pem", "VerifyCa"),
-        ("mysql://db/shop?sslmode=verify_identity&sslca=ca.pem", "VerifyIdentity"),
-        ("mysql://db/shop?sslmode=required", "Required"),
+fn a_given_ca_is_the_only_one_trusted() {
+    for (name, expected) in [
+        ("postgres://db/shop?sslmode=require&sslrootcert=c%2Ba.pem", "c+a.pem"),
+        ("postgres://db/shop?sslmode=verify-full&sslrootcert=ca", "ca and host"),
+        ("postgres://db/shop?sslmode=disable&sslrootcert=ca", "none"),
+        ("mysql://db/shop?ssl-ca=ca", "ca"),
+        ("mysql://db/shop?sslmode=required&sslca=ca", "ca"),
+        ("mysql://db/shop?sslmode=verify_identity&sslca=ca", "ca and host"),
+        ("mysql://db/shop?sslmode=verify_ca", "system and host"),
+        ("mysql://db/shop?sslmode=required", "none"),
     ] {
-        let found = match Address::named(name, None).unwrap().unwrap().way {
-            Way::Postgres(options) => format!("{:?}", options.get_ssl_mode()),
-            Way::MySql(options) => format!("{:?}", options.get_ssl_mode()),
-            Way::Sqlite(_) => unreachable!(),
-        };
-        assert_eq!(found, mode, "{name}");
+        let address = Address::named(name, None).unwrap().unwrap();
+        assert_eq!(checks(address.verification), expected, "{name}");
+    }
+}
+
+#[test]
+fn the_variables_of_libpq_are_obeyed_or_refused() {
+    let home = tempfile::tempdir().unwrap();
+    std::fs::create_dir(home.path().join(".postgresql")).unwrap();
+    std::fs::write(home.path().join(".postgresql/root.crt"), "").unwrap();
+    let options = "postgres://db/shop".parse().unwrap();
+    for (query, (name, value), expected) in [
+        ("", ("PGSSLROOTCERT", "ca"), "none"),
+        ("sslrootcert=ca", ("PGSSLROOTCERT", "other"), "ca"),
+        ("sslmode=require", ("PGSSLROOTCERT", "ca"), "ca"),
+        ("sslmode=require", ("HOME", home.path().to_str().unwrap()), "root.crt"),
+        ("sslrootcert=system", ("PGCHANNELBINDING", "prefer"), "system and host"),
+        ("", ("PGSSLMODE", "verify-ca"), "system and host"),
+        ("", ("PGSSLMODE", "verify_full"), "require, verify-ca or verify-full"),
+        ("", ("PGCHANNELBINDING", "require"), "use sslmode=verify-full"),
+    ] {
+        let variable = |asked: &str| (asked == name).then(|| value.to_owned());
+        let found = postgres_verification(&options, query, &variable).map_or_else(|it| it.to_string(), checks);
+        assert!(found.ends_with(expected), "{query} {name}: {found}");
     }
 }
 

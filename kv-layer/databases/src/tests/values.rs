@@ -1,8 +1,9 @@
 use proptest::prelude::*;
 
+use crate::catalog::Column;
 use crate::dialect::Dialect::{MySql, Postgres, Sqlite};
 use crate::kind::Kind;
-use crate::value::{Cell, Fit, json_text, time, to_cell, to_json};
+use crate::value::{Cell, Fit, Loss, json_text, loss, time, to_cell, to_json};
 
 #[test]
 fn values_fit_exactly_nearly_or_not() {
@@ -40,6 +41,52 @@ fn values_fit_exactly_nearly_or_not() {
         ("\"2030-02-30\"", Kind::Date, Fit::No),
     ] {
         assert_eq!(to_cell(json, kind, Postgres), fit, "{json}");
+    }
+}
+
+#[test]
+fn what_a_column_would_change_is_known() {
+    use Loss::{None, Precision, Value};
+    for (dialect, declared, json, expected) in [
+        (MySql, "json", r#"{"a":[123456789012345678901234567]}"#, Value),
+        (MySql, "json", r#"["\\","\"123456789012345678901234567",true]"#, None),
+        (MySql, "json", "[18446744073709551615,-1,12.5,1e3]", None),
+        (MySql, "json", "[0.9999999999999999]", Precision),
+        (MySql, "enum('a','2')", r#""2""#, None),
+        (MySql, "enum('a','2')", r#""1""#, Value),
+        (MySql, "enum('a','2')", r#""A""#, Precision),
+        (MySql, "year(4)", "26", Value),
+        (MySql, "double(5,2)", "1.005", Precision),
+        (MySql, "time", r#""09:30:00.5""#, Precision),
+        (MySql, "datetime", r#""2030-01-31T08:00:00.5""#, Precision),
+        (MySql, "timestamp(1)", r#""2030-01-31T08:00:00.50+02:00""#, None),
+        (MySql, "char(3)", r#""a ""#, Precision),
+        (Postgres, "character varying(2)", r#""a ""#, None),
+        (Postgres, "character varying(2)", r#""ab ""#, Precision),
+        (Postgres, "numeric(6,2)", r#""1.005""#, Precision),
+        (Postgres, "numeric(6,2)", "1.500", None),
+        (Postgres, "real", "16777217", Precision),
+        (Postgres, "double precision", "9007199254740993", Precision),
+        (Postgres, "date", r#""2030-01-31T08:00:00Z""#, Precision),
+        (Postgres, "date", r#""2030-01-31""#, None),
+        (Sqlite, "string", r#""007""#, Value),
+        (Sqlite, "string", r#""nan""#, None),
+        (Sqlite, "", r#""007""#, None),
+        (Sqlite, "decimal(6,2)", r#""12.50""#, None),
+        (Sqlite, "json", "123456789012345678901234567", Value),
+        (Sqlite, "json text", "123456789012345678901234567", None),
+    ] {
+        let column = Column {
+            name: "c".to_owned(),
+            declared: declared.to_owned(),
+            base: declared.to_owned(),
+            kind: Kind::of(declared, dialect),
+            has_default: false,
+            is_fixed: false,
+            is_computed: false,
+        };
+        let cell = to_cell(json, column.kind, dialect).cell().unwrap();
+        assert_eq!(loss(json, &cell, &column, dialect), expected, "{json} in {declared}");
     }
 }
 

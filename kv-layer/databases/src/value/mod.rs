@@ -2,11 +2,13 @@
 
 mod back;
 mod forth;
+mod loss;
 pub(crate) mod number;
 pub(crate) mod time;
 
 pub(crate) use back::to_json;
 pub(crate) use forth::{Fit, to_cell};
+pub(crate) use loss::{Loss, in_mysql_json, loss};
 
 /// A parameter of a statement, or what a row has in a column.
 #[derive(Debug, Clone, PartialEq)]

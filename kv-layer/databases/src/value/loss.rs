@@ -1,0 +1,122 @@
+//! What a column would change of a value without raising an error. Pure.
+
+use super::number::{self, Digits};
+use super::{Cell, text_of, time};
+use crate::catalog::Column;
+use crate::dialect::Dialect;
+use crate::kind::{Kind, TIME_DIGITS};
+
+/// MySQL's JSON parser is exact up to so many digits and this power of ten. Beyond them, 8.4 reads 0.9999999999999999 as 1.
+const MYSQL_JSON_DIGITS: usize = 15;
+const MYSQL_JSON_EXPONENT: u32 = 22;
+/// PostgreSQL cuts a value of the type `name` to this length.
+const NAME_BYTES: usize = 63;
+
+/// How much of a value is lost.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Loss {
+    None,
+    /// Its last digits, trailing spaces or letter case. The user is warned.
+    Precision,
+    /// It would become another value, so it does not fit.
+    Value,
+}
+
+/// What is lost if `json` is written as `cell`.
+pub(crate) fn loss(json: &str, cell: &Cell, column: &Column, dialect: Dialect) -> Loss {
+    let (name, sizes) = column.base.split_once('(').unwrap_or((&column.base, ""));
+    let size = |at: usize| sizes.split([',', ')']).nth(at)?.parse::<u32>().ok();
+    let given = || text_of(json).unwrap_or_else(|| json.to_owned());
+    let is_rounded = match (column.kind, cell) {
+        (Kind::Json, Cell::Text(json)) if dialect == Dialect::MySql && column.declared == "json" => {
+            return in_mysql_json(json);
+        }
+        (Kind::Json | Kind::Any, Cell::Text(text)) if dialect == Dialect::Sqlite && has_numeric_affinity(name) => {
+            return in_sqlite_numeric(text);
+        }
+        // MySQL reads 26 as 2026.
+        (Kind::Whole, Cell::Whole(1..=99)) if name == "year" => return Loss::Value,
+        (Kind::Text, Cell::Text(text)) if dialect != Dialect::Sqlite => match name {
+            "name" if text.len() > NAME_BYTES => return Loss::Value,
+            "enum" if column.declared.contains(&format!("'{}'", text.replace('\'', "''"))) => false,
+            // MySQL reads a number as the position of a member.
+            "enum" if text.trim().parse::<u32>().is_ok() => return Loss::Value,
+            "enum" => true,
+            "char" | "character" | "bpchar" => text.ends_with(' '),
+            "varchar" | "character varying" => {
+                text.ends_with(' ') && size(0).is_some_and(|size| text.chars().count() > size as usize)
+            }
+            "time" => fraction_digits(text) > size(0).unwrap_or(0) as usize,
+            _ => false,
+        },
+        (Kind::Other, Cell::Text(text)) if name.starts_with("time") && !column.base.ends_with(']') => {
+            fraction_digits(text) > size(0).map_or(TIME_DIGITS, |size| size as usize)
+        }
+        (Kind::Decimal { scale, .. }, Cell::Text(text)) => Digits::of(text).is_some_and(|it| it.scale() > scale),
+        (Kind::Float | Kind::Single | Kind::Any, Cell::Float(float)) => Digits::of(&given()).is_some_and(|digits| {
+            let is_kept = match column.kind {
+                Kind::Single => Digits::of(&format!("{:e}", *float as f32)).as_ref() == Some(&digits),
+                _ => digits.is(*float),
+            };
+            // As in DOUBLE(5,2).
+            !is_kept || (dialect == Dialect::MySql && size(1).is_some_and(|scale| digits.scale() > scale))
+        }),
+        (Kind::Date | Kind::Instant(_) | Kind::Local(_), Cell::Text(text)) => {
+            time::read(&given()).map(|it| it.0) != time::read(text).map(|it| it.0)
+        }
+        _ => false,
+    };
+    if is_rounded { Loss::Precision } else { Loss::None }
+}
+
+/// MySQL's JSON type stores a number as an integer of 64 bits or as a double.
+pub(crate) fn in_mysql_json(json: &str) -> Loss {
+    let of_number = |text: &str| {
+        let mantissa = text.split(['e', 'E']).next().unwrap_or(text);
+        let digits = mantissa.trim_start_matches(['-', '0', '.']).replace('.', "");
+        let is_near_one = |it: Digits| it.whole().max(it.scale()) <= MYSQL_JSON_EXPONENT;
+        match text {
+            _ if text.parse::<i64>().is_ok() || text.parse::<u64>().is_ok() => Loss::None,
+            _ if !text.contains(['.', 'e', 'E']) => Loss::Value,
+            _ if digits.len() <= MYSQL_JSON_DIGITS && Digits::of(text).is_some_and(is_near_one) => Loss::None,
+            _ => Loss::Precision,
+        }
+    };
+    numbers(json).map(of_number).max().unwrap_or(Loss::None)
+}
+
+/// SQLite stores any text that looks like a number as an integer or a double.
+fn in_sqlite_numeric(text: &str) -> Loss {
+    let float = text.trim().parse::<f64>().ok();
+    let float = float.filter(|_| text.contains(|it: char| it.is_ascii_digit()) && number::whole(text).is_none());
+    match (float, Digits::of(text)) {
+        (None, _) => Loss::None,
+        (Some(float), Some(digits)) if text.contains('.') && digits.is(float) => Loss::None,
+        (Some(float), Some(_)) if text.contains('.') && float.is_finite() => Loss::Precision,
+        _ => Loss::Value,
+    }
+}
+
+/// `ANY` is the type of a STRICT table that keeps values as they are.
+fn has_numeric_affinity(name: &str) -> bool {
+    !["", "any"].contains(&name) && !["char", "clob", "text", "blob"].iter().any(|it| name.contains(it))
+}
+
+/// Significant digits after the point.
+fn fraction_digits(text: &str) -> usize {
+    let (_, fraction) = text.split_once('.').unwrap_or_default();
+    let digits = fraction.split(|it: char| !it.is_ascii_digit()).next();
+    digits.unwrap_or_default().trim_end_matches('0').len()
+}
+
+/// The numbers in valid JSON, as they are written.
+fn numbers(json: &str) -> impl Iterator<Item = &str> {
+    let (mut is_quoted, mut is_escaped) = (false, false);
+    let pieces = json.split(move |letter: char| {
+        is_quoted ^= letter == '"' && !is_escaped;
+        is_escaped = letter == '\\' && !is_escaped;
+        is_quoted || !matches!(letter, '0'..='9' | '-' | '+' | '.' | 'e' | 'E')
+    });
+    // `true` and `false` leave an `e`.
+    pieces.filter(|piece| !matches!(*piece, "" | "e"))
+}
