@@ -76,7 +76,7 @@ impl Endpoint {
         let is_loopback = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
         let untrusted = |error| SaslError::setting(name, format!("goes by the ssl.* options of {JAAS}: {error}"));
         let tls = match uri.scheme_str() {
-            Some("https") => Some(tls::client_config(&jaas.options).map_err(untrusted)?),
+            Some("https") => Some(tls::client_config(&tls_options(settings, jaas)).map_err(untrusted)?),
             Some("http") if is_loopback => None,
             Some("http") => {
                 tracing::warn!(
@@ -152,6 +152,18 @@ impl Web {
         let name = tls::server_name(&self.host)?;
         exchange(TlsConnector::from(config.clone()).connect(name, stream).await?, request).await
     }
+}
+
+/// The `ssl.*` options of the login module, with librdkafka's names for the provider's CA.
+fn tls_options(settings: &Properties, jaas: &Jaas) -> Properties {
+    let mut options = jaas.options.clone();
+    // `probe` asks for the system's roots.
+    if let Some(path) = settings.get("https.ca.location").filter(|path| *path != "probe") {
+        options.set("ssl.truststore.location", path);
+    } else if let Some(text) = settings.get("https.ca.pem") {
+        options.set("ssl.truststore.certificates", text);
+    }
+    options
 }
 
 async fn exchange(

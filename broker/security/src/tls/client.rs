@@ -8,6 +8,7 @@ use rustls::client::Resumption;
 use rustls::pki_types::ServerName;
 use rustls::sign::SingleCertAndKey;
 
+use super::revoked::Revoked;
 use super::stores::{Own, Stores, TRUST_STORE};
 use super::trust::Trust;
 use super::{TlsError, choices};
@@ -19,7 +20,8 @@ const IDENTIFICATION: &str = "ssl.endpoint.identification.algorithm";
 pub fn client_config(properties: &Properties) -> Result<Arc<ClientConfig>, TlsError> {
     let stores = Stores::read(properties)?;
     let no_roots = || TlsError::setting(TRUST_STORE, "it is not set, and this system has no roots; set it");
-    let trust = stores.trust()?.or_else(Trust::of_system).ok_or_else(no_roots)?;
+    let mut trust = stores.trust()?.or_else(Trust::of_system).ok_or_else(no_roots)?;
+    trust.revoked = Revoked::read(properties)?;
     configure(properties, stores.own()?.as_ref(), trust)
 }
 

@@ -78,6 +78,7 @@ fn of_certificate(error: &CertificateError) -> String {
         CertificateError::UnknownIssuer => {
             "its certificate is from an issuer that is not trusted here; put the issuer's certificate into ssl.truststore.location".to_owned()
         }
+        CertificateError::Revoked => "its certificate is revoked in ssl.crl.location, and has to be replaced".to_owned(),
         CertificateError::BadSignature => {
             "its certificate was not signed by the trusted issuer of that name; one of the two has been made anew".to_owned()
         }

@@ -12,6 +12,7 @@ mod jks;
 mod name;
 mod pem;
 mod pkcs12;
+mod revoked;
 mod rules;
 mod server;
 mod stores;

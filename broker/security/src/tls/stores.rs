@@ -200,7 +200,7 @@ impl Own {
     }
 }
 
-fn read(path: &str) -> io::Result<Vec<u8>> {
+pub(super) fn read(path: &str) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     File::open(path)?.take(MAX_STORE_BYTES + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > MAX_STORE_BYTES {

@@ -18,6 +18,7 @@ use rustls::{
 
 use super::certificate::Facts;
 use super::der;
+use super::revoked::Revoked;
 
 static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> =
     LazyLock::new(|| crypto::aws_lc_rs::default_provider().signature_verification_algorithms);
@@ -36,6 +37,8 @@ pub(super) struct Trust {
     pub checks_host: bool,
     /// Whether a client has to show one.
     pub insists: bool,
+    /// Servers' certificates, and their issuers', that do not count.
+    pub revoked: Revoked,
 }
 
 /// A server's certificate that nobody vouches for. Unlike rustls' own error it has the names.
@@ -73,6 +76,7 @@ impl Trust {
             hints: Vec::new(),
             checks_host: true,
             insists: true,
+            revoked: Revoked::default(),
         }
     }
 
@@ -117,6 +121,9 @@ impl ServerCertVerifier for Trust {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let facts = Facts::of(certificate).ok_or(CertificateError::BadEncoding)?;
+        if self.revoked.has(certificate) || issuers.iter().any(|it| self.revoked.has(it)) {
+            return Err(CertificateError::Revoked.into());
+        }
         let stranger = || {
             let (subject, issuer) = (facts.subject.clone(), facts.issuer.clone());
             Error::from(CertificateError::Other(OtherError(Arc::new(Stranger {

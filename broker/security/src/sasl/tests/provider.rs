@@ -13,6 +13,7 @@ use tempfile::NamedTempFile;
 
 use super::bearer::{Signer, trusting};
 use super::*;
+use crate::tls::tests::Authority;
 
 #[derive(Default)]
 struct Provider {
@@ -127,6 +128,34 @@ fn keys_come_by_https_only_from_who_is_trusted() {
     assert!(takes(&trusting_only(ours.cert.pem()).unwrap(), &signer));
     let error = trusting_only(other.cert.pem()).unwrap_err().to_string();
     assert!(error.contains("certificate"), "{error}");
+}
+
+#[tokio::test]
+async fn a_token_comes_only_from_a_provider_that_the_given_ca_has_signed() {
+    let (root, file) = (Authority::new("root"), NamedTempFile::new().unwrap());
+    let tls = crate::tls::Server::new(&root.end("provider", &["127.0.0.1"])).unwrap();
+    let (_, url) = Provider::start(json!({"access_token": "token"}).to_string(), Some(tls.config()));
+    let pem = |of: &Authority| of.trusted().get("ssl.truststore.certificates").unwrap().to_owned();
+    let client = |ca| {
+        let settings = [
+            ("sasl.mechanism", "OAUTHBEARER"),
+            ("sasl.oauthbearer.token.endpoint.url", &url),
+            ("sasl.oauthbearer.client.id", "id"),
+            ("sasl.oauthbearer.client.secret", "secret"),
+            ca,
+        ];
+        Client::new(&properties(&settings)).unwrap()
+    };
+    fs::write(&file, pem(&root)).unwrap();
+    let (right, wrong) = (pem(&root), pem(&Authority::new("other")));
+    for ca in [
+        ("https.ca.location", file.path().to_str().unwrap()),
+        ("https.ca.pem", &right),
+    ] {
+        assert_eq!(client(ca).authorization().await.unwrap(), "Bearer token");
+    }
+    let error = client(("https.ca.pem", &wrong)).authorization().await.unwrap_err();
+    assert!(error.to_string().contains("certificate"), "{error}");
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! Who gets through, and what both ends say of who does not.
 
-use rcgen::{GeneralSubtree, NameConstraints};
+use rcgen::{CertificateRevocationListParams, GeneralSubtree, KeyIdMethod, NameConstraints, RevokedCertParams};
 
 use super::*;
 
@@ -28,6 +28,41 @@ fn client_auth_says_who_needs_a_certificate() {
     let met = meet(&server("required"), &root.end_in((2020, 2021), "ann", &[]));
     assert_says(met.server_says, "expired on 2021-01-01 00:00:00 UTC");
     assert_says(met.client_says, "this end's certificate has expired");
+}
+
+#[test]
+fn a_client_refuses_a_revoked_certificate() {
+    let (root, file) = (Authority::new("root"), tempfile::NamedTempFile::new().unwrap());
+    let server = |serial: u64| {
+        let (mut params, key) = (params("broker", &["localhost"]), KeyPair::generate().unwrap());
+        params.serial_number = Some(serial.into());
+        let certificate = params.signed_by(&key, &root.0).unwrap().pem();
+        Properties::from_iter([
+            ("ssl.keystore.key", key.serialize_pem()),
+            ("ssl.keystore.certificate.chain", certificate),
+        ])
+    };
+    let client = with(&root.trusted(), &[("ssl.crl.location", file.path().to_str().unwrap())]);
+    assert_says(
+        client_config(&client).unwrap_err(),
+        "must hold certificate revocation lists",
+    );
+    let list = CertificateRevocationListParams {
+        this_update: date_time_ymd(2020, 1, 1),
+        next_update: date_time_ymd(2999, 1, 1),
+        crl_number: 1.into(),
+        issuing_distribution_point: None,
+        revoked_certs: vec![RevokedCertParams {
+            serial_number: 200.into(),
+            revocation_time: date_time_ymd(2020, 1, 1),
+            reason_code: None,
+            invalidity_date: None,
+        }],
+        key_identifier_method: KeyIdMethod::Sha256,
+    };
+    std::fs::write(&file, list.signed_by(&root.0).unwrap().pem().unwrap()).unwrap();
+    assert_says(meet(&server(200), &client).client_says, "is revoked");
+    assert_eq!(meet(&server(201), &client).user.unwrap(), "ANONYMOUS");
 }
 
 #[test]
