@@ -73,6 +73,13 @@ impl Place {
         let (store, path, local): (Arc<dyn ObjectStore>, _, _) =
             match address.filter(|(scheme, _)| !scheme.contains('/')) {
                 Some(("s3" | "s3a", rest)) => {
+                    // No bucket has a colon or an @. Messages would show the keys, which can have a slash.
+                    if rest.split('/').next().is_some_and(|it| it.contains([':', '@'])) && rest.contains('@') {
+                        return Err(PlaceError::Unusable {
+                            name: "an S3 address with a login".to_owned(),
+                            reason: "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead".to_owned(),
+                        });
+                    }
                     let (bucket, path) = rest.split_once('/').unwrap_or((rest, ""));
                     if bucket.is_empty() {
                         return Err(unusable(&"it names no bucket: write s3://BUCKET/PATH"));

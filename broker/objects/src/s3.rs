@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use object_store::RetryConfig;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::{Certificate, ClientOptions, RetryConfig};
 
 use crate::PlaceError;
 
@@ -15,6 +15,11 @@ const KEYS: [&str; 5] = [
     "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
     "AWS_SKIP_SIGNATURE",
 ];
+/// The store ignores these without [`ENCRYPTION`], and would not encrypt with that key.
+const ENCRYPTION_KEYS: [&str; 2] = ["AWS_SSE_KMS_KEY_ID", "AWS_SSE_CUSTOMER_KEY_BASE64"];
+const ENCRYPTION: &str = "AWS_SERVER_SIDE_ENCRYPTION";
+/// The only CAs that are trusted, if it is set.
+const CA_BUNDLE: &str = "AWS_CA_BUNDLE";
 /// So long a request is tried again.
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -24,12 +29,29 @@ pub(crate) fn builder(variables: impl IntoIterator<Item = (String, String)>) -> 
         retry_timeout: PATIENCE,
         ..RetryConfig::default()
     };
+    let mut variables: Vec<_> = variables.into_iter().collect();
+    variables.retain(|(name, value)| name.starts_with("AWS_") && !value.is_empty());
+    let variable = |wanted: &str| {
+        variables
+            .iter()
+            .find(|(name, _)| name == wanted)
+            .map(|(_, value)| value)
+    };
+    if let (Some(key), None) = (
+        ENCRYPTION_KEYS.iter().find(|it| variable(it).is_some()),
+        variable(ENCRYPTION),
+    ) {
+        return Err(PlaceError::Unusable {
+            name: (*key).to_owned(),
+            reason: format!("it has no effect unless {ENCRYPTION} is set to aws:kms, aws:kms:dsse or sse-c"),
+        });
+    }
     let mut builder = AmazonS3Builder::new().with_retry(retry);
+    if let Some(path) = variable(CA_BUNDLE) {
+        builder = builder.with_client_options(trusting_only(path)?);
+    }
     let mut has_keys = false;
     for (name, value) in variables {
-        if !name.starts_with("AWS_") || value.is_empty() {
-            continue;
-        }
         let is_false = value.eq_ignore_ascii_case("false");
         has_keys |= KEYS.contains(&name.as_str()) && !is_false || name == "AWS_EC2_METADATA_DISABLED" && is_false;
         // Who names such an endpoint wants it.
@@ -41,4 +63,16 @@ pub(crate) fn builder(variables: impl IntoIterator<Item = (String, String)>) -> 
         }
     }
     has_keys.then_some(builder).ok_or(PlaceError::NoKeys)
+}
+
+fn trusting_only(path: &str) -> Result<ClientOptions, PlaceError> {
+    let unusable = |reason: String| PlaceError::Unusable {
+        name: format!("{CA_BUNDLE}={path}"),
+        reason,
+    };
+    let pem = std::fs::read(path).map_err(|error| unusable(error.to_string()))?;
+    let roots = Certificate::from_pem_bundle(&pem).ok().filter(|it| !it.is_empty());
+    let roots = roots.ok_or_else(|| unusable("it must hold CA certificates in PEM".to_owned()))?;
+    let options = ClientOptions::new().with_no_system_certificates(true);
+    Ok(roots.into_iter().fold(options, ClientOptions::with_root_certificate))
 }

@@ -25,3 +25,18 @@ fn a_bucket_needs_keys() {
     assert!(matches!(named("s3:///p", &keys), Err(PlaceError::Unusable { .. })));
     assert!(matches!(named("ftp://b/p", &keys), Err(PlaceError::Scheme(_))));
 }
+
+#[test]
+fn security_settings_are_not_ignored() {
+    let keys = [
+        ("AWS_ENDPOINT_URL", "https://127.0.0.1:1"),
+        ("AWS_ACCESS_KEY_ID", "a"),
+        ("AWS_SECRET_ACCESS_KEY", "b"),
+    ];
+    let refusal = |name, more: &[_]| named(name, &[&keys, more].concat()).unwrap_err().to_string();
+    assert!(refusal("s3://b", &[("AWS_CA_BUNDLE", "/dev/null")]).contains("must hold CA certificates"));
+    let kms = [("AWS_SSE_KMS_KEY_ID", "k"), ("AWS_SERVER_SIDE_ENCRYPTION", "aws:kms")];
+    assert!(refusal("s3://b", &kms[..1]).contains("AWS_SERVER_SIDE_ENCRYPTION"));
+    assert!(named("s3://b/a@b", &[&keys[..], &kms].concat()).is_ok());
+    assert!(!refusal("s3://id:hunter2/x@b/p", &[]).contains("hunter2"));
+}
