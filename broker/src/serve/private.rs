@@ -10,12 +10,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use node::Node;
-use node::metadata::image::ResourceType;
+use node::metadata::image::{Image, ResourceType};
+use node::metadata::record::ConfigRecord;
 use node::metadata::topic_name::CLUSTER_METADATA_TOPIC;
 use rustix::fs::Mode;
 use security::Protocol;
 
-use crate::config::BrokerConfig;
+use crate::config::{BrokerConfig, is_secret};
 
 /// Before the node is opened: where the settings say that there will be secrets.
 pub(super) fn at_start(config: &BrokerConfig) {
@@ -29,15 +30,30 @@ pub(super) fn at_start(config: &BrokerConfig) {
     }
 }
 
-/// On any other broker: when it has its first user, or a link, which may have a password.
+/// On any other broker: when it has its first user, link or secret setting.
 pub(super) async fn with_first_user(node: Arc<Node>, data_dir: PathBuf) {
     let mut applied = node.applied();
-    while node.image().credentials().is_empty() && node.image().resource_count(ResourceType::Link) == 0 {
+    while !has_secrets(&node.image()) {
         if applied.changed().await.is_err() {
             return;
         }
     }
     let _ = tokio::task::spawn_blocking(move || close(&data_dir)).await;
+}
+
+fn has_secrets(image: &Image) -> bool {
+    let mut names = image
+        .resources(ResourceType::Broker)
+        .flat_map(|(_, settings)| settings.keys());
+    let is_secret = |name: &String| {
+        is_secret(&ConfigRecord {
+            resource_type: ResourceType::Broker.code(),
+            resource_name: String::new(),
+            name: name.clone(),
+            value: None,
+        })
+    };
+    !image.credentials().is_empty() || image.resource_count(ResourceType::Link) > 0 || names.any(is_secret)
 }
 
 fn close(data_dir: &Path) {

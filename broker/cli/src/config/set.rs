@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use clap::Args;
+use node::metadata::record::ConfigRecord;
 use serde::Serialize;
 
 use super::{ResourceArgs, explain_config, no_setting};
@@ -159,7 +160,19 @@ async fn carry_out(
             ConfigChange::Append(name, value) => (name, "append", Some(value)),
             ConfigChange::Subtract(name, value) => (name, "subtract", Some(value)),
         };
-        Change { name, operation, value }
+        let record = ConfigRecord {
+            resource_type: resource.kind as i8,
+            resource_name: String::new(),
+            name,
+            value: None,
+        };
+        // The output often ends up in the log of a deployment.
+        let is_secret = weir_config::is_secret(&record);
+        Change {
+            name: record.name,
+            operation,
+            value: value.map(|value| if is_secret { "(hidden)".to_owned() } else { value }),
+        }
     };
     output.show(&Changed {
         of: resource.to_string(),

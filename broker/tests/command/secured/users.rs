@@ -155,6 +155,25 @@ fn the_tool_takes_passwords_from_a_pipe_or_a_file_and_says_what_is_amiss() {
 }
 
 #[test]
+fn a_password_among_the_settings_is_neither_echoed_nor_readable_by_others() {
+    let broker = Weir::start();
+    let set = said(broker.run(
+        &["config", "set", "--broker", "1", "ssl.keystore.password=hunter2"],
+        b"",
+    ));
+    assert!(
+        set.out.contains("(hidden)") && !set.out.contains("hunter2"),
+        "{}{}",
+        set.out,
+        set.err
+    );
+    eventually(
+        || mode_of_metadata(&broker) == 0o700,
+        || "the metadata stays open".to_owned(),
+    );
+}
+
+#[test]
 fn a_dump_has_secrets_only_if_it_is_asked_for_them() {
     let data = tempdir().unwrap();
     let broker = Weir::spawn(serve(&data, "first"), data);
