@@ -126,7 +126,7 @@ impl Definition {
 
 /// Whether a client's property says how to get in.
 pub fn is_of_security(name: &str) -> bool {
-    name == "security.protocol" || name.starts_with("ssl.") || name.starts_with("sasl.")
+    name == "security.protocol" || ["ssl.", "sasl.", "https.ca."].iter().any(|it| name.starts_with(it))
 }
 
 /// Whether a setting's value is never shown. One that is not known may be a slip for a password.
