@@ -38,7 +38,7 @@ def round_trip() -> str:
     produce("people", {f"p{number}": {"city": "gone", "old": True} for number in range(ROWS + 1)})
     produce("people", {f"p{number}": {"city": f"c{number % 7}", "age": number} for number in range(ROWS)} | ODD)
     produce("people", {f"p{ROWS}": None, "p1": ["no", "row"]})
-    produce("people", {"p2": {"city": "ended"}}, "--header=expires=1000")
+    produce("people", {"p2": {"city": "ended"}}, "--header=expires=1000000000000")
     produce("people", {"last": {"late": 0.1}}, "--header=expires=4102444800123")
     _back_again("people")
     has(said("kv", "export", "people", "-"), f"exported {ROWS + 3} rows", "offsets 0:", " 2:", "left out: 1 key")

@@ -111,7 +111,7 @@ impl Table {
                     return;
                 }
                 Says::Gone => self.keydir.remove(hash),
-                Says::Stray => self.keydir.put_stray(hash, place.offset),
+                Says::Stray(reason) => self.keydir.put_stray(hash, place.offset, reason),
             }
             self.ends.note(hash, place.offset, None);
         })
@@ -122,7 +122,7 @@ impl Table {
         match value {
             None => Says::Gone,
             Some(value) if self.is_row(offset, key, value.bytes) => Says::Row(value.ends_ms),
-            Some(_) => Says::Stray,
+            Some(_) => Says::Stray(self.layout.skip_reason(self.partition.id.partition, key)),
         }
     }
 
@@ -271,15 +271,16 @@ pub(crate) struct Value<'r> {
     pub(crate) ends_ms: Option<i64>,
 }
 
-/// Whether a record's header `expires`, if it has one, says when its row ends.
+/// Whether a record's header `expires`, if it has one, is a whole number. One below [`model::MIN_EXPIRY_MS`] is accepted and ignored.
 pub fn says_end(headers: &[RecordHeader]) -> bool {
     let expires = headers.iter().rfind(|header| header.key == EXPIRES);
-    expires.is_none_or(|header| end_of(header.value.as_deref()).is_some())
+    let is_number = |value: &[u8]| str::from_utf8(value).is_ok_and(|text| text.trim().parse::<i64>().is_ok());
+    expires.is_none_or(|header| header.value.as_deref().is_some_and(is_number))
 }
 
 /// The end that a header `expires` gives.
 pub(crate) fn end_of(header: Option<&[u8]>) -> Option<i64> {
-    str::from_utf8(header?).ok()?.trim().parse().ok()
+    model::expiry_of_header(header?)
 }
 
 /// Tells of each record that has a key where it lies, and its value, if it has one. `at` is the number of the batch's file and the

@@ -8,8 +8,10 @@
 mod listed;
 mod table;
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use model::SkipReason;
 use parking_lot::RwLock;
 use twox_hash::XxHash3_128;
 
@@ -72,7 +74,7 @@ pub(crate) enum Says {
     /// Its row is deleted.
     Gone,
     /// It has none, for the record is no row.
-    Stray,
+    Stray(SkipReason),
 }
 
 /// Where a record lies.
@@ -109,6 +111,8 @@ impl PlaceInFile {
 /// 16 high bits of the hash │ 48 offset
 /// 16 file │ 32 position │ 14 units of length, 0 where only the log can find it │ 1 it is a stray's │ 1 it is taken
 /// ```
+///
+/// A stray's slot has no length, and its [`SkipReason`] in place of the position.
 #[derive(Debug, Clone, Copy)]
 struct Slot([u64; 3]);
 
@@ -129,10 +133,17 @@ impl Slot {
     }
 
     /// That of a record that is no row: nobody has to find it.
-    fn stray(hash: KeyHash, offset: i64) -> Self {
+    fn stray(hash: KeyHash, offset: i64, reason: SkipReason) -> Self {
         let mut slot = Slot::new(hash, Place { offset, bytes: None });
-        slot.0[2] |= STRAY;
+        slot.0[2] |= STRAY | (reason as u64) << 16;
         slot
+    }
+
+    /// Why its record is skipped; `None` for a row.
+    fn skip_reason(&self) -> Option<SkipReason> {
+        let code = (self.0[2] >> 16) as u32 as usize;
+        self.is_stray()
+            .then(|| SkipReason::ALL.get(code).copied().unwrap_or(SkipReason::Unknown))
     }
 
     fn new(hash: KeyHash, place: Place) -> Self {
@@ -240,8 +251,8 @@ impl Keydir {
     }
 
     /// The key's latest record has this offset, and is no row.
-    pub(crate) fn put_stray(&self, hash: KeyHash, offset: i64) {
-        self.put_slot(hash, Slot::stray(hash, offset));
+    pub(crate) fn put_stray(&self, hash: KeyHash, offset: i64, reason: SkipReason) {
+        self.put_slot(hash, Slot::stray(hash, offset, reason));
     }
 
     fn put_slot(&self, hash: KeyHash, slot: Slot) {
@@ -302,6 +313,17 @@ impl Keydir {
     /// How many keys have a latest record that is no row.
     pub(crate) fn strays(&self) -> usize {
         self.shards.iter().map(|shard| shard.read().strays()).sum()
+    }
+
+    /// The same by reason, without zeros.
+    pub(crate) fn skipped(&self) -> BTreeMap<SkipReason, u64> {
+        let mut counts = BTreeMap::new();
+        for shard in &self.shards {
+            for (reason, keys) in shard.read().skipped().filter(|(_, keys)| *keys > 0) {
+                *counts.entry(reason).or_default() += keys;
+            }
+        }
+        counts
     }
 
     /// The rows of one shard, in the order of the log; `None` where there is no such shard.

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use model::{KeyFormat, Partitioner, Picker, Values};
+use model::{KeyFormat, KeyPartitioner, Partitioner, Picker, SkipReason, Values};
 use node::metadata::decide::{Refusal, RefusalKind, says_table};
 use node::metadata::image::{Image, Overrides, ResourceType};
 
@@ -25,7 +25,7 @@ pub struct Layout {
     /// Whether the log has them as serializers write them: they are JSON for who asks the table.
     pub by_schema: bool,
     /// How the partition of a key is found.
-    partitioner: Partitioner,
+    partitioner: KeyPartitioner,
     pub(crate) partitions: i32,
 }
 
@@ -53,8 +53,16 @@ impl Layout {
         }
     }
 
-    /// How the partition of a key is found.
+    /// Use [`Layout::key_partitioner`]: this returns the default for a partitioner that [`Partitioner`] cannot express.
     pub fn partitioner(&self) -> Partitioner {
+        match self.partitioner {
+            KeyPartitioner::Crc32 => Partitioner::Crc32,
+            _ => Partitioner::Murmur2,
+        }
+    }
+
+    /// How the partition of a key is found.
+    pub fn key_partitioner(&self) -> KeyPartitioner {
         self.partitioner
     }
 
@@ -78,6 +86,17 @@ impl Layout {
             false => self.values == Values::Bytes || Picker::new([]).pick(value).is_ok(),
         };
         self.has_key(partition, key) && is_value()
+    }
+
+    /// Why a record with this key, which is known not to be a row, is skipped.
+    pub(crate) fn skip_reason(&self, partition: i32, key: &[u8]) -> SkipReason {
+        if self.partition(key) != partition {
+            SkipReason::WrongPartition
+        } else if !self.keys.fits(key) {
+            SkipReason::InvalidKey
+        } else {
+            SkipReason::InvalidValue
+        }
     }
 }
 

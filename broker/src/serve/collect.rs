@@ -29,6 +29,11 @@ impl Collector for TablesCollector {
         ] {
             out.single(name, Kind::Gauge, help, bytes as f64);
         }
+        let help = "Keys that reads of an open table do not see, because their latest record is not a valid row";
+        out.family("weir_tables_skipped_keys", Kind::Gauge, help);
+        for ((topic, reason), keys) in self.0.skipped().into_iter().take(MAX_SERIES) {
+            out.sample(&[("topic", &topic), ("reason", reason.name())], keys);
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
-use model::{KeyFormat, Partitioner, Values};
+use model::{KeyFormat, KeyPartitioner, Values};
 
 use crate::{Error, Result, json};
 
@@ -27,7 +27,8 @@ pub struct Layout {
     /// The most bytes of a batch.
     pub most_bytes: usize,
     numbers: Numbers,
-    partitioner: Partitioner,
+    /// How the partition of a key is found.
+    pub partitioner: KeyPartitioner,
     partitions: i32,
 }
 

@@ -5,7 +5,78 @@ use std::str::FromStr;
 
 use crate::{Error, Result};
 
-/// How a key's partition is found. The setting `kv.partitioner`.
+/// How a key's partition is found: the setting `kv.partitioner`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
+#[non_exhaustive]
+pub enum KeyPartitioner {
+    /// `murmur2`: the default of the Java client, franz-go and kafka-python.
+    #[default]
+    Murmur2,
+    /// `crc32`: the default of librdkafka and the clients built on it.
+    Crc32,
+    /// `fnv1a`: the default of sarama (`NewHashPartitioner`).
+    Fnv1a,
+}
+
+impl KeyPartitioner {
+    /// All partitioners, the default first.
+    pub const ALL: &[Self] = &[Self::Murmur2, Self::Crc32, Self::Fnv1a];
+
+    /// The partition of a key in a topic with so many partitions. Fewer than one count as one.
+    pub fn partition(self, key: &[u8], partitions: i32) -> i32 {
+        match self {
+            Self::Murmur2 => Partitioner::Murmur2.partition(key, partitions),
+            Self::Crc32 => Partitioner::Crc32.partition(key, partitions),
+            // sarama takes the absolute value of the signed remainder; it does not drop the sign bit.
+            Self::Fnv1a => (fnv1a(key) % partitions.max(1)).abs(),
+        }
+    }
+
+    /// The clients that use it by default.
+    pub fn clients(self) -> &'static str {
+        match self {
+            Self::Murmur2 => "Java clients",
+            Self::Crc32 => "librdkafka clients",
+            Self::Fnv1a => "sarama clients",
+        }
+    }
+
+    /// How to make a producer use it.
+    pub fn producer_advice(self) -> &'static str {
+        match self {
+            Self::Murmur2 => "partition as Java clients do (librdkafka: partitioner=murmur2_random)",
+            Self::Crc32 => "partition by the key's CRC-32 (librdkafka: partitioner=consistent_random, its default)",
+            Self::Fnv1a => "partition as sarama does (librdkafka: partitioner=fnv1a_random)",
+        }
+    }
+}
+
+impl fmt::Display for KeyPartitioner {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Murmur2 => "murmur2",
+            Self::Crc32 => "crc32",
+            Self::Fnv1a => "fnv1a",
+        })
+    }
+}
+
+impl FromStr for KeyPartitioner {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self> {
+        match text {
+            "murmur2" => Ok(Self::Murmur2),
+            "crc32" => Ok(Self::Crc32),
+            "fnv1a" => Ok(Self::Fnv1a),
+            _ => Err(Error::invalid(format!(
+                "kv.partitioner is murmur2, crc32 or fnv1a, not '{text}'"
+            ))),
+        }
+    }
+}
+
+/// The first two values of [`KeyPartitioner`]. This enum is exhaustive, so it cannot get the later ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum Partitioner {
     /// `murmur2`: as the clients in Java, franz-go and kafka-python do.
@@ -26,6 +97,14 @@ impl Partitioner {
             Partitioner::Crc32 => (i64::from(crc32fast::hash(key)) % i64::from(partitions)) as i32,
         }
     }
+}
+
+/// FNV-1a with 32 bits.
+fn fnv1a(key: &[u8]) -> i32 {
+    const OFFSET_BASIS: u32 = 0x811C_9DC5;
+    const PRIME: u32 = 0x0100_0193;
+    let step = |hash: u32, byte: &u8| (hash ^ u32::from(*byte)).wrapping_mul(PRIME);
+    key.iter().fold(OFFSET_BASIS, step) as i32
 }
 
 /// MurmurHash2 with 32 bits and Kafka's seed.
@@ -85,6 +164,18 @@ mod tests {
             ("abc", 479_470_107),
         ] {
             assert_eq!(murmur2(key.as_bytes()), hash, "{key}");
+        }
+    }
+
+    #[test]
+    fn fnv1a_handles_the_sign_as_sarama_does() {
+        // FNV's test vectors 0xE40C292C and 0xBF9CF968, signed. Dropping the sign bit would give 572 and 72.
+        assert_eq!((fnv1a(b"a"), fnv1a(b"foobar")), (-468_965_076, -1_080_231_576));
+        assert_eq!(KeyPartitioner::Fnv1a.partition(b"a", 1000), 76);
+        assert_eq!(KeyPartitioner::Fnv1a.partition(b"foobar", 1000), 576);
+        for partitioner in KeyPartitioner::ALL {
+            assert_eq!(partitioner.partition(b"a", 0), 0);
+            assert_eq!(partitioner.to_string().parse(), Ok(*partitioner));
         }
     }
 

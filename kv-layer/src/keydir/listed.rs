@@ -3,12 +3,13 @@
 //! An entry is a slot, with one of these in the place of the file's number:
 //! - [`ROW`]: the record is a row;
 //! - [`GONE`]: it deletes one;
-//! - [`STRAYS`]: it is no row;
+//! - [`STRAYS`]: it is no row. Earlier releases wrote its place where the reason is now, and left the bit [`super::STRAY`] clear;
 //! - [`ENDS`]: it is a row that ends, and the next entry begins with the time, in milliseconds since 1970;
 //! - [`WRITTEN`]: it is a row that ends by `kv.ttl.ms`, and the next entry begins with the time of its writing.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use model::{MIN_EXPIRY_MS, SkipReason};
 use parking_lot::RwLockWriteGuard;
 
 use super::table::Slots;
@@ -32,12 +33,15 @@ impl Listed {
     pub(crate) fn write(hash: KeyHash, place: Place, says: Says, out: &mut Vec<u8>) {
         let kind = match says {
             Says::Gone => GONE,
-            Says::Stray => STRAYS,
+            Says::Stray(_) => STRAYS,
             Says::Row(None) => ROW,
             Says::Row(Some(_)) => ENDS,
             Says::Written(_) => WRITTEN,
         };
-        let [low, offset, bytes] = Slot::new(hash, place).0;
+        let Slot([low, offset, bytes]) = match says {
+            Says::Stray(reason) => Slot::stray(hash, place.offset, reason),
+            _ => Slot::new(hash, place),
+        };
         let mut put = |words: [u64; 3]| words.iter().for_each(|word| out.extend(word.to_le_bytes()));
         put([low, offset, bytes & !(0xffff << 48) | u64::from(kind) << 48]);
         if let Says::Row(Some(time_ms)) | Says::Written(time_ms) = says {
@@ -91,12 +95,16 @@ impl Entering<'_> {
             let hash = slot.hash(self.number);
             match kind {
                 GONE => self.shard.remove(hash),
-                STRAYS => self.shard.put(hash, Slot::stray(hash, slot.offset())),
+                STRAYS => {
+                    let reason = slot.skip_reason().unwrap_or(SkipReason::Unknown);
+                    self.shard.put(hash, Slot::stray(hash, slot.offset(), reason))
+                }
                 _ => self.shard.put(hash, slot),
             };
             match (kind, time_ms) {
                 (WRITTEN, Some(written_ms)) => ends.note_written(hash, slot.offset(), written_ms),
-                (_, ends_ms) => ends.note(hash, slot.offset(), ends_ms),
+                // Earlier releases listed any number in an `expires` header.
+                (_, ends_ms) => ends.note(hash, slot.offset(), ends_ms.filter(|ms| *ms >= MIN_EXPIRY_MS)),
             }
         }
     }

@@ -3,6 +3,8 @@
 //!
 //! Invariant: from where a key's hash points to, up to its slot, none is free (linear probing; what is removed is closed up).
 
+use model::SkipReason;
+
 use super::{KeyHash, Slot};
 
 /// It grows when it has more than 7 rows in 8 slots.
@@ -17,7 +19,8 @@ const SMALL: usize = if cfg!(test) { 8 } else { 1 << 10 };
 pub(super) struct Slots {
     slots: Vec<Slot>,
     len: usize,
-    strays: usize,
+    /// By [`SkipReason`].
+    strays: [u32; SkipReason::ALL.len()],
 }
 
 impl Slots {
@@ -28,7 +31,12 @@ impl Slots {
 
     /// How many of these are strays'.
     pub(super) fn strays(&self) -> usize {
-        self.strays
+        self.strays.iter().sum::<u32>() as usize
+    }
+
+    /// The same by reason.
+    pub(super) fn skipped(&self) -> impl Iterator<Item = (SkipReason, u64)> {
+        SkipReason::ALL.iter().copied().zip(self.strays.map(u64::from))
     }
 
     /// Those of rows.
@@ -69,15 +77,21 @@ impl Slots {
         };
         let before = std::mem::replace(&mut self.slots[place], slot);
         self.len += usize::from(is_new);
-        self.strays += usize::from(slot.is_stray());
-        self.strays -= usize::from(before.is_stray());
+        if let Some(reason) = slot.skip_reason() {
+            self.strays[reason as usize] += 1;
+        }
+        if let Some(reason) = before.skip_reason() {
+            self.strays[reason as usize] -= 1;
+        }
         is_new
     }
 
     /// Whether there was one.
     pub(super) fn remove(&mut self, hash: KeyHash) -> bool {
         let Ok(mut free) = self.place(hash) else { return false };
-        self.strays -= usize::from(self.slots[free].is_stray());
+        if let Some(reason) = self.slots[free].skip_reason() {
+            self.strays[reason as usize] -= 1;
+        }
         let last = self.slots.len() - 1;
         let mut next = free;
         loop {
@@ -166,7 +180,10 @@ mod tests {
                 match how {
                     0..4 => prop_assert_eq!(slots.remove(hash), model.remove(&key).is_some()),
                     4 => slots.resize(offset as usize % 100),
-                    5 => prop_assert_eq!(slots.put(hash, Slot::stray(hash, offset)), model.insert(key, None).is_none()),
+                    5 => {
+                        let slot = Slot::stray(hash, offset, SkipReason::ALL[offset as usize % SkipReason::ALL.len()]);
+                        prop_assert_eq!(slots.put(hash, slot), model.insert(key, None).is_none());
+                    }
                     _ => {
                         let slot = Slot::new(hash, Place { offset, bytes: None });
                         prop_assert_eq!(slots.put(hash, slot), model.insert(key, Some(offset)).is_none());

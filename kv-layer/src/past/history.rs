@@ -49,7 +49,7 @@ impl Version {
             ends_ms: match says {
                 Says::Row(ends_ms) => ends_ms.unwrap_or(i64::MAX),
                 Says::Written(_) => i64::MAX,
-                Says::Gone | Says::Stray => i64::MIN,
+                Says::Gone | Says::Stray(_) => i64::MIN,
             },
             position: bytes.map_or(0, |bytes| bytes.position),
             file: bytes.map_or(0, |bytes| bytes.file),

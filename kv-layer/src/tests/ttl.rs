@@ -68,7 +68,9 @@ impl World {
                 true => self.clock.wall_ms() + self.random.random_range(-500..100),
                 false => -1,
             };
-            let text = ends_ms.map(|end| end.to_string());
+            // An application's own header, in seconds, is no expiry.
+            let foreign = (written_ms % 3 == 0).then_some(1_900_000_000);
+            let text = ends_ms.or(foreign).map(|end| end.to_string());
             let headers: Vec<_> = text.iter().map(|text| ("expires", Some(text.as_bytes()))).collect();
             batch.push(written_ms, Some(key), Some(&[7; 60]), &headers);
             self.rows.insert(key, (written_ms, ends_ms));

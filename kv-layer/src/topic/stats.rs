@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use model::Result;
+use model::{Result, SkipReason};
 
 use super::Topic;
 
@@ -38,6 +38,17 @@ impl Topic {
             stats.memory += table.memory_taken() as u64;
         }
         Ok(stats)
+    }
+
+    /// [`Stats::invalid`] by reason, without zeros.
+    pub async fn skipped(&self) -> Result<BTreeMap<SkipReason, u64>> {
+        let tables = self.tables().await?;
+        let tables = tables.iter().flat_map(|tables| tables.iter());
+        let mut counts = BTreeMap::new();
+        for (reason, keys) in tables.flat_map(|table| table.keydir.skipped()) {
+            *counts.entry(reason).or_default() += keys;
+        }
+        Ok(counts)
     }
 
     /// The indexes that do not have all rows yet, with the part that they have in percent. None where the table is not open.

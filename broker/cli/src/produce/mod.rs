@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use clap_complete::ArgValueCompleter;
-use model::Partitioner;
+use model::KeyPartitioner;
 use storage::compression::Codec;
 use tokio::sync::mpsc;
 
@@ -289,8 +289,9 @@ async fn place(cluster: &Cluster, topic: &str) -> Place {
     let entries = cluster.configs(&resource, false).await.unwrap_or_default();
     let partitioner = entries.into_iter().find(|entry| entry.name == "kv.partitioner");
     match partitioner.and_then(|entry| entry.value?.parse().ok()) {
-        Some(Partitioner::Crc32) => |key, count| Partitioner::Crc32.partition(key, count as i32) as usize,
-        Some(Partitioner::Murmur2) | None => partition_of,
+        Some(KeyPartitioner::Crc32) => |key, count| KeyPartitioner::Crc32.partition(key, count as i32) as usize,
+        Some(KeyPartitioner::Fnv1a) => |key, count| KeyPartitioner::Fnv1a.partition(key, count as i32) as usize,
+        _ => partition_of,
     }
 }
 

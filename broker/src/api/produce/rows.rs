@@ -4,15 +4,45 @@ use consensus::AppendError;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::produce_response::BatchIndexAndErrorMessage;
 use kafka_protocol::protocol::StrBytes;
-use model::{Partitioner, Picker};
+use model::{KeyPartitioner, Picker, SkipReason};
 use node::{Partition, RowCheck};
 use storage::record_batch::{ProducedBatch, Record, Records};
 use tables::{Layout, MAX_KEY_BYTES};
 
-use super::Refusal;
+use super::{Context, Refusal};
 
-/// So many records are named of those that are no rows.
+/// At most this many invalid records of a batch are named and counted.
 const MOST_NAMED: usize = 100;
+
+/// Why a record is rejected.
+#[derive(Clone, Copy)]
+enum Cause {
+    /// The table would skip it.
+    Row(SkipReason),
+    KeyTooLong,
+    Expires,
+}
+
+impl Cause {
+    fn name(self) -> &'static str {
+        match self {
+            Cause::Row(reason) => reason.name(),
+            Cause::KeyTooLong => "key_too_long",
+            Cause::Expires => "invalid_expires",
+        }
+    }
+
+    fn fix(self, partitioner: KeyPartitioner) -> String {
+        match self {
+            Cause::Row(reason) => format!("{}: {}", reason.problem(), reason.fix(partitioner)),
+            Cause::KeyTooLong => format!("use keys of at most {MAX_KEY_BYTES} bytes"),
+            Cause::Expires => {
+                "the header `expires` must be milliseconds since 1970: rename it, or set kv.invalid=skip to ignore it"
+                    .to_owned()
+            }
+        }
+    }
+}
 
 /// The record that a table's gate refuses.
 pub(super) fn named(error: &AppendError) -> Vec<BatchIndexAndErrorMessage> {
@@ -26,6 +56,7 @@ pub(super) fn named(error: &AppendError) -> Vec<BatchIndexAndErrorMessage> {
 /// Refuses a batch for a table if one of its records is no row, unless the log has the batch already. `layout`: how rows lie in
 /// it.
 pub(super) fn check(
+    context: &Context,
     partition: &Partition,
     batch: &ProducedBatch,
     now_ms: i64,
@@ -36,44 +67,44 @@ pub(super) fn check(
         return Ok(());
     }
     let (json, layout) = (Picker::new([]), layout());
+    let partitioner = layout.key_partitioner();
     let problem = |record: &Record| {
         if settings.row_check == RowCheck::Json
             && let Some(value) = &record.value
             && let Err(error) = json.pick(value)
         {
-            return Some(error.to_string());
+            return Some((Cause::Row(SkipReason::InvalidValue), error.to_string()));
         }
         // What stands there from before can be deleted.
         let is_row = record.value.is_some();
         if let Some(key) = record.key.as_ref().filter(|key| is_row && !layout.keys.fits(key)) {
-            return layout.keys.check(key).err().map(|error| error.to_string());
+            let error = layout.keys.check(key).err()?;
+            return Some((Cause::Row(SkipReason::InvalidKey), error.to_string()));
         }
         if record.key.as_ref().is_some_and(|key| key.len() > MAX_KEY_BYTES) {
-            return Some(format!("its key has more than {MAX_KEY_BYTES} bytes"));
+            return Some((
+                Cause::KeyTooLong,
+                format!("its key has more than {MAX_KEY_BYTES} bytes"),
+            ));
         }
         if !tables::says_end(&record.headers) {
-            return Some("its header 'expires' is no time: it has milliseconds since 1970 as decimal text".to_owned());
+            let problem = "its header 'expires' is no time: it has milliseconds since 1970 as decimal text";
+            return Some((Cause::Expires, problem.to_owned()));
         }
         let place = layout.partition(record.key.as_deref()?);
         (place != partition.id.partition).then(|| {
-            let advice = match layout.partitioner() {
-                Partitioner::Murmur2 => {
-                    "where Java's clients put them: with librdkafka set partitioner=murmur2_random"
-                }
-                Partitioner::Crc32 => {
-                    "where clients put them that are built on librdkafka (kv.partitioner=crc32): leave its partitioner as it is, \
-                     or send the CRC-32 of the key modulo the number of partitions as the partition"
-                }
-            };
-            format!("rows of its key lie in partition {place}, {advice}")
+            let advice = partitioner.producer_advice();
+            let problem = format!("its key belongs in partition {place} by kv.partitioner={partitioner}: {advice}");
+            (Cause::Row(SkipReason::WrongPartition), problem)
         })
     };
-    let mut records = Vec::new();
+    let (mut records, mut causes) = (Vec::new(), Vec::new());
     // What cannot be read was refused before.
     for (index, record) in (0..).zip(Records::new(&batch.bytes, settings.rules.max_decompressed_bytes)?) {
-        if let Some(problem) = problem(&record?) {
+        if let Some((cause, problem)) = problem(&record?) {
             let named = BatchIndexAndErrorMessage::default().with_batch_index(index);
             records.push(named.with_batch_index_error_message(Some(StrBytes::from_string(problem))));
+            causes.push(cause);
             if records.len() == MOST_NAMED {
                 break;
             }
@@ -84,6 +115,10 @@ pub(super) fn check(
     if matches!(repeat, Ok(Some(_)) | Err(AppendError::WrittenEarlier { .. })) {
         // It was taken before the topic became a table.
         return Ok(());
+    }
+    for cause in causes {
+        let fix = || cause.fix(partitioner);
+        context.rejected_records.count(&partition.topic, cause.name(), fix);
     }
     let message = format!(
         "{} is a table, and record {} of the batch is no row of it: {}. With kv.invalid=skip on the topic such records are taken, \

@@ -53,6 +53,13 @@ pub(super) fn check(
     ) {
         return Ok(());
     }
+    if matches!(demand, Demand::Rows) {
+        let fix = || {
+            "values must be written by a schema serializer and fit their registered schema (kv.value=schema)".to_owned()
+        };
+        let reason = model::SkipReason::InvalidValue.name();
+        context.rejected_records.count(&partition.topic, reason, fix);
+    }
     let message = match demand {
         Demand::OfTopic(_) => format!(
             "{topic} takes only records that fit a schema (weir.schema.validation), and record {index} of the batch does not: {unfit}"

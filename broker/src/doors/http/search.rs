@@ -321,6 +321,9 @@ pub(super) async fn run(
                 "rows": known.rows, "invalid": known.invalid, "values": values.to_string(), "indexes": indexes, "bytes": known.bytes,
                 "memory": known.memory,
             });
+            for (reason, keys) in topic.skipped().await? {
+                stats["skipped"][reason.name()] = keys.into();
+            }
             if !known.building.is_empty() {
                 stats["building"] = json!(known.building);
             }
