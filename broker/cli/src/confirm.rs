@@ -5,6 +5,17 @@ use std::io::{self, BufRead, Write};
 use super::error::ToolError;
 use super::output::is_interactive;
 
+/// Prints a warning to standard error, in every output format.
+pub(super) fn warn(warning: &str) {
+    // Nobody may be reading.
+    let _ = writeln!(io::stderr(), "weir: warning: {warning}");
+}
+
+/// Asks on a terminal, and goes ahead elsewhere: for commands that scripts already run without `--yes`.
+pub(super) fn confirm_on_terminal(is_agreed: bool, question: &str) -> Result<(), ToolError> {
+    confirm(is_agreed || !is_interactive(), question)
+}
+
 /// Asks on a terminal; elsewhere only `--yes` will do.
 pub(super) fn confirm(is_agreed: bool, question: &str) -> Result<(), ToolError> {
     if is_agreed {

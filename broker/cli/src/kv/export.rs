@@ -9,10 +9,12 @@ use clap::{Args, ValueHint};
 use client::Cluster;
 use client::admin::OffsetSpec;
 use files::{Format, Origin, Spool, has_schemas};
+use model::SkipReason;
 
 use super::carry::log::{self, Log};
 use super::carry::target::Target;
 use super::carry::{self, FormatName, STANDARD, by_schema, counted, now_ms};
+use super::stats::Stats;
 use super::{TableArgs, database};
 use crate::cluster_args::ClusterArgs;
 use crate::door::Door;
@@ -30,6 +32,9 @@ pub(super) struct ExportArgs {
     /// Its format [default: by the end of its name; jsonl for standard output]
     #[arg(long, value_enum)]
     format: Option<FormatName>,
+    /// Succeed even if records are left out because they are not valid rows
+    #[arg(long)]
+    allow_skipped: bool,
     #[command(flatten)]
     database: database::export::ToDatabase,
     #[command(flatten)]
@@ -54,7 +59,10 @@ pub(super) struct Exported {
 pub(super) async fn run(args: &ExportArgs) -> Result<(), ToolError> {
     let of_files = args.format.is_some();
     if let Some(theirs) = args.database.theirs(&args.table.table, &args.file, of_files)? {
-        return args.database.run(&args.cluster, &args.table.table, &theirs).await;
+        return args
+            .database
+            .run(&args.cluster, &args.table.table, &theirs, args.allow_skipped)
+            .await;
     }
     let format = args.format()?;
     let place = (args.file != STANDARD).then(|| carry::place(&args.file)).transpose()?;
@@ -67,7 +75,7 @@ pub(super) async fn run(args: &ExportArgs) -> Result<(), ToolError> {
     let export = async {
         Taken::of_rows(&log, &args.cluster, &target.folder())
             .await?
-            .write(format, target)
+            .write(&log, format, target)
             .await
     };
     let exported = tokio::select! {
@@ -85,7 +93,13 @@ pub(super) async fn run(args: &ExportArgs) -> Result<(), ToolError> {
         ),
         false => eprintln!("exported {exported}"),
     }
-    Ok(())
+    check_complete(&log, args.allow_skipped)
+}
+
+/// Fails if rows were left out of an export.
+pub(super) fn check_complete(log: &Log, allow_skipped: bool) -> Result<(), ToolError> {
+    let problem = log.incomplete().filter(|_| !allow_skipped);
+    problem.map_or(Ok(()), |problem| Err(ToolError::Failed(problem)))
 }
 
 impl ExportArgs {
@@ -155,16 +169,18 @@ impl Taken {
             .retain(|name, _| !["kv.value", "weir.schema.validation"].contains(&name.as_str()));
         let mut spool = Spool::new(folder, origin.taken_ms)?;
         by_schema::read(&Door::new(cluster)?, &origin.table, &mut spool).await?;
+        log.note_skipped(Stats::ask(&origin.table, cluster).await?.skipped());
         Ok(Taken { spool, origin })
     }
 
-    pub(super) async fn write(self, format: Format, target: Target) -> Result<Exported, ToolError> {
+    pub(super) async fn write(self, log: &Log, format: Format, target: Target) -> Result<Exported, ToolError> {
         let (spool, origin) = (self.spool, self.origin.clone());
         let filled = target.fill(move |out| {
             let mut rows = spool.finish()?;
             Ok((rows.count(), files::write(&mut rows, &origin, format, out)?))
         });
         let ((keys, rows), bytes) = filled.await?;
+        log.note_skipped([(SkipReason::InvalidValue, keys - rows)]);
         Ok(Exported {
             origin: self.origin,
             rows,

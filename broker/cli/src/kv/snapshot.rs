@@ -1,6 +1,6 @@
 //! `weir kv snapshot`: exports to Parquet that are named by their table and time.
 //!
-//! Invariant: an old snapshot is deleted only after a new one is whole and durable.
+//! Invariant: an old snapshot is deleted only after a new one is whole and durable, and lacks no rows.
 
 use std::io::Write;
 use std::num::NonZeroUsize;
@@ -13,11 +13,13 @@ use objects::Place;
 use objects::object_store::ObjectStoreExt;
 use tokio::time::MissedTickBehavior;
 
+use super::carry::log::Log;
 use super::carry::target::Target;
 use super::carry::{self, cannot};
 use super::export::{self, Taken};
 use super::{TableArgs, row};
 use crate::cluster_args::ClusterArgs;
+use crate::confirm::warn;
 use crate::error::ToolError;
 use crate::signals;
 
@@ -37,6 +39,9 @@ pub(super) struct SnapshotArgs {
     /// Delete the table's oldest snapshots there, so that so many stay [default: all stay]
     #[arg(long, value_name = "N")]
     keep: Option<NonZeroUsize>,
+    /// Succeed, and delete old snapshots, even if records are left out because they are not valid rows
+    #[arg(long)]
+    allow_skipped: bool,
     #[command(flatten)]
     cluster: ClusterArgs,
 }
@@ -54,7 +59,18 @@ pub(super) async fn run(args: &SnapshotArgs) -> Result<(), ToolError> {
 
 /// A first one that fails ends it, for then something was said wrongly. After that, what fails is told and tried again in its time.
 async fn on_schedule(args: &SnapshotArgs) -> Result<(), ToolError> {
-    let once = async || take(&args.cluster, &args.table.table, &args.place, args.keep).await;
+    let once = async || {
+        let log = write(
+            &args.cluster,
+            &args.table.table,
+            &args.place,
+            args.keep,
+            args.allow_skipped,
+        )
+        .await?;
+        // A schedule goes on, with a warning each time.
+        export::check_complete(&log, args.allow_skipped || args.every.is_some())
+    };
     let Some(every) = args.every else {
         return once().await;
     };
@@ -82,6 +98,16 @@ pub(crate) async fn take(
     folder: &str,
     keep: Option<NonZeroUsize>,
 ) -> Result<(), ToolError> {
+    export::check_complete(&write(cluster, table, folder, keep, false).await?, false)
+}
+
+async fn write(
+    cluster: &ClusterArgs,
+    table: &str,
+    folder: &str,
+    keep: Option<NonZeroUsize>,
+    allow_skipped: bool,
+) -> Result<Log, ToolError> {
     let place = carry::place(folder)?;
     let log = export::table(&cluster.connect().await?, table).await?;
     if let Some(path) = &place.local {
@@ -94,17 +120,21 @@ pub(crate) async fn take(
         table: table.to_owned(),
     };
     let file = file_of(folder, &snapshot)?;
-    let exported = taken.write(Format::Parquet, Target::open(&file).await?).await?;
+    let exported = taken.write(&log, Format::Parquet, Target::open(&file).await?).await?;
     // It is done, whether anybody reads of it or not.
     let _ = writeln!(std::io::stdout(), "{file}");
     let _ = writeln!(std::io::stderr(), "kept {exported}");
     if let Some(keep) = keep {
+        if !allow_skipped && log.incomplete().is_some() {
+            warn("this snapshot is incomplete, so older ones are not deleted; --allow-skipped deletes them");
+            return Ok(log);
+        }
         for old in snapshot.replaces(all(&place).await?, keep.get()) {
             let deleted = place.store.delete(&place.below(&old.name())).await;
             deleted.map_err(|problem| cannot("delete the old snapshot", old.name(), problem))?;
         }
     }
-    Ok(())
+    Ok(log)
 }
 
 /// Those in a folder.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use model::SkipReason;
 use serde::{Deserialize, Serialize};
 
 use super::TableArgs;
@@ -42,6 +43,9 @@ pub(crate) struct Stats {
     /// Keys whose latest record is no row.
     #[serde(default)]
     invalid: u64,
+    /// The same by reason.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    skipped: BTreeMap<String, u64>,
     /// Indexes that do not have all rows yet, with the part that they have in percent.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     building: BTreeMap<String, u8>,
@@ -64,6 +68,12 @@ impl Report for Stats {
             vec![Cell::plain("on disk"), Cell::plain(human_bytes(self.bytes))],
             vec![Cell::plain("in memory"), Cell::plain(human_bytes(self.memory))],
         ];
+        rows.extend(self.skipped().into_iter().map(|(reason, keys)| {
+            vec![
+                Cell::plain("skipped"),
+                Cell::plain(format!("{keys} ({})", reason.problem())),
+            ]
+        }));
         let building = self.building.iter();
         rows.extend(building.map(|(index, percent)| {
             vec![
@@ -78,6 +88,18 @@ impl Report for Stats {
 }
 
 impl Stats {
+    /// The keys whose latest record is not a row, by reason. Earlier releases report only the total.
+    pub(crate) fn skipped(&self) -> BTreeMap<SkipReason, u64> {
+        let mut counts = BTreeMap::new();
+        for (reason, keys) in &self.skipped {
+            *counts.entry(SkipReason::named(reason)).or_default() += keys;
+        }
+        if counts.is_empty() && self.invalid > 0 {
+            counts.insert(SkipReason::Unknown, self.invalid);
+        }
+        counts
+    }
+
     pub(crate) async fn ask(table: &str, cluster: &ClusterArgs) -> Result<Self, ToolError> {
         let asked = Asked {
             path: format!("{}?stats", door::table(table)),

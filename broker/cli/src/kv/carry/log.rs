@@ -6,9 +6,12 @@ use client::admin::{ConfigSource, OffsetSpec, Resource, ResourceKind, Topic};
 use client::consume::{Consumer, FetchOptions, Position};
 use client::{Cluster, ErrorCode};
 use files::{Layout, Row, Settings, Spool};
+use model::{SkipReason, expiry_of_header};
+use parking_lot::Mutex;
 use storage::record_batch::Record;
 
-use super::now_ms;
+use super::skipped::Skipped;
+use super::{counted, now_ms};
 use crate::error::ToolError;
 use crate::progress::Progress;
 
@@ -25,6 +28,8 @@ pub(in crate::kv) struct Log {
     pub(in crate::kv) settings: Settings,
     /// For how long a deletion stays in it.
     deletions_ms: i64,
+    /// What all reads so far have left out.
+    skipped: Mutex<Skipped>,
 }
 
 /// How far a log was read.
@@ -70,6 +75,7 @@ impl Log {
                 .filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?)))
                 .collect(),
             deletions_ms: value("delete.retention.ms").and_then(|ms| ms.parse().ok()).unwrap_or(0),
+            skipped: Mutex::default(),
         }))
     }
 
@@ -152,13 +158,20 @@ impl Log {
                         bytes += value.len() as u64;
                     }
                     (Some(key), None) => spool.delete(key)?,
-                    (None, _) => {}
+                    (None, _) => {
+                        let reason = match key.is_some_and(|key| layout.partition(key) != chunk.partition.1) {
+                            true => SkipReason::WrongPartition,
+                            false => SkipReason::InvalidKey,
+                        };
+                        self.skipped.lock().note(chunk.partition.1, record, reason);
+                    }
                 }
             }
             records += chunk.decoded.records.len() as u64;
             progress.set(records, bytes);
         }
         progress.finish();
+        self.skipped.lock().warn(name, layout.partitioner);
         if self.cluster.topic(name).await?.id != self.topic.id {
             return Err(ToolError::Failed(format!(
                 "{name} was deleted and made anew while it was read"
@@ -169,6 +182,34 @@ impl Log {
             taken_ms,
             records,
             has_gaps: records + consumer.unseen() < expected,
+        })
+    }
+
+    /// Notes keys that were left out after reading, or by the broker.
+    pub(in crate::kv) fn note_skipped(&self, counts: impl IntoIterator<Item = (SkipReason, u64)>) {
+        let partitioner = self.settings.get("kv.partitioner").and_then(|name| name.parse().ok());
+        let mut skipped = self.skipped.lock();
+        skipped.counted.extend(counts.into_iter().filter(|(_, keys)| *keys > 0));
+        skipped.warn(&self.topic.name, partitioner.unwrap_or_default());
+    }
+
+    /// Why an export of what was read is incomplete. `kv.invalid=skip` declares invalid keys and values expected, but a key in the
+    /// wrong partition is a valid row that is missing.
+    pub(in crate::kv) fn incomplete(&self) -> Option<String> {
+        let counts = self.skipped.lock().counts();
+        let skips = self.settings.get("kv.invalid").is_some_and(|value| value == "skip");
+        let is_incomplete = counts
+            .keys()
+            .any(|reason| !skips || *reason == SkipReason::WrongPartition);
+        is_incomplete.then(|| {
+            let reasons = counts
+                .iter()
+                .map(|(reason, keys)| format!("{} ({})", counted(*keys, "key"), reason.problem()));
+            format!(
+                "the export of {} is incomplete: it lacks {}; to accept that, add --allow-skipped",
+                self.topic.name,
+                reasons.collect::<Vec<_>>().join(", ")
+            )
         })
     }
 
@@ -187,7 +228,7 @@ impl Log {
 
 fn end_of(record: &Record) -> Option<i64> {
     let header = record.headers.iter().rfind(|header| header.key == EXPIRES)?;
-    str::from_utf8(header.value.as_deref()?).ok()?.trim().parse().ok()
+    expiry_of_header(header.value.as_deref()?)
 }
 
 /// Offsets as revisions are written: `0:41 1:7`.

@@ -5,6 +5,7 @@
 pub(super) mod by_schema;
 pub(super) mod log;
 mod order;
+mod skipped;
 pub(super) mod source;
 pub(super) mod table;
 pub(super) mod target;

@@ -5,6 +5,7 @@
 use clap::Args;
 use databases::{Extent, Position, Sink, Theirs, Writing};
 use files::{Layout, Origin, Rows, has_schemas};
+use model::SkipReason;
 
 use super::follow::Follower;
 use super::persist::{self, Setback};
@@ -38,7 +39,13 @@ impl ToDatabase {
         self.which.find(table, place, Given { of_files, of_databases })
     }
 
-    pub(in crate::kv) async fn run(&self, cluster: &ClusterArgs, name: &str, theirs: &Theirs) -> Result<(), ToolError> {
+    pub(in crate::kv) async fn run(
+        &self,
+        cluster: &ClusterArgs,
+        name: &str,
+        theirs: &Theirs,
+        allow_skipped: bool,
+    ) -> Result<(), ToolError> {
         if self.follow {
             return persist::until_stopped(&mut Follower::new(self, cluster, name, theirs), theirs).await;
         }
@@ -52,15 +59,19 @@ impl ToDatabase {
                 ));
             }
             let taken = take(&log, cluster).await?;
-            self.fill(&mut sink, theirs, &log, taken, before).await
+            // Their table may have the rows that the export lacks.
+            export::check_complete(&log, allow_skipped || !self.replace)?;
+            self.fill(&mut sink, theirs, &log, taken, before).await?;
+            Ok(log)
         };
-        once.await.map(drop).map_err(|setback| {
+        let log = once.await.map_err(|setback| {
             let outcome = match setback {
                 Setback::Database(databases::Error::Away(_)) => "all rows or none were written: it can be run again",
                 _ => "no row was written",
             };
             and(setback.ending(theirs), outcome)
-        })
+        })?;
+        export::check_complete(&log, allow_skipped)
     }
 
     /// Writes a whole table, and its position where one is kept. That from before has to be read before the rows are.
@@ -77,6 +88,7 @@ impl ToDatabase {
         for note in &written.notes {
             tell(format_args!("weir: {theirs}: {note}"));
         }
+        log.note_skipped([(SkipReason::InvalidValue, written.gone)]);
         let left_out = match written.gone {
             0 => String::new(),
             count => format!("; left out: {} with no JSON object", counted(count, "key")),
