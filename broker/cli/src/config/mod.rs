@@ -1,6 +1,7 @@
 //! `weir config …`: settings of topics, brokers, groups.
 
 mod get;
+pub(super) mod impact;
 mod list;
 mod set;
 

@@ -6,13 +6,16 @@ use clap::Args;
 use node::metadata::record::ConfigRecord;
 use serde::Serialize;
 
+use super::impact::{self, PARTITIONER};
 use super::{ResourceArgs, explain_config, no_setting};
 use crate::assignment::NameValue;
 use crate::cluster_args::{ClusterArgs, existing_topic};
+use crate::confirm::{confirm_on_terminal, warn};
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report};
+use crate::output::{Cell, OutputArgs, Page, Report, is_interactive};
 use client::Cluster;
 use client::admin::{ConfigChange, Resource, ResourceKind};
+use model::KeyPartitioner;
 
 #[derive(Debug, Args)]
 pub(super) struct SetArgs {
@@ -47,6 +50,9 @@ pub(crate) struct ChangeArgs {
     /// Only say whether it could be changed
     #[arg(long)]
     dry_run: bool,
+    /// Do not ask, even if the change deletes or hides records
+    #[arg(long, short)]
+    yes: bool,
 }
 
 impl ChangeArgs {
@@ -108,7 +114,7 @@ pub(super) async fn run(args: &SetArgs) -> Result<(), ToolError> {
         .iter()
         .map(|it| ConfigChange::Set(it.name.clone(), it.value.clone()));
     let changes = first.chain(args.changes.changes()).collect();
-    carry_out(&cluster, &resource, changes, args.changes.dry_run, &args.output).await
+    carry_out(&cluster, &resource, changes, &args.changes, &args.output).await
 }
 
 /// Changes settings and prints what was changed.
@@ -118,7 +124,7 @@ pub(crate) async fn change(
     args: &ChangeArgs,
     output: &OutputArgs,
 ) -> Result<(), ToolError> {
-    carry_out(cluster, resource, args.changes(), args.dry_run, output).await
+    carry_out(cluster, resource, args.changes(), args, output).await
 }
 
 /// A broker takes it for done when what nobody knows is to go back to its default: a typing error would pass unseen.
@@ -140,8 +146,8 @@ async fn check_unset(cluster: &Cluster, resource: &Resource, changes: &[ConfigCh
 async fn carry_out(
     cluster: &Arc<Cluster>,
     resource: &Resource,
-    changes: Vec<ConfigChange>,
-    dry_run: bool,
+    mut changes: Vec<ConfigChange>,
+    args: &ChangeArgs,
     output: &OutputArgs,
 ) -> Result<(), ToolError> {
     if changes.is_empty() {
@@ -149,10 +155,12 @@ async fn carry_out(
         return Err(ToolError::Usage(message.to_owned()));
     }
     check_unset(cluster, resource, &changes).await?;
-    if let Err(problem) = cluster.alter_configs(resource, &changes, dry_run).await {
-        let given: Vec<_> = changes.iter().map(|it| (it.name(), it.value())).collect();
-        return Err(explain_config(cluster, resource, &given, problem).await);
+    if changes.iter().any(|change| impact::is_checked(resource, change)) {
+        // What the broker refuses needs no inspection.
+        alter(cluster, resource, &changes, true).await?;
+        review(cluster, resource, &mut changes, args).await?;
     }
+    alter(cluster, resource, &changes, args.dry_run).await?;
     let change = |change: ConfigChange| {
         let (name, operation, value) = match change {
             ConfigChange::Set(name, value) => (name, "set", Some(value)),
@@ -176,7 +184,71 @@ async fn carry_out(
     };
     output.show(&Changed {
         of: resource.to_string(),
-        dry_run,
+        dry_run: args.dry_run,
         changes: changes.into_iter().map(change).collect(),
     })
+}
+
+async fn alter(
+    cluster: &Cluster,
+    resource: &Resource,
+    changes: &[ConfigChange],
+    dry_run: bool,
+) -> Result<(), ToolError> {
+    let Err(problem) = cluster.alter_configs(resource, changes, dry_run).await else {
+        return Ok(());
+    };
+    let given: Vec<_> = changes.iter().map(|it| (it.name(), it.value())).collect();
+    Err(explain_config(cluster, resource, &given, problem).await)
+}
+
+/// Says what the changes would delete or hide and gets the user's consent. Adds the partitioner that a new table needs.
+async fn review(
+    cluster: &Arc<Cluster>,
+    resource: &Resource,
+    changes: &mut Vec<ConfigChange>,
+    args: &ChangeArgs,
+) -> Result<(), ToolError> {
+    let impact = impact::assess(cluster, resource, changes).await;
+    if let Some(partitioner) = impact.partitioner {
+        changes.push(ConfigChange::Set(PARTITIONER.to_owned(), partitioner.to_string()));
+        warn(&format!(
+            "the keys of {resource} are partitioned as {} do it, so the table gets {PARTITIONER}={partitioner}\n  every producer must {}",
+            partitioner.clients(),
+            partitioner.producer_advice()
+        ));
+    }
+    let is_fnv1a =
+        |it: &ConfigChange| it.name() == PARTITIONER && it.value().trim().parse() == Ok(KeyPartitioner::Fnv1a);
+    if changes.iter().any(is_fnv1a) {
+        check_brokers_know_fnv1a(cluster, resource).await?;
+    }
+    impact.warnings.iter().for_each(|warning| warn(warning));
+    if !impact.objections.is_empty() && !args.yes && (args.dry_run || !is_interactive()) {
+        return Err(ToolError::Failed(format!(
+            "{}\nnothing was changed; to accept the loss, add --yes",
+            impact.objections.join("\n")
+        )));
+    }
+    impact.objections.iter().for_each(|objection| warn(objection));
+    let is_harmless = impact.warnings.is_empty() && impact.objections.is_empty();
+    confirm_on_terminal(args.yes || args.dry_run || is_harmless, &format!("Change {resource}?"))
+}
+
+/// A broker of an earlier release would use murmur2 instead. Its description of the setting lists the values that it knows.
+async fn check_brokers_know_fnv1a(cluster: &Cluster, topic: &Resource) -> Result<(), ToolError> {
+    for node in cluster.nodes().await {
+        let entries = cluster.broker(node.id).await?.configs(topic, true).await?;
+        let entry = entries.into_iter().find(|entry| entry.name == PARTITIONER);
+        if !entry
+            .and_then(|entry| entry.documentation)
+            .is_some_and(|text| text.contains("fnv1a"))
+        {
+            return Err(ToolError::Failed(format!(
+                "broker {} runs a release without {PARTITIONER}=fnv1a: upgrade all brokers first",
+                node.id
+            )));
+        }
+    }
+    Ok(())
 }

@@ -2,10 +2,14 @@
 
 use clap::{ArgGroup, Args};
 use clap_complete::ArgValueCompleter;
+use client::Cluster;
+use client::admin::{Resource, ResourceKind, Topic};
 use serde::Serialize;
 
 use crate::cluster_args::{ClusterArgs, existing_topic};
 use crate::complete;
+use crate::config::impact::{record_count, unchecked};
+use crate::confirm::{confirm_on_terminal, warn};
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report};
 
@@ -24,6 +28,9 @@ pub(super) struct AddPartitionsArgs {
     /// Only say whether it could be done
     #[arg(long)]
     dry_run: bool,
+    /// Do not ask, even if the topic is compacted and has records
+    #[arg(long, short)]
+    yes: bool,
     #[command(flatten)]
     cluster: ClusterArgs,
     #[command(flatten)]
@@ -50,7 +57,8 @@ impl Report for Grown {
 
 pub(super) async fn run(args: &AddPartitionsArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
-    let before = existing_topic(&cluster, &args.name).await?.partitions.len();
+    let topic = existing_topic(&cluster, &args.name).await?;
+    let before = topic.partitions.len();
     let now = i32::try_from(before).unwrap_or(i32::MAX);
     let total = args.total.unwrap_or_else(|| now.saturating_add(args.add.unwrap_or(0)));
     if total <= now {
@@ -58,6 +66,13 @@ pub(super) async fn run(args: &AddPartitionsArgs) -> Result<(), ToolError> {
             "topic {} has {now} partitions, and they can only become more: name a larger --total",
             args.name
         )));
+    }
+    let warning = compaction_warning(&cluster, &topic).await;
+    if let Some(warning) = warning.unwrap_or_else(|problem| Some(unchecked(&args.name, problem))) {
+        // The broker's refusal, as of a table, comes first.
+        cluster.create_partitions(&args.name, total, true).await?;
+        warn(&warning);
+        confirm_on_terminal(args.yes || args.dry_run, "Add the partitions?")?;
     }
     cluster.create_partitions(&args.name, total, args.dry_run).await?;
     if !args.dry_run {
@@ -72,4 +87,24 @@ pub(super) async fn run(args: &AddPartitionsArgs) -> Result<(), ToolError> {
         partitions: total,
         dry_run: args.dry_run,
     })
+}
+
+/// Compaction works within a partition, so a key that moves leaves its old record behind.
+async fn compaction_warning(cluster: &Cluster, topic: &Topic) -> Result<Option<String>, ToolError> {
+    let resource = Resource {
+        kind: ResourceKind::Topic,
+        name: topic.name.clone(),
+    };
+    let entries = cluster.configs(&resource, false).await?;
+    let policy = entries.into_iter().find(|entry| entry.name == "cleanup.policy");
+    let is_compacted = policy
+        .and_then(|entry| entry.value)
+        .is_some_and(|policy| policy.contains("compact"));
+    Ok((is_compacted && record_count(cluster, topic).await? > 0).then(|| {
+        format!(
+            "{} is compacted and has records. Most keys will move to another partition, and their existing records stay behind: \
+             updates and tombstones no longer replace them, consumers can read stale values, and a table hides them",
+            topic.name
+        )
+    }))
 }

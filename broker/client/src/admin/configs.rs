@@ -192,6 +192,35 @@ impl Cluster {
         self.retry(Effect::None, ask).await
     }
 
+    /// Everything that is configured for one setting, under any of its names, in order of precedence.
+    pub async fn config_synonyms(&self, resource: &Resource, name: &str) -> Result<Vec<ConfigEntry>, ClientError> {
+        let asked = DescribeConfigsResource::default()
+            .with_resource_type(resource.kind as i8)
+            .with_resource_name(text(&resource.name))
+            .with_configuration_keys(Some(vec![text(name)]));
+        let request = DescribeConfigsRequest::default()
+            .with_resources(vec![asked])
+            .with_include_synonyms(true);
+        let ask = async || self.keeper(resource).await?.call(&request).await;
+        let mut synonyms = Vec::new();
+        for result in self.retry(Effect::None, ask).await?.results {
+            check(result.error_code, result.error_message.as_deref(), || {
+                resource.to_string()
+            })?;
+            for config in result.configs.iter().filter(|config| config.name.as_str() == name) {
+                synonyms.extend(config.synonyms.iter().map(|synonym| ConfigEntry {
+                    name: synonym.name.to_string(),
+                    value: synonym.value.as_ref().map(|value| value.to_string()),
+                    source: ConfigSource(synonym.source),
+                    read_only: config.read_only,
+                    sensitive: config.is_sensitive,
+                    documentation: None,
+                }));
+            }
+        }
+        Ok(synonyms)
+    }
+
     /// The value of one setting of topics, by topic. A topic whose settings are not told is left out.
     pub async fn setting_of_topics(
         &self,

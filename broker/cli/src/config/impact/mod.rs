@@ -1,0 +1,208 @@
+//! What a config change would delete or hide, determined before it is made.
+//!
+//! A check that cannot be made is a warning too, never an error: the user may have the right to alter a topic but not to read it.
+
+mod census;
+mod retention;
+mod table;
+
+use std::sync::Arc;
+
+use client::Cluster;
+use client::admin::{ConfigChange, ConfigSource, Resource, ResourceKind, Topic};
+use files::Settings;
+use model::KeyPartitioner;
+use node::config::topic::synonyms_of;
+use weir_config::properties::topic_property;
+
+use crate::error::ToolError;
+pub(crate) use retention::record_count;
+
+pub(super) const PARTITIONER: &str = "kv.partitioner";
+/// The topic settings whose change can delete or hide records, or that decide which ones.
+const CHECKED: [&str; 10] = [
+    "cleanup.policy",
+    "retention.ms",
+    "retention.bytes",
+    "min.compaction.lag.ms",
+    "kv.enable",
+    "kv.ttl.ms",
+    "kv.key",
+    "kv.value",
+    "kv.invalid",
+    PARTITIONER,
+];
+
+/// The consequences of a change.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Impact {
+    /// Losses that the change asks for. Without a terminal they are printed, and the change is made.
+    pub(super) warnings: Vec<String>,
+    /// Losses that are side effects. The change needs the user's consent.
+    pub(super) objections: Vec<String>,
+    /// The partitioner to set along with the change, because the topic's keys were written with it.
+    pub(super) partitioner: Option<KeyPartitioner>,
+}
+
+/// Whether a change can have an impact at all.
+pub(super) fn is_checked(resource: &Resource, change: &ConfigChange) -> bool {
+    topic_setting(resource, change).is_some()
+}
+
+/// The checked topic setting that a change sets, or whose default it sets.
+fn topic_setting(resource: &Resource, change: &ConfigChange) -> Option<&'static str> {
+    CHECKED.into_iter().find(|name| match resource.kind {
+        ResourceKind::Topic => *name == change.name(),
+        ResourceKind::Broker => synonyms_of(name).iter().any(|synonym| synonym.name == change.name()),
+        _ => false,
+    })
+}
+
+/// The impact of changes that the broker has validated.
+pub(super) async fn assess(cluster: &Arc<Cluster>, resource: &Resource, changes: &[ConfigChange]) -> Impact {
+    let mut impact = Impact::default();
+    let assessed = async {
+        let changes = as_topic_changes(cluster, resource, changes).await?;
+        let is_default = resource.kind == ResourceKind::Broker;
+        let topics = match is_default {
+            true => cluster.topics().await?,
+            false => vec![cluster.topic(&resource.name).await?],
+        };
+        for topic in topics.iter().filter(|topic| !(is_default && topic.is_internal)) {
+            if let Err(problem) = assess_topic(cluster, topic, &changes, is_default, &mut impact).await {
+                impact
+                    .warnings
+                    .push(unchecked(&format!("topic {}", topic.name), problem));
+            }
+        }
+        Ok(())
+    };
+    if let Err(problem) = assessed.await {
+        impact.warnings.push(unchecked(&resource.to_string(), problem));
+    }
+    impact
+}
+
+/// The warning for a check that failed.
+pub(crate) fn unchecked(subject: &str, problem: ToolError) -> String {
+    let reason = match &problem {
+        ToolError::Failed(reason) | ToolError::Usage(reason) => reason.as_str(),
+        ToolError::Reported | ToolError::Unread => "interrupted",
+    };
+    format!("cannot check whether this change deletes or hides records of {subject}: {reason}")
+}
+
+/// `is_default`: the changes are to the brokers' defaults, so the topic's own settings override them.
+async fn assess_topic(
+    cluster: &Arc<Cluster>,
+    topic: &Topic,
+    changes: &[ConfigChange],
+    is_default: bool,
+    impact: &mut Impact,
+) -> Result<(), ToolError> {
+    let resource = Resource {
+        kind: ResourceKind::Topic,
+        name: topic.name.clone(),
+    };
+    let entries = cluster.configs(&resource, false).await?;
+    let is_overridden = |name: &str| {
+        entries
+            .iter()
+            .any(|it| it.name == name && it.source == ConfigSource::TOPIC)
+    };
+    let values = entries
+        .iter()
+        .filter_map(|it| Some((it.name.clone(), it.value.clone()?)));
+    let before: Settings = values.collect();
+    let mut after = before.clone();
+    for change in changes.iter().filter(|it| !(is_default && is_overridden(it.name()))) {
+        apply(change, &mut after);
+    }
+    let may_choose = !is_overridden(PARTITIONER) && changes.iter().all(|it| it.name() != PARTITIONER);
+    let of_table = table::assess(cluster, topic, &before, &after, may_choose, impact).await;
+    retention::assess(cluster, topic, &before, &after, &mut impact.warnings).await?;
+    of_table
+}
+
+/// The checked changes under their topic-level names, with each unset replaced by the value that then applies.
+async fn as_topic_changes(
+    cluster: &Cluster,
+    resource: &Resource,
+    changes: &[ConfigChange],
+) -> Result<Vec<ConfigChange>, ToolError> {
+    let mut resolved = Vec::new();
+    for change in changes {
+        let Some(name) = topic_setting(resource, change) else {
+            continue;
+        };
+        let (owned, value) = (name.to_owned(), change.value().to_owned());
+        resolved.push(match change {
+            ConfigChange::Set(..) => ConfigChange::Set(owned, value),
+            ConfigChange::Append(..) => ConfigChange::Append(owned, value),
+            ConfigChange::Subtract(..) => ConfigChange::Subtract(owned, value),
+            ConfigChange::Unset(_) => ConfigChange::Set(owned, fallback(cluster, resource, name).await?),
+        });
+    }
+    Ok(resolved)
+}
+
+/// The value of a topic setting once this resource no longer overrides it.
+async fn fallback(cluster: &Cluster, resource: &Resource, name: &str) -> Result<String, ToolError> {
+    const THIS_BROKER: ConfigSource = ConfigSource(2);
+    const ALL_BROKERS: ConfigSource = ConfigSource(3);
+    cluster.metadata(Some(&[]), false).await?;
+    let any_broker = cluster.nodes().await.first().map(|node| node.id.to_string());
+    let (broker, removed) = match resource.kind {
+        ResourceKind::Broker if resource.name.is_empty() => (any_broker, ALL_BROKERS),
+        ResourceKind::Broker => (Some(resource.name.clone()), THIS_BROKER),
+        _ => (any_broker, ConfigSource::TOPIC),
+    };
+    let broker = Resource {
+        kind: ResourceKind::Broker,
+        name: broker.unwrap_or_default(),
+    };
+    for synonym in synonyms_of(name) {
+        let configured = cluster.config_synonyms(&broker, synonym.name).await?.into_iter();
+        let mut remaining = configured.filter(|it| it.name == synonym.name && it.source != removed);
+        if let Some(value) = remaining.find_map(|it| it.value) {
+            let scaled = value
+                .parse()
+                .map(|number: i64| number.saturating_mul(synonym.unit).max(-1));
+            return Ok(scaled.map_or(value, |number| number.to_string()));
+        }
+    }
+    let default = topic_property(name).and_then(|property| property.default_value().to_text());
+    Ok(default.unwrap_or_default())
+}
+
+fn apply(change: &ConfigChange, settings: &mut Settings) {
+    let value = settings.entry(change.name().to_owned()).or_default();
+    *value = match change {
+        ConfigChange::Append(_, added) => format!("{value},{added}"),
+        ConfigChange::Subtract(_, removed) => {
+            let kept = items(value).filter(|item| items(removed).all(|removed| removed != *item));
+            kept.collect::<Vec<_>>().join(",")
+        }
+        _ => change.value().trim().to_owned(),
+    };
+}
+
+fn items(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim)
+}
+
+/// Whether a setting is this word, or is a list that contains it.
+fn has(settings: &Settings, name: &str, word: &str) -> bool {
+    let value = settings.get(name);
+    value.is_some_and(|value| items(value).any(|item| item.eq_ignore_ascii_case(word)))
+}
+
+/// The value of a limit; `None` if it is negative, which means unlimited.
+fn limit(settings: &Settings, name: &str) -> Option<i64> {
+    settings.get(name)?.parse().ok().filter(|limit| *limit >= 0)
+}
+
+/// The new limit, if it is lower than the old one.
+fn lowered(before: Option<i64>, after: Option<i64>) -> Option<i64> {
+    after.filter(|after| before.is_none_or(|before| *after < before))
+}

@@ -1,0 +1,92 @@
+//! Records that retention or compaction would delete after a config change.
+
+use client::Cluster;
+use client::admin::{OffsetSpec, Topic};
+use files::Settings;
+
+use super::{has, limit, lowered};
+use crate::error::ToolError;
+use crate::output::human_bytes;
+use crate::time::show_time;
+
+const POLICY: &str = "cleanup.policy";
+
+pub(super) async fn assess(
+    cluster: &Cluster,
+    topic: &Topic,
+    before: &Settings,
+    after: &Settings,
+    warnings: &mut Vec<String>,
+) -> Result<(), ToolError> {
+    let lowered_under = |policy: &str, name: &str| {
+        let in_force = |settings| limit(settings, name).filter(|_| has(settings, POLICY, policy));
+        lowered(in_force(before), in_force(after))
+    };
+    let retention_ms = lowered_under("delete", "retention.ms");
+    let retention_bytes = lowered_under("delete", "retention.bytes");
+    let lag_ms = lowered_under("compact", "min.compaction.lag.ms");
+    if retention_ms.or(retention_bytes).or(lag_ms).is_none() {
+        return Ok(());
+    }
+    let (name, records) = (&topic.name, record_count(cluster, topic).await?);
+    if records == 0 {
+        return Ok(());
+    }
+    match lag_ms {
+        Some(_) if !has(before, POLICY, "compact") => warnings.push(format!(
+            "compaction will delete all but the latest record of each key in {name}, and all records without a key; the topic has up \
+             to {records} records"
+        )),
+        Some(ms) => warnings.push(format!(
+            "with min.compaction.lag.ms={ms}, compaction can delete overwritten records of {name} that are kept now"
+        )),
+        None => {}
+    }
+    if let Some(ms) = retention_ms {
+        let cutoff = jiff::Timestamp::now().as_millisecond().saturating_sub(ms);
+        let older = count_before(cluster, topic, OffsetSpec::Time(cutoff)).await?;
+        if older > 0 {
+            warnings.push(format!(
+                "retention.ms={ms} will delete up to {older} of the {records} records of {name}: those written before {}",
+                show_time(cutoff)
+            ));
+        } else if !has(before, POLICY, "delete") {
+            warnings.push(format!(
+                "retention.ms={ms} will apply to {name}: each of its {records} records is deleted at that age, even the latest of a key"
+            ));
+        }
+    }
+    if let Some(bytes) = retention_bytes {
+        let sizes = cluster.disks().await?.sizes;
+        let sizes = sizes.ok_or_else(|| ToolError::Failed("a broker does not report its log sizes".to_owned()))?;
+        let sizes = sizes.iter().filter(|((topic, _), _)| topic == name);
+        let excess: u64 = sizes.map(|(_, size)| size.saturating_sub(bytes.unsigned_abs())).sum();
+        if excess > 0 {
+            warnings.push(format!(
+                "retention.bytes={bytes} will delete up to {} of the oldest records of {name}",
+                human_bytes(excess)
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// An upper bound on a topic's records: offsets of compacted records and transaction markers count too.
+pub(crate) async fn record_count(cluster: &Cluster, topic: &Topic) -> Result<u64, ToolError> {
+    count_before(cluster, topic, OffsetSpec::Latest).await
+}
+
+async fn count_before(cluster: &Cluster, topic: &Topic, until: OffsetSpec) -> Result<u64, ToolError> {
+    // No retries: an offline partition must not delay the change that frees its disk.
+    let offsets = async |spec| -> Result<Vec<Option<i64>>, ToolError> {
+        let partitions = topic.partitions.iter();
+        let asked: Vec<_> = partitions.map(|it| ((topic.name.clone(), it.index), spec)).collect();
+        let found = cluster.offsets_at_hand(&asked).await?;
+        Ok(found.into_values().collect::<Result<_, _>>()?)
+    };
+    let (starts, limits) = (offsets(OffsetSpec::Earliest).await?, offsets(until).await?);
+    let ends = offsets(OffsetSpec::Latest).await?;
+    let spans = starts.into_iter().zip(limits).zip(ends);
+    let counts = spans.filter_map(|((start, limit), end)| u64::try_from(limit.or(end)? - start?).ok());
+    Ok(counts.sum())
+}

@@ -1,0 +1,117 @@
+//! Records that a table would hide or delete after a config change, and the partitioner that fits a topic's keys.
+
+use std::sync::Arc;
+
+use client::Cluster;
+use client::admin::Topic;
+use files::Settings;
+use model::KeyPartitioner;
+
+use super::census::Census;
+use super::{Impact, PARTITIONER, has, limit, lowered};
+use crate::error::ToolError;
+
+/// A partitioner is taken to be the producers' if it misplaces at most one key in this many.
+const FITS_ALL_BUT_ONE_IN: u64 = 10;
+
+/// `may_choose`: the user has not set `kv.partitioner`.
+pub(super) async fn assess(
+    cluster: &Arc<Cluster>,
+    topic: &Topic,
+    before: &Settings,
+    after: &Settings,
+    may_choose: bool,
+    impact: &mut Impact,
+) -> Result<(), ToolError> {
+    let is_table = |settings| has(settings, "kv.enable", "true");
+    let ttl_ms = |settings| limit(settings, "kv.ttl.ms").filter(|ms| *ms > 0 && is_table(settings));
+    let lowered_ttl_ms = lowered(ttl_ms(before), ttl_ms(after));
+    let is_enabled = is_table(after) && !is_table(before);
+    let is_repartitioned = before.get(PARTITIONER) != after.get(PARTITIONER) && topic.partitions.len() > 1;
+    if !is_enabled && !is_repartitioned && lowered_ttl_ms.is_none() {
+        return Ok(());
+    }
+    let (name, census) = (&topic.name, Census::take(cluster, topic, after, lowered_ttl_ms).await?);
+    if census.is_partial {
+        let warning = format!("only the first {} keys of {name} were checked", census.keys);
+        impact.warnings.push(warning);
+    }
+    if let Some(ms) = lowered_ttl_ms.filter(|_| census.past_ttl > 0) {
+        impact.warnings.push(format!(
+            "kv.ttl.ms={ms} will delete {} of the {} rows of {name} at once: they were last written longer ago than that",
+            census.past_ttl, census.keys
+        ));
+    }
+    let partitioner = after.get(PARTITIONER).and_then(|name| name.parse().ok());
+    let mut partitioner: KeyPartitioner = partitioner.unwrap_or_default();
+    if is_enabled {
+        impact.partitioner = better_partitioner(&census, partitioner).filter(|_| may_choose);
+        partitioner = impact.partitioner.unwrap_or(partitioner);
+        impact.objections.extend(misplaced_keys(name, &census, partitioner));
+        check_records(name, &census, after, impact);
+    } else if is_repartitioned {
+        impact.warnings.extend(misplaced_keys(name, &census, partitioner));
+    }
+    Ok(())
+}
+
+fn misplaced_by(census: &Census, partitioner: KeyPartitioner) -> u64 {
+    let mut counts = KeyPartitioner::ALL.iter().zip(census.misplaced);
+    counts.find(|(it, _)| **it == partitioner).map_or(0, |(_, keys)| keys)
+}
+
+/// The partitioner that the keys were written with, if that is not `current`.
+fn better_partitioner(census: &Census, current: KeyPartitioner) -> Option<KeyPartitioner> {
+    let all = KeyPartitioner::ALL.iter().copied();
+    let (best, misplaced) = all.zip(census.misplaced).min_by_key(|(_, misplaced)| *misplaced)?;
+    (misplaced < misplaced_by(census, current) && misplaced * FITS_ALL_BUT_ONE_IN <= census.keys).then_some(best)
+}
+
+fn misplaced_keys(name: &str, census: &Census, partitioner: KeyPartitioner) -> Option<String> {
+    let misplaced = Some(misplaced_by(census, partitioner)).filter(|keys| *keys > 0)?;
+    let fix = match better_partitioner(census, partitioner) {
+        Some(better) => format!(
+            "they were partitioned as {} do it: set {PARTITIONER}={better}",
+            better.clients()
+        ),
+        None => "no partitioner fits all keys (producers differ or choose partitions themselves, or partitions were added): copy \
+                 the records into a new table, for example with `weir consume` and `weir produce`"
+            .to_owned(),
+    };
+    Some(format!(
+        "with {PARTITIONER}={partitioner}, {misplaced} of the {} keys of {name} are in the wrong partition, and a table hides them\n  {fix}",
+        census.keys
+    ))
+}
+
+/// Adds what a new table makes of keys, values and headers.
+fn check_records(name: &str, census: &Census, settings: &Settings, impact: &mut Impact) {
+    let skips = has(settings, "kv.invalid", "skip");
+    let setting = |name: &str| format!("{name}={}", settings.get(name).map_or("", String::as_str));
+    let mut add = |count: u64, needs_consent: bool, problem: &str| {
+        let list = match needs_consent {
+            true => &mut impact.objections,
+            false => &mut impact.warnings,
+        };
+        list.extend((count > 0).then(|| format!("{count} of the records of {name} {problem}")));
+    };
+    let invalid_key = format!(
+        "have no key, or one that does not match {}, and a table hides them\n  set kv.key to match, or kv.invalid=skip to accept that",
+        setting("kv.key")
+    );
+    add(census.invalid_keys, !skips, &invalid_key);
+    let invalid_value = format!(
+        "have a value that does not match {}, and a table hides them\n  set kv.value to json (objects), schema or bytes, or \
+         kv.invalid=skip to accept that",
+        setting("kv.value")
+    );
+    add(census.invalid_values, !skips, &invalid_value);
+    let expired = "have an `expires` header that is in the past, and a table deletes them at once";
+    add(census.expired, true, expired);
+    let expiring = "have an `expires` header, and a table deletes them at that time";
+    add(census.expiring, false, expiring);
+    if !skips {
+        let invalid_expires = "have an `expires` header that is not a number; a table rejects new records like them unless kv.invalid=skip";
+        add(census.invalid_expires, false, invalid_expires);
+    }
+}

@@ -1,0 +1,219 @@
+//! Config changes say what they would delete or hide.
+
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+
+use crate::starter::{Said, Weir};
+use crate::tables::{ask, start};
+
+/// Runs a command whose arguments have no spaces.
+fn run(weir: &Weir, command: &str) -> Said {
+    weir.say(&command.split(' ').collect::<Vec<_>>())
+}
+
+/// Checks a command's exit status and standard error. Without `phrases`, it must not warn.
+#[track_caller]
+fn check(weir: &Weir, command: &str, code: i32, phrases: &[&str]) -> Said {
+    let said = run(weir, command);
+    assert_eq!(said.code, Some(code), "{command}: {}", said.err);
+    assert!(
+        phrases.iter().all(|it| said.err.contains(it)),
+        "{command}: {}",
+        said.err
+    );
+    assert!(
+        !phrases.is_empty() || !said.err.contains("warning"),
+        "{command}: {}",
+        said.err
+    );
+    said
+}
+
+/// A compacted topic of 6 partitions with 1,000 keys, placed by a partitioner that the topic's config does not name.
+fn written_with(weir: &Weir, topic: &str, partitioner: &str) {
+    let create = format!("topic create {topic} -p 6 -c cleanup.policy=compact -c kv.partitioner={partitioner}");
+    check(weir, &create, 0, &[]);
+    let rows: String = (0..1000).map(|n| format!("k{n}:{{\"n\":{n}}}\n")).collect();
+    weir.ok(&["produce", topic, "-K", ":"], &rows);
+    let unset = format!("topic alter {topic} --unset kv.partitioner");
+    check(weir, &unset, 0, &["are in the wrong partition"]);
+}
+
+#[test]
+fn a_new_table_gets_the_partitioner_of_its_keys_or_is_refused() {
+    let weir = Weir::start();
+    for partitioner in ["crc32", "fnv1a"] {
+        written_with(&weir, partitioner, partitioner);
+        let (enable, fix) = (
+            format!("topic alter {partitioner} --set kv.enable=true"),
+            format!("kv.partitioner={partitioner}"),
+        );
+        let refused = format!("{enable} --set kv.partitioner=murmur2");
+        check(&weir, &refused, 1, &["of the 1000 keys", &fix, "nothing was changed"]);
+        assert!(check(&weir, &enable, 0, &[&fix]).out.contains("kv.partitioner"));
+        weir.ok(&["kv", "put", partitioner, "k7", "{}"], "");
+        weir.ok(&["produce", partitioner, "-K", ":"], "k8:{}\n");
+        let stats = weir.json(&["kv", "stats", partitioner]);
+        assert_eq!((&stats["rows"], &stats["invalid"]), (&json!(1000), &json!(0)));
+    }
+    // The partitioner of a table can be changed only while it is disabled.
+    check(&weir, "topic alter crc32 --set kv.enable=false", 0, &[]);
+    let change = "topic alter crc32 --set kv.partitioner=fnv1a --set kv.enable=true";
+    check(&weir, change, 1, &["set kv.partitioner=crc32"]);
+
+    written_with(&weir, "grown", "crc32");
+    check(&weir, "topic add-partitions grown --add 1", 0, &["records stay behind"]);
+    check(
+        &weir,
+        "topic alter grown --set kv.enable=true",
+        1,
+        &["no partitioner fits"],
+    );
+    assert_eq!(run(&weir, "config get kv.enable --topic grown").out, "false\n");
+
+    check(&weir, "topic create text -c cleanup.policy=compact", 0, &[]);
+    weir.ok(&["produce", "text", "-K", ":"], "a:raw\nb:raw\nb:{}\n");
+    let enable = "topic alter text --set kv.enable=true";
+    check(&weir, enable, 1, &["1 of the records", "kv.value=json"]);
+    check(&weir, &format!("{enable} --set kv.value=bytes"), 0, &[]);
+}
+
+#[test]
+fn skipped_and_rejected_records_are_logged_counted_and_fail_exports() {
+    let (folder, data) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let log = folder.path().join("log");
+    let mut weir = Weir::start_as(data, |command| {
+        command.stderr(std::fs::File::create(&log).unwrap());
+    });
+    written_with(&weir, "t", "crc32");
+    // What Kafka's admin API does without asking.
+    let enable = "topic alter t --set kv.enable=true --set kv.partitioner=murmur2 --yes";
+    check(&weir, enable, 0, &["wrong partition"]);
+    let stats = weir.json(&["kv", "stats", "t"]);
+    let hidden = 1000 - stats["rows"].as_u64().unwrap();
+    assert!(hidden > 700, "{stats}");
+    assert_eq!(stats["skipped"], json!({"wrong_partition": hidden}));
+
+    // murmur2 puts "abc" in partition 3.
+    for _ in 0..3 {
+        let produced = weir.run(&["produce", "t", "-K", ":", "-p", "0"], b"abc:{}\n");
+        assert!(!produced.status.success());
+    }
+    let scrape = weir.metrics();
+    for series in [
+        format!("\nweir_tables_skipped_keys{{topic=\"t\",reason=\"wrong_partition\"}} {hidden}\n"),
+        "\nweir_tables_rejected_records_total{topic=\"t\",reason=\"wrong_partition\"} 3\n".to_owned(),
+    ] {
+        assert!(scrape.contains(&series), "{series}{scrape}");
+    }
+    let logged = |phrase: &str| {
+        let text = std::fs::read_to_string(&log).unwrap();
+        let has_both = |line: &&str| line.contains(phrase) && line.contains("partitioner=murmur2_random");
+        text.lines().filter(has_both).count()
+    };
+    let begun = Instant::now();
+    while logged("table skips records") < 6 || logged("table rejects") == 0 {
+        assert!(begun.elapsed() < Duration::from_secs(60), "nothing is logged");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    assert_eq!(logged("table rejects"), 1);
+
+    let (place, lacks) = (folder.path().display(), format!("{hidden} keys"));
+    for export in [
+        "kv export t -".to_owned(),
+        format!("kv export t sqlite:{place}/t.db"),
+        format!("kv export t sqlite:{place}/t.db --replace"),
+        format!("kv snapshot t {place}/snapshots --keep 1"),
+    ] {
+        check(&weir, &export, 1, &["is incomplete", &lacks, "murmur2_random"]);
+        check(&weir, &format!("{export} --allow-skipped"), 0, &[&lacks]);
+    }
+    let snapshot = format!("kv snapshot t {place}/snapshots --keep 1");
+    check(&weir, &snapshot, 1, &["older ones are not deleted"]);
+    assert_eq!(std::fs::read_dir(folder.path().join("snapshots")).unwrap().count(), 2);
+
+    weir.stop();
+    weir = Weir::open(std::mem::replace(&mut weir.data, tempfile::tempdir().unwrap()), &[]);
+    assert_eq!(weir.json(&["kv", "stats", "t"])["skipped"], stats["skipped"]);
+}
+
+#[test]
+fn an_expires_header_of_the_application_deletes_nothing() {
+    let mut weir = start(&[]);
+    check(&weir, "topic create t -c cleanup.policy=compact", 0, &[]);
+    let produce = |weir: &Weir, key: &str, expires: &str| {
+        weir.ok(
+            &["produce", "t", "-k", key, "-H", &format!("expires={expires}")],
+            "{}\n",
+        );
+    };
+    for expires in ["1900000000", "0", "-1", "3600"] {
+        produce(&weir, &format!("k{expires}"), expires);
+    }
+    let enable = "topic alter t --set kv.enable=true";
+    check(&weir, &format!("{enable} --dry-run"), 0, &[]);
+    produce(&weir, "past", "1700000000000");
+    check(&weir, enable, 1, &["1 of the records", "deletes them at once"]);
+    check(&weir, &format!("{enable} --yes"), 0, &["deletes them at once"]);
+    produce(&weir, "later", "1900000000");
+    // An expiry that a table's own client asks for counts, however early it is.
+    let write = json!({"writes": [{"key": "own", "put": {}, "expires": 1}]});
+    assert_eq!(ask(&weir, "POST /kv/t", &[], &write.to_string()).status, 200);
+    for _ in 0..2 {
+        let rows = run(&weir, "kv scan t").out;
+        let keys: Vec<_> = rows.lines().filter_map(|line| line.split('\t').next()).collect();
+        assert_eq!(keys, ["k-1", "k0", "k1900000000", "k3600", "later"]);
+        assert_eq!(check(&weir, "kv export t -", 0, &[]).out.lines().count(), 5);
+        weir.stop();
+        weir = Weir::open(std::mem::replace(&mut weir.data, tempfile::tempdir().unwrap()), &[]);
+    }
+}
+
+#[test]
+fn a_change_that_deletes_records_warns_and_succeeds_without_a_terminal() {
+    let weir = Weir::start();
+    let records = r#"{"key":"a","value":"{}","timestamp":1600000000000}
+        {"key":"b","value":"{}","timestamp":1600000000000}
+        {"key":"c","value":"{}"}"#;
+    for (topic, config) in [
+        ("plain", "retention.ms=-1"),
+        ("compacted", "cleanup.policy=compact"),
+        ("table", "cleanup.policy=compact -c kv.enable=true"),
+    ] {
+        check(&weir, &format!("topic create {topic} -p 1 -c {config}"), 0, &[]);
+        weir.ok(&["produce", topic, "--input", "json"], records);
+    }
+    let (old, compacts) = ("up to 2 of the 3 records", "all but the latest record of each key");
+    for (change, warning) in [
+        ("plain --set retention.ms=86400000", Some(old)),
+        (
+            "plain --unset retention.ms",
+            Some("retention.ms=604800000 will delete up to 2"),
+        ),
+        ("plain --set retention.ms=9000000000000", None),
+        ("plain --set retention.bytes=1", Some("retention.bytes=1 will delete")),
+        ("plain --set retention.bytes=1000000", None),
+        ("plain --set cleanup.policy=compact", Some(compacts)),
+        ("plain --append cleanup.policy=compact", Some(compacts)),
+        ("compacted --set retention.ms=1", None),
+        ("compacted --set cleanup.policy=delete", Some(old)),
+        ("compacted --append cleanup.policy=delete", Some(old)),
+        ("compacted --unset cleanup.policy", Some(old)),
+        ("table --set kv.ttl.ms=86400000", Some("2 of the 3 rows")),
+        ("table --set kv.ttl.ms=9000000000000", None),
+    ] {
+        check(&weir, &format!("topic alter {change} --dry-run"), 0, warning.as_slice());
+    }
+    let both = "topic alter compacted --set cleanup.policy=compact,delete --set kv.enable=true";
+    check(&weir, both, 1, &["set cleanup.policy=compact"]);
+    check(&weir, "topic add-partitions plain --add 1", 0, &[]);
+
+    // A default affects the topics that do not override it.
+    check(&weir, "config set --all-brokers log.retention.ms=-1", 0, &[]);
+    check(&weir, "topic alter plain --unset retention.ms", 0, &[]);
+    let shorter = "config set --all-brokers log.retention.ms=86400000 --dry-run";
+    check(&weir, shorter, 0, &["3 records of plain"]);
+    let unset = "config set --all-brokers --unset log.retention.ms";
+    check(&weir, unset, 0, &["retention.ms=604800000 will delete up to 2"]);
+}
