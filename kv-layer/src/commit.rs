@@ -117,7 +117,9 @@ impl Write {
     }
 
     pub(crate) fn headers(&self) -> Vec<(&'static str, Option<Bytes>)> {
-        let ends = self.ends_ms.map(|ends_ms| (EXPIRES, Some(ends_ms.to_string().into())));
+        // Readers ignore an earlier expiry, and the row would stay.
+        let ends_ms = self.ends_ms.map(|ends_ms| ends_ms.max(model::MIN_EXPIRY_MS));
+        let ends = ends_ms.map(|ends_ms| (EXPIRES, Some(ends_ms.to_string().into())));
         let has_ended = matches!(self.only_if, OnlyIf::Ended(_)).then_some((EXPIRED, None));
         ends.into_iter().chain(has_ended).collect()
     }

@@ -3,6 +3,7 @@
 mod commits;
 mod controller;
 mod served;
+mod skipped;
 mod unled;
 
 use std::collections::HashMap;
@@ -35,6 +36,7 @@ use crate::{Layout, Memory, SECRET_LEN, Setup, Table, ValueCheck, secret};
 
 pub use controller::Controller;
 pub use served::ServedAt;
+pub(crate) use skipped::SkipLog;
 
 /// So long the deletion of ended rows may take for one table before others have their turn.
 const ENDING_TIME: Duration = Duration::from_millis(300);
@@ -275,6 +277,7 @@ impl Tables {
             table.transactions.wake();
             table.forget_past();
             table.tidy_ledgers();
+            table.log_skipped();
             let begun = Instant::now();
             while !table.end_rows().is_empty() && begun.elapsed() < ENDING_TIME {}
         }

@@ -61,6 +61,7 @@ mod offset_for_leader_epoch;
 mod patience;
 mod produce;
 mod push_telemetry;
+mod rejected_records;
 mod share;
 mod share_groups;
 mod streams;
@@ -227,6 +228,8 @@ pub struct Context {
     pub coordinators: Arc<Coordinators>,
     /// How often limits were reached: give them to [`crate::metrics::Metrics`].
     pub limits: Arc<LimitCounters>,
+    /// Records that tables have rejected: give them to [`crate::metrics::Metrics`].
+    pub rejected_records: Arc<rejected_records::RejectedRecords>,
     /// The clients' metrics: give them to the node's observers, and to [`crate::metrics::Metrics`].
     pub telemetry: Arc<ClientTelemetry>,
     /// The clients' quotas: give them to the server, and to [`crate::metrics::Metrics`].
@@ -285,6 +288,7 @@ impl Context {
             lookup_places: Arc::new(Semaphore::new(64)),
             creation_places: Arc::new(Semaphore::new(16)),
             limits,
+            rejected_records: Arc::default(),
             loggers: Loggers::default(),
             cluster: None,
             entrances: OnceLock::new(),

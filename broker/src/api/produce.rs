@@ -479,7 +479,7 @@ impl Work {
         let admitted = admitted.transpose()?.unwrap_or_default();
         let mut batch = heavy::validate(records, &settings.rules, zstd_allowed, now_ms, place)?;
         batch.admitted = admitted;
-        rows::check(partition, &batch, now_ms, || {
+        rows::check(&self.context, partition, &batch, now_ms, || {
             Layout::of(&node.image(), &partition.topic)
         })?;
         if settings.checks_schemas {

@@ -199,6 +199,7 @@ async fn serve(
         coordinators.clone(),
     )));
     metrics.register(Arc::new(collect::TablesCollector(tables.clone())));
+    metrics.register(context.rejected_records.clone());
     if cluster.is_some() {
         metrics.register(Arc::new(collect_cluster::ClusterCollector(node.clone())));
     }

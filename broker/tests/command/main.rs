@@ -4,6 +4,7 @@
 mod access;
 mod broken;
 mod clusters;
+mod config_impact;
 mod damage;
 mod doctor;
 mod embedded;

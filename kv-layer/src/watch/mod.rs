@@ -341,7 +341,7 @@ impl Watched {
         // Copied, so that one change does not hold all that was read.
         let key = Bytes::copy_from_slice(&shown);
         let Some(value) = value else {
-            let expired = record.headers.iter().any(|header| header.key == EXPIRED);
+            let expired = record.headers.iter().any(|it| it.key == EXPIRED && it.value.is_none());
             return Some(Change::Delete { key, revision, expired });
         };
         let ends_ms = self.table.ends_of(&record);

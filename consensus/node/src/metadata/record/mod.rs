@@ -201,6 +201,8 @@ impl Record {
             ("kv.value", Some(value)) => value == "schema",
             // None of the indexes would be read, not even the unique ones.
             ("kv.indexes", Some(value)) => value.split(':').skip(1).any(is_text),
+            // Keys would be looked up in other partitions.
+            ("kv.partitioner", Some(value)) => value == "fnv1a",
             // Rows would not end.
             ("kv.ttl.ms", Some(value)) => value != "-1",
             _ => false,
