@@ -262,6 +262,8 @@ pub const fn is_planted(_: Bug) -> bool {
 pub enum Defect {
     /// Retention and compaction act on settings that the controller has not confirmed.
     DeletesOnUnconfirmedSettings,
+    /// Recovery cuts what a failed sync has lost, and leaves no trace of that for a start that follows before the journal has it.
+    FailedSyncCutUnmarked,
 }
 
 #[cfg(feature = "planted-bugs")]

@@ -25,6 +25,8 @@ pub const KEYS: &str = "keys";
 pub const ENTRIES: &str = "entries";
 /// Suffix of a snapshot of the producers' state; its name is the exclusive end offset.
 pub const SNAPSHOT: &str = "snapshot";
+/// Suffix of an empty file that says that recovery has cut what a failed sync lost. The number in the name is a Raft term.
+pub(super) const FAILED_SYNC: &str = "failedsync";
 /// Suffix of a file that is out of use and waits for its removal.
 pub const DELETED: &str = "deleted";
 /// Suffix of a file of a segment that the cleaner has written and that is not yet in place.

@@ -12,6 +12,7 @@
 
 mod below_mark;
 mod damaged;
+mod failed_sync;
 mod missing;
 mod tail;
 mod terms;
@@ -20,8 +21,8 @@ use std::sync::Arc;
 
 use super::error::{Damage, LogError};
 use super::files::{
-    CLEANED, DELETED, INDEX, KEYS, LEADER_EPOCH_CHECKPOINT, LOG, LogFiles, SNAPSHOT, TEMPORARY, TIME_INDEX, TXN_INDEX,
-    display_name, parse_name,
+    CLEANED, DELETED, FAILED_SYNC, INDEX, KEYS, LEADER_EPOCH_CHECKPOINT, LOG, LogFiles, SNAPSHOT, TEMPORARY,
+    TIME_INDEX, TXN_INDEX, display_name, parse_name,
 };
 use super::reader::LogPosition;
 use super::replace::IN_ORDER;
@@ -132,7 +133,14 @@ impl Recovery<'_> {
 
     /// Opens the log.
     pub fn run(self) -> Result<Recovered, LogError> {
-        let mut listing = self.list()?;
+        let listing = self.list()?;
+        let has_failed_sync = listing.has_failed_sync;
+        let mut recovered = self.open_listed(listing)?;
+        recovered.has_failed_sync |= has_failed_sync;
+        Ok(recovered)
+    }
+
+    fn open_listed(self, mut listing: Listing) -> Result<Recovered, LogError> {
         if let Some(damage) = self.missing(&listing) {
             let end = LogPosition {
                 offset: damage.offset,
@@ -192,6 +200,7 @@ impl Recovery<'_> {
             match parse_name(&entry.name) {
                 Some((base, LOG)) => listing.segments.push(base),
                 Some((offset, SNAPSHOT)) => listing.snapshots.push(offset),
+                Some((term, FAILED_SYNC)) => listing.has_failed_sync |= self.check_failed_sync(term)?,
                 Some((base, INDEX | TIME_INDEX | KEYS)) => indexes.push((base, path)),
                 Some((base, TXN_INDEX)) => {
                     listing.txn_indexes.push(base);
@@ -524,4 +533,6 @@ struct Listing {
     snapshots: Vec<i64>,
     /// The segments that have a `.txnindex`.
     txn_indexes: Vec<i64>,
+    /// An earlier recovery cut what a failed sync had lost, and the journal has no record of that.
+    has_failed_sync: bool,
 }

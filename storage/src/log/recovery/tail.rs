@@ -84,6 +84,7 @@ impl Recovery<'_> {
                 }
                 Verdict::Cut { reason } => return self.cut(log, tail, terms, end, place + 1, reason),
                 Verdict::Lost { reason } => {
+                    self.mark_failed_sync()?;
                     let mut recovered = self.cut(log, tail, terms, end, place + 1, reason)?;
                     recovered.has_failed_sync = true;
                     return Ok(recovered);

@@ -1,10 +1,15 @@
 //! Disks that hang or refuse keep nobody but their own replica.
 
+use std::panic::catch_unwind;
 use std::path::Path;
+use std::sync::Arc;
 
 use storage::compression::Codec;
 use storage::disk::simulated::Fault;
-use storage::planted::{Bug, plant};
+use storage::disk::{Disk, SimulatedDisk};
+use storage::journal::Journal;
+use storage::log::{LogFiles, Recovery, StopKind};
+use storage::planted::{Bug, Defect, plant};
 use storage::record_batch::{BatchBuilder, BatchHeader};
 
 use super::node::PARTITION;
@@ -103,23 +108,63 @@ fn a_follower_remembers_producers_by_when_their_batches_came() {
     assert!(!knows_a_backfill_after_failover(), "the bug shows");
 }
 
-/// Its leader counts on batches that it had reported before their sync.
+/// Whether a follower catches up whose leader counts on batches that it had reported before their sync.
+fn catches_up_after_a_failed_sync(seed: u64, first_start_dies: bool) -> bool {
+    let mut world = World::new(seed, 3, &[1, 2, 3], Durability::Written, Faults::NONE);
+    world.run_until(1_000);
+    let leader = world.leader().expect("three sound nodes elect one");
+    let failing = leader % 3 + 1;
+    let disk = &world.nodes[failing as usize - 1].disk;
+    disk.fail_next(Fault::SyncDataError, Path::new(PARTITION), 1);
+    let until = world.now + 1_000;
+    if first_start_dies {
+        // The world takes the node down when its sync fails.
+        while world.now < until && world.nodes[failing as usize - 1].is_up() {
+            world.run_until(world.now + 1);
+        }
+        recover_and_die(&world.nodes[failing as usize - 1].disk);
+    }
+    world.run_until(until);
+    world.restart(failing);
+    let committed = world.nodes[leader as usize - 1].high_watermark();
+    world.run_until(world.now + 3_000);
+    world.nodes[failing as usize - 1].high_watermark() >= committed
+}
+
+/// A start that is killed after it has recovered the log, and before it has opened the replica.
+fn recover_and_die(simulated: &SimulatedDisk) {
+    let disk: Arc<dyn Disk> = Arc::new(simulated.clone());
+    let data_dir = Path::new(PARTITION).parent().unwrap();
+    let (_journal, found) = Journal::open(disk.clone(), data_dir).unwrap();
+    if found.last_boot_id != disk.boot_id(Path::new("/")).ok() {
+        // The world has cut its power instead.
+        return;
+    }
+    let recovery = Recovery {
+        files: LogFiles::new(disk, PARTITION.into()),
+        config: Arc::default(),
+        group: found.groups.values().next().unwrap(),
+        stop: StopKind::Killed,
+        now_ms: 0,
+        is_filesystem_synced: false,
+    };
+    recovery.run().unwrap();
+    simulated.kill(false);
+}
+
 #[test]
 fn a_follower_that_lost_cached_batches_by_a_failed_sync_catches_up() {
     for seed in 0..10 {
-        let mut world = World::new(seed, 3, &[1, 2, 3], Durability::Written, Faults::NONE);
-        world.run_until(1_000);
-        let leader = world.leader().expect("three sound nodes elect one");
-        let failing = leader % 3 + 1;
-        let disk = &world.nodes[failing as usize - 1].disk;
-        disk.fail_next(Fault::SyncDataError, Path::new(PARTITION), 1);
-        world.run_until(world.now + 1_000);
-        world.restart(failing);
-        let committed = world.nodes[leader as usize - 1].high_watermark();
-        world.run_until(world.now + 3_000);
-        assert!(
-            world.nodes[failing as usize - 1].high_watermark() >= committed,
-            "seed {seed}"
-        );
+        assert!(catches_up_after_a_failed_sync(seed, false), "seed {seed}");
     }
+}
+
+#[test]
+fn a_start_that_dies_after_cutting_a_failed_sync_does_not_forget_the_loss() {
+    for seed in 0..10 {
+        assert!(catches_up_after_a_failed_sync(seed, true), "seed {seed}");
+    }
+    Defect::plant(Some(Defect::FailedSyncCutUnmarked));
+    let fails = |seed| !catch_unwind(|| catches_up_after_a_failed_sync(seed, true)).unwrap_or(false);
+    assert!((0..10).any(fails), "the bug shows");
 }
