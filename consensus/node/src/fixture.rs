@@ -151,6 +151,7 @@ impl TopicSettings for Few {
             compact,
             compaction: CompactionConfig {
                 min_dirty_ratio: ratio.map_or(usual.compaction.min_dirty_ratio, |ratio| ratio.parse().unwrap()),
+                max_lag_ms: number("max.compaction.lag.ms").unwrap_or(usual.compaction.max_lag_ms),
                 ..usual.compaction
             },
             ..usual

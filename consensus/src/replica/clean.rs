@@ -22,6 +22,28 @@ pub enum Readiness {
 }
 
 impl Replica {
+    /// See [`storage::log::Log::roll_for_compaction`]. After a roll the replica needs a flush.
+    pub fn roll_for_compaction(&mut self, now_ms: i64) -> Result<bool, ReplicaError> {
+        self.run(|core| {
+            // Raft's log will begin at the new segment, so its anchor has to be a committed entry.
+            if core.written_index > core.node.raft.raft_log.committed {
+                return Ok(false);
+            }
+            let before = core.node.store().log.end().segment_base;
+            let log = &mut core.raft_log().log;
+            let has_rolled = match log.roll_for_compaction(now_ms) {
+                Ok(has_rolled) => has_rolled,
+                Err(error) if log.is_poisoned() => return Err(error.into()),
+                Err(error) => {
+                    tracing::warn!(group = ?core.group, %error, "cannot roll the active segment for max.compaction.lag.ms");
+                    false
+                }
+            };
+            core.note_roll(before, core.written_index);
+            Ok(has_rolled)
+        })
+    }
+
     /// Whether the segments below the one at `end` may be replaced. Where not yet, the next flush brings it on.
     pub fn may_clean_below(&mut self, end: i64) -> Result<Readiness, ReplicaError> {
         self.run(|core| {

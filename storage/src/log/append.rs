@@ -14,6 +14,9 @@ use crate::record_batch::{BatchHeader, Marker, PREFIX_LEN, prefix};
 /// read: at most this much of each partition.
 const CHECKPOINT_BYTES: u64 = 16 << 20;
 const CHECKPOINT_BATCHES: u64 = 10_000;
+/// A segment is rolled for compaction only once it has been active for this long, or for the maximum lag if that is shorter. Else a
+/// producer of old timestamps would have the whole log rewritten without pause.
+const MIN_ROLL_INTERVAL_MS: i64 = 3_600_000;
 
 /// Where a batch went.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -193,6 +196,25 @@ impl Log {
             true => self.roll(now_ms),
             false => Ok(()),
         }
+    }
+
+    /// Rolls the active segment of a compacted log if its first batch is older than `max.compaction.lag.ms`. An append does that
+    /// too, but an idle log has none. Does nothing unless all batches are committed. Returns whether it rolled.
+    pub fn roll_for_compaction(&mut self, now_ms: i64) -> Result<bool, LogError> {
+        let max_lag_ms = self.config.compaction.max_lag_ms;
+        self.active.created_ms = self.active.created_ms.min(now_ms);
+        let first_ms = self.active.first_timestamp.filter(|first| *first >= 0);
+        let is_due = self.config.compact
+            && self.active.segment.size() > 0
+            && now_ms.saturating_sub(first_ms.unwrap_or(self.active.created_ms)) > max_lag_ms
+            && now_ms.saturating_sub(self.active.created_ms) >= max_lag_ms.min(MIN_ROLL_INTERVAL_MS)
+            && self.reader.high_watermark().offset == self.reader.end().offset;
+        if is_due {
+            self.roll(now_ms)?;
+            // The caller notes the anchor now, and the first append is not to move it.
+            self.active.is_new = false;
+        }
+        Ok(is_due)
     }
 
     fn index_is_full(&self) -> bool {

@@ -160,6 +160,8 @@ pub struct Partition {
     expected: AtomicI64,
     /// The cleaner leaves all from here on as it is.
     uncleaned_from: AtomicI64,
+    /// The node's observer, which may want to set `uncleaned_from`, has yet to be told that this partition is open.
+    awaits_observer: AtomicBool,
     closed: AtomicBool,
     /// The follower was told that it failed.
     told_failed: AtomicBool,
@@ -214,6 +216,7 @@ impl Partition {
             unflushed: AtomicU64::new(0),
             expected: AtomicI64::new(0),
             uncleaned_from: AtomicI64::new(i64::MAX),
+            awaits_observer: AtomicBool::new(true),
             closed: AtomicBool::new(false),
             told_failed: AtomicBool::new(false),
             told_epoch: Mutex::new(None),
@@ -305,6 +308,16 @@ impl Partition {
     /// From where on the cleaner leaves the log as it is.
     pub fn uncleaned_from(&self) -> i64 {
         self.uncleaned_from.load(Ordering::Acquire)
+    }
+
+    /// The observer was told that this partition is open, or there is no observer: the cleaner may take it.
+    pub(crate) fn note_observed(&self) {
+        self.awaits_observer.store(false, Ordering::Release);
+    }
+
+    /// Whether the cleaner has to wait for [`Partition::note_observed`].
+    pub(crate) fn awaits_observer(&self) -> bool {
+        self.awaits_observer.load(Ordering::Acquire)
     }
 
     /// The replica's part in its group.

@@ -319,7 +319,7 @@ impl Cleaner {
         &self.counters
     }
 
-    /// The compacted logs that can be cleaned at all.
+    /// The compacted logs that can be cleaned at all. Rolls active segments that are past `max.compaction.lag.ms`.
     fn candidates(&self, now_ms: i64) -> Vec<Candidate> {
         let mut found = Vec::new();
         let mut max_dirty: f64 = 0.0;
@@ -327,10 +327,14 @@ impl Cleaner {
         let compacted = topics.partitions().filter(|it| it.settings().log.compact);
         let compacted = compacted.filter(|it| !it.dir().is_offline() && !it.dir().is_stalled());
         for partition in compacted.filter(|it| !it.is_closed() && it.reader().damage().is_none()) {
-            if !self.may_be_tried(partition) {
+            if !self.may_be_tried(partition) || partition.awaits_observer() {
                 continue;
             }
             let config = partition.settings().log.clone();
+            let has_max_lag = config.compaction.max_lag_ms < i64::MAX;
+            if has_max_lag && partition.with_replica(|replica| replica.roll_for_compaction(now_ms)) == Some(true) {
+                self.flusher.push(partition, Urgency::Now);
+            }
             match self.choose(partition, now_ms) {
                 Ok(Some(choice)) => {
                     max_dirty = max_dirty.max(choice.dirty_ratio());

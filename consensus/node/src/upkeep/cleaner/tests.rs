@@ -209,3 +209,104 @@ async fn the_journal_knows_that_a_segment_is_in_its_place_before_the_next_is_beg
     assert_eq!(cleaned_files(&disk), Vec::<String>::new());
     assert!(partition.reader().segments()[0].cleaned().is_some());
 }
+
+struct ManualClock(AtomicU64);
+
+impl crate::Clock for ManualClock {
+    fn wall_ms(&self) -> i64 {
+        1_700_000_000_000 + self.monotonic_ms() as i64
+    }
+
+    fn monotonic_ms(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+fn clean_all(broker: &Node) {
+    while let Some(mut round) = begin(broker) {
+        while let Some(more) = broker.cleaner().step(round, 1 << 20).0 {
+            round = more;
+        }
+    }
+}
+
+fn offsets(partition: &Partition) -> Vec<i64> {
+    let (reader, mut offsets, mut next) = (partition.reader(), Vec::new(), 0);
+    while let Some(slice) = reader.read(next, reader.high_watermark(), 1).unwrap() {
+        let header = BatchHeader::parse(&slice.read().unwrap()).unwrap();
+        offsets.extend((header.record_count > 0).then_some(header.base_offset));
+        next = header.next_offset();
+    }
+    offsets
+}
+
+#[tokio::test]
+async fn an_idle_log_is_compacted_after_the_maximum_lag() {
+    let (disk, clock) = (SimulatedDisk::new(1), Arc::new(ManualClock(AtomicU64::new(1))));
+    let mut node = TestNode::open_at(disk.clone(), 0, clock.clone());
+    let configs = [("cleanup.policy", "compact"), ("max.compaction.lag.ms", "1000")];
+    node.create_topic("t", 1, &configs).await;
+    node.stop_flusher();
+    let append = |node: &TestNode, keys: &[u32]| {
+        let partition = node.node.topics().partition("t", 0).unwrap();
+        while node.node.flusher().pass() {}
+        for key in keys {
+            node.node.append(&partition, &batch(*key)).unwrap();
+        }
+        clean_all(&node.node);
+        partition
+    };
+    let partition = append(&node, &[1, 2, 1, 1]);
+    assert_eq!(offsets(&partition), [0, 1, 2, 3]);
+    clock.0.fetch_add(1_001, Ordering::Relaxed);
+    clean_all(&node.node);
+    assert_eq!(offsets(&partition), [1, 3]);
+
+    // The active segment is empty, and Raft's log begins there.
+    disk.crash(CrashOptions {
+        data: Keep::Nothing,
+        names: Keep::Nothing,
+    });
+    drop((node, partition));
+    let mut node = TestNode::open_at(disk, 0, clock.clone());
+    node.stop_flusher();
+    let partition = append(&node, &[2]);
+    assert_eq!(
+        offsets(&partition),
+        [1, 3, 4],
+        "old timestamps alone roll no new segment"
+    );
+    clock.0.fetch_add(1_001, Ordering::Relaxed);
+    clean_all(&node.node);
+    assert_eq!(offsets(&partition), [3, 4]);
+    assert_eq!(offsets(&append(&node, &[7])), [3, 4, 5]);
+}
+
+#[tokio::test]
+async fn a_reopened_partition_is_not_cleaned_before_the_observer_could_pin_it() {
+    /// Records whether the cleaner would take a partition at the moment at which the observer hears of it.
+    struct Observer(std::sync::Weak<Node>, Mutex<Vec<bool>>);
+
+    impl crate::TopicObserver for Observer {
+        fn opened(&self, _: &Arc<Partition>) {
+            let candidates = self.0.upgrade().unwrap().cleaner().candidates(0);
+            self.1.lock().push(!candidates.is_empty());
+        }
+
+        fn removed(&self, _: &str, _: uuid::Uuid) {}
+
+        fn configured(&self, _: &crate::metadata::image::Image) {}
+    }
+
+    let node = start(&SimulatedDisk::new(1), 0).await;
+    let (broker, partition) = (&node.node, fill(&node, (0..5).chain(0..5)));
+    let observer = Arc::new(Observer(Arc::downgrade(broker), Mutex::default()));
+    broker.set_observer(observer.clone());
+    partition.with_replica(|replica| replica.with_log::<()>(|_| panic!("planted")));
+    while observer.1.lock().len() < 2 {
+        broker.flusher().pass();
+        broker.reconciler.rebuild_failed();
+    }
+    assert_eq!(*observer.1.lock(), [true, false]);
+    assert!(begin(broker).is_some());
+}
