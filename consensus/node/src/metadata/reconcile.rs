@@ -493,6 +493,7 @@ impl Reconciler {
             if let Some(observer) = self.observer.get() {
                 observer.opened(partition);
             }
+            partition.note_observed();
             self.flusher.push(partition, Urgency::Later);
         }
         // All in one pass.
