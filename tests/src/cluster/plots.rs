@@ -15,6 +15,7 @@ use crate::simulation::Broken;
 
 const BRIEFED: &str = "a leader changes no members by metadata that is older than its election";
 const RETAINED: &str = "no replica deletes records by a retention that was lifted before they were written";
+const UNCOMPACTED: &str = "no replica compacts records that were written after compaction was suspended";
 const STALE_LEADER: &str = "a node with stale metadata transfers its leaderships";
 const PLAYS: &str = "without other faults a plot can be played";
 /// Long enough for the others to elect a leader, and to go on.
@@ -39,18 +40,30 @@ pub enum Plot {
     VoteInTheDark,
     /// A leader is cut off from the controller alone, and its topic's retention is lifted meanwhile.
     StaleLeader,
+    /// The same for a compacted topic whose `min.compaction.lag.ms` is raised.
+    StaleCleaner,
 }
 
 impl Plot {
     /// In the order of their numbers.
-    pub const ALL: [Plot; 6] = [
+    pub const ALL: [Plot; 7] = [
         Plot::CancelledMove,
         Plot::UnheardMove,
         Plot::LonelyController,
         Plot::SleepingCoordinator,
         Plot::VoteInTheDark,
         Plot::StaleLeader,
+        Plot::StaleCleaner,
     ];
+}
+
+/// A change of a topic's settings that one node has missed.
+struct Unheard {
+    stale: i32,
+    /// Of the topic's first partition, by node.
+    replicas: Vec<(i32, Arc<Partition>)>,
+    /// The end of the longest of their logs when the change was applied.
+    end: i64,
 }
 
 impl World {
@@ -65,6 +78,7 @@ impl World {
             Plot::SleepingCoordinator => self.pause_the_coordinator(),
             Plot::VoteInTheDark => self.cut_power_at_a_vote(),
             Plot::StaleLeader => self.lift_retention_unheard(),
+            Plot::StaleCleaner => self.suspend_compaction_unheard(),
         }
     }
 
@@ -144,9 +158,37 @@ impl World {
     }
 
     fn lift_retention_unheard(&mut self) -> Result<(), Broken> {
+        let Unheard { stale, replicas, end } = self.configure_unheard(EXPIRING, "retention.bytes", None)?;
+        for (id, replica) in &replicas {
+            let start = replica.reader().start_offset();
+            if start > end {
+                let detail = format!("node {id} begins at {start}, but it was lifted at {end}");
+                return Err(Broken::new(RETAINED, detail));
+            }
+            if *id == stale && replica.leader_epoch().is_some() {
+                return Err(Broken::new(STALE_LEADER, format!("node {id} still leads {replica}")));
+            }
+        }
+        Ok(())
+    }
+
+    fn suspend_compaction_unheard(&mut self) -> Result<(), Broken> {
+        let unheard = self.configure_unheard(CONSUMER_OFFSETS_TOPIC, "min.compaction.lag.ms", Some("3600000"))?;
+        for (id, replica) in &unheard.replicas {
+            let (cleaned, end) = (replica.reader().first_uncleaned(), unheard.end);
+            if cleaned > end {
+                let detail = format!("node {id} has compacted up to {cleaned}, but compaction was suspended at {end}");
+                return Err(Broken::new(UNCOMPACTED, detail));
+            }
+        }
+        Ok(())
+    }
+
+    /// Cuts a topic's leader off from the controller, changes a setting of the topic, and waits until the leader's lease has expired.
+    fn configure_unheard(&mut self, topic: &str, name: &str, value: Option<&str>) -> Result<Unheard, Broken> {
         let controller = self.await_controller()?;
         let stale = if controller == 1 { 2 } else { 1 };
-        let (leader, partition) = self.await_leader(EXPIRING)?;
+        let (leader, partition) = self.await_leader(topic)?;
         let hand_over = [Frame::HandOver(partition.id, stale)];
         self.with_node(leader, |node| node.receive_all(stale, hand_over.into_iter()))?;
         self.run_until(self.now + 300)?;
@@ -160,42 +202,30 @@ impl World {
         let node = self.member(controller).node.clone().expect("it runs");
         let record = Record::Config(ConfigRecord {
             resource_type: ResourceType::Topic.code(),
-            resource_name: EXPIRING.to_owned(),
-            name: "retention.bytes".to_owned(),
-            value: None,
+            resource_name: topic.to_owned(),
+            name: name.to_owned(),
+            value: value.map(str::to_owned),
         });
         _ = node.propose(|_| Decision {
             records: vec![record],
             response: (),
         });
         self.send_all();
-        self.step_until("the retention is lifted", |_| {
-            !node
-                .image()
-                .overrides(ResourceType::Topic, EXPIRING)
-                .contains_key("retention.bytes")
+        self.step_until("the setting is changed", |_| {
+            let image = node.image();
+            image.overrides(ResourceType::Topic, topic).get(name).map(|it| &**it) == value
         })?;
         let nodes = self
             .members
             .iter()
             .filter_map(|member| Some((member.id, member.node.as_ref()?)));
-        let replicas = nodes.filter_map(|(id, node)| Some((id, node.topics().partition(EXPIRING, 0)?)));
+        let replicas = nodes.filter_map(|(id, node)| Some((id, node.topics().partition(topic, 0)?)));
         let replicas: Vec<_> = replicas.collect();
         let ends = replicas.iter().map(|(_, replica)| replica.reader().end_offset());
         let end = ends.max().expect("the topic has replicas");
 
         self.run_until(self.now + METADATA_LEASE_MS + 2_500)?;
-        for (id, replica) in &replicas {
-            let start = replica.reader().start_offset();
-            if start > end {
-                let detail = format!("node {id} begins at {start}, but it was lifted at {end}");
-                return Err(Broken::new(RETAINED, detail));
-            }
-            if *id == stale && replica.leader_epoch().is_some() {
-                return Err(Broken::new(STALE_LEADER, format!("node {id} still leads {replica}")));
-            }
-        }
-        Ok(())
+        Ok(Unheard { stale, replicas, end })
     }
 
     fn move_to(&mut self, target: &[i32]) -> Result<(), Broken> {

@@ -159,3 +159,8 @@ caught! {
 fn deletes_on_unconfirmed_settings() {
     in_a_plot(Defect::DeletesOnUnconfirmedSettings, Plot::StaleLeader);
 }
+
+#[test]
+fn compacts_on_unconfirmed_settings() {
+    in_a_plot(Defect::DeletesOnUnconfirmedSettings, Plot::StaleCleaner);
+}
