@@ -33,6 +33,8 @@ pub(crate) struct Open {
     /// Their decisions are deleted, which is committed when the log is so far.
     deleted: Vec<(i64, Vec<OpenPart>)>,
     pub(super) last: u64,
+    /// Partitions that were reopened while commits had rows in them. The parts still name their closed predecessors.
+    reopened: HashMap<GroupId, Arc<Partition>>,
 }
 
 /// Rows in one partition.
@@ -100,14 +102,8 @@ impl Open {
 
     /// Whether rows of a partition are not written yet.
     pub(crate) fn owes(&self, id: GroupId) -> bool {
-        self.owes_from(id).is_some()
-    }
-
-    /// From where on a partition may have rows of which nobody knows yet whether they are written.
-    pub(crate) fn owes_from(&self, id: GroupId) -> Option<i64> {
-        let parts = self.commits.values().flatten();
-        let owed = parts.filter(|part| part.id == id && part.end.is_none());
-        owed.map(|part| part.from).min()
+        let mut parts = self.commits.values().flatten();
+        parts.any(|part| part.id == id && part.end.is_none())
     }
 
     /// From where on a start would look at a partition.
@@ -116,9 +112,18 @@ impl Open {
         open.flatten().filter(|part| part.id == id).map(|part| part.from).min()
     }
 
+    /// Keeps the cleaner from what a start would look at in a partition that was just opened, as it was kept from its predecessor.
+    pub(crate) fn pin_reopened(&mut self, partition: &Arc<Partition>) {
+        if let Some(from) = self.looked_at_from(partition.id) {
+            partition.keep_uncleaned(Some(from.min(partition.uncleaned_from())));
+            self.reopened.insert(partition.id, partition.clone());
+        }
+    }
+
     /// Lets the cleaner have what no start will look at any more.
-    fn let_go(&self, parts: Vec<OpenPart>) {
-        let gone = parts.into_iter().filter_map(|part| Some((part.id, part.partition?)));
+    fn let_go(&mut self, parts: Vec<OpenPart>) {
+        let current = |part: OpenPart| Some((part.id, self.reopened.get(&part.id).cloned().or(part.partition)?));
+        let gone = parts.into_iter().filter_map(current);
         let gone: HashMap<_, _> = gone.collect();
         if gone.is_empty() {
             return;
@@ -131,6 +136,9 @@ impl Open {
         }
         for (id, partition) in gone {
             partition.keep_uncleaned(first.get(&id).copied());
+            if !first.contains_key(&id) {
+                self.reopened.remove(&id);
+            }
         }
     }
 

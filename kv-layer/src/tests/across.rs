@@ -71,6 +71,7 @@ struct Life {
     ground: Ground,
     tables: TablesOf,
     commits: Arc<Commits>,
+    open: Arc<Mutex<Open>>,
 }
 
 impl Life {
@@ -97,6 +98,7 @@ impl Life {
             ground,
             tables,
             commits,
+            open,
         })
     }
 
@@ -572,4 +574,33 @@ fn nothing_is_decided_on_rows_that_a_table_held_which_is_gone() {
     tables[2].retire();
     assert!(wait(node, commit).is_err());
     assert!(tables[0].get(&[0]).unwrap().is_none());
+}
+
+#[test]
+fn a_reopened_partition_stays_pinned_until_the_decision_is_deleted() {
+    let life = Life::start(&mut World::new(0, false));
+    let (node, tables) = (&life.ground.node, &life.tables.all);
+    let part = |place: usize| Part {
+        writes: vec![Write {
+            key: Bytes::from_static(&[0]),
+            value: Some(bytes(1)),
+            only_if: OnlyIf::Always,
+            ends_ms: None,
+        }],
+        ..Part::of(tables[place].clone())
+    };
+    assert!(wait(node, life.commits.commit(vec![part(0), part(2)])).is_ok());
+    // All rows are written, but a start would look for them. A partition that was just opened has no pin.
+    let partition = &tables[0].partition;
+    partition.keep_uncleaned(None);
+    life.open.lock().pin_reopened(partition);
+    assert_eq!(
+        (life.open.lock().owes(partition.id), partition.uncleaned_from()),
+        (false, 0)
+    );
+    for _ in 0..3 {
+        while node.go_on() {}
+        life.housekeep();
+    }
+    assert_eq!(partition.uncleaned_from(), i64::MAX);
 }
