@@ -162,9 +162,10 @@ impl Tables {
 
     /// A partition that lacks rows of a commit takes none from others: they would be older than those that come late. And none is
     /// cleaned away: then nobody could say whether they are there.
-    pub(super) fn close_if_owed(&self, partition: &Partition) {
-        if let Some(from) = self.open_commits.lock().owes_from(partition.id) {
-            partition.keep_uncleaned(Some(from.min(partition.uncleaned_from())));
+    pub(super) fn close_if_owed(&self, partition: &Arc<Partition>) {
+        let mut open = self.open_commits.lock();
+        open.pin_reopened(partition);
+        if open.owes(partition.id) {
             partition.set_gate(Some(Arc::new(Closed)));
         }
     }
