@@ -290,7 +290,7 @@ impl Table {
 
     /// Whether a row with this end is none any more.
     pub(crate) fn has_ended(&self, ends_ms: Option<i64>) -> bool {
-        ends_ms.is_some_and(|ends_ms| self.ends_by_clock() && ends_ms <= self.now_ms())
+        ends_ms.is_some_and(|ends_ms| self.hidden_until_ms().is_some_and(|until_ms| ends_ms <= until_ms))
     }
 
     /// Whether a row is gone when its time has come. Among several replicas it is when the leader has deleted it.

@@ -148,7 +148,7 @@ impl Table {
 
     /// The same of a row that the keydir has, or had just now.
     pub(crate) fn is_over(&self, hash: KeyHash, row: &Row) -> Result<bool> {
-        if row.ends_ms.is_some() || self.ends.ttl_ms().is_none() || !self.ends_by_clock() {
+        if row.ends_ms.is_some() || self.ends.ttl_ms().is_none() || self.hidden_until_ms().is_none() {
             return Ok(self.has_ended(row.ends_ms));
         }
         Ok(match self.ends.of(hash, row.offset) {

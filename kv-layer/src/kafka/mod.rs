@@ -8,6 +8,7 @@
 //! - what is appended from a transaction's first batch to the last marker is not in the window: until the table has all that, readers
 //!   go by the log, and writers wait.
 
+mod expired;
 mod strict;
 
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
@@ -22,6 +23,7 @@ use tokio::sync::watch;
 
 use crate::Table;
 use crate::commit::Put;
+pub(crate) use expired::MAX_CLOCK_SKEW_MS;
 use strict::Unstable;
 
 /// So long somebody waits for the end of transactions, in milliseconds. That is less than a producer waits for a hold: where a commit
@@ -42,6 +44,8 @@ pub(crate) struct Transactions {
     /// Until then it is their turn, by the monotonic clock.
     turn_until_ms: AtomicU64,
     unstable: Mutex<Unstable>,
+    /// See [`expired`]; 0 until a leader has named a time.
+    hidden_until_ms: AtomicI64,
 }
 
 impl Transactions {

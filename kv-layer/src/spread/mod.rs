@@ -157,7 +157,7 @@ impl Spread {
                 Question::Finish(id, mark, from) => self.finish(id.into(), mark, from).await.map(Answer::At),
                 Question::LetGo(id, mark) => self.post(id.into()).map(|post| Answer::Is(post.let_go(mark))),
                 Question::Released(id, key) => self.released(id.into(), key.as_deref()).await.map(Answer::Epoch),
-                Question::EndRows(id, key) => self.end_rows(id.into(), key.as_deref()).await.map(Answer::Is),
+                Question::EndRows(id, key) => self.end_rows(id.into(), key.as_deref()).await,
                 Question::Get(id, key) => self.get_here(id.into(), &key).await.map(Answer::Row),
                 Question::Values(id, sought) => self.look_here(id.into(), &sought).await.map(Answer::Values),
                 Question::Earlier(id, writes) => self.earlier_here(id.into(), writes).await.map(Answer::Earlier),

@@ -13,6 +13,7 @@ use super::message::{Answer, Found, Question, unexpected};
 use super::planted::Mistake;
 use super::{Blob, Spread};
 use crate::Table;
+use crate::kafka::MAX_CLOCK_SKEW_MS;
 
 /// So many batches of rows that have ended are deleted while a reader waits. Others stay rows until their turn has come.
 const ENDING_ROUNDS: usize = 10;
@@ -35,16 +36,27 @@ impl Spread {
             false => table.fresh().await?,
         }
         // The clock here only says when it is worth while to ask.
-        if table.has_company() && table.is_overdue(key)? {
-            let (id, question) = (
-                table.partition.id,
-                Question::EndRows(table.partition.id.into(), key.map(Blob::of)),
-            );
-            // What the leader cannot delete is a row still.
-            _ = self.ask_leader(id, &question).await;
-            table.fresh().await?;
+        let is_overdue = table.has_company() && table.is_overdue(key)?;
+        if is_overdue && self.ask_to_end_rows(table, key).await? && table.shows_expired(key) {
+            self.network.pause(MAX_CLOCK_SKEW_MS.unsigned_abs()).await;
+            self.ask_to_end_rows(table, key).await?;
         }
         Ok(())
+    }
+
+    /// Has the leader delete expired rows. Returns whether a Kafka transaction prevents that, so that they are hidden instead.
+    async fn ask_to_end_rows(self: &Arc<Self>, table: &Table, key: Option<&[u8]>) -> Result<bool> {
+        let id = table.partition.id;
+        // What the leader neither deletes nor hides is a row still.
+        let answer = self
+            .ask_leader(id, &Question::EndRows(id.into(), key.map(Blob::of)))
+            .await;
+        table.fresh().await?;
+        let Ok(Answer::At(Some(until_ms))) = answer else {
+            return Ok(false);
+        };
+        table.hide_expired(until_ms);
+        Ok(true)
     }
 
     async fn catch_up(self: &Arc<Self>, table: &Table, key: Option<&[u8]>) -> Result<()> {
@@ -85,13 +97,17 @@ impl Spread {
         post.check(term).map(|()| term.epoch)
     }
 
-    /// As the leader, deletes a row, or any, that has ended by this node's clock. Whether none is left.
-    pub(super) async fn end_rows(&self, id: GroupId, key: Option<&[u8]>) -> Result<bool> {
+    /// As the leader, deletes a row, or any, that has ended by this node's clock. Answers whether none is left, or the time up to
+    /// which they are to be hidden instead.
+    pub(super) async fn end_rows(&self, id: GroupId, key: Option<&[u8]>) -> Result<Answer> {
         let table = self.table(&self.partition(id)?).await?;
         table.in_office().await?;
         for _ in 0..ENDING_ROUNDS {
             if !table.is_overdue(key)? {
-                return Ok(true);
+                return Ok(Answer::Is(true));
+            }
+            if let Some(until_ms) = table.undeletable_until_ms() {
+                return Ok(Answer::At(Some(until_ms)));
             }
             match key {
                 Some(key) => table.end_row(key),
@@ -99,7 +115,7 @@ impl Spread {
             }
             table.settle_all().await?;
         }
-        Ok(false)
+        Ok(Answer::Is(false))
     }
 
     /// A row of a partition that need have no replica here.

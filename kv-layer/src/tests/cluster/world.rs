@@ -1,5 +1,6 @@
 //! What happens when.
 
+mod expired;
 mod unique;
 
 use std::cell::Cell;
