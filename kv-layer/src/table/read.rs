@@ -19,9 +19,9 @@ impl Table {
     pub fn len(&self) -> Result<usize> {
         self.apply_to(self.reader.high_watermark().offset)?;
         // Those that have ended go soon.
-        let ended = match self.ends.are_there() && self.ends_by_clock() {
-            true => self.ends.ended(self.now_ms(), usize::MAX).len(),
-            false => 0,
+        let ended = match self.ends.are_there().then(|| self.hidden_until_ms()).flatten() {
+            Some(until_ms) => self.ends.ended(until_ms, usize::MAX).len(),
+            None => 0,
         };
         Ok(self.keydir.len().saturating_sub(ended))
     }
