@@ -11,7 +11,7 @@ use storage::log::LogError;
 use storage::record_batch::{Admitted, BatchBuilder, BatchHeader, Marker, ProducedBatch};
 
 use crate::error_codes::of_append;
-use crate::machine::Enlisted;
+use crate::machine::{Enlisted, MAX_BATCH_BYTES};
 use node::{Commit, Node, Partition};
 
 const LOG_TARGET: &str = "broker::coordinator::append";
@@ -68,11 +68,12 @@ impl Appender<'_> {
             return too_large(ResponseError::RecordListTooLarge, "a batch", i32::MAX as usize);
         };
         let rules = &self.partition.settings().rules;
-        if bytes.len() > rules.max_message_bytes {
+        let max_bytes = rules.max_message_bytes.max(MAX_BATCH_BYTES);
+        if bytes.len() > max_bytes {
             return too_large(
                 ResponseError::MessageTooLarge,
-                "max.message.bytes",
-                rules.max_message_bytes,
+                "a batch (max.message.bytes raises that)",
+                max_bytes,
             );
         }
         if bytes.len() > rules.segment_bytes {

@@ -14,6 +14,10 @@ use checkpoint::CheckpointError;
 pub(crate) use reader::Reader;
 pub use reader::RecordError;
 
+/// A coordinator's batch may be this large whatever `max.message.bytes` says, which limits producers. A change of a group is one batch,
+/// so that it is atomic, and a group whose change is refused can never make progress.
+pub(crate) const MAX_BATCH_BYTES: usize = 32 << 20;
+
 /// The time of a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Now {

@@ -258,3 +258,24 @@ fn offsets_that_are_asked_for_again_and_again_are_answered_as_long_as_there_is_r
     assert!((2_500..5_000).contains(&whole), "{whole}");
     assert!(answered.groups[whole..].iter().all(|group| group.error_code == no_room));
 }
+
+#[test]
+fn a_groups_records_are_not_limited_by_max_message_bytes() {
+    use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
+
+    let properties = [("message.max.bytes", "100")];
+    let rig = Rig::start(&properties);
+    let member = ConsumerGroupHeartbeatRequest::default()
+        .with_group_id(group_id(GROUP))
+        .with_member_id(text("one"));
+    let join = member
+        .clone()
+        .with_rebalance_timeout_ms(60_000)
+        .with_subscribed_topic_names(Some(vec![topic_name(TOPIC)]))
+        .with_topic_partitions(Some(Vec::new()));
+    let joined = rig.call(1, &join);
+    assert_eq!(joined.error_code, 0, "{joined:?}");
+    let assigned = joined.assignment.unwrap().topic_partitions;
+    assert_eq!(assigned[0].partitions.len(), PARTITIONS as usize);
+    assert_eq!(rig.commit("other", &[(0, 1), (1, 1), (2, 1), (3, 1)]), [0; 4]);
+}

@@ -28,7 +28,7 @@ use crate::group::topics::{by_id, by_name, metadata_hash};
 const LOG_TARGET: &str = "broker::group::consumer::migration";
 
 /// A group whose turn takes a larger batch stays as it is: were that refused, the member that has left would be back.
-const MAX_DOWNGRADE_BYTES: usize = 1_000_000;
+const MAX_DOWNGRADE_BYTES: usize = crate::machine::MAX_BATCH_BYTES / 2;
 /// What a member's tombstone takes beside the group's id, with a usual member id.
 const TOMBSTONE_BYTES: usize = 128;
 
