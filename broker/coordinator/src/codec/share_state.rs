@@ -5,7 +5,7 @@
 //! response: topics, each: id · partitions, each: index i32 · error i16 · message · what is told
 //! ```
 //!
-//! A request with the tagged field 10000, which is Weir's own, asks [strictly](Ask::Strict).
+//! A request with the tagged field 10000, which is Weir's own, asks [strictly](Ask::Strict). The field is empty, or has a [`Fence`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use kafka_protocol::messages::ApiKey;
 use uuid::Uuid;
 
 use crate::share::state::record::put_spans;
-use crate::share::state::{Ask, Span, Stored, UNSET};
+use crate::share::state::{Ask, EpochEnd, Fence, OrderId, Span, Stored, UNSET};
 use crate::share::{Key, Refused};
 use weir_wire::reader::{DecodeError, Reader};
 use weir_wire::request::MAX_FIELDS;
@@ -39,7 +39,7 @@ pub fn api_of(ask: &Ask) -> (ApiKey, i16) {
         Ask::Write(_) => (ApiKey::WriteShareGroupState, COUNT_FROM),
         Ask::Delete => (ApiKey::DeleteShareGroupState, 0),
         Ask::Summary => (ApiKey::ReadShareGroupStateSummary, COUNT_FROM),
-        Ask::Strict(ask) => api_of(ask),
+        Ask::Strict(ask) | Ask::Fenced(_, ask) => api_of(ask),
     }
 }
 
@@ -67,9 +67,16 @@ pub fn decode_request(api: ApiKey, version: i16, body: &Bytes) -> Result<(Arc<st
             _ => reader.i32().map(|_| Ask::Summary)?,
         })
     })?;
-    if reader.unsigned_varint()? > 0 && reader.unsigned_varint()? == STRICT {
+    if let Some(field) = reader.tagged_field(STRICT)? {
+        let fence = match api {
+            ApiKey::InitializeShareGroupState | ApiKey::DeleteShareGroupState => {
+                OrderId::decode(&field).map(Fence::Order)
+            }
+            ApiKey::ReadShareGroupState => EpochEnd::decode(&field).map(Fence::EpochEnd),
+            _ => None,
+        };
         for (_, ask) in topics.iter_mut().flat_map(|(_, partitions)| partitions) {
-            *ask = Ask::Strict(Box::new(std::mem::replace(ask, Ask::Summary)));
+            *ask = std::mem::replace(ask, Ask::Summary).strict(fence);
         }
     }
     Ok((group, topics))
@@ -95,9 +102,15 @@ pub fn encode_request(frame: &mut BytesMut, key: &Key, ask: &Ask) {
         }
         Ask::Delete => {}
         Ask::Summary => out.i32(UNSET),
-        Ask::Strict(_) => unreachable!("nothing is asked strictly twice"),
+        Ask::Strict(_) | Ask::Fenced(..) => unreachable!("nothing is asked strictly twice"),
     });
-    let tag = matches!(ask, Ask::Strict(_)).then_some((STRICT.cast_signed(), Bytes::new()));
+    let field = match ask {
+        Ask::Strict(_) => Some(Bytes::new()),
+        Ask::Fenced(Fence::Order(order), _) => Some(order.encode()),
+        Ask::Fenced(Fence::EpochEnd(end), _) => Some(end.encode()),
+        _ => None,
+    };
+    let tag = field.map(|field| (STRICT.cast_signed(), field));
     out.tagged_fields(&BTreeMap::from_iter(tag));
     *frame = out.bytes;
 }
@@ -223,10 +236,24 @@ mod tests {
             Ask::Delete,
             Ask::Summary,
         ];
-        for ask in all
-            .into_iter()
-            .flat_map(|ask| [ask.clone(), Ask::Strict(Box::new(ask))])
-        {
+        let order = OrderId {
+            source: storage::journal::GroupId {
+                topic_id: Uuid::from_u128(5),
+                partition: 6,
+            },
+            leader_epoch: 7,
+            sequence: 8,
+        };
+        let end = EpochEnd {
+            leader_epoch: 3,
+            end_offset: 9,
+        };
+        let fenced = [
+            Ask::Delete.strict(Some(Fence::Order(order))),
+            Ask::Read { leader_epoch: 4 }.strict(Some(Fence::EpochEnd(end))),
+        ];
+        let unfenced = all.into_iter().flat_map(|ask| [ask.clone(), ask.strict(None)]);
+        for ask in unfenced.chain(fenced) {
             let ((api, version), mut frame) = (api_of(&ask), BytesMut::new());
             encode_request(&mut frame, &key, &ask);
             let expected = (key.group.clone(), vec![(key.topic_id, vec![(3, ask)])]);

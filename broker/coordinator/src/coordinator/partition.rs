@@ -84,6 +84,8 @@ pub struct Orderer<M: Machine> {
     unloaded: u64,
     /// The epoch in which it leads its partition; `None` where it is alone and only about to.
     pub epoch: Option<i32>,
+    /// That partition.
+    pub partition: storage::journal::GroupId,
 }
 
 impl<M: Machine> Orderer<M> {
@@ -447,6 +449,7 @@ impl<M: Machine> Coordinator<M> {
                 coordinator: self.this.clone(),
                 unloaded: state.unloaded,
                 epoch: state.epoch.or_else(|| self.partition.leader_epoch()),
+                partition: self.partition.id,
             };
             // Nobody takes orders once the broker stops.
             let _ = self.kind.orders.send((orderer, order));

@@ -154,7 +154,7 @@ impl Served {
         let leader_epoch = self.leader_epoch;
         while let Some(context) = self.context() {
             let rules = rules_of(&context, &self.key.group);
-            let loaded = match states::ask(&context, &self.key, Ask::Read { leader_epoch }).await {
+            let loaded = match states::take_over(&context, &self.key, &self.partition, leader_epoch).await {
                 Ok(stored) => self.begin(&context, &stored, &rules).await,
                 Err(refused) if states::passes(&refused) => {
                     drop(context);
@@ -198,7 +198,7 @@ impl Served {
             if let Err(error) = self.until_records_are_synced(&write).await {
                 return self.close(error.into());
             }
-            let result = states::ask(&context, &self.key, Ask::Write(write)).await;
+            let result = states::ask(&context, &self.key, Ask::Write(write).strict(None)).await;
             if let Err(refused) = &result {
                 self.say_refused(&context, refused);
             }

@@ -15,10 +15,11 @@ use crate::api::Context;
 use crate::api::find_coordinator::{SHARE, SHARES_FROM};
 use crate::api::transactions::remote::{self, Question};
 use crate::peers::Lane;
-use crate::share::state::Ask;
+use crate::share::state::{Ask, EpochEnd, Fence, OrderId, UNSET};
 use crate::share::{Key, Refused, Summary};
 use crate::wire::share_state::{self, Told};
 use node::metadata::topic_name::SHARE_GROUP_STATE_TOPIC;
+use node::{Partition, TopicKey};
 
 /// So long a coordinator is looked for.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -32,6 +33,7 @@ const LIST_OFFSETS: (i16, i64) = (6, -1);
 pub(in crate::api) async fn initialize(
     context: &Arc<Context>,
     key: &Key,
+    order: Option<OrderId>,
     state_epoch: i32,
     start_offset: i64,
 ) -> Result<(), Refused> {
@@ -39,17 +41,59 @@ pub(in crate::api) async fn initialize(
         state_epoch,
         start_offset,
     };
-    insist(context, key, ask).await.map(drop)
+    insist(context, key, ask.strict(order.map(Fence::Order))).await?;
+    // A state without a leader epoch counts as older than its partition's last recovery: see `epoch_end`.
+    if let Some(recovered_in) = recovery_epoch(context, key).filter(|_| start_offset >= 0) {
+        let topic = TopicKey::Id(key.topic_id);
+        let leader = context.node.locator().find(topic, key.partition).leader();
+        let leader_epoch = leader.map_or(recovered_in, |leader| leader.epoch.max(recovered_in));
+        match insist(context, key, Ask::Read { leader_epoch }.strict(None)).await {
+            Err(refused) if refused.error != ResponseError::FencedLeaderEpoch => return Err(refused),
+            _ => {}
+        }
+    }
+    Ok(())
 }
 
 /// Has it forgotten where a group stands in a partition.
-pub(in crate::api) async fn delete(context: &Arc<Context>, key: &Key) -> Result<(), Refused> {
-    insist(context, key, Ask::Delete).await.map(drop)
+pub(in crate::api) async fn delete(context: &Arc<Context>, key: &Key, order: Option<OrderId>) -> Result<(), Refused> {
+    let ask = Ask::Delete.strict(order.map(Fence::Order));
+    insist(context, key, ask).await.map(drop)
 }
 
 /// Where a group stands in a partition.
 pub(in crate::api) async fn summary(context: &Arc<Context>, key: &Key) -> Result<Summary, Refused> {
-    Ok(insist(context, key, Ask::Summary).await?.summary)
+    Ok(insist(context, key, Ask::Summary.strict(None)).await?.summary)
+}
+
+/// Takes a state over for the partition's leader, without what it says of records that the log has lost. Asks once.
+pub(super) async fn take_over(context: &Arc<Context>, key: &Key, partition: &Partition, leader_epoch: i32) -> Told {
+    let last_read_in = ask(context, key, Ask::Summary.strict(None)).await?.summary.leader_epoch;
+    let end = epoch_end(partition, last_read_in, recovery_epoch(context, key));
+    let fence = end.filter(|_| last_read_in < leader_epoch).map(Fence::EpochEnd);
+    ask(context, key, Ask::Read { leader_epoch }.strict(fence)).await
+}
+
+/// The end of the records that a state can speak of, if a leader last read it in this epoch. One that an administrator has reset since
+/// has no epoch, and ends where the log was recovered.
+fn epoch_end(partition: &Partition, leader_epoch: i32, recovered_in: Option<i32>) -> Option<EpochEnd> {
+    let epoch = if leader_epoch == UNSET {
+        recovered_in? - 1
+    } else {
+        leader_epoch
+    };
+    let (_, end_offset) = partition.reader().end_offset_for_epoch(epoch);
+    (end_offset >= 0).then_some(EpochEnd {
+        leader_epoch,
+        end_offset,
+    })
+}
+
+/// The least leader epoch since the partition's last recovery; `None` if it has had none.
+fn recovery_epoch(context: &Context, key: &Key) -> Option<i32> {
+    let image = context.node.image();
+    let partition = image.topic_by_id(key.topic_id)?.partition(key.partition)?;
+    partition.refounded()?.term.try_into().ok()
 }
 
 /// A partition's high watermark, as its leader has it.
@@ -112,7 +156,7 @@ async fn insist(context: &Arc<Context>, key: &Key, question: Ask) -> Told {
 /// Asks once.
 pub(super) async fn ask(context: &Arc<Context>, key: &Key, ask: Ask) -> Told {
     let unavailable = || Refused::from(ResponseError::CoordinatorNotAvailable);
-    let (name, ask) = (key.to_string(), Ask::Strict(Box::new(ask)));
+    let name = key.to_string();
     if context.coordinators.shares.partition_of(&name).is_none() {
         // That makes the topic.
         let find = FindCoordinatorRequest::default()

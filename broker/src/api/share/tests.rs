@@ -15,6 +15,7 @@ use super::states;
 use crate::api::test_node::{TestNode, batch, decode, request, text};
 use crate::connection::{ConnectionInfo, Outcome};
 use crate::share::Key;
+use crate::share::state::{Ask, Stored};
 use node::{Commit, Committed};
 
 const GROUP: &str = "workers";
@@ -57,7 +58,9 @@ impl Scene {
             topic_id: node.context.node.image().topic("jobs").unwrap().id,
             partition: 0,
         };
-        states::initialize(&node.context, &key, 1, start_offset).await.unwrap();
+        states::initialize(&node.context, &key, None, 1, start_offset)
+            .await
+            .unwrap();
         let scene = Scene { node, key };
         for index in 0..records {
             scene.produce(&format!("job {index}")).await;
@@ -229,7 +232,9 @@ async fn a_leader_that_missed_a_reset_is_fenced_and_begins_anew() {
     let scene = Scene::new(3, 0).await;
     let mut one = consumer("one");
     assert_eq!(scene.take(&mut one, 1).await, [(0, 1)]);
-    states::initialize(&scene.node.context, &scene.key, 2, 2).await.unwrap();
+    states::initialize(&scene.node.context, &scene.key, None, 2, 2)
+        .await
+        .unwrap();
     assert_eq!(
         scene.say(&mut one, &[ACCEPT]).await,
         ResponseError::NotLeaderOrFollower.code()
@@ -243,8 +248,10 @@ async fn a_new_member_finds_a_reset_while_an_old_session_lingers() {
     let mut old = consumer("old");
     assert_eq!(scene.take(&mut old, 9).await, [(0, 1)]);
     assert_eq!(scene.say(&mut old, &[ACCEPT]).await, 0);
-    states::delete(&scene.node.context, &scene.key).await.unwrap();
-    states::initialize(&scene.node.context, &scene.key, 1, 0).await.unwrap();
+    states::delete(&scene.node.context, &scene.key, None).await.unwrap();
+    states::initialize(&scene.node.context, &scene.key, None, 1, 0)
+        .await
+        .unwrap();
     let mut new = consumer("new");
     scene.ask(&mut new, &[], 0, 0).await;
     assert_eq!(scene.take(&mut new, 9).await, [(0, 1)]);
@@ -255,7 +262,9 @@ async fn a_new_member_gets_nothing_from_before_a_reset_while_an_old_one_holds_a_
     let scene = Scene::new(3, 0).await;
     let (mut old, mut new) = (consumer("old"), consumer("new"));
     assert_eq!(scene.take(&mut old, 1).await, [(0, 1)]);
-    states::initialize(&scene.node.context, &scene.key, 2, 2).await.unwrap();
+    states::initialize(&scene.node.context, &scene.key, None, 2, 2)
+        .await
+        .unwrap();
     let first = &scene.ask(&mut new, &[], 9, 60_000).await.responses[0].partitions[0];
     assert_eq!(first.acquired_records, []);
     assert_eq!(scene.take(&mut new, 9).await, [(2, 1)]);
@@ -278,6 +287,25 @@ async fn what_is_settled_of_a_caching_topic_settles_no_record_after_a_power_cut(
     let scene = scene.after_power_cut();
     let partition = scene.node.context.node.topics().partition("jobs", 0).unwrap();
     assert_eq!(partition.reader().end_offset(), 2);
+}
+
+#[tokio::test]
+async fn a_state_that_is_ahead_of_its_log_skips_no_new_record() {
+    // As after `weir cluster recover`: the group has settled five records, of which the log has three.
+    let scene = Scene::new(3, 0).await;
+    let mut one = consumer("one");
+    assert_eq!(scene.take(&mut one, 9).await.len(), 3);
+    let mut ahead = Stored::initialized(1, 5);
+    let summary = states::summary(&scene.node.context, &scene.key).await.unwrap();
+    ahead.summary.leader_epoch = summary.leader_epoch;
+    let write = Ask::Write(ahead).strict(None);
+    states::ask(&scene.node.context, &scene.key, write).await.unwrap();
+    let scene = scene.after_power_cut();
+    for _ in 0..4 {
+        scene.produce("new").await;
+    }
+    let taken = scene.take(&mut consumer("one"), 9).await;
+    assert_eq!(taken, [(3, 1), (4, 1), (5, 1), (6, 1)]);
 }
 
 #[tokio::test]

@@ -13,6 +13,7 @@ use crate::api::share::states;
 use crate::coordinator::Orderer;
 use crate::group::{Refusal, Shard, StateChange, StateOrder};
 use crate::share::Key;
+use crate::share::state::OrderId;
 
 /// So often it is looked whether the shard that gave an order still serves.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -23,18 +24,27 @@ impl Context {
         let (context, orders) = (Arc::downgrade(self), self.coordinators.groups.take_orders());
         async move {
             let Some(mut orders) = orders else { return };
+            let mut sequence = 0;
             while let Some((orderer, order)) = orders.recv().await
                 && let Some(context) = context.upgrade()
             {
-                tokio::spawn(carry_out(context, orderer, order));
+                // A group's next order is given only after this one has ended.
+                sequence += 1;
+                let id = orderer.epoch.map(|leader_epoch| OrderId {
+                    source: orderer.partition,
+                    leader_epoch,
+                    sequence,
+                });
+                tokio::spawn(carry_out(context, orderer, order, id));
             }
         }
     }
 }
 
-/// An order ends with the shard that gave it: the next coordinator gives its own, and a deletion that came after those would undo them.
-async fn carry_out(context: Arc<Context>, orderer: Orderer<Shard>, order: StateOrder) {
-    let mut work = std::pin::pin!(change_all(&context, &order));
+/// An order ends with the shard that gave it: the next coordinator gives its own. Requests that are still on their way are
+/// fenced by `id`.
+async fn carry_out(context: Arc<Context>, orderer: Orderer<Shard>, order: StateOrder, id: Option<OrderId>) {
+    let mut work = std::pin::pin!(change_all(&context, &order, id));
     loop {
         let mut serves = false;
         orderer.tell(|_, _| serves = true);
@@ -48,7 +58,7 @@ async fn carry_out(context: Arc<Context>, orderer: Orderer<Shard>, order: StateO
 }
 
 /// The changes that failed. Where all that were tried together have, the rest is not tried.
-async fn change_all(context: &Arc<Context>, order: &StateOrder) -> BTreeMap<(Uuid, i32), Refusal> {
+async fn change_all(context: &Arc<Context>, order: &StateOrder, id: Option<OrderId>) -> BTreeMap<(Uuid, i32), Refusal> {
     let changes: Vec<((Uuid, i32), StateChange)> = order.changes.clone().into_iter().collect();
     let mut failures = BTreeMap::new();
     let mut hopeless: Option<Refusal> = None;
@@ -65,7 +75,7 @@ async fn change_all(context: &Arc<Context>, order: &StateOrder) -> BTreeMap<(Uui
                 topic_id,
                 partition,
             };
-            asked.push(change(context, key, wanted));
+            asked.push(change(context, key, wanted, id));
         }
         let results = join_all(asked).await;
         if results.iter().all(Result::is_err) {
@@ -86,13 +96,13 @@ async fn change_all(context: &Arc<Context>, order: &StateOrder) -> BTreeMap<(Uui
     failures
 }
 
-async fn change(context: &Arc<Context>, key: Key, wanted: StateChange) -> Result<(), Refusal> {
+async fn change(context: &Arc<Context>, key: Key, wanted: StateChange, id: Option<OrderId>) -> Result<(), Refusal> {
     let result = match wanted {
         StateChange::Initialize {
             state_epoch,
             start_offset,
-        } => states::initialize(context, &key, state_epoch, start_offset).await,
-        StateChange::Delete => states::delete(context, &key).await,
+        } => states::initialize(context, &key, id, state_epoch, start_offset).await,
+        StateChange::Delete => states::delete(context, &key, id).await,
     };
     result.map_err(|refused| Refusal::new(refused.error, refused.message))
 }

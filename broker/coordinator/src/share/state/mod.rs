@@ -6,8 +6,10 @@
 //! - A change is answered when its record is committed. A key has one change under way; what is asked meanwhile waits in its order.
 //! - Each record is a whole snapshot, so the topic is compacted like those of the other coordinators. Kafka's updates are read.
 //! - A leader that has read a state fences all earlier ones, and a state that was initialized anew fences who read the old one.
-//! - Only a new initialization takes back what is settled: a write that comes late changes nothing of that.
+//! - Only a new initialization takes back what is settled, or the loss of its records ([`EpochEnd`]). A late write never does.
+//! - An initialization or deletion that arrives after a later order's initialization changes nothing ([`OrderId`]).
 
+mod fence;
 mod load;
 pub(crate) mod record;
 mod shard;
@@ -18,6 +20,7 @@ mod tests;
 
 use kafka_protocol::ResponseError;
 
+pub use fence::{EpochEnd, Fence, OrderId};
 pub use shard::{Ask, Reply, Shard};
 pub use stored::{Span, Stored, Summary, UNSET};
 

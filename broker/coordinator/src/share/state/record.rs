@@ -6,6 +6,7 @@
 //! update:   version i16 0 · snapshot epoch i32 · leader epoch i32 · start offset i64 · spans
 //! span:     first i64 · last i64 · state i8 · deliveries i16
 //! tag 0:    delivery complete count i32
+//! tag 10000: the [`OrderId`] of the last initialization; Weir's own
 //! ```
 //!
 //! Values are flexible. Only snapshots are written.
@@ -15,6 +16,7 @@ use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
+use super::fence::OrderId;
 use super::stored::{Span, Stored, Summary, UNSET, combined};
 use crate::machine::{Reader, RecordError};
 use crate::share::Key;
@@ -23,6 +25,8 @@ use weir_wire::Writer;
 const SNAPSHOT: i16 = 0;
 const UPDATE: i16 = 1;
 const VERSION: i16 = 0;
+const COUNT_TAG: u32 = 0;
+const ORDER_TAG: u32 = 10_000;
 
 /// A record's value.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,6 +35,8 @@ pub(crate) struct Snapshot {
     pub(crate) epoch: i32,
     pub(crate) written_ms: i64,
     pub(crate) stored: Arc<Stored>,
+    /// The order that initialized it, if that was named.
+    pub(crate) order: Option<OrderId>,
 }
 
 /// What a record's value is.
@@ -62,8 +68,9 @@ pub(super) fn value(snapshot: &Snapshot) -> Bytes {
     out.i64(snapshot.written_ms);
     put_spans(&mut out, spans);
     let count = Some(summary.delivery_complete_count).filter(|count| *count != UNSET);
-    let tag = count.map(|count| (0, Bytes::copy_from_slice(&count.to_be_bytes())));
-    out.tagged_fields(&BTreeMap::from_iter(tag));
+    let count = count.map(|count| (COUNT_TAG.cast_signed(), Bytes::copy_from_slice(&count.to_be_bytes())));
+    let order = snapshot.order.map(|order| (ORDER_TAG.cast_signed(), order.encode()));
+    out.tagged_fields(&BTreeMap::from_iter(count.into_iter().chain(order)));
     out.bytes.freeze()
 }
 
@@ -121,17 +128,26 @@ pub(crate) fn read_value(kind: Kind, bytes: &[u8]) -> Result<Snapshot, RecordErr
         };
         reader.first_tag().map(|_| span)
     })?;
-    let count = reader.first_tag()?.map(|mut tag| tag.int32("delivery complete count"));
+    let (mut delivery_complete_count, mut order) = (UNSET, None);
+    reader.tagged_fields(|tag, field| {
+        match tag {
+            COUNT_TAG => delivery_complete_count = Reader::new(field).int32("delivery complete count")?,
+            ORDER_TAG => order = OrderId::decode(field),
+            _ => {}
+        }
+        Ok(())
+    })?;
     let summary = Summary {
         state_epoch,
         leader_epoch,
         start_offset,
-        delivery_complete_count: count.transpose()?.unwrap_or(UNSET),
+        delivery_complete_count,
     };
     let spans = combined(spans.iter(), start_offset);
     Ok(Snapshot {
         epoch,
         written_ms,
         stored: Arc::new(Stored { summary, spans }),
+        order,
     })
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 use uuid::Uuid;
 
+use super::fence::{Fence, OrderId};
 use super::record::{self, Snapshot};
 use super::stored::{Span, Stored, UNSET};
 use crate::group::append_error;
@@ -43,14 +44,25 @@ pub enum Ask {
     /// One of those from a broker of Weir, which is held to more than Kafka asks: a write counts only in the very epochs that were
     /// read last, and a first initialization that comes twice does not wipe out what was delivered in between.
     Strict(Box<Ask>),
+    /// As [`Ask::Strict`], with a further condition. A coordinator of an older release ignores that.
+    Fenced(Fence, Box<Ask>),
 }
 
 impl Ask {
     /// What is asked, strictly or not.
     pub fn plain(&self) -> &Ask {
         match self {
-            Ask::Strict(ask) => ask,
+            Ask::Strict(ask) | Ask::Fenced(_, ask) => ask,
             ask => ask,
+        }
+    }
+
+    /// The same as a broker of Weir asks it.
+    #[must_use]
+    pub fn strict(self, fence: Option<Fence>) -> Ask {
+        match fence {
+            Some(fence) => Ask::Fenced(fence, Box::new(self)),
+            None => Ask::Strict(Box::new(self)),
         }
     }
 }
@@ -122,7 +134,13 @@ impl Shard {
             return waiting.push_back((token, ask));
         }
         let stored = self.get(key).cloned();
-        let next = match decide(stored.as_deref(), &ask) {
+        let initialized_by = self.states.get(key).and_then(|last| last.order);
+        let order = match (&ask, ask.plain()) {
+            (Ask::Fenced(Fence::Order(order), _), Ask::Initialize { .. }) => Some(*order),
+            (_, Ask::Initialize { .. }) => None,
+            _ => initialized_by,
+        };
+        let next = match decide_fenced(stored.as_deref(), initialized_by, &ask) {
             Ok(Step::Answer) => return self.reply(token, Ok(stored.unwrap_or_default()), false),
             Err(refused) => return self.reply(token, Err(refused), false),
             Ok(Step::Delete) => None,
@@ -130,6 +148,7 @@ impl Shard {
                 epoch: self.states.get(key).map_or(0, |last| last.epoch.wrapping_add(1)),
                 written_ms: now.wall_ms,
                 stored: Arc::new(next),
+                order,
             }),
         };
         self.last_append += 1;
@@ -179,6 +198,22 @@ enum Step {
     Delete,
 }
 
+fn decide_fenced(stored: Option<&Stored>, initialized_by: Option<OrderId>, ask: &Ask) -> Result<Step, Refused> {
+    match (ask, stored) {
+        (Ask::Fenced(Fence::Order(order), _), _) if initialized_by.is_some_and(|last| order.precedes(last)) => {
+            Err(Refused::new(
+                ResponseError::FencedStateEpoch,
+                "A later request of the group's coordinator has initialized this state.",
+            ))
+        }
+        // With any other epoch another leader has read the state meanwhile, and has truncated it.
+        (Ask::Fenced(Fence::EpochEnd(end), _), Some(stored)) if end.leader_epoch == stored.summary.leader_epoch => {
+            decide(Some(&stored.truncated(end.end_offset)), ask)
+        }
+        _ => decide(stored, ask),
+    }
+}
+
 fn decide(stored: Option<&Stored>, ask: &Ask) -> Result<Step, Refused> {
     let check = |claimed: i32, known: i32, error: ResponseError| match claimed != UNSET && claimed < known {
         true => Err(Refused::new(
@@ -188,7 +223,7 @@ fn decide(stored: Option<&Stored>, ask: &Ask) -> Result<Step, Refused> {
         false => Ok(()),
     };
     match (ask, stored) {
-        (Ask::Strict(ask), stored) => match (&**ask, stored.map(|stored| stored.summary)) {
+        (Ask::Strict(ask) | Ask::Fenced(_, ask), stored) => match (&**ask, stored.map(|stored| stored.summary)) {
             // The epochs of a group that was deleted begin anew.
             (Ask::Write(Stored { summary, .. }), Some(known))
                 if (summary.state_epoch, summary.leader_epoch) != (known.state_epoch, known.leader_epoch) =>

@@ -90,6 +90,27 @@ impl Stored {
         let spans = combined(self.spans.iter().chain(&write.spans), start_offset);
         Stored { summary, spans }
     }
+
+    /// This state without what it says of the offsets from `end` on.
+    #[must_use]
+    pub fn truncated(&self, end: i64) -> Self {
+        let below = self.spans.iter().filter(|span| span.first < end);
+        let cut = |span: &Span| Span {
+            last: span.last.min(end - 1),
+            ..*span
+        };
+        let mut next = Stored {
+            summary: self.summary,
+            spans: below.map(cut).collect(),
+        };
+        next.summary.start_offset = self.summary.start_offset.min(end);
+        if next != *self {
+            let is_complete = |span: &&Span| matches!(span.state, Span::ACCEPTED | Span::ARCHIVED);
+            let lengths = next.spans.iter().filter(is_complete).map(|it| it.last - it.first + 1);
+            next.summary.delivery_complete_count = lengths.sum::<i64>().try_into().unwrap_or(i32::MAX);
+        }
+        next
+    }
 }
 
 /// For each offset from `start` on the greatest of the spans that cover it.

@@ -132,6 +132,60 @@ fn what_is_left_of_a_deleted_group_does_not_touch_its_successor() {
     assert_eq!(Rig::default().ask(asked.into_iter().map(strict)), expected);
 }
 
+fn ordered(ask: Ask, leader_epoch: i32, sequence: i64) -> Ask {
+    let source = storage::journal::GroupId {
+        topic_id: Uuid::from_u128(1),
+        partition: 0,
+    };
+    ask.strict(Some(Fence::Order(OrderId {
+        source,
+        leader_epoch,
+        sequence,
+    })))
+}
+
+#[test]
+fn a_late_order_does_not_touch_a_newer_state() {
+    let mut rig = Rig::default();
+    // The group is deleted, and its successor's epochs begin anew.
+    rig.ask([
+        ordered(initialize(50), 3, 8),
+        ordered(Ask::Delete, 3, 9),
+        ordered(initialize(2), 4, 1),
+        Ask::Read { leader_epoch: 1 },
+        write(2, 1, 5, vec![]),
+    ]);
+    rig.shard = rig.replayed();
+    let late = [
+        ordered(Ask::Delete, 3, 9),
+        ordered(initialize(50), 3, 8),
+        ordered(Ask::Delete, 4, 0),
+    ];
+    assert_eq!(rig.ask(late), [Err(ResponseError::FencedStateEpoch); 3]);
+    assert_eq!(rig.ask([Ask::Summary, ordered(Ask::Delete, 4, 2)]), [Ok(5), Ok(-1)]);
+}
+
+#[test]
+fn a_new_leader_truncates_the_state_to_the_end_of_its_last_readers_epoch() {
+    let take_over = |leader_epoch, previous, end_offset| {
+        let end = EpochEnd {
+            leader_epoch: previous,
+            end_offset,
+        };
+        Ask::Read { leader_epoch }.strict(Some(Fence::EpochEnd(end)))
+    };
+    let spans = vec![span(6, 9, Span::ACCEPTED, 1), span(12, 13, Span::ACCEPTED, 1)];
+    let mut rig = Rig::default();
+    rig.ask([initialize(1), Ask::Read { leader_epoch: 1 }, write(1, 1, 5, spans)]);
+    assert_eq!(rig.ask([take_over(2, 1, 8)]), [Ok(5)]);
+    let stored = rig.replayed().get(&key()).cloned().unwrap();
+    assert_eq!(stored.spans, [span(6, 7, Span::ACCEPTED, 1)]);
+    assert_eq!(stored.summary.delivery_complete_count, 2);
+    // A repeated request takes back nothing that was settled since.
+    assert_eq!(rig.ask([write(1, 2, 20, vec![]), take_over(2, 1, 8)]), [Ok(20); 2]);
+    assert_eq!(rig.ask([take_over(3, 2, 3)]), [Ok(3)]);
+}
+
 #[test]
 fn an_update_of_kafka_is_laid_over_its_snapshot() {
     let mut rig = Rig::default();
