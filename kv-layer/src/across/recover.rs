@@ -75,8 +75,17 @@ impl Commits {
         }
         let mut decisions = BTreeMap::new();
         for id in ids {
-            let row = self.log.get(&key(id)).ok().flatten();
-            decisions.extend(row.and_then(|row| Some((id, Decision::decode(row.value)?))));
+            match self.log.get(&key(id)) {
+                Ok(row) => decisions.extend(row.and_then(|row| Some((id, Decision::decode(row.value)?)))),
+                // Its partitions must stay closed: they lack its rows.
+                Err(error) => {
+                    tracing::debug!(%error, "a transaction's decision cannot be read for now");
+                    let open = self.open.lock();
+                    for part in open.commits.get(&id).into_iter().flatten() {
+                        partitions.remove(&part.id);
+                    }
+                }
+            }
         }
         for partition in partitions {
             let written = match tables.find_table(partition).await {
