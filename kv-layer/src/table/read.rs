@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use model::{Error, Result};
 use storage::planted::{Bug, is_planted};
-use storage::record_batch::{Record, Records};
+use storage::record_batch::{BatchHeader, Record, Records, verify_crc};
 
 use super::unavailable;
 use crate::keydir::KeyHash;
@@ -80,6 +80,11 @@ impl Table {
         let read = self.reader.read(offset, limit, 1).map_err(unavailable)?;
         let Some(slice) = read else { return Ok(None) };
         let batch = Bytes::from(slice.read().map_err(unavailable)?);
+        if let Err(error) = BatchHeader::parse(&batch).and_then(|header| verify_crc(&batch, &header)) {
+            // This reports the damage, so that the segment is verified and the replica repaired.
+            self.reader.fetch_verified(offset, limit, 1).map_err(unavailable)?;
+            return Err(unavailable(format!("{} at offset {offset}: {error}", self.partition)));
+        }
         for record in Records::new(&batch, self.max_decompressed).map_err(unavailable)? {
             let record = record.map_err(unavailable)?;
             if record.offset == offset {
