@@ -49,7 +49,7 @@ impl Memory {
     }
 
     /// Whether no new key may get in.
-    pub(crate) fn is_full(&self) -> bool {
+    pub fn is_full(&self) -> bool {
         self.used() >= self.bound
     }
 

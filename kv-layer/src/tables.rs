@@ -1,7 +1,9 @@
 //! The tables of a node, each opened when it is first asked for.
 
+mod closed;
 mod commits;
 mod controller;
+mod local;
 mod served;
 mod skipped;
 mod unled;
@@ -34,7 +36,9 @@ use crate::unique::Shut;
 use crate::worker::Worker;
 use crate::{Layout, Memory, SECRET_LEN, Setup, Table, ValueCheck, secret};
 
+pub use closed::ClosedTable;
 pub use controller::Controller;
+pub(crate) use local::{Local, Needed, has_leader, partitions_of};
 pub use served::ServedAt;
 pub(crate) use skipped::SkipLog;
 
@@ -58,6 +62,7 @@ pub struct Tables {
     definer: Definer,
     memory: Arc<Memory>,
     pub(crate) opened: Arc<Mutex<HashMap<GroupId, Opened>>>,
+    failures: Arc<closed::Failures>,
     secret: Arc<OnceLock<[u8; SECRET_LEN]>>,
     /// Those over several partitions, from the first one on.
     commits: tokio::sync::Mutex<Option<Arc<Commits>>>,
@@ -134,6 +139,7 @@ impl Tables {
             node,
             memory: Arc::new(Memory::new(bound.and_then(|bytes| usize::try_from(bytes).ok()))),
             opened: Arc::default(),
+            failures: Arc::default(),
             secret: Arc::default(),
             commits: tokio::sync::Mutex::default(),
             open_commits: Arc::default(),
@@ -166,7 +172,7 @@ impl Tables {
     }
 
     /// Waits until this node has the metadata as it is now. After an error, a topic that is unknown here may still exist.
-    pub(crate) async fn know_newest(&self) -> Result<()> {
+    pub async fn know_newest(&self) -> Result<()> {
         let unconfirmed = || {
             let reason =
                 "this node cannot reach the controller to check whether the table exists: retry, or use another node";
@@ -192,34 +198,8 @@ impl Tables {
 
     /// The table of a topic, one for each partition; `None` where there is no such topic.
     pub async fn find(&self, topic: &str) -> Result<Option<Vec<Arc<Table>>>> {
-        let mut partitions = self.partitions(topic)?;
-        if partitions.is_none() && self.is_clustered() {
-            // Another node may have made it, and answered somebody.
-            self.know_newest().await?;
-            partitions = self.partitions(topic)?;
-        }
-        let Some(partitions) = partitions else {
-            return Ok(None);
-        };
-        self.check_sure()?;
-        let image = self.node.image().clone();
-        let opening = partitions.iter().map(|partition| self.open(partition, &image));
-        let opening = opening.collect::<Result<Vec<_>>>()?;
-        drop(image);
-        let mut tables = Vec::with_capacity(opening.len());
-        for (opening, partition) in opening.into_iter().zip(&partitions) {
-            let table = when_open(opening, partition).await?;
-            if !table.is_open() {
-                // Nobody may have looked since it was opened.
-                self.open_settled();
-            }
-            if !table.is_open() {
-                let reason = format!("rows of a transaction are to be written to {partition} first: try again");
-                return Err(Error::Unavailable(reason));
-            }
-            tables.push(table);
-        }
-        Ok(Some(tables))
+        let local = self.find_local(topic, Needed::All).await?;
+        local.map(|local| Ok(local.all()?.to_vec())).transpose()
     }
 
     /// Has the topic, and its indexes in it; answers its id. Of unique ones it is known then whether they are in force.
@@ -348,22 +328,14 @@ impl Tables {
         when_open(opening, partition).await
     }
 
+    /// The partitions of a table that have a replica here; `None` if there is no such topic.
     fn partitions(&self, topic: &str) -> Result<Option<Vec<Arc<Partition>>>> {
         let image = self.node.image();
         let Some(known) = table_in(&image, topic)? else {
             return Ok(None);
         };
-        let open = |index| {
-            let partition = self.node.topics().partition(topic, index);
-            partition.ok_or_else(|| match self.is_clustered() {
-                true => Error::Elsewhere(format!("{topic}-{index} has no replica here, or is only being opened")),
-                false => Error::Unavailable(format!("{topic}-{index} is not open")),
-            })
-        };
-        (0..known.partitions.len() as i32)
-            .map(open)
-            .collect::<Result<_>>()
-            .map(Some)
+        let here = |index| self.node.topics().partition_by_id(known.id, index);
+        Ok(Some((0..known.partitions.len() as i32).filter_map(here).collect()))
     }
 
     pub(crate) fn open(&self, partition: &Arc<Partition>, image: &Image) -> Result<Opening> {
@@ -384,7 +356,7 @@ impl Tables {
         let post = self.post_of(partition);
         let (tell, table) = watch::channel(None);
         let node = self.node.clone();
-        let secret = self.secret.clone();
+        let (secret, failures) = (self.secret.clone(), self.failures.clone());
         let mut setup = Setup {
             // Its own is read on the thread that may wait for the disk.
             secret: [0; SECRET_LEN],
@@ -426,6 +398,7 @@ impl Tables {
         let open = async move {
             setup.secret = *secret.get_or_init(|| secret::of(&node));
             let opened = open(&node, &partition, setup, post, &needs_no_leader).await;
+            failures.note(&partition, &opened);
             {
                 let indexes = indexes.lock();
                 match &opened {
@@ -484,6 +457,7 @@ impl TopicObserver for Tables {
                 .filter(|partition| is_table(image, &partition.topic));
             of_tables.for_each(|partition| _ = self.post_of(partition));
         }
+        self.failures.retain(|topic| is_table(image, topic));
         let mut opened = self.opened.lock();
         let mut to_build = Vec::new();
         opened.retain(|_, known| {
@@ -552,13 +526,18 @@ pub(crate) async fn when_open(mut opening: Opening, partition: &Partition) -> Re
     let table = opening.wait_for(Option::is_some).await;
     let table = table.map_or(None, |table| table.clone());
     let table = table.unwrap_or_else(|| Err(Error::Unavailable(format!("{partition} could not be read"))));
-    table.map_err(|error| match error {
+    table.map_err(|error| explained(error, partition))
+}
+
+/// Why a table cannot be opened, as a client is told.
+fn explained(error: Error, partition: &Partition) -> Error {
+    match error {
         Error::Full(reason) => Error::Unavailable(format!(
             "{partition} stays closed, for {reason}: raise that, or delete rows or indexes of other tables; its topic can \
              be read and written"
         )),
         other => other,
-    })
+    }
 }
 
 async fn open(

@@ -119,7 +119,7 @@ async fn open(source: &dyn Source, reference: &TableReference) -> Result<Topic> 
     if reference.schema() == Some(INFORMATION_SCHEMA) {
         return Err(missing());
     }
-    let topic = source.topic(name).await.or_else(|| {
+    let topic = source.topic(name).await?.or_else(|| {
         let mut alike = source
             .topics()
             .into_iter()

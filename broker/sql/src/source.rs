@@ -21,8 +21,8 @@ pub trait Source: Send + Sync + 'static {
     /// The topics that the user may know of.
     fn topics(&self) -> Vec<Topic>;
 
-    /// One of them.
-    async fn topic(&self, name: &str) -> Option<Topic>;
+    /// One of them. An error if it cannot be told whether it exists.
+    async fn topic(&self, name: &str) -> Result<Option<Topic>>;
 
     /// Whether the user may read a topic, be there one or not; `audits`: a refusal is noted.
     fn may_read(&self, name: &str, audits: bool) -> Result<()>;

@@ -1,18 +1,21 @@
 //! Which node is to be asked for the rows of a topic, where there are several.
 //!
-//! A node with replicas of all partitions answers any question about the rows. Who writes one asks the node that leads its partition.
+//! A read goes to a node with working replicas of the partitions that it touches; a query touches all. A write goes to the leader of its
+//! partition.
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use model::Result;
 use node::metadata::image::{Image, Topic};
 use storage::journal::GroupId;
 
 use super::Tables;
+use super::local::{names, outage, partitions_of};
 use crate::Layout;
 
 /// Who is to be asked.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ServedAt {
     /// This node.
     Here,
@@ -30,6 +33,63 @@ impl Tables {
 
     /// Who can be asked for any rows of a topic. One that does not exist is nowhere else.
     pub fn read_at(&self, topic: &str) -> ServedAt {
+        self.reader_of(topic, None)
+    }
+
+    /// The node that can read all of these keys.
+    pub fn keys_read_at(&self, topic: &str, keys: &[Bytes]) -> ServedAt {
+        self.reader_of(topic, Some(keys))
+    }
+
+    /// The node for a table's statistics: one with all partitions, and if possible [the leader of the first](Tables::led_at_first).
+    pub fn stats_at(&self, topic: &str) -> ServedAt {
+        let (at, image) = (self.led_at_first(topic), self.node.image());
+        let Some(known) = image
+            .topic(topic)
+            .filter(|_| self.is_clustered() && at != ServedAt::Nowhere)
+        else {
+            return at;
+        };
+        let (leader, can_read) = (at.node().unwrap_or(self.node.meta().node_id), self.can_read(known));
+        match touched(&image, known, None)
+            .into_iter()
+            .all(|partition| can_read(leader, partition))
+        {
+            true => at,
+            false => self.read_at(topic),
+        }
+    }
+
+    /// Why no node can read these keys, or the whole table if there are none: names the partitions that are missing.
+    pub fn why_unreadable(&self, topic: &str, keys: Option<&[Bytes]>) -> String {
+        let image = self.node.image();
+        let Some(known) = image.topic(topic) else {
+            return format!("{topic} was deleted just now");
+        };
+        let (own, can_read) = (self.node.meta().node_id, self.can_read(known));
+        let mut lacking = touched(&image, known, keys);
+        lacking.retain(|partition| !can_read(own, *partition));
+        let mut lost = lacking.clone();
+        lost.retain(|partition| {
+            !replicas(known, *partition)
+                .iter()
+                .any(|node| can_read(*node, *partition))
+        });
+        match (&lost[..], &lacking[..]) {
+            ([], []) => format!("a partition of {topic} has no leader, or no node has answered: try again"),
+            ([], _) => format!(
+                "the request needs one node with in-sync replicas of all partitions that it reads, and none is available (node {own} \
+                 lacks {}): restore the failed node or disk (`weir cluster health`), or read by key",
+                names(topic, &lacking)
+            ),
+            _ => format!(
+                "no in-sync replica of {} is available: restore the failed node or disk (`weir cluster health`)",
+                names(topic, &lost)
+            ),
+        }
+    }
+
+    fn reader_of(&self, topic: &str, keys: Option<&[Bytes]>) -> ServedAt {
         if !self.is_clustered() {
             return ServedAt::Here;
         }
@@ -37,11 +97,35 @@ impl Tables {
         let Some(known) = image.topic(topic) else {
             return ServedAt::Here;
         };
-        let own = self.node.meta().node_id;
-        let connected = self.node.peers().connected();
-        let leader = self.leader_of(known, 0);
-        let is_there = |node: &i32| *node == own || connected.contains(node);
-        choose(known, own, leader, is_there)
+        let partitions = touched(&image, known, keys);
+        // Earlier releases accept a forwarded Redis read only at the leader of its first key.
+        let first = keys.and_then(|keys| partition_of(&image, known, keys.first()?).ok());
+        let leader = self.leader_of(known, first.unwrap_or(0));
+        choose(
+            known,
+            &partitions,
+            self.node.meta().node_id,
+            leader,
+            self.can_read(known),
+        )
+    }
+
+    /// Tells whether a node has a working replica of a partition, as far as this node knows.
+    fn can_read(&self, topic: &Topic) -> impl Fn(i32, i32) -> bool {
+        let (own, connected) = (self.node.meta().node_id, self.node.peers().connected());
+        move |node, partition| {
+            if !is_assigned(topic, node, partition) {
+                return false;
+            }
+            if node == own {
+                let replica = self.node.topics().partition_by_id(topic.id, partition);
+                return replica.is_some_and(|replica| outage(&replica).is_none());
+            }
+            let topic_id = topic.id;
+            let led = self.node.peers().leaders().of(GroupId { topic_id, partition });
+            let is_in_sync = led.is_none_or(|led| led.in_sync.contains(&node));
+            is_in_sync && connected.contains(&node) && self.node.is_known_to_run(node)
+        }
     }
 
     /// Who can write the row of this key.
@@ -148,20 +232,46 @@ fn partition_of(image: &Image, topic: &Topic, key: &[u8]) -> Result<i32> {
     Ok(layout.partition(&layout.keys.stored(key)?))
 }
 
-/// A node that has all partitions: this one, the leader of the first, or any that is there.
-fn choose(topic: &Topic, own: i32, leader: Option<i32>, is_there: impl Fn(&i32) -> bool) -> ServedAt {
-    let has_all = |node: &i32| {
-        let mut partitions = topic.partitions.iter();
-        // One that is only being added may lack nearly everything.
-        partitions.all(|it| it.replicas.contains(node) && !it.adding_replicas.contains(node))
-    };
-    if has_all(&own) {
+/// The partitions of some keys; without keys, all.
+fn touched(image: &Image, topic: &Topic, keys: Option<&[Bytes]>) -> Vec<i32> {
+    match keys {
+        Some(keys) if topic.partitions.len() > 1 => partitions_of(&Layout::of(image, &topic.name), keys),
+        _ => (0..topic.partitions.len() as i32).collect(),
+    }
+}
+
+fn replicas(topic: &Topic, partition: i32) -> &[i32] {
+    topic.partition(partition).map_or(&[], |it| &it.replicas)
+}
+
+/// A replica that is still being added does not count: it may lack nearly everything.
+fn is_assigned(topic: &Topic, node: i32, partition: i32) -> bool {
+    let known = topic.partition(partition);
+    known.is_some_and(|it| it.replicas.contains(&node) && !it.adding_replicas.contains(&node))
+}
+
+/// A node that can read these partitions: this one, or else the leader or another replica.
+fn choose(
+    topic: &Topic,
+    partitions: &[i32],
+    own: i32,
+    leader: Option<i32>,
+    can_read: impl Fn(i32, i32) -> bool,
+) -> ServedAt {
+    let reads = |node: &i32| partitions.iter().all(|partition| can_read(*node, *partition));
+    if reads(&own) {
         return ServedAt::Here;
     }
-    let any = topic.partitions.first().map_or(&[][..], |first| &first.replicas);
-    let mut known = leader.iter().chain(any).filter(|node| is_there(node));
-    match known.find(|node| has_all(node)) {
+    let mut candidates = leader
+        .iter()
+        .chain(replicas(topic, partitions[0]))
+        .filter(|node| reads(node));
+    // Earlier releases read only at a node that has the whole table.
+    let has_all = |node: &&i32| (0..topic.partitions.len() as i32).all(|it| is_assigned(topic, **node, it));
+    match candidates.clone().find(has_all).or_else(|| candidates.next()) {
         Some(node) => ServedAt::Node(*node),
+        // The replicas here are about to open, or can say why they have failed.
+        None if partitions.iter().all(|it| is_assigned(topic, own, *it)) => ServedAt::Here,
         None => ServedAt::Nowhere,
     }
 }
@@ -182,14 +292,30 @@ mod tests {
         }
     }
 
+    /// The choice of node `own` if these replicas, by node and partition, have failed.
+    fn chosen(topic: &Topic, partitions: &[i32], own: i32, failed: &[(i32, i32)]) -> ServedAt {
+        let can_read = |node, partition| is_assigned(topic, node, partition) && !failed.contains(&(node, partition));
+        choose(topic, partitions, own, Some(1), can_read)
+    }
+
     #[test]
-    fn who_has_all_partitions_is_asked() {
+    fn a_query_goes_to_a_node_with_all_partitions() {
         let spread = topic(&[&[1, 2], &[2, 3]]);
-        let all = |_: &i32| true;
-        assert_eq!(choose(&spread, 2, Some(1), all), ServedAt::Here);
-        assert_eq!(choose(&spread, 3, Some(1), all), ServedAt::Node(2));
-        assert_eq!(choose(&spread, 3, Some(2), all), ServedAt::Node(2));
-        assert_eq!(choose(&spread, 1, None, |node| *node != 2), ServedAt::Nowhere);
-        assert_eq!(choose(&topic(&[&[1], &[2]]), 3, Some(1), all), ServedAt::Nowhere);
+        assert_eq!(chosen(&spread, &[0, 1], 2, &[]), ServedAt::Here);
+        assert_eq!(chosen(&spread, &[0, 1], 3, &[]), ServedAt::Node(2));
+        assert_eq!(chosen(&spread, &[0, 1], 1, &[(2, 1)]), ServedAt::Nowhere);
+        assert_eq!(chosen(&topic(&[&[1], &[2]]), &[0, 1], 3, &[]), ServedAt::Nowhere);
+        let together = topic(&[&[1, 2], &[1, 2]]);
+        assert_eq!(chosen(&together, &[0, 1], 1, &[(1, 1)]), ServedAt::Node(2));
+    }
+
+    #[test]
+    fn a_read_by_key_needs_only_its_partition() {
+        let spread = topic(&[&[1, 2], &[2, 3]]);
+        assert_eq!(chosen(&spread, &[0], 1, &[]), ServedAt::Here);
+        assert_eq!(chosen(&spread, &[0], 2, &[(2, 1)]), ServedAt::Here);
+        assert_eq!(chosen(&spread, &[0], 3, &[]), ServedAt::Node(2));
+        assert_eq!(chosen(&spread, &[0], 3, &[(2, 0)]), ServedAt::Node(1));
+        assert_eq!(chosen(&spread, &[0], 3, &[(1, 0), (2, 0)]), ServedAt::Nowhere);
     }
 }

@@ -18,6 +18,9 @@ impl Tables {
         self.check_sure()?;
         let image = self.node.image().clone();
         for partition in partitions.iter().filter(|partition| partition.has_company()) {
+            if super::local::outage(partition).is_some() {
+                continue;
+            }
             self.open(partition, &image)?;
             if let Some(known) = self.opened.lock().get(&partition.id) {
                 known.needs_no_leader.notify_one();

@@ -53,7 +53,7 @@ fn topic(life: &Life) -> Topic {
 }
 
 fn begin(life: &Life, sees_all: bool) -> Turn {
-    topic(life).turn_over(Some([life.table.clone()].into()), sees_all, true)
+    topic(life).turn_over(Some(crate::tables::Local::of(&life.table)), sees_all, true)
 }
 
 fn amount(row: Option<crate::Row>) -> i64 {

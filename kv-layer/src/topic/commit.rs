@@ -7,9 +7,10 @@ use bytes::Bytes;
 use model::{Commit, Error, Precondition, Result, Revision};
 
 use super::by_schema::encoded;
-use super::{Topic, apart, of_key, stored, write};
+use super::{Topic, apart, write};
 use crate::across::Part;
 use crate::commit::MOST_TOGETHER;
+use crate::tables::Needed;
 use crate::{OnlyIf, Outcome, RestsOn, Write};
 
 /// The most searches of a transaction.
@@ -26,9 +27,14 @@ impl Topic {
     /// What a commit has here; nothing where the topic does not exist, and need not be made.
     async fn part_of(&self, commit: Commit, asked: &mut Vec<Asked>, topic: usize) -> Result<BTreeMap<i32, Part>> {
         let is_written = commit.writes.iter().any(|write| write.value.is_some());
+        let keys: Vec<_> = keys_of(&commit).cloned().collect();
+        let needed = match commit.searches.is_empty() {
+            true => Needed::Keys(&keys),
+            false => Needed::All,
+        };
         let tables = match is_written {
-            true => Some(self.tables_to_write().await?),
-            false => self.tables().await?,
+            true => Some(self.local_to_write(needed).await?),
+            false => self.local(needed).await?,
         };
         let mut parts = BTreeMap::new();
         let reads = commit
@@ -40,8 +46,8 @@ impl Topic {
             return Ok(parts);
         };
         let mut part_of = |key: &Bytes, only_if: Precondition, is_read: bool| -> Result<_> {
-            let at = Bytes::copy_from_slice(&stored(&tables, key)?);
-            let (partition, table) = of_key(&tables, &at);
+            let at = Bytes::copy_from_slice(&tables.stored(key)?);
+            let (partition, table) = tables.of_key(&at)?;
             asked.push(Asked {
                 topic,
                 partition,
@@ -52,7 +58,7 @@ impl Topic {
             Ok((partition, table.clone(), at))
         };
         for searched in &commit.searches {
-            for (partition, table) in (0..).zip(tables.iter()) {
+            for (partition, table) in (0..).zip(tables.all()?.iter()) {
                 let part = parts.entry(partition).or_insert_with(|| Part::of(table.clone()));
                 let searches = &mut part.searches;
                 searches.add(searched, self.values(), table, partition)?;
@@ -106,11 +112,8 @@ pub async fn commit_all(
         );
         return Err(Error::invalid(reason));
     }
-    let keys = commits.iter().enumerate().flat_map(|(topic, (_, commit))| {
-        let reads = commit.reads.iter().map(|(key, _)| key);
-        let keys = reads.chain(commit.writes.iter().map(|write| &write.key));
-        keys.map(move |key| (topic, key))
-    });
+    let keys = commits.iter().enumerate();
+    let keys = keys.flat_map(|(topic, (_, commit))| keys_of(commit).map(move |key| (topic, key)));
     check_together(keys)?;
     if commits.iter().map(|(_, commit)| commit.searches.len()).sum::<usize>() > MOST_SEARCHES {
         let reason = format!("a transaction has {MOST_SEARCHES} searches at most");
@@ -167,6 +170,12 @@ pub async fn commit_all(
         }
     };
     told(asked, places.into_iter().zip(outcomes).collect(), revisions)
+}
+
+/// The keys that a commit reads or writes.
+fn keys_of(commit: &Commit) -> impl Iterator<Item = &Bytes> {
+    let reads = commit.reads.iter().map(|(key, _)| key);
+    reads.chain(commit.writes.iter().map(|write| &write.key))
 }
 
 /// Fills in the revisions of what was written, or says why nothing was.

@@ -1,9 +1,12 @@
 //! Many writes at once, each for itself.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use model::{Result, Revision, RowWrite};
 
-use super::{Topic, of_key, stored, write};
+use super::{Topic, write};
+use crate::tables::Needed;
 use crate::{Outcome, Write};
 
 /// What became of a write: its revision, or none where there was nothing to delete.
@@ -12,24 +15,29 @@ type Written = Result<Option<Revision>>;
 impl Topic {
     /// Writes many rows in their order, each for itself: they share their way to the disk. Answers what became of each.
     pub async fn write_each(&self, rows: Vec<RowWrite>) -> Result<Vec<Written>> {
-        if self.tables().await?.is_none() && rows.iter().all(|row| row.value.is_none()) {
+        let keys: Vec<_> = rows.iter().map(|row| row.key.clone()).collect();
+        if self.local(Needed::Keys(&keys)).await?.is_none() && rows.iter().all(|row| row.value.is_none()) {
             // No topic is made where there is nothing to delete.
             let none = rows.iter().map(|row| row.only_if.check(&row.key, None).map(|()| None));
             return Ok(none.collect());
         }
-        let tables = self.tables_to_write().await?;
+        let tables = self.local_to_write(Needed::Keys(&keys)).await?;
+        if tables.layout.partitions == 1 {
+            tables.get(0)?;
+        }
         let mut answers = vec![Ok(None); rows.len()];
         // Those of each partition, each with its place among all.
-        let mut asked = vec![(Vec::new(), Vec::new()); tables.len()];
+        let mut asked = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
         for (place, row) in rows.iter().enumerate() {
-            let key = match stored(&tables, &row.key) {
-                Ok(key) => Bytes::copy_from_slice(&key),
+            let located = tables.stored(&row.key);
+            let located = located.and_then(|key| Ok((tables.of_key(&key)?, Bytes::copy_from_slice(&key))));
+            let ((partition, table), key) = match located {
+                Ok(located) => located,
                 Err(error) => {
                     answers[place] = Err(error);
                     continue;
                 }
             };
-            let (partition, table) = of_key(&tables, &key);
             let Some(only_if) = write::asked(row.only_if, partition) else {
                 let current = self.get(&row.key).await?.map(|row| row.revision);
                 answers[place] = Err(row.only_if.refusal(&row.key, current));
@@ -47,19 +55,19 @@ impl Topic {
             }
             match fits.and_then(|()| table.check_size(&write)) {
                 Ok(()) => {
-                    let (places, writes) = &mut asked[partition as usize];
+                    let (places, writes) = asked.entry(partition).or_default();
                     places.push(place);
                     writes.push(write);
                 }
                 Err(error) => answers[place] = Err(error),
             }
         }
-        let mut decided = Vec::with_capacity(tables.len());
-        for (table, (places, writes)) in tables.iter().zip(asked) {
-            let ids = self.ids_at(&places);
-            decided.push((places, table.decide_each_once(writes, &ids).await));
+        let mut decided = Vec::with_capacity(asked.len());
+        for (partition, (places, writes)) in asked {
+            let (table, ids) = (tables.get(partition)?, self.ids_at(&places));
+            decided.push((partition, table, places, table.decide_each_once(writes, &ids).await));
         }
-        for (partition, (table, (places, (decided, done)))) in (0..).zip(tables.iter().zip(decided)) {
+        for (partition, table, places, (decided, done)) in decided {
             if let Err(error) = done {
                 let rest = places[decided.len()..].iter();
                 rest.for_each(|place| answers[*place] = Err(error.clone()));

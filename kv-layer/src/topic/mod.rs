@@ -13,7 +13,7 @@ mod stats;
 mod turn;
 mod write;
 
-use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -27,6 +27,7 @@ use crate::apply::end_of;
 use crate::breathe::{breathe, breathe_at_times};
 use crate::define::Made;
 use crate::ends::EXPIRES;
+use crate::tables::{Local, Needed, partitions_of};
 use crate::{Once, Table, Tables, UniqueState, Watch};
 
 pub use apart::Moment;
@@ -55,7 +56,13 @@ pub struct Topic {
     is_apart: bool,
     /// See [`Topic::reading`].
     reading: model::Reading,
-    found: Arc<Mutex<Option<Partitions>>>,
+    /// See [`Topic::for_keys`].
+    scope: Option<Arc<[Bytes]>>,
+    /// The partitions that [`Topic::as_of_now`] has covered, if it had a scope.
+    fresh_partitions: Option<Arc<[i32]>>,
+    found: Arc<Mutex<Option<Arc<Local>>>>,
+    /// The tables in which turns have seen uncommitted rows since the last [`Topic::settle_all`].
+    unsettled: Arc<Mutex<Vec<Arc<Local>>>>,
     /// See [`Topic::with_ids`]; and how many of them are behind it.
     ids: (Arc<[Once]>, usize),
 }
@@ -75,7 +82,10 @@ impl Topic {
             is_fresh: false,
             is_apart: false,
             reading: model::Reading::Newest,
+            scope: None,
+            fresh_partitions: None,
             found: Arc::default(),
+            unsettled: Arc::default(),
             ids: (Arc::default(), 0),
         }
     }
@@ -98,6 +108,13 @@ impl Topic {
         self
     }
 
+    /// The same topic for a request that uses only these keys. [`Topic::exists`], [`Topic::as_of_now`] and [turns](Topic::turn) then
+    /// depend on their partitions alone.
+    pub fn for_keys(mut self, keys: impl IntoIterator<Item = Bytes>) -> Self {
+        self.scope = Some(keys.into_iter().collect());
+        self
+    }
+
     /// Its name.
     pub fn name(&self) -> &str {
         &self.name
@@ -108,7 +125,7 @@ impl Topic {
         if self.is_apart {
             return Ok(self.placed().await?.is_some());
         }
-        Ok(self.tables().await?.is_some())
+        Ok(self.local(self.needed()).await?.is_some())
     }
 
     /// The most bytes that a row of it may have.
@@ -124,8 +141,7 @@ impl Topic {
             return layout.values;
         }
         let found = self.found.lock();
-        let first = found.as_ref().and_then(|tables| tables.first());
-        first.map_or(self.wanted.values, |table| table.layout.values)
+        found.as_ref().map_or(self.wanted.values, |local| local.layout.values)
     }
 
     /// The row of a key.
@@ -134,11 +150,11 @@ impl Topic {
             return Box::pin(self.past_get(as_of, key)).await;
         }
         breathe_at_times().await;
-        let Some(tables) = self.tables().await? else {
+        let Some(tables) = self.local(Needed::Key(key)).await? else {
             return Ok(None);
         };
-        let key = stored(&tables, key)?;
-        let (partition, table) = of_key(&tables, &key);
+        let key = tables.stored(key)?;
+        let (partition, table) = tables.of_key(&key)?;
         self.readable(table, &key).await?;
         Ok(table.get(&key)?.map(|row| table.shown(row).of(partition)))
     }
@@ -148,11 +164,11 @@ impl Topic {
         if self.is_apart {
             return Box::pin(self.get_apart(key)).await;
         }
-        let Some(tables) = self.tables().await? else {
+        let Some(tables) = self.local(Needed::Key(key)).await? else {
             return Ok(None);
         };
-        let key = stored(&tables, key)?;
-        let (partition, table) = of_key(&tables, &key);
+        let key = tables.stored(key)?;
+        let (partition, table) = tables.of_key(&key)?;
         // What another leader has answered before is in it.
         self.fresh(table, &key).await?;
         table.in_office().await?;
@@ -165,11 +181,11 @@ impl Topic {
             return Ok(Box::pin(self.past_get(as_of, key)).await?.is_some());
         }
         breathe_at_times().await;
-        let Some(tables) = self.tables().await? else {
+        let Some(tables) = self.local(Needed::Key(key)).await? else {
             return Ok(false);
         };
-        let key = stored(&tables, key)?;
-        let (_, table) = of_key(&tables, &key);
+        let key = tables.stored(key)?;
+        let (_, table) = tables.of_key(&key)?;
         self.readable(table, &key).await?;
         table.has(&key)
     }
@@ -182,23 +198,35 @@ impl Topic {
             let keys = keys.iter().map(|key| key.as_ref().to_vec()).collect();
             return Box::pin(self.past_get_many(as_of, keys)).await;
         }
-        let Some(tables) = self.tables_released().await? else {
+        let tables = match self.cached(Needed::All) {
+            Some(tables) => Some(tables),
+            None => {
+                let keys: Vec<_> = keys.iter().map(|key| Bytes::copy_from_slice(key.as_ref())).collect();
+                self.local(Needed::Keys(&keys)).await?
+            }
+        };
+        let Some(tables) = tables else {
             return Ok(keys.iter().map(|_| None).collect());
         };
-        let keys = keys.iter().map(|key| stored(&tables, key.as_ref()));
+        let keys = keys.iter().map(|key| tables.stored(key.as_ref()));
         let keys = keys.collect::<Result<Vec<_>>>()?;
-        if let [table] = &*tables {
+        if tables.layout.partitions == 1 && !keys.is_empty() {
+            let table = tables.get(0)?;
+            self.all_readable(std::slice::from_ref(table)).await?;
             let rows = table.get_many(&keys)?.into_iter();
             return Ok(rows.map(|row| row.map(|row| table.shown(row).of(0))).collect());
         }
-        let mut of_tables = vec![(Vec::new(), Vec::new()); tables.len()];
+        let mut of_partitions = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
         for (place, key) in keys.iter().enumerate() {
-            let (places, keys) = &mut of_tables[of_key(&tables, key.as_ref()).0 as usize];
+            let (places, keys) = of_partitions.entry(tables.layout.partition(key)).or_default();
             places.push(place);
             keys.push(key.as_ref());
         }
+        let touched = of_partitions.keys().map(|partition| tables.get(*partition).cloned());
+        let touched = touched.collect::<Result<Vec<_>>>()?;
+        self.all_readable(&touched).await?;
         let mut rows: Vec<_> = keys.iter().map(|_| None).collect();
-        for ((table, partition), (places, keys)) in tables.iter().zip(0..).zip(of_tables) {
+        for (table, (partition, (places, keys))) in touched.iter().zip(of_partitions) {
             for (place, row) in places.into_iter().zip(table.get_many(&keys)?) {
                 rows[place] = row.map(|row| table.shown(row).of(partition));
             }
@@ -212,11 +240,11 @@ impl Topic {
             return Box::pin(self.past_entry(as_of, key)).await;
         }
         breathe_at_times().await;
-        let Some(tables) = self.tables().await? else {
+        let Some(tables) = self.local(Needed::Key(key)).await? else {
             return Ok(None);
         };
-        let stored = stored(&tables, key)?;
-        let (partition, table) = of_key(&tables, &stored);
+        let stored = tables.stored(key)?;
+        let (partition, table) = tables.of_key(&stored)?;
         self.readable(table, &stored).await?;
         Ok(table.record(&stored)?.map(|record| Entry {
             key: Bytes::copy_from_slice(key),
@@ -282,7 +310,7 @@ impl Topic {
 
     /// Watches the rows whose keys begin with `prefix`. A topic that does not exist is made.
     pub async fn watch(&self, from: &From, prefix: &[u8]) -> Result<Watch> {
-        let tables = self.tables_to_write().await?;
+        let tables = self.local_to_write(Needed::All).await?.all()?;
         // He may have heard from another node what this one does not know yet.
         self.all_fresh(&tables).await?;
         Watch::new(&tables, from, prefix)
@@ -302,11 +330,11 @@ impl Topic {
         if let Some(as_of) = self.past() {
             return Box::pin(self.past_lone(as_of, key)).await;
         }
-        let Some(tables) = self.tables().await? else {
+        let Some(tables) = self.local(Needed::Key(key)).await? else {
             return Ok(Rows::new(std::iter::empty(), false));
         };
-        let key = stored(&tables, key)?;
-        let (partition, table) = of_key(&tables, &key);
+        let key = tables.stored(key)?;
+        let (partition, table) = tables.of_key(&key)?;
         self.readable(table, &key).await?;
         let row = table.get(&key)?.map(|row| Ok(table.shown(row)));
         Ok(Rows::new(
@@ -340,9 +368,8 @@ impl Topic {
 
     /// What its keys are.
     pub async fn key_format(&self) -> Result<KeyFormat> {
-        let tables = self.tables().await?;
-        let first = tables.as_ref().and_then(|tables| tables.first());
-        Ok(first.map_or_else(|| self.wanted.keys.clone(), |table| table.layout.keys.clone()))
+        let local = self.local(Needed::Keys(&[])).await?;
+        Ok(local.map_or_else(|| self.wanted.keys.clone(), |local| local.layout.keys.clone()))
     }
 
     /// Gives the topic other settings, whether it is a table or not.
@@ -352,7 +379,7 @@ impl Topic {
 
     /// Takes an index away; whether it had it.
     pub async fn drop_index(&self, index: &Index) -> Result<bool> {
-        self.tables().await?;
+        self.local(Needed::Keys(&[])).await?;
         self.tables.drop_index(&self.name, index).await
     }
 
@@ -392,51 +419,83 @@ impl Topic {
         lookups.max_by_key(|(index, lookup)| (index.names_one(condition), lookup.known, lookup.fields))
     }
 
-    /// The tables, as long as they serve; `None` where the topic does not exist.
+    /// The tables of all partitions; `None` where the topic does not exist.
     pub(crate) async fn tables(&self) -> Result<Option<Partitions>> {
-        if let Some(found) = self.known() {
+        self.local(Needed::All).await?.map(|local| local.all()).transpose()
+    }
+
+    /// The partitions on this node, after the needed ones have opened or failed; `None` if the topic does not exist.
+    async fn local(&self, needed: Needed<'_>) -> Result<Option<Arc<Local>>> {
+        if let Some(found) = self.cached(needed) {
             return Ok(Some(found));
         }
-        let Some(tables) = self.find_tables().await? else {
+        // Boxed, so that it takes no room in the future of each read.
+        let Some(local) = Box::pin(self.find_local(needed)).await? else {
             return Ok(None);
         };
         if !self.wanted.indexes.is_empty() && !self.is_given() {
             self.given.note(self.tables.define(&self.name, &self.wanted).await?);
         }
-        Ok(Some(self.remember(tables)))
+        Ok(Some(self.remember(local)))
     }
 
-    /// The same for who reads many rows: no commit is about to write any that it had begun with before.
+    /// What an operation needs that is given no keys.
+    fn needed(&self) -> Needed<'_> {
+        self.scope.as_deref().map_or(Needed::Available, Needed::Keys)
+    }
+
+    /// The same as [`Topic::tables`] for who reads many rows: no commit is about to write any that it had begun with before.
     pub(crate) async fn tables_released(&self) -> Result<Option<Partitions>> {
         self.check_present()?;
         let tables = self.tables().await?;
+        self.all_readable(tables.as_deref().unwrap_or_default()).await?;
+        Ok(tables)
+    }
+
+    async fn all_readable(&self, tables: &[Arc<Table>]) -> Result<()> {
         if self.reading == model::Reading::Follower {
-            return Ok(tables);
+            return Ok(());
         }
-        self.all_fresh(tables.as_deref().unwrap_or_default()).await?;
-        for table in tables.iter().flat_map(|tables| tables.iter()) {
+        self.all_fresh(tables).await?;
+        for table in tables {
             table.all_released().await?;
         }
-        Ok(tables)
+        Ok(())
     }
 
     /// The same topic for who reads several times: what he is told is of now or later. In a cluster each reading else asks anew how much
     /// there is.
     pub async fn as_of_now(mut self) -> Result<Self> {
-        self.tables().await?;
-        if self.has_company() {
+        if self.scope.is_none() && !self.is_fresh {
+            self.tables.wait_for_leaders(&self.name).await?;
+        }
+        let needed = self.scope.as_deref().map_or(Needed::All, Needed::Keys);
+        let Some(local) = self.local(needed).await? else {
+            return Ok(self);
+        };
+        let partitions = self.scope.as_deref().map(|keys| partitions_of(&local.layout, keys));
+        let tables: Partitions = match &partitions {
+            Some(partitions) => partitions
+                .iter()
+                .map(|it| local.get(*it).cloned())
+                .collect::<Result<_>>()?,
+            None => local.all()?,
+        };
+        if tables.iter().any(|table| table.has_company()) {
             match self.past() {
-                Some(_) => drop(self.caught_up().await?),
-                None => drop(self.tables_released().await?),
+                Some(_) => self.all_fresh(&tables).await?,
+                None => self.all_readable(&tables).await?,
             }
-            self.is_fresh = true;
+            self.is_fresh |= partitions.is_none();
+            self.fresh_partitions = partitions.map(Into::into);
         }
         Ok(self)
     }
 
     /// Waits until a table has all that anybody can have been told of.
     async fn fresh(&self, table: &Table, key: &[u8]) -> Result<()> {
-        match self.is_fresh {
+        let is_covered = |partitions: &[i32]| partitions.binary_search(&table.partition.id.partition).is_ok();
+        match self.is_fresh || self.fresh_partitions.as_deref().is_some_and(is_covered) {
             true => Ok(()),
             false => table.current(Some(key)).await,
         }
@@ -459,8 +518,9 @@ impl Topic {
         table.released(key).await
     }
 
-    async fn tables_to_write(&self) -> Result<Partitions> {
-        if let Some(found) = self.known() {
+    /// As [`Topic::local`], but creates the topic if it does not exist.
+    async fn local_to_write(&self, needed: Needed<'_>) -> Result<Arc<Local>> {
+        if let Some(found) = self.cached(needed) {
             return Ok(found);
         }
         let made = Made {
@@ -468,39 +528,27 @@ impl Topic {
             ..Made::clone(&self.wanted)
         };
         self.given.note(self.tables.define(&self.name, &made).await?);
-        let tables = self.tables.find(&self.name).await?;
+        let tables = Box::pin(self.tables.find_local(&self.name, needed)).await?;
         let gone = || Error::Unavailable(format!("{} was deleted just now", self.name));
         let tables = tables.ok_or_else(gone)?;
         Ok(self.remember(tables))
     }
 
+    /// The tables of all partitions, if they are open.
     fn known(&self) -> Option<Partitions> {
+        self.cached(Needed::All)?.all().ok()
+    }
+
+    fn cached(&self, needed: Needed<'_>) -> Option<Arc<Local>> {
         let found = self.found.lock().clone();
-        found.filter(|tables| tables.iter().all(|table| table.serves()))
+        found.filter(|local| local.serves(needed))
     }
 
-    fn remember(&self, tables: Vec<Arc<Table>>) -> Partitions {
-        let tables: Partitions = tables.into();
-        *self.found.lock() = Some(tables.clone());
-        tables
+    fn remember(&self, local: Local) -> Arc<Local> {
+        let local = Arc::new(local);
+        *self.found.lock() = Some(local.clone());
+        local
     }
-}
-
-/// The bytes that stand for a key in the topic. Refuses what is none.
-fn stored<'k>(tables: &[Arc<Table>], key: &'k [u8]) -> Result<Cow<'k, [u8]>> {
-    match tables.first() {
-        Some(table) => table.layout.keys.stored(key),
-        None => Ok(Cow::Borrowed(key)),
-    }
-}
-
-/// The table that has the rows of this key, as it is stored, with the number of its partition: there the producers put them, too.
-fn of_key<'a>(tables: &'a [Arc<Table>], key: &[u8]) -> (i32, &'a Arc<Table>) {
-    if let [table] = tables {
-        return (0, table);
-    }
-    let place = tables.first().map_or(0, |table| table.layout.partition(key));
-    (place, &tables[place as usize])
 }
 
 /// A key as messages show it.

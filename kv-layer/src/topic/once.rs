@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use model::Result;
+use model::{Error, Result};
 use storage::journal::GroupId;
 
 use super::Topic;
+use crate::tables::Needed;
 use crate::{Earlier, Once};
 
 impl Topic {
@@ -63,12 +64,9 @@ impl Topic {
                         .earlier(GroupId { topic_id, partition }, writes)
                         .await?
                 }
-                false => match self
-                    .tables()
-                    .await?
-                    .and_then(|tables| tables.get(partition as usize).cloned())
-                {
-                    Some(table) => table.earlier(&writes).await?,
+                false => match self.local(Needed::Keys(keys)).await? {
+                    Some(local) if local.layout == layout => local.get(partition)?.earlier(&writes).await?,
+                    Some(_) => return Err(Error::Unavailable(format!("{} has just changed: try again", self.name))),
                     None => continue,
                 },
             };

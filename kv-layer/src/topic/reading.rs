@@ -1,14 +1,12 @@
 //! Who reads another state of a topic than the newest: that of the replica here, or one of the past.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use model::{AsOf, Entry, KvRow, Reading, Result, time};
 
-use super::{Partitions, Rows, Topic, of_key, stored};
-use crate::Table;
+use super::{Partitions, Rows, Topic};
 use crate::breathe::breathe_at_times;
 use crate::past::Then;
+use crate::tables::{Local, Needed};
 
 impl Topic {
     /// The same topic for who only reads, and means this state of it.
@@ -28,11 +26,11 @@ impl Topic {
     }
 
     /// Looks for its tables.
-    pub(super) async fn find_tables(&self) -> Result<Option<Vec<Arc<Table>>>> {
+    pub(super) async fn find_local(&self, needed: Needed<'_>) -> Result<Option<Local>> {
         if self.reading == Reading::Follower && !self.tables.open_unled(&self.name)? {
             return Ok(None);
         }
-        self.tables.find(&self.name).await
+        self.tables.find_local(&self.name, needed).await
     }
 
     /// Refuses who means the past, and is about to read the rows of now.
@@ -53,11 +51,11 @@ impl Topic {
     /// The row that a key had, and its table then.
     async fn found(&self, as_of: AsOf, key: &[u8]) -> Result<Option<(KvRow, Then)>> {
         breathe_at_times().await;
-        let Some(tables) = self.tables().await? else {
+        let Some(tables) = self.local(Needed::Key(key)).await? else {
             return Ok(None);
         };
-        let key = Bytes::copy_from_slice(&stored(&tables, key)?);
-        let (partition, table) = of_key(&tables, &key);
+        let key = Bytes::copy_from_slice(&tables.stored(key)?);
+        let (partition, table) = tables.of_key(&key)?;
         self.fresh(table, &key).await?;
         let then = table.then(as_of).await?;
         let row = then.get(&key).await?;

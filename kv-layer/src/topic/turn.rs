@@ -14,10 +14,11 @@ use model::{End, Error, Result, time};
 use storage::planted::{Bug, is_planted};
 
 use super::write::taken;
-use super::{Moment, Topic, of_key, stored};
+use super::{Moment, Topic};
 use crate::across::Part;
 use crate::commit::{Decided, MOST_BYTES_TOGETHER, MOST_TOGETHER};
 use crate::spread::{Blob, Share, Transaction, Written};
+use crate::tables::{Local, Needed, has_leader, partitions_of};
 use crate::{OnlyIf, Outcome, Row, Table, Tables, Values, Write};
 
 /// With fewer writes a row is looked for among them one by one.
@@ -51,8 +52,12 @@ pub struct Turn {
     /// Checks the values, where they are JSON.
     json: Option<Topic>,
     /// `None` where the topic does not exist.
-    tables: Option<Arc<[Arc<Table>]>>,
-    /// The time of a topic that does not exist.
+    tables: Option<Arc<Local>>,
+    /// The partitions that were prepared for it, sorted, with the outcome. `None` if no partition needs that.
+    prepared: Option<Vec<(i32, Result<()>)>>,
+    /// It has used a partition that is unavailable, and must not write the rest.
+    unavailable: Option<Error>,
+    /// The time, if no partition is open here.
     began_ms: i64,
     /// Those of its node.
     of_node: Arc<Tables>,
@@ -112,26 +117,49 @@ impl Topic {
     /// Begins a turn. `sees_all`: its reads see what is not committed yet, which is to be settled before anybody is told.
     /// `may_wait`: the caller's thread can wait for the disk; else that ends with [`Pause::Cold`].
     pub async fn turn(&self, sees_all: bool, may_wait: bool) -> Result<Turn> {
-        let tables = self.tables().await?;
-        let all = tables.iter().flat_map(|tables| tables.iter());
+        let tables = self.local(self.needed()).await?;
         let needs_leader = self.tables.have_spread();
-        for table in all.filter(|table| needs_leader || table.has_company()) {
-            match table.partition.leader_epoch() {
-                Some(_) => table.in_office().await?,
-                None if needs_leader => {}
-                // It can be read, once it has all that others were told of.
-                None => table.fresh().await?,
+        let mut prepared = self.tables.is_clustered().then(Vec::new);
+        if let (Some(tables), Some(prepared)) = (&tables, &mut prepared) {
+            for (partition, table) in self.in_scope(tables) {
+                let is_shared = needs_leader || table.has_company();
+                let ready = match table.partition.leader_epoch() {
+                    Some(_) if is_shared => table.in_office().await,
+                    // It can be read, once it has all that others were told of.
+                    None if is_shared && !needs_leader => table.fresh().await,
+                    _ => Ok(()),
+                };
+                prepared.push((partition, ready));
+            }
+        }
+        if let Some(tables) = tables.as_ref().filter(|_| sees_all) {
+            let mut unsettled = self.unsettled.lock();
+            if unsettled.last().is_none_or(|last| !Arc::ptr_eq(last, tables)) {
+                unsettled.push(tables.clone());
             }
         }
         Ok(Turn {
             needs_leader,
+            prepared,
             ..self.turn_over(tables, sees_all, may_wait)
         })
     }
 
+    /// The open tables that a turn may use: those of [its keys](Topic::for_keys), or else all that have a leader.
+    fn in_scope<'t>(&self, tables: &'t Local) -> Vec<(i32, &'t Arc<Table>)> {
+        let of_keys = self.scope.as_deref().map(|keys| partitions_of(&tables.layout, keys));
+        let used = tables.open().filter(|(partition, table)| match &of_keys {
+            Some(partitions) => partitions.binary_search(partition).is_ok(),
+            None => has_leader(&table.partition),
+        });
+        used.collect()
+    }
+
     /// Begins a turn whose rows [lie apart](Tables::lie_apart). It sees those of a [moment](Topic::moment); others are [`Pause::Cold`].
     pub async fn turn_apart(&self, moment: Moment) -> Result<Turn> {
-        let turn = self.turn_over(self.tables().await?, false, false).wide();
+        let turn = self
+            .turn_over(self.local(Needed::Keys(&[])).await?, false, false)
+            .wide();
         Ok(Turn {
             moment: Some(moment),
             ..turn
@@ -140,16 +168,21 @@ impl Topic {
 
     /// Whether other nodes may write to it.
     pub fn has_company(&self) -> bool {
-        self.known()
-            .is_some_and(|tables| tables.iter().any(|table| table.has_company()))
+        let found = self.found.lock().clone();
+        found.is_some_and(|local| local.open().any(|(_, table)| table.has_company()))
     }
 
     /// The same with tables that are known.
-    pub(crate) fn turn_over(&self, tables: Option<Arc<[Arc<Table>]>>, sees_all: bool, may_wait: bool) -> Turn {
+    pub(crate) fn turn_over(&self, tables: Option<Arc<Local>>, sees_all: bool, may_wait: bool) -> Turn {
         Turn {
             json: (self.values() == Values::Json).then(|| self.clone()),
-            began_ms: tables.as_ref().map_or_else(|| self.tables.wall_ms(), |_| 0),
+            began_ms: match tables.as_ref().and_then(|tables| tables.open().next()) {
+                Some(_) => 0,
+                None => self.tables.wall_ms(),
+            },
             tables,
+            prepared: None,
+            unavailable: None,
             of_node: self.tables.clone(),
             partition: None,
             is_wide: false,
@@ -168,18 +201,20 @@ impl Topic {
 
     /// What this node leads before a turn begins: it is asked later whether what the turn has read counts.
     pub async fn led_now(&self) -> Result<LedNow> {
-        let tables = self.tables().await?;
-        let tables = tables.iter().flat_map(|tables| tables.iter());
-        let led = tables.filter(|table| table.has_company()).filter_map(|table| {
-            let epoch = table.partition.leader_epoch()?;
-            Some((table.clone(), i64::from(epoch)))
-        });
+        let tables = self.local(self.needed()).await?;
+        let tables = tables.iter().flat_map(|tables| self.in_scope(tables));
+        let led = tables
+            .filter(|(_, table)| table.has_company())
+            .filter_map(|(_, table)| {
+                let epoch = table.partition.leader_epoch()?;
+                Some((table.clone(), i64::from(epoch)))
+            });
         Ok(LedNow(led.collect()))
     }
 
     /// Makes the topic if it does not exist.
     pub async fn make(&self) -> Result<()> {
-        self.tables_to_write().await.map(drop)
+        self.local_to_write(self.needed()).await.map(drop)
     }
 
     /// Waits until all is committed that is appended by now.
@@ -188,9 +223,14 @@ impl Topic {
             // It reads nothing but what is committed.
             return Ok(());
         }
-        let tables = self.tables().await?;
-        let tables = tables.iter().flat_map(|tables| tables.iter());
-        try_join_all(tables.map(|table| table.settle_all())).await.map(drop)
+        // The tables that were read, even if they have failed since: then this has to fail, too.
+        let mut read = std::mem::take(&mut *self.unsettled.lock());
+        if read.is_empty() {
+            read.extend(self.found.lock().clone());
+        }
+        let tables = read.iter().flat_map(|local| local.open());
+        let settling: Vec<_> = tables.map(|(_, table)| table.settle_all()).collect();
+        try_join_all(settling).await.map(drop)
     }
 }
 
@@ -211,9 +251,10 @@ impl Turn {
             return Ok(own);
         }
         // It can lie in any partition: nothing rests on it.
-        let Some((_, table)) = self.place(key) else {
+        let Some(partition) = self.place(key)? else {
             return Ok(None);
         };
+        let table = self.table(partition)?;
         self.check_at_hand(table, key)?;
         let row = match self.sees_all {
             true => table.newest(key)?,
@@ -238,20 +279,19 @@ impl Turn {
         if let Some(own) = self.own(key) {
             return Ok(own);
         }
-        let Some((partition, table)) = self.place(key) else {
+        let Some(partition) = self.place(key)? else {
             return Ok(None);
         };
-        let table = table.clone();
         self.stay_in(partition)?;
         if self.moment.is_none() {
-            self.check_at_hand(&table, key)?;
+            self.check_at_hand(self.table(partition)?, key)?;
         }
         if self.rests_on.len() == MOST_READ {
             return Err(Pause::Full);
         }
         let row = match &self.moment {
             Some(moment) => moment.0.get(key).ok_or(Pause::Cold)?.clone(),
-            None => table.newest(key)?,
+            None => self.table(partition)?.newest(key)?,
         };
         let only_if = row.as_ref().map_or(OnlyIf::Absent, |row| OnlyIf::At(row.offset));
         self.rests_on.push((key.clone(), only_if));
@@ -261,13 +301,12 @@ impl Turn {
     /// Writes a row, or deletes it where there is no value. `ends_ms`: when it ends, in milliseconds since 1970.
     pub fn write(&mut self, key: &Bytes, value: Option<Bytes>, ends_ms: Option<i64>) -> Result<(), Pause> {
         let key = &self.stored(key)?;
-        let Some((partition, table)) = self.place(key) else {
+        let Some(partition) = self.place(key)? else {
             return match value {
                 Some(_) => Err(Pause::NoTopic),
                 None => Ok(()),
             };
         };
-        let table = table.clone();
         self.stay_in(partition)?;
         let write = Write {
             key: key.clone(),
@@ -275,7 +314,10 @@ impl Turn {
             only_if: OnlyIf::Always,
             ends_ms,
         };
-        table.check_size(&write)?;
+        // Without a replica here, the leader checks it.
+        if let Ok(table) = self.table(partition) {
+            table.check_size(&write)?;
+        }
         if let Some(json) = &self.json {
             json.check(key, write.value.as_deref())?;
         }
@@ -290,16 +332,17 @@ impl Turn {
 
     /// The bytes that stand for a key in the topic.
     fn stored(&self, key: &Bytes) -> Result<Bytes> {
-        Ok(match stored(self.tables.as_deref().unwrap_or_default(), key)? {
-            Cow::Owned(other) => other.into(),
-            Cow::Borrowed(_) => key.clone(),
+        let stored = self.tables.as_ref().map(|tables| tables.stored(key));
+        Ok(match stored.transpose()? {
+            Some(Cow::Owned(other)) => other.into(),
+            _ => key.clone(),
         })
     }
 
     /// The time by which rows end, in milliseconds since 1970.
     pub fn now_ms(&self) -> i64 {
-        let tables = self.tables.as_ref().and_then(|tables| tables.first());
-        tables.map_or(self.began_ms, |table| table.now_ms())
+        let tables = self.tables.as_ref().and_then(|tables| tables.open().next());
+        tables.map_or(self.began_ms, |(_, table)| table.now_ms())
     }
 
     /// Whether the values are bytes that nobody looks into.
@@ -311,8 +354,7 @@ impl Turn {
     pub fn is_in_one_piece(&self) -> bool {
         match self.tables.as_deref() {
             None => true,
-            Some([table]) => table.layout.keys.is_plain(),
-            Some(_) => false,
+            Some(tables) => tables.layout.partitions == 1 && tables.layout.keys.is_plain(),
         }
     }
 
@@ -359,19 +401,25 @@ impl Turn {
     /// Appends what it has written, if all still holds that this rests on. `None`: something does not, and the turn is to be
     /// taken again.
     pub async fn decide(mut self) -> Result<Option<Settling>> {
-        let first = self.tables.as_ref().and_then(|tables| tables.first());
-        if let Some(table) = first.filter(|table| table.layout.by_schema) {
+        if let Some(error) = self.unavailable {
+            return Err(error);
+        }
+        if let Some(tables) = self.tables.as_ref().filter(|tables| tables.layout.by_schema)
+            && let Some(by_schema) = self.of_node.by_schema(&tables.name)
+        {
             for write in &mut self.writes {
-                table.encode(write).await?;
-                table.check_size(write)?;
+                let Some(row) = write.value.clone() else { continue };
+                let key = tables.layout.keys.shown(write.key.clone());
+                write.value = Some(Box::pin(by_schema.value(&key, row, None)).await?);
+                if let Ok((_, table)) = tables.of_key(&write.key) {
+                    table.check_size(write)?;
+                }
             }
         }
         if self.is_wide {
             return self.decide_all().await;
         }
-        let partition = self.partition.unwrap_or_default() as usize;
-        let table = self.tables.as_ref().and_then(|tables| tables.get(partition));
-        let table = table.expect("who has read or written a row has its table").clone();
+        let table = self.table(self.partition.unwrap_or_default())?.clone();
         let rests_on = match is_planted(Bug::TurnRestsOnNothing) {
             true => Vec::new(),
             false => self.rests_on,
@@ -404,20 +452,23 @@ impl Turn {
             // It has happened at that moment.
             return Ok(Some(Settling(None)));
         }
-        let tables = self.tables.as_deref().unwrap_or_default();
-        let mut parts = BTreeMap::new();
+        let Some(tables) = self.tables else {
+            return Ok(Some(Settling(None)));
+        };
+        let mut parts = BTreeMap::<i32, Touched>::new();
         for (key, only_if) in self.rests_on {
-            part_of(&mut parts, tables, &key).reads.push((key, only_if));
+            let part = parts.entry(tables.layout.partition(&key)).or_default();
+            part.reads.push((key, only_if));
         }
         // What is written last of a row is what becomes of it.
         let mut written = HashSet::new();
         for write in self.writes.into_iter().rev() {
             if written.insert(write.key.clone()) {
-                part_of(&mut parts, tables, &write.key).writes.push(write);
+                let part = parts.entry(tables.layout.partition(&write.key)).or_default();
+                part.writes.push(write);
             }
         }
-        let parts: Vec<_> = parts.into_values().collect();
-        let keys = parts.iter().map(|part| {
+        let keys = parts.values().map(|part| {
             let reads = part.reads.iter().map(|(key, _)| key);
             reads
                 .chain(part.writes.iter().map(|write| &write.key))
@@ -426,8 +477,14 @@ impl Turn {
         });
         let keys: Vec<Vec<_>> = keys.collect();
         let outcomes = match self.moment {
-            Some(_) => Box::pin(commit_apart(&self.of_node, parts)).await?,
+            Some(_) => Box::pin(commit_apart(&self.of_node, &tables, parts)).await?,
             None => {
+                let part = |(partition, Touched { reads, writes })| {
+                    let mut part = Part::of(tables.get(partition)?.clone());
+                    (part.reads, part.writes) = (reads, writes);
+                    Ok(part)
+                };
+                let parts = parts.into_iter().map(part).collect::<Result<Vec<_>>>()?;
                 let commits = self.of_node.commits_to_begin().await?;
                 let work = async move { commits.commit(parts).await };
                 self.of_node.worker.run(work).await?
@@ -478,12 +535,32 @@ impl Turn {
         }
     }
 
-    fn place(&self, key: &[u8]) -> Option<(i32, &Arc<Table>)> {
-        let tables = self.tables.as_ref()?;
-        Some(match &**tables {
-            [table] => (0, table),
-            tables => of_key(tables, key),
-        })
+    /// The partition of a stored key, if the turn can use it; `None` if the topic does not exist.
+    fn place(&mut self, key: &[u8]) -> Result<Option<i32>> {
+        let Some(tables) = &self.tables else { return Ok(None) };
+        let partition = tables.layout.partition(key);
+        if self.moment.is_some() {
+            // It needs no replica here.
+            return Ok(Some(partition));
+        }
+        let ready = tables.get(partition).and_then(|table| match &self.prepared {
+            None => Ok(()),
+            Some(prepared) => match prepared.binary_search_by_key(&partition, |(it, _)| *it) {
+                Ok(place) => prepared[place].1.clone(),
+                Err(_) => Err(table.led_elsewhere()),
+            },
+        });
+        match &ready {
+            // That ends the turn before this command, which is routed again.
+            Ok(()) | Err(Error::Elsewhere(_)) => {}
+            Err(error) => self.unavailable = Some(error.clone()),
+        }
+        ready.map(|()| Some(partition))
+    }
+
+    fn table(&self, partition: i32) -> Result<&Arc<Table>> {
+        let tables = self.tables.as_ref();
+        tables.expect("a turn with a partition has a topic").get(partition)
     }
 
     /// What is decided on together lies in one partition.
@@ -498,11 +575,18 @@ impl Turn {
     }
 }
 
+/// What a turn has read and written in one partition.
+#[derive(Default)]
+struct Touched {
+    reads: Vec<(Bytes, OnlyIf)>,
+    writes: Vec<Write>,
+}
+
 /// Has the leaders of the parts do all of them, or nothing.
-async fn commit_apart(tables: &Tables, parts: Vec<Part>) -> Result<Vec<Vec<Outcome>>> {
+async fn commit_apart(tables: &Tables, topic: &Local, parts: BTreeMap<i32, Touched>) -> Result<Vec<Vec<Outcome>>> {
     let mut transaction = Transaction::default();
-    for part in parts {
-        let mut share = Share::of(part.table.partition.id);
+    for (partition, part) in parts {
+        let mut share = Share::of(topic.id(partition));
         share
             .reads
             .extend(part.reads.into_iter().map(|(key, only_if)| (Blob(key), only_if)));
@@ -516,12 +600,6 @@ async fn commit_apart(tables: &Tables, parts: Vec<Part>) -> Result<Vec<Vec<Outco
     }
     let done = tables.spread()?.commit(transaction).await?;
     Ok(done.into_iter().map(|done| done.outcomes).collect())
-}
-
-/// What a commit has in the partition of a key.
-fn part_of<'p>(parts: &'p mut BTreeMap<i32, Part>, tables: &[Arc<Table>], key: &[u8]) -> &'p mut Part {
-    let (partition, table) = of_key(tables, key);
-    parts.entry(partition).or_insert_with(|| Part::of(table.clone()))
 }
 
 impl Settling {

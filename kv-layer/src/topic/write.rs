@@ -3,8 +3,9 @@
 use bytes::Bytes;
 use model::{End, Error, KvRow, Picker, Precondition, Result, Revision, RowWrite, Values};
 
-use super::{Topic, of_key, stored, text};
+use super::{Topic, text};
 use crate::breathe::breathe;
+use crate::tables::Needed;
 use crate::{OnlyIf, Outcome, Row, Write};
 
 /// What has to hold of a row, as the table of this partition asks it; `None` where a revision is of another one, and so of no row
@@ -41,7 +42,7 @@ impl Topic {
 
     /// Deletes a row; whether there was one.
     pub async fn delete(&self, key: &[u8], only_if: Precondition) -> Result<bool> {
-        if self.tables().await?.is_none() {
+        if self.local(Needed::Key(key)).await?.is_none() {
             return match only_if {
                 Precondition::None | Precondition::Absent => Ok(false),
                 other => Err(other.refusal(key, None)),
@@ -57,10 +58,10 @@ impl Topic {
         only_if: Precondition,
         end: End,
     ) -> Result<Option<Revision>> {
-        let tables = self.tables_to_write().await?;
+        let tables = self.local_to_write(Needed::Key(key)).await?;
         self.check(key, value.as_deref())?;
-        let at = stored(&tables, key)?;
-        let (partition, table) = of_key(&tables, &at);
+        let at = tables.stored(key)?;
+        let (partition, table) = tables.of_key(&at)?;
         let Some(asked) = asked(only_if, partition) else {
             let current = self.entry(key).await?.map(|entry| entry.revision);
             return Err(only_if.refusal(key, current));
@@ -128,9 +129,9 @@ impl Topic {
         key: &[u8],
         mut change: impl FnMut(Option<&KvRow>) -> Result<Option<(Bytes, End)>>,
     ) -> Result<Option<KvRow>> {
-        let tables = self.tables_to_write().await?;
-        let at = Bytes::copy_from_slice(&stored(&tables, key)?);
-        let (partition, table) = of_key(&tables, &at);
+        let tables = self.local_to_write(Needed::Key(key)).await?;
+        let at = Bytes::copy_from_slice(&tables.stored(key)?);
+        let (partition, table) = tables.of_key(&at)?;
         loop {
             table.in_office().await?;
             let office = table.office();

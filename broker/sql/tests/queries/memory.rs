@@ -86,8 +86,8 @@ impl Source for Memory {
         self.topics.iter().map(|(topic, _)| topic.clone()).collect()
     }
 
-    async fn topic(&self, name: &str) -> Option<Topic> {
-        self.topics().into_iter().find(|topic| topic.name == name)
+    async fn topic(&self, name: &str) -> Result<Option<Topic>> {
+        Ok(self.topics().into_iter().find(|topic| topic.name == name))
     }
 
     fn may_read(&self, name: &str, _: bool) -> Result<()> {

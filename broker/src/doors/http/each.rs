@@ -30,7 +30,7 @@ const MOST_ROWS: usize = 10_000;
 /// The most bytes of a search's words.
 const MOST_WORDS: usize = 1 << 20;
 /// Rows are read until they have so many bytes; who asks has to ask again for the others.
-const PAGE_BYTES: usize = 4 << 20;
+pub(super) const PAGE_BYTES: usize = 4 << 20;
 
 /// What is asked.
 #[derive(Deserialize)]
@@ -119,11 +119,15 @@ pub(super) enum Work {
 /// Which rows a request is about.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Touched {
-    /// It reads some.
+    /// It reads those of these keys.
+    Keys(Vec<Bytes>),
+    /// It may read any.
     Read,
+    /// It asks for the table's statistics.
+    Stats,
     /// It writes those of these keys.
     Written(Vec<Bytes>),
-    /// It asks how the table stands.
+    /// It defines the table or its indexes.
     Whole,
     /// None.
     Nothing,
@@ -147,7 +151,9 @@ impl Asked {
         match (&self.writes, &self.find) {
             (Some(writes), _) if !writes.is_empty() => Touched::Written(writes.iter().map(Write::key).collect()),
             (_, Some(words)) if !words.get().contains("\"stats\"") => Touched::Read,
-            _ if self.get.is_some() || self.group.is_some() => Touched::Read,
+            _ if self.get.is_some() => Touched::Keys(self.get.iter().flatten().cloned().map(Bytes::from).collect()),
+            _ if self.group.is_some() => Touched::Read,
+            (_, Some(_)) => Touched::Stats,
             _ if self.settings.is_some() => Touched::Nothing,
             _ => Touched::Whole,
         }

@@ -267,7 +267,7 @@ impl Inner {
                 let topics = asked.topics()?.into_iter().map(|name| self.topic(&name, Values::Json));
                 let topics: Vec<_> = match self.tables.lie_apart(asked.rows()) {
                     true => topics.map(Topic::apart).collect(),
-                    false => topics.collect(),
+                    false => topics.map(|topic| asked.scoped(topic)).collect(),
                 };
                 for topic in &topics {
                     self.check_exists(topic).await?;
@@ -305,6 +305,9 @@ impl Inner {
                 if let Some(keys) = asked.keys()? {
                     topic = topic.with_keys(keys);
                 }
+                if let each::Touched::Keys(keys) | each::Touched::Written(keys) = asked.touches() {
+                    topic = topic.for_keys(keys);
+                }
                 let work = asked.work()?;
                 if matches!(work, each::Work::Define | each::Work::Write(_)) {
                     self.check_exists(&topic).await?;
@@ -338,7 +341,7 @@ impl Inner {
             (Path::Row(topic, key), &Method::GET | &Method::HEAD) => {
                 let reading = reading::of_row(request.uri().query())?;
                 let headers = request.into_parts().0.headers;
-                let topic = self.topic(&topic, Values::Json).reading(reading);
+                let topic = self.row_topic(&topic, &key, Values::Json).reading(reading);
                 let room = in_time(async { Ok(client.room().await) }).await?;
                 in_time(async { Ok(topic.exists().await?) }).await?;
                 off_thread(async move { row::get(&topic, &key, &headers, room).await }).await
@@ -349,7 +352,7 @@ impl Inner {
                 let is_bytes = request.headers().get(header::CONTENT_TYPE);
                 let is_bytes = is_bytes.is_some_and(|kind| kind.as_bytes().starts_with(b"application/octet-stream"));
                 let values = if is_bytes { Values::Bytes } else { Values::Json };
-                let topic = self.topic(&topic, values);
+                let topic = self.row_topic(&topic, &key, values);
                 self.check_exists(&topic).await?;
                 let id = once::id(request.headers(), &self.node)?;
                 let (value, _held) = client.body(request, topic.most_bytes()).await?;
@@ -360,7 +363,7 @@ impl Inner {
             (Path::Row(topic, key), &Method::PATCH) => {
                 let end = request::end(&request)?;
                 let only_if = request::precondition(request.headers())?;
-                let topic = self.topic(&topic, Values::Json);
+                let topic = self.row_topic(&topic, &key, Values::Json);
                 in_time(async { Ok(topic.exists().await?) }).await?;
                 let id = once::id(request.headers(), &self.node)?;
                 let (change, held) = client.body(request, topic.most_bytes()).await?;
@@ -376,7 +379,8 @@ impl Inner {
                 request::no_query(&request)?;
                 let only_if = request::precondition(request.headers())?;
                 let id = once::id(request.headers(), &self.node)?;
-                let topic = once::for_row(self.topic(&topic, Values::Json), id, "delete", (only_if, None), &[]);
+                let topic = self.row_topic(&topic, &key, Values::Json);
+                let topic = once::for_row(topic, id, "delete", (only_if, None), &[]);
                 in_time(once::row(
                     &topic,
                     &key,
@@ -409,6 +413,11 @@ impl Inner {
 
     fn topic(&self, name: &str, values: Values) -> Topic {
         Topic::new(self.tables.clone(), name, values, Vec::new())
+    }
+
+    /// The table for a request that uses one key.
+    fn row_topic(&self, name: &str, key: &[u8], values: Values) -> Topic {
+        self.topic(name, values).for_keys([Bytes::copy_from_slice(key)])
     }
 
     /// Refuses a write that would make a topic where topics are not to be made so.

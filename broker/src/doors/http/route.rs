@@ -23,13 +23,15 @@ use super::each::Touched;
 use super::memory::Client;
 use super::others::{Failure, PASSED_ON};
 use super::request::{Path, query};
-use super::{Inner, TIME_ALLOWED, answer, each, parsed, transaction};
+use super::{Inner, TIME_ALLOWED, answer, each, in_time, parsed, transaction};
 use crate::connection::budget::Held;
 
 /// Before it is looked again who has the rows.
 const PAUSE: Duration = Duration::from_millis(25);
 /// Between two checks whether the node that a request was forwarded to has been replaced.
 const REPLACEMENT_POLL: Duration = Duration::from_millis(200);
+/// How long a read waits for a node that has its partitions.
+const NO_REPLICA_WAIT: Duration = Duration::from_secs(3);
 /// The most bytes of the answers to the parts of a request.
 const MOST_ANSWERED: usize = 64 << 20;
 
@@ -38,9 +40,11 @@ const MOST_ANSWERED: usize = 64 << 20;
 enum Route {
     /// No rows.
     Any,
-    /// To read rows of this topic.
-    Read(String),
-    /// To know how its table stands.
+    /// To read the rows of these keys, or any rows of this topic.
+    Read(String, Option<Vec<Bytes>>),
+    /// To read the statistics of all partitions.
+    Stats(String),
+    /// To know how its indexes stand.
     Whole(String),
     /// To write rows of these keys, each for itself.
     Written(String, Vec<Bytes>),
@@ -82,7 +86,9 @@ impl Whole {
 
     /// Whether it can be repeated, whatever became of it.
     fn only_reads(&self, route: &Route) -> bool {
-        matches!(route, Route::Read(_)) || self.head.method == Method::GET || self.head.method == Method::HEAD
+        matches!(route, Route::Read(..) | Route::Stats(_))
+            || self.head.method == Method::GET
+            || self.head.method == Method::HEAD
     }
 }
 
@@ -102,6 +108,13 @@ impl Inner {
                 return self.in_parts(whole, (topic, keys), &places, &client).await;
             }
         }
+        if let Route::Read(topic, Some(keys)) = &route
+            && keys.len() > 1
+            && !whole.head.headers.contains_key(&PASSED_ON)
+            && self.tables.keys_read_at(topic, keys) == ServedAt::Nowhere
+        {
+            return self.get_in_parts(whole, (topic, keys), &client).await;
+        }
         self.find_who_answers(whole, &route, &client).await
     }
 
@@ -113,8 +126,10 @@ impl Inner {
     ) -> Result<Response, Refusal> {
         let (begun, is_passed_on) = (Instant::now(), whole.head.headers.contains_key(&PASSED_ON));
         let others = self.others.as_ref().expect("there are others in a cluster");
+        let mut had_node = begun;
         loop {
-            let problem = match route.served(&self.tables)? {
+            let at = route.served(&self.tables)?;
+            let problem = match at {
                 ServedAt::Here => match self.clone().dispatch(whole.request(), client.clone()).await {
                     Err(refusal) if refusal.is_elsewhere() && !is_passed_on => refusal.reason(),
                     answer => return answer,
@@ -123,7 +138,7 @@ impl Inner {
                     let reason = "the rows are another node's by now, and nothing was done";
                     return Err(Error::Elsewhere(reason.to_owned()).into());
                 }
-                ServedAt::Nowhere => route.no_node(),
+                ServedAt::Nowhere => route.no_node(&self.tables),
                 ServedAt::Node(node) => {
                     let left = TIME_ALLOWED.saturating_sub(begun.elapsed());
                     let answered = tokio::select! {
@@ -132,7 +147,7 @@ impl Inner {
                         failure = self.until_replaced(node, route) => Err(failure),
                     };
                     match answered {
-                        Ok(answer) if answer.status() == StatusCode::MISDIRECTED_REQUEST => route.no_node(),
+                        Ok(answer) if answer.status() == StatusCode::MISDIRECTED_REQUEST => route.no_node(&self.tables),
                         Ok(answer) => return Ok(answer),
                         Err(failure) if !failure.was_sent || whole.only_reads(route) => failure.reason,
                         Err(failure) => {
@@ -145,7 +160,11 @@ impl Inner {
                     }
                 }
             };
-            if begun.elapsed() + PAUSE > TIME_ALLOWED {
+            // A write waits for an election. A read needs no more than a replica.
+            if at != ServedAt::Nowhere || !whole.only_reads(route) {
+                had_node = Instant::now();
+            }
+            if begun.elapsed() + PAUSE > TIME_ALLOWED || had_node.elapsed() > NO_REPLICA_WAIT {
                 return Err(Error::Unavailable(problem).into());
             }
             tokio::time::sleep(PAUSE).await;
@@ -175,15 +194,15 @@ impl Inner {
         places: &[ServedAt],
         client: &Client,
     ) -> Result<Response, Refusal> {
-        let asked = Asked::read(&whole.body)?;
+        let asked = Asked::read(&whole.body, "writes")?;
         let mut parts: BTreeMap<_, Vec<usize>> = BTreeMap::new();
         for (row, place) in places.iter().enumerate() {
-            parts.entry(place.node()).or_default().push(row);
+            parts.entry(*place).or_default().push(row);
         }
         let answers = parts.into_values().map(|rows| {
             let part = Whole {
                 head: whole.head.clone(),
-                body: asked.with_writes(&rows),
+                body: asked.with_rows(&rows),
             };
             let keys = rows.iter().map(|row| keys[*row].clone()).collect();
             let route = Route::Written(topic.to_owned(), keys);
@@ -204,6 +223,63 @@ impl Inner {
         let text = format!("{{\"results\":[{}]}}\n", results.join(","));
         Ok(answer::json_text(text.into()))
     }
+
+    /// Reads keys that no single node has: each node gets its own. If one of them fails, the request fails.
+    async fn get_in_parts(
+        self: &Arc<Self>,
+        whole: &Whole,
+        (topic, keys): (&str, &[Bytes]),
+        client: &Client,
+    ) -> Result<Response, Refusal> {
+        let asked = Asked::read(&whole.body, "get")?;
+        let mut parts: BTreeMap<_, Vec<usize>> = BTreeMap::new();
+        for (row, key) in keys.iter().enumerate() {
+            let at = self.tables.keys_read_at(topic, std::slice::from_ref(key));
+            parts.entry(at).or_default().push(row);
+        }
+        let mut found: Vec<Option<Box<RawValue>>> = vec![None; keys.len()];
+        // One after the other: an answer holds room in the client's budget until it is read.
+        for rows in parts.into_values() {
+            let part = Whole {
+                head: whole.head.clone(),
+                body: asked.with_rows(&rows),
+            };
+            let keys = rows.iter().map(|row| keys[*row].clone()).collect();
+            let route = Route::Read(topic.to_owned(), Some(keys));
+            let answered = self.find_who_answers(&part, &route, client).await?;
+            if !answered.status().is_success() {
+                return Ok(answered);
+            }
+            let broken = |error: String| Error::Unavailable(format!("a node's answer broke off: {error}: try again"));
+            let text = axum::body::to_bytes(answered.into_body(), MOST_ANSWERED).await;
+            let page = serde_json::from_slice::<Page>(&text.map_err(|error| broken(error.to_string()))?);
+            let page = page.map_err(|error| broken(error.to_string()))?;
+            rows.into_iter()
+                .zip(page.rows)
+                .for_each(|(row, it)| found[row] = Some(it));
+        }
+        let room = in_time(async { Ok(client.room().await) }).await?;
+        Ok(answer::json_text(room.body(first_page(&found).into())))
+    }
+}
+
+/// The answer to a multi-get. It may end before the last key, and the client then asks for the rest.
+#[derive(serde::Deserialize)]
+struct Page {
+    rows: Vec<Box<RawValue>>,
+}
+
+/// The rows up to the first key that a truncated part has not answered: `null` there would say that the row does not exist.
+fn first_page(found: &[Option<Box<RawValue>>]) -> String {
+    let (mut rows, mut bytes) = (Vec::new(), 0);
+    for row in found.iter().map_while(Option::as_ref) {
+        if bytes >= each::PAGE_BYTES {
+            break;
+        }
+        bytes += row.get().len();
+        rows.push(row.get());
+    }
+    format!("{{\"rows\":[{}]}}\n", rows.join(","))
 }
 
 impl Route {
@@ -220,16 +296,18 @@ impl Route {
                 )
             }
             Path::Table(topic) if *method == Method::POST => match parsed(body, each::Asked::read).await?.touches() {
-                Touched::Read => Route::Read(topic),
+                Touched::Keys(keys) => Route::Read(topic, Some(keys)),
+                Touched::Read => Route::Read(topic, None),
+                Touched::Stats => Route::Stats(topic),
                 Touched::Written(keys) => Route::Written(topic, keys),
                 Touched::Whole => Route::Whole(topic),
                 Touched::Nothing => Route::Any,
             },
             Path::Table(topic) => match query(whole.head.uri.query())?.iter().any(|(name, _)| name == "stats") {
-                true => Route::Whole(topic),
-                false => Route::Read(topic),
+                true => Route::Stats(topic),
+                false => Route::Read(topic, None),
             },
-            Path::Row(topic, _) if is_read => Route::Read(topic),
+            Path::Row(topic, key) if is_read => Route::Read(topic, Some(vec![key.into()])),
             Path::Row(topic, key) => Route::Written(topic, vec![key.into()]),
             Path::Tables | Path::Cluster | Path::Elsewhere => Route::Any,
         })
@@ -239,7 +317,9 @@ impl Route {
     fn served(&self, tables: &Tables) -> Result<ServedAt> {
         match self {
             Route::Any => Ok(ServedAt::Here),
-            Route::Read(topic) => Ok(tables.read_at(topic)),
+            Route::Read(topic, Some(keys)) => Ok(tables.keys_read_at(topic, keys)),
+            Route::Read(topic, None) => Ok(tables.read_at(topic)),
+            Route::Stats(topic) => Ok(tables.stats_at(topic)),
             Route::Whole(topic) => Ok(tables.led_at_first(topic)),
             Route::Written(topic, keys) => match keys.first() {
                 Some(key) => Ok(tables.written_at(topic, key).unwrap_or(ServedAt::Here)),
@@ -255,36 +335,39 @@ impl Route {
     }
 
     /// Why nobody answers.
-    fn no_node(&self) -> String {
+    fn no_node(&self, tables: &Tables) -> String {
         match self {
-            Route::Read(topic) => format!(
-                "no node that runs has a replica of each partition of {topic}, or none answers for now: try again when more nodes run"
-            ),
+            Route::Read(topic, keys) => tables.why_unreadable(topic, keys.as_deref()),
+            Route::Stats(topic) => tables.why_unreadable(topic, None),
             _ => "no node leads the partition of these rows for now: a majority of its replicas has to run".to_owned(),
         }
     }
 }
 
-/// A request with rows that are written, each for itself.
+/// A request with a list of rows, each of which is read or written for itself.
 struct Asked {
     /// What else is said.
     fields: BTreeMap<String, Box<RawValue>>,
-    writes: Vec<Box<RawValue>>,
+    /// The name of the list.
+    list: &'static str,
+    rows: Vec<Box<RawValue>>,
 }
 
 impl Asked {
-    fn read(body: &[u8]) -> Result<Self> {
+    fn read(body: &[u8], list: &'static str) -> Result<Self> {
         let unreadable = |error: serde_json::Error| Error::invalid(error.to_string());
         let mut fields: BTreeMap<String, Box<RawValue>> = serde_json::from_slice(body).map_err(unreadable)?;
-        let writes = fields.remove("writes").ok_or_else(|| Error::invalid("no writes"))?;
-        let writes = serde_json::from_str(writes.get()).map_err(unreadable)?;
-        Ok(Asked { fields, writes })
+        let rows = fields
+            .remove(list)
+            .ok_or_else(|| Error::invalid(format!("no {list}")))?;
+        let rows = serde_json::from_str(rows.get()).map_err(unreadable)?;
+        Ok(Asked { fields, list, rows })
     }
 
     /// The same request with these rows alone.
-    fn with_writes(&self, rows: &[usize]) -> Bytes {
-        let writes: Vec<_> = rows.iter().map(|row| self.writes[*row].get()).collect();
-        let mut text = format!("{{\"writes\":[{}]", writes.join(","));
+    fn with_rows(&self, rows: &[usize]) -> Bytes {
+        let rows: Vec<_> = rows.iter().map(|row| self.rows[*row].get()).collect();
+        let mut text = format!("{{\"{}\":[{}]", self.list, rows.join(","));
         for (name, value) in &self.fields {
             text.push_str(&format!(",{}:{}", serde_json::Value::from(name.as_str()), value.get()));
         }
@@ -323,14 +406,22 @@ mod tests {
     fn a_request_is_taken_apart_by_its_rows() {
         let body =
             br#"{"values":"json","writes":[{"key":"a","put":{"n": 1}},{"key":"b","delete":true},{"key":"c","add":1}]}"#;
-        let asked = Asked::read(body).unwrap();
-        let part = asked.with_writes(&[2, 0]);
+        let asked = Asked::read(body, "writes").unwrap();
+        let part = asked.with_rows(&[2, 0]);
         let part: serde_json::Value = serde_json::from_slice(&part).unwrap();
         let expected =
             serde_json::json!({"values": "json", "writes": [{"key": "c", "add": 1}, {"key": "a", "put": {"n": 1}}]});
         assert_eq!(part, expected);
-        let read = each::Asked::read(&asked.with_writes(&[1])).unwrap();
+        let read = each::Asked::read(&asked.with_rows(&[1])).unwrap();
         assert_eq!(read.touches(), Touched::Written(vec![Bytes::from_static(b"b")]));
+    }
+
+    #[test]
+    fn a_merged_page_ends_before_the_first_unanswered_key() {
+        let page: Page = serde_json::from_str(r#"{"rows":[{"key":"a"},null,{"key":"d"}]}"#).unwrap();
+        let mut found: Vec<_> = page.rows.into_iter().map(Some).collect();
+        found.insert(2, None);
+        assert_eq!(first_page(&found), "{\"rows\":[{\"key\":\"a\"},null]}\n");
     }
 
     #[test]

@@ -95,6 +95,18 @@ impl Asked {
         reads.chain(writes).chain(searches)
     }
 
+    /// One of its tables, limited to the keys that it uses there.
+    pub(super) fn scoped(&self, topic: Topic) -> Topic {
+        let rows = self.rows().filter(|(name, _)| *name == topic.name());
+        match rows
+            .map(|(_, key)| key.map(Bytes::copy_from_slice))
+            .collect::<Option<Vec<_>>>()
+        {
+            Some(keys) => topic.for_keys(keys),
+            None => topic,
+        }
+    }
+
     /// Those that it writes, in their order.
     pub(super) fn written(&self) -> impl Iterator<Item = (&str, &[u8])> {
         self.writes.iter().map(|write| (&*write.topic, write.key.as_bytes()))

@@ -1,14 +1,15 @@
 //! Which node of a cluster does a command: the one that leads the partition of its keys. Others pass it on, and wait while a leader is
-//! elected. What has keys in several partitions is done by any node that has the table ([`apart`](super::apart)).
+//! elected. What has keys in several partitions is done by any node ([`apart`](super::apart)).
 
 use std::borrow::Cow;
+use std::cell::LazyCell;
 use std::slice;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use model::{Error, Values};
 use redis_commands::layout::stored;
-use tables::ServedAt;
+use tables::{ServedAt, Topic};
 
 use super::aside::has_lua;
 use super::commands::{Command, Does};
@@ -22,6 +23,8 @@ use super::session::{Queue, Watched};
 
 /// Before it is looked again who leads.
 pub(super) const PAUSE: Duration = Duration::from_millis(25);
+/// How long a command on all keys waits for a node that has all partitions.
+const NO_REPLICA_WAIT: Duration = Duration::from_secs(3);
 /// So many commands are passed on at once.
 const AT_ONCE: usize = 1_000;
 
@@ -31,13 +34,15 @@ const IN_DOUBT: &str =
 const NOBODY_LEADS: &str = "ERR no node leads the partition of this key for now: a majority of its replicas has to run";
 
 /// Who does commands that follow each other.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug)]
 struct Run {
     at: ServedAt,
     /// So many of them.
     count: usize,
     /// It is one, whose keys lie in several partitions.
     is_apart: bool,
+    /// Their keys; `None` if a script is among them, which may use others.
+    keys: Option<Vec<Bytes>>,
 }
 
 impl Runner {
@@ -62,7 +67,7 @@ impl Runner {
                         return 1;
                     }
                 }
-                ServedAt::Here => match self.turn(&Asked::Commands(commands, first), run.count, out).await {
+                ServedAt::Here => match self.turn_here(&Asked::Commands(commands, first), run, out).await {
                     // What is not committed yet only its leader knows, and this may read rows of other leaders, too.
                     0 => self.settle(out).await,
                     done => return done,
@@ -105,7 +110,14 @@ impl Runner {
                     }
                 }
                 ServedAt::Here => {
-                    if self.turn(&Asked::Exec(queue, watched), 1, out).await > 0 {
+                    let has_script = queue.commands.iter().any(|(command, _)| command.is_script());
+                    let run = Run {
+                        at,
+                        count: 1,
+                        is_apart,
+                        keys: (!has_script).then_some(keys),
+                    };
+                    if self.turn_here(&Asked::Exec(queue, watched), run, out).await > 0 {
                         return;
                     }
                 }
@@ -146,6 +158,37 @@ impl Runner {
         }
     }
 
+    /// Takes a turn that depends only on the partitions of its keys.
+    async fn turn_here(&mut self, asked: &Asked<'_>, run: Run, out: &mut Replies) -> usize {
+        let Some(keys) = run.keys.filter(|keys| !keys.is_empty()) else {
+            return self.turn(asked, run.count, out).await;
+        };
+        let whole = self.limit_to(keys);
+        let done = self.turn(asked, run.count, out).await;
+        self.session.topic = whole;
+        done
+    }
+
+    /// Watches keys whose partitions this node has.
+    async fn watch_here(&mut self, keys: &[Bytes]) -> Result<(), Halt> {
+        let whole = self.limit_to(self.stored_keys(keys.iter()));
+        let watched = self.watch(keys).await;
+        self.session.topic = whole;
+        watched
+    }
+
+    /// Limits the session's table to some keys, and returns the one to restore afterwards.
+    fn limit_to(&mut self, keys: Vec<Bytes>) -> Topic {
+        let limited = self.session.topic.clone().for_keys(keys);
+        std::mem::replace(&mut self.session.topic, limited)
+    }
+
+    /// The node that can read the keys that a client has named.
+    fn read_at(&self, keys: &[Bytes]) -> ServedAt {
+        let keys = self.stored_keys(keys.iter());
+        self.inner.tables.keys_read_at(self.session.topic.name(), &keys)
+    }
+
     /// Gives another node's answer to a transaction. If that was done, so is here what it says about this connection.
     async fn answer_exec(&mut self, queue: &Queue, answer: &[u8], out: &mut Replies) {
         let Some(answers) = elements(answer, queue.commands.len()) else {
@@ -182,6 +225,11 @@ impl Runner {
                         return true;
                     }
                 }
+                ServedAt::Nowhere if begun.elapsed() > NO_REPLICA_WAIT => {
+                    let reason = self.inner.tables.why_unreadable(self.session.topic.name(), None);
+                    out.error(&told(&Error::Unavailable(reason)));
+                    return true;
+                }
                 ServedAt::Nowhere => {}
             }
             if self.session.quits || self.is_late(begun, out) {
@@ -191,19 +239,23 @@ impl Runner {
         }
     }
 
-    /// Watches keys. Where this node lacks some of the table, another one tells which states they have.
+    /// Watches keys. Where this node lacks their partitions, another one tells which states they have.
     pub(super) async fn watch_in_cluster(&mut self, keys: &[Bytes], out: &mut Replies) -> Result<(), Halt> {
         let begun = Instant::now();
-        for keys in keys.chunks(AT_ONCE) {
+        let at_once = match self.read_at(keys) {
+            ServedAt::Nowhere => 1,
+            _ => AT_ONCE,
+        };
+        for keys in keys.chunks(at_once) {
             let asked: Vec<_> = keys
                 .iter()
                 .map(|key| [Bytes::from_static(OFFSET), key.clone()])
                 .collect();
             let asked: Vec<&[Bytes]> = asked.iter().map(|words| &words[..]).collect();
             loop {
-                match self.inner.tables.read_at(self.session.topic.name()) {
+                match self.read_at(keys) {
                     ServedAt::Here => {
-                        self.watch(keys).await?;
+                        self.watch_here(keys).await?;
                         break;
                     }
                     ServedAt::Node(node) => {
@@ -227,7 +279,7 @@ impl Runner {
     /// Keeps in mind which states keys have, as another node has answered.
     fn watch_as_told(&mut self, keys: &[Bytes], answers: &[Bytes]) -> Result<(), Halt> {
         let session = &mut self.session;
-        let escapes = session.topic.values() == Values::Bytes;
+        let escapes = session.topic.clone().apart().values() == Values::Bytes;
         for (key, answer) in keys.iter().zip(answers) {
             let answer = answer.trim_ascii_end();
             let Some(offset) = answer.strip_prefix(b":").and_then(number::whole) else {
@@ -245,11 +297,11 @@ impl Runner {
 
     /// Tells another node which state a key has, for a client there that watches it.
     pub(super) async fn tell_offset(&mut self, key: &Bytes, out: &mut Replies) {
-        if self.inner.tables.read_at(self.session.topic.name()) != ServedAt::Here {
+        if self.read_at(slice::from_ref(key)) != ServedAt::Here {
             self.refuse(out);
             return;
         }
-        let watched = self.watch(slice::from_ref(key)).await;
+        let watched = self.watch_here(slice::from_ref(key)).await;
         // It is watched there, and not here.
         let found = std::mem::take(&mut self.session.watched).keys.pop();
         match watched {
@@ -265,6 +317,7 @@ impl Runner {
             at: ServedAt::Here,
             count: 0,
             is_apart: false,
+            keys: Some(Vec::new()),
         };
         for place in first..commands.len().min(first + AT_ONCE) {
             let words = commands.get(place);
@@ -272,13 +325,18 @@ impl Runner {
             if !command.is_on_rows() || run.count > 0 && command.blocks() {
                 break;
             }
-            match self.served(command, words) {
+            let keys = self.keys(command, words);
+            match self.served(command, &keys) {
                 Ok(served) if run.count == 0 => (run.at, run.is_apart) = served,
                 Ok((at, false)) if at == run.at && !run.is_apart => {}
                 Err(error) if run.count == 0 => return Err(error),
                 _ => break,
             }
             run.count += 1;
+            match &mut run.keys {
+                Some(all) if !command.is_script() => all.extend(keys),
+                all => *all = None,
+            }
         }
         run.count = run.count.max(1);
         Ok(run)
@@ -290,37 +348,45 @@ impl Runner {
             // It may use keys that it does not name: some leader has to run it.
             return vec![Bytes::from_static(b"script")];
         }
+        self.stored_keys(command.keys(words))
+    }
+
+    fn stored_keys<'k>(&self, keys: impl Iterator<Item = &'k Bytes>) -> Vec<Bytes> {
         // The table may not have been looked at here.
-        let has_zero = command.keys(words).any(|key| key.contains(&0));
-        let escapes = has_zero && self.session.topic.clone().apart().values() == Values::Bytes;
-        command
-            .keys(words)
-            .map(|key| stored(key, escapes).into_owned())
+        let escapes = LazyCell::new(|| self.session.topic.clone().apart().values() == Values::Bytes);
+        keys.map(|key| stored(key, key.contains(&0) && *escapes).into_owned())
             .collect()
     }
 
-    /// Who does a command on rows, and whether they lie apart.
-    fn served(&self, command: &Command, words: &[Bytes]) -> Result<(ServedAt, bool), Error> {
-        let (tables, keys) = (&self.inner.tables, self.keys(command, words));
-        match &keys[..] {
-            // Reads see any partition from there, as long as no transaction goes over several.
-            [first, ..] if keys.len() == 1 || !command.flags.contains(&"write") && !tables.have_spread() => {
-                Ok((tables.written_at(self.session.topic.name(), first)?, false))
-            }
-            keys => self.served_together(keys),
+    /// Who does a command on the rows of these keys, and whether they lie apart.
+    fn served(&self, command: &Command, keys: &[Bytes]) -> Result<(ServedAt, bool), Error> {
+        let (tables, topic) = (&self.inner.tables, self.session.topic.name());
+        let together = match keys {
+            [key] => return Ok((tables.written_at(topic, key)?, false)),
+            keys => self.served_together(keys)?,
+        };
+        if !together.1 || command.flags.contains(&"write") || tables.have_spread() {
+            return Ok(together);
         }
+        // Replicas can be read as long as no transaction goes over several partitions. A script may write, so it runs at a leader.
+        let at = match command.is_script() {
+            true => tables.written_at(topic, &keys[0])?,
+            false => tables.keys_read_at(topic, keys),
+        };
+        let lacks_some = match at {
+            ServedAt::Here => tables.keys_read_at(topic, keys) != ServedAt::Here,
+            ServedAt::Node(_) => false,
+            ServedAt::Nowhere => true,
+        };
+        Ok(if lacks_some { together } else { (at, false) })
     }
 
     fn served_together(&self, keys: &[Bytes]) -> Result<(ServedAt, bool), Error> {
         let (tables, topic) = (&self.inner.tables, self.session.topic.name());
-        if keys.is_empty() {
-            // Nothing is asked of the table, but a turn needs one.
-            return Ok((tables.read_at(topic), false));
-        }
         Ok(
             match tables.written_together_at(keys.iter().map(|key| (topic, Some(&key[..]))))? {
                 Some(at) => (at, false),
-                None => (tables.read_at(topic), true),
+                None => (ServedAt::Here, true),
             },
         )
     }

@@ -52,17 +52,15 @@ pub(super) async fn rows(inside: &Inside, node: i32, name: &str, values: Values,
     let mut remote = Remote { sender, path, values };
     if let Some(key) = &find.key {
         let asked = json!({"get": [{"base64": BASE64_STANDARD.encode(key)}]});
-        let (is_refused, body) = remote.ask(&asked).await?;
+        let body = remote.ask(&asked).await?;
         let text = to_bytes(body, MOST_BYTES).await.map_err(unavailable)?;
-        // No row has what is no key of this table.
-        let rows = if is_refused { Vec::new() } else { page(&text, values)?.0 };
-        return Ok(stream::iter([Ok(rows)]).boxed());
+        return Ok(stream::iter([Ok(page(&text, values)?.0)]).boxed());
     }
     let (condition, arguments) = find.condition.with_arguments();
     let mut asked = json!({"where": condition, "arg": arguments, "scan": true, "limit": find.limit});
     if find.order.is_empty() {
         asked["all"] = true.into();
-        let lines = remote.ask(&json!({ "find": asked })).await?.1.into_data_stream();
+        let lines = remote.ask(&json!({ "find": asked })).await?.into_data_stream();
         return Ok(stream::try_unfold((remote, lines, Vec::new()), next_lines).boxed());
     }
     asked["order"] = Order::text(&find.order).into();
@@ -71,8 +69,8 @@ pub(super) async fn rows(inside: &Inside, node: i32, name: &str, values: Values,
 }
 
 impl Remote {
-    /// The answer, and whether it says that the question is wrong.
-    async fn ask(&mut self, asked: &Value) -> Result<(bool, Body)> {
+    /// The body of the answer, which may be an error.
+    async fn ask(&mut self, asked: &Value) -> Result<Body> {
         let request = Request::post(&self.path).header(header::HOST, "weir");
         let request = request.body(Body::from(asked.to_string())).map_err(unavailable)?;
         let silent = |error| {
@@ -82,10 +80,7 @@ impl Remote {
         };
         self.sender.ready().await.map_err(silent)?;
         let answer = self.sender.send_request(request).await.map_err(silent)?;
-        Ok((
-            matches!(answer.status().as_u16(), 400 | 413),
-            Body::new(answer.into_body()),
-        ))
+        Ok(Body::new(answer.into_body()))
     }
 }
 
@@ -93,7 +88,7 @@ type Paging = (Remote, Option<Value>);
 
 async fn next_page((mut remote, asked): Paging) -> Result<Option<(Vec<Record>, Paging)>> {
     let Some(mut asked) = asked else { return Ok(None) };
-    let (_, body) = remote.ask(&json!({ "find": asked })).await?;
+    let body = remote.ask(&json!({ "find": asked })).await?;
     let (rows, next) = page(&to_bytes(body, MOST_BYTES).await.map_err(unavailable)?, remote.values)?;
     let left = asked["limit"]
         .as_u64()

@@ -4,7 +4,7 @@ use std::mem;
 use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
-use model::{AsStored, Condition, Error, Find, KvRow, Matcher, Values};
+use model::{AsStored, Condition, Find, KvRow, Matcher, Values};
 use sql::{Chunks, Record, Result};
 use tables::{Tables, Topic, block_on};
 use tokio::sync::mpsc;
@@ -19,7 +19,10 @@ const CHUNK_BYTES: usize = 2 << 20;
 type Read = Result<Option<Vec<Record>>>;
 
 pub(super) async fn rows(tables: Arc<Tables>, name: &str, find: Find) -> Result<Chunks> {
-    let topic = Topic::new(tables, name, Values::Json, Vec::new());
+    let mut topic = Topic::new(tables, name, Values::Json, Vec::new());
+    if let Some(key) = &find.key {
+        topic = topic.for_keys([bytes::Bytes::copy_from_slice(key)]);
+    }
     let topic = topic.as_of_now().await.map_err(unavailable)?;
     let (sender, chunks) = mpsc::channel(1);
     tokio::task::spawn_blocking(move || {
@@ -45,11 +48,8 @@ async fn next(mut chunks: mpsc::Receiver<Read>) -> Result<Option<(Vec<Record>, m
 async fn read(topic: &Topic, mut find: Find, out: &mut Out) -> model::Result<()> {
     let shape = || AsStored::new(topic.values(), Default::default());
     if let Some(key) = &find.key {
-        match topic.get(key).await {
-            Ok(Some(row)) => _ = out.push(row),
-            // No row has what is no key of this table.
-            Ok(None) | Err(Error::Invalid { .. } | Error::TooLarge { .. }) => {}
-            Err(error) => return Err(error),
+        if let Some(row) = topic.get(key).await? {
+            out.push(row);
         }
     } else if !find.order.is_empty() {
         find.most_bytes = CHUNK_BYTES;

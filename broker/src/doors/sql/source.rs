@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use client::admin::OffsetSpec;
 use client::consume::{Consumer, FetchOptions, Position};
 use futures_util::{StreamExt, stream};
@@ -136,16 +137,16 @@ impl Source for Seen {
         listed.map(|topic| self.described(&image, topic)).collect()
     }
 
-    async fn topic(&self, name: &str) -> Option<Topic> {
+    async fn topic(&self, name: &str) -> Result<Option<Topic>> {
         if !self.may_describe(name) {
-            return None;
+            return Ok(None);
         }
         if !self.all.rights.exists(name) {
             // Another node may have made it just now: this waits for the newest metadata.
-            let _ = self.all.tables.find(name).await;
+            self.all.tables.know_newest().await.map_err(unavailable)?;
         }
         let image = self.all.rights.image();
-        image.topic(name).map(|topic| self.described(&image, topic))
+        Ok(image.topic(name).map(|topic| self.described(&image, topic)))
     }
 
     fn may_read(&self, name: &str, audits: bool) -> Result<()> {
@@ -183,20 +184,30 @@ impl Source for Seen {
         ) = (self.all.clone(), topic.name.clone());
         let chunks = match wanted {
             Wanted::Records(offsets) => self.records(&name, offsets).await?,
-            Wanted::Rows(find) => match tables.read_at(&name) {
-                ServedAt::Here => here::rows(tables, &name, *find).await?,
-                ServedAt::Node(node) => {
-                    let values = tables::Layout::of(&rights.image(), &name).values;
-                    elsewhere::rows(&inside, node, &name, values, *find).await?
+            Wanted::Rows(find) => {
+                let layout = tables::Layout::of(&rights.image(), &name);
+                let key = find.key.as_ref().map(|key| [Bytes::copy_from_slice(key)]);
+                match reader(&tables, &name, key.as_ref().map(|key| &key[..]))? {
+                    // No row has a key that is invalid for its table.
+                    _ if find.key.as_ref().is_some_and(|key| layout.keys.stored(key).is_err()) => {
+                        stream::empty().boxed()
+                    }
+                    None => here::rows(tables, &name, *find).await?,
+                    Some(node) => elsewhere::rows(&inside, node, &name, layout.values, *find).await?,
                 }
-                ServedAt::Nowhere => {
-                    return Err(unavailable(format!("no node that runs has all partitions of {name}")));
-                }
-            },
+            }
         };
         let visitor = self.visitor.clone();
         let allowed = chunks.map(move |chunk| may_read(&rights, &visitor, &name, true).and(chunk));
         Ok(allowed.boxed())
+    }
+}
+
+/// The other node that has to read these keys, or the whole table; `None` if this one can.
+fn reader(tables: &Tables, name: &str, keys: Option<&[Bytes]>) -> Result<Option<i32>> {
+    match keys.map_or_else(|| tables.read_at(name), |keys| tables.keys_read_at(name, keys)) {
+        ServedAt::Nowhere => Err(unavailable(tables.why_unreadable(name, keys))),
+        at => Ok(at.node()),
     }
 }
 
