@@ -72,6 +72,7 @@ use leading::LeadingArgs;
 pub use cluster::health::facts_of;
 pub use cluster::judge::{Facts, Finding, Severity, judge, told_together};
 pub use cluster::status::{Node as NodeStatus, Status};
+pub use cluster::tables::table_findings;
 pub use group::progress::{Offset as GroupOffset, Reached, lag_of};
 
 pub use self::adopt::AdoptArgs;

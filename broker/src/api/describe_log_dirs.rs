@@ -3,12 +3,13 @@
 //!
 //! A partition that is out of service says why, in a tagged field of our own ([`node::trouble`]); the first directory has
 //! that field for the metadata log. Unlike Kafka's, a directory that is offline lists its partitions. The lag of a copy is counted in
-//! whole segments.
+//! whole segments. Another tagged field of the first directory lists the tables that cannot be loaded ([`TABLES_TAG`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use client::admin::{TABLES_TAG, TableProblem};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
@@ -22,6 +23,7 @@ use crate::connection::{Outcome, Request};
 use crate::wire::codec_gaps::describe_log_dirs;
 use node::dirs::LogDir;
 use node::{Node, Trouble, tagged_strays, trouble};
+use tables::Tables;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body = match describe_log_dirs::decode(&request.body, request.header.api_version) {
@@ -54,13 +56,40 @@ fn answer(context: &Context, request: &Request, body: &DescribeLogDirsRequest) -
     let node = &context.node;
     let mut topics = contents(node, asked.as_ref());
     let describe = |dir: &Arc<LogDir>| describe(node, dir, topics.remove(&Arc::as_ptr(dir)).unwrap_or_default());
-    let results: Vec<_> = node.log_dirs().iter().map(describe).collect();
+    let mut results: Vec<_> = node.log_dirs().iter().map(describe).collect();
+    let problems = context
+        .tables()
+        .map(|tables| table_problems(&tables))
+        .unwrap_or_default();
+    if let Some(first) = results.first_mut().filter(|_| !problems.is_empty()) {
+        let tagged = TableProblem::encode(&problems);
+        first.unknown_tagged_fields.insert(TABLES_TAG, tagged);
+    }
     let cordoned: Vec<bool> = node.log_dirs().iter().map(|dir| node.is_cordoned(dir)).collect();
     let failed = results.iter().any(|result| result.error_code != 0);
     let response = DescribeLogDirsResponse::default().with_results(results);
     describe_log_dirs::encode(&request.header, &response, &cordoned)
         .map(|response| response.failed(failed))
         .into()
+}
+
+impl Context {
+    /// The tables, while the broker serves them.
+    pub(crate) fn tables(&self) -> Option<Arc<Tables>> {
+        self.tables.get()?.upgrade()
+    }
+}
+
+fn table_problems(tables: &Tables) -> Vec<TableProblem> {
+    let memory = tables.memory();
+    let full = memory.is_full().then(|| {
+        let (used, bound) = (memory.used(), memory.bound());
+        let reason = format!("tables take no new keys: they use {used} bytes of weir.tables.memory.bytes={bound}");
+        TableProblem::new(None, reason)
+    });
+    let closed = tables.closed().into_iter();
+    let closed = closed.map(|it| TableProblem::new(Some((it.topic, it.partition)), it.reason));
+    full.into_iter().chain(closed).collect()
 }
 
 /// The partitions in a directory, by the names of their topics.

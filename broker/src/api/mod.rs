@@ -244,6 +244,8 @@ pub struct Context {
     pub registry: OnceLock<Arc<Registry>>,
     /// The links from other clusters, once they run.
     pub links: OnceLock<Arc<link::Links>>,
+    /// The tables, once the doors are open.
+    pub(crate) tables: OnceLock<std::sync::Weak<tables::Tables>>,
     /// Ends the waiting of fetches.
     patience: Patience,
     producer_ids: ProducerIds,
@@ -294,6 +296,7 @@ impl Context {
             entrances: OnceLock::new(),
             registry: OnceLock::new(),
             links: OnceLock::new(),
+            tables: OnceLock::new(),
             patience: Patience::default(),
             producer_ids: ProducerIds::default(),
             heavy_batches: Arc::default(),

@@ -8,7 +8,7 @@ use client::admin::{OffsetSpec, Topic, TopicPartition};
 use client::{ClientError, Cluster};
 
 use super::Console;
-use crate::cli::{Facts, Finding, Status, facts_of, judge};
+use crate::cli::{Facts, Finding, Status, facts_of, judge, table_findings};
 use crate::doors::http::standing_as_json;
 
 /// Two surveys that lie further apart say nothing of how fast records come now.
@@ -109,6 +109,8 @@ async fn take(console: &Console, client: &Cluster, before: Option<Arc<Survey>>) 
     };
     facts.status = judged;
     let mut findings = judge(&facts);
+    findings.extend(table_findings(client, &facts).await);
+    findings.sort();
     // Tools are told of advertised addresses, by which nodes do not reach each other.
     for finding in findings.iter_mut().filter(|it| it.kind == "broker_unreachable") {
         finding.detail = format!("it does not answer node {}", console.node_id);

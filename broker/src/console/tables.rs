@@ -49,7 +49,7 @@ struct Row<'a> {
 
 pub(super) async fn rows(visit: &Visit, asked: &Asked) -> Result<Value, Refusal> {
     let name = asked.name()?;
-    visit.topic(Operation::Read, name)?;
+    visit.topic(Operation::Read, name).await?;
     if !visit.is_table(name) {
         return Err(Refusal::invalid(format!(
             "the topic '{name}' is no table: it becomes one by `weir config set cleanup.policy=compact kv.enable=true --topic {name}`. \

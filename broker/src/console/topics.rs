@@ -50,7 +50,7 @@ pub(super) async fn list(visit: &Visit, asked: &Asked) -> Result<Value, Refusal>
 
 pub(super) async fn get(visit: &Visit, asked: &Asked) -> Result<Value, Refusal> {
     let (name, client) = (asked.name()?, &visit.client);
-    visit.topic(Operation::Describe, name)?;
+    visit.topic(Operation::Describe, name).await?;
     let topic = client.topic(name).await?;
     let begins = offsets(client, partitions(&topic), OffsetSpec::Earliest).await?;
     let ends = offsets(client, partitions(&topic), OffsetSpec::Latest).await?;

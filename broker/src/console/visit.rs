@@ -83,9 +83,17 @@ impl Visit {
     }
 
     /// A topic that the visitor has named. Whether it exists is only told to who may do this with it.
-    pub(super) fn topic(&self, operation: Operation, name: &str) -> Result<Arc<Topic>, Refusal> {
+    pub(super) async fn topic(&self, operation: Operation, name: &str) -> Result<Arc<Topic>, Refusal> {
         self.needs(operation, ResourceType::Topic, name)?;
-        let topic = self.console.context.node.image().topic(name).cloned();
+        let context = &self.console.context;
+        if context.node.image().topic(name).is_none()
+            && let Some(tables) = context.tables()
+        {
+            // It may have been created through another node.
+            let confirmed = tables.know_newest().await;
+            confirmed.map_err(|error| Refusal::unavailable(error.to_string()))?;
+        }
+        let topic = context.node.image().topic(name).cloned();
         topic.ok_or_else(|| Refusal::missing(format!("there is no topic '{name}'")))
     }
 

@@ -46,6 +46,7 @@ impl Doors<'_> {
         let inside = self.inside();
         let registry = Registry::new(context, inside.clone());
         let _ = context.registry.set(registry.clone());
+        let _ = context.tables.set(Arc::downgrade(tables));
         tables.set_value_check(registry.clone());
         let admin_paths = self.admin_paths(&registry, &inside);
         let sql = Arc::new(Sql::new(

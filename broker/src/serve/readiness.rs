@@ -8,6 +8,7 @@ use crate::coordinator::{Coordinators, Service};
 use crate::machine::Machine;
 use crate::{group, transaction};
 use node::{Node, Partition, Trouble, TroubleKind};
+use tables::Tables;
 
 /// How long a node of a cluster waits after its start for all of its partitions to have a leader.
 const STARTUP_GRACE: Duration = Duration::from_secs(10);
@@ -21,6 +22,7 @@ pub(super) struct NodeReadiness {
     started: Instant,
     node: Arc<Node>,
     coordinators: Arc<Coordinators>,
+    tables: Option<Arc<Tables>>,
 }
 
 impl NodeReadiness {
@@ -29,7 +31,14 @@ impl NodeReadiness {
             started: Instant::now(),
             node,
             coordinators,
+            tables: None,
         }
+    }
+
+    /// Also lists the tables that cannot be loaded. The broker stays ready: their topics and all other tables serve.
+    pub(super) fn with_tables(mut self, tables: Arc<Tables>) -> Self {
+        self.tables = Some(tables);
+        self
     }
 
     /// Whether a replicated partition, or the metadata, has a leader.
@@ -68,6 +77,14 @@ impl Readiness for NodeReadiness {
             } else {
                 report.waiting_for = Some(format!("{partition} has no leader yet"));
             }
+        }
+        for closed in self.tables.iter().flat_map(|tables| tables.closed()) {
+            report.troubled.push(TroubledPartition {
+                word: "table_closed",
+                topic: closed.topic,
+                partition: closed.partition,
+                reason: closed.reason,
+            });
         }
         if self.node.is_metadata_stale() {
             report.waiting_for = Some("other nodes have newer metadata".to_owned());

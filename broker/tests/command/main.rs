@@ -16,6 +16,7 @@ mod hints;
 mod metrics;
 mod no_rows;
 mod nodes;
+mod partial_tables;
 mod queries;
 mod records;
 mod redis;

@@ -12,6 +12,8 @@ mod replicate;
 mod spare;
 #[doc(hidden)]
 pub(super) mod status;
+#[doc(hidden)]
+pub(super) mod tables;
 mod upgrade;
 
 use clap::{Args, Subcommand};

@@ -129,7 +129,7 @@ impl Cluster {
     }
 
     /// `None` where the broker does not serve it.
-    async fn log_dirs_of(
+    pub(super) async fn log_dirs_of(
         &self,
         broker: i32,
         request: &DescribeLogDirsRequest,

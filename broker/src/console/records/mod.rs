@@ -56,17 +56,24 @@ impl Cursor {
 
 pub(super) async fn page(visit: &Visit, asked: &Asked) -> Result<Value, Refusal> {
     let name = asked.name()?;
-    let partitions = partitions(visit, asked)?;
+    let partitions = partitions(visit, asked).await?;
     let sieve = Sieve::for_list(asked.text("search"))?;
     let most = visit.allowance()?.min(MOST_READ);
-    let (begins, ends) = bounds(visit, name, &partitions).await?;
+    let (begins, mut ends) = bounds(visit, name, &partitions).await?;
     let (cursor, above) = (Cursor::read(asked.text("cursor")), Cursor::read(asked.text("above")));
     let (time, offset) = (asked.number::<i64>("time")?, asked.number::<i64>("offset")?);
     let is_forward = time.is_some() || offset.is_some();
-    let at_time = match time.filter(|_| cursor.is_none()) {
-        Some(time) => offsets(&visit.client, ends.keys().cloned(), OffsetSpec::Time(time)).await?,
-        None => Offsets::new(),
-    };
+    let mut at_time = Offsets::new();
+    if let Some(time) = time.filter(|_| cursor.is_none()) {
+        let asked: Vec<_> = ends.keys().map(|it| (it.clone(), OffsetSpec::Time(time))).collect();
+        for (partition, offset) in visit.client.offsets_at_hand(&asked).await? {
+            match offset {
+                Ok(offset) => at_time.extend(offset.map(|offset| (partition, offset))),
+                // It is listed as missing, not as having no record after that time.
+                Err(_) => _ = ends.remove(&partition),
+            }
+        }
+    }
     let (mut lanes, mut missing) = (Vec::new(), Vec::new());
     let kept = |cursor: &Option<Cursor>| {
         let each = (0..partitions.len()).map(|place| cursor.as_ref()?.get(place));
@@ -114,7 +121,7 @@ pub(super) async fn page(visit: &Visit, asked: &Asked) -> Result<Value, Refusal>
 
 /// One record, with all of it that can be shown.
 pub(super) async fn one(visit: &Visit, asked: &Asked) -> Result<Value, Refusal> {
-    let (name, partitions) = (asked.name()?, partitions(visit, asked)?);
+    let (name, partitions) = (asked.name()?, partitions(visit, asked).await?);
     let (&[index], Some(offset)) = (&partitions[..], asked.number::<i64>("offset")?) else {
         return Err(Refusal::invalid("a record is named by its partition and its offset"));
     };
@@ -138,8 +145,8 @@ pub(super) async fn one(visit: &Visit, asked: &Asked) -> Result<Value, Refusal> 
 }
 
 /// The partitions that are asked for, of a topic that the visitor may read.
-fn partitions(visit: &Visit, asked: &Asked) -> Result<Vec<i32>, Refusal> {
-    let count = visit.topic(Operation::Read, asked.name()?)?.partitions.len();
+async fn partitions(visit: &Visit, asked: &Asked) -> Result<Vec<i32>, Refusal> {
+    let count = visit.topic(Operation::Read, asked.name()?).await?.partitions.len();
     match asked.number::<usize>("partition")? {
         Some(index) if index < count => Ok(vec![index as i32]),
         Some(index) => Err(Refusal::invalid(format!(

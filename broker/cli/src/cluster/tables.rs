@@ -1,0 +1,59 @@
+//! Health findings about tables: those that cannot be loaded, and full table memory.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use client::Cluster;
+use client::admin::TableProblem;
+
+use super::judge::{Facts, Finding, Severity};
+
+const MORE_MEMORY: &str = "raise weir.tables.memory.bytes and restart the broker, or delete rows, indexes or tables";
+const RETRY: &str =
+    "fix the cause and read the table: it is loaded again on request, after a lack of memory once a minute";
+
+/// Asks each broker that has answered before.
+pub async fn table_findings(cluster: &Cluster, facts: &Facts) -> Vec<Finding> {
+    let brokers: BTreeSet<i32> = facts.disks.dirs.iter().map(|dir| dir.broker).collect();
+    let mut findings = Vec::new();
+    for broker in brokers {
+        match cluster.table_problems(broker).await {
+            Ok(problems) => findings.extend(judge(broker, problems)),
+            Err(error) => {
+                let detail = format!("the state of its tables is unknown: {error}");
+                findings.push(problem("broker_unreachable", broker, detail, "look whether it runs"));
+            }
+        }
+    }
+    findings
+}
+
+/// One finding for each table, with the reason of its first partition.
+fn judge(broker: i32, problems: Vec<TableProblem>) -> Vec<Finding> {
+    let mut findings = BTreeMap::new();
+    for TableProblem { partition, reason, .. } in problems {
+        let Some((topic, index)) = partition else {
+            findings.insert(None, problem("table_memory_full", broker, reason, MORE_MEMORY));
+            continue;
+        };
+        let detail = format!("the table cannot be loaded on broker {broker}: {reason}");
+        let finding = findings.entry(Some(topic.clone())).or_insert_with(|| Finding {
+            topic: Some(topic),
+            ..problem("table_closed", broker, detail, RETRY)
+        });
+        finding.partitions.push(index);
+    }
+    findings.into_values().collect()
+}
+
+fn problem(kind: &str, broker: i32, detail: String, step: &str) -> Finding {
+    Finding {
+        severity: Severity::Problem,
+        kind: kind.to_owned(),
+        topic: None,
+        partitions: Vec::new(),
+        broker: Some(broker),
+        detail,
+        step: step.to_owned(),
+        cause: String::new(),
+    }
+}

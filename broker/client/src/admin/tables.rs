@@ -1,0 +1,67 @@
+//! What keeps tables from serving although their logs are in service. Weir reports it in a tagged field of DescribeLogDirs; Kafka and
+//! earlier releases report nothing.
+
+use bytes::Bytes;
+use kafka_protocol::messages::DescribeLogDirsRequest;
+
+use super::offsets::TopicPartition;
+use crate::cluster::Cluster;
+use crate::error::ClientError;
+
+/// The tagged field of a broker's first directory. It has one line of UTF-8 for each problem: topic, partition and reason, separated by
+/// tabs. Topic and partition are empty for a problem of all tables. It is absent if there is no problem.
+pub const TABLES_TAG: i32 = 10_020;
+
+/// A problem of the tables on one broker.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TableProblem {
+    /// The partition that cannot be loaded; `None` if the memory of all tables is full.
+    pub partition: Option<TopicPartition>,
+    /// What is wrong.
+    pub reason: String,
+}
+
+impl TableProblem {
+    /// See the fields.
+    pub fn new(partition: Option<TopicPartition>, reason: String) -> Self {
+        TableProblem { partition, reason }
+    }
+
+    /// The value of [`TABLES_TAG`].
+    pub fn encode(problems: &[TableProblem]) -> Bytes {
+        let line = |problem: &TableProblem| {
+            let reason = problem.reason.replace('\n', " ");
+            match &problem.partition {
+                Some((topic, index)) => format!("{topic}\t{index}\t{reason}\n"),
+                None => format!("\t\t{reason}\n"),
+            }
+        };
+        problems.iter().map(line).collect::<String>().into()
+    }
+
+    /// A line that cannot be parsed still counts as a problem.
+    fn decode(line: &str) -> Self {
+        match line.splitn(3, '\t').collect::<Vec<_>>()[..] {
+            [topic, index, reason] => {
+                Self::new(index.parse().ok().map(|index| (topic.to_owned(), index)), reason.into())
+            }
+            _ => Self::new(None, line.to_owned()),
+        }
+    }
+}
+
+impl Cluster {
+    /// The problems of the tables on a broker.
+    pub async fn table_problems(&self, broker: i32) -> Result<Vec<TableProblem>, ClientError> {
+        let request = DescribeLogDirsRequest::default().with_topics(Some(Vec::new()));
+        let answer = self.log_dirs_of(broker, &request).await?;
+        let mut problems = Vec::new();
+        for dir in answer.iter().flat_map(|answer| &answer.results) {
+            if let Some(text) = dir.unknown_tagged_fields.get(&TABLES_TAG) {
+                problems.extend(String::from_utf8_lossy(text).lines().map(TableProblem::decode));
+            }
+        }
+        Ok(problems)
+    }
+}

@@ -1,0 +1,270 @@
+//! Tables of which a broker can serve only some partitions: requests by key go on, and a query is complete or fails.
+
+use std::io::Write;
+use std::net::TcpStream;
+use std::process::Stdio;
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+
+use crate::redis::Client;
+use crate::starter::{Weir, weir};
+use crate::tables::{Answer, ask};
+
+const KEYS: usize = 24;
+
+/// A cluster in which each node has two log directories. `subnet` keeps the clusters of this file apart from all others.
+fn cluster(subnet: u8, size: usize) -> Vec<Weir> {
+    let process = 1 + std::process::id() % 250;
+    let nodes: Vec<_> = (1..=size)
+        .map(|node| format!("{node}@127.{process}.{subnet}.{node}:9391"))
+        .collect();
+    let start = |node: usize| {
+        let (nodes, data) = (nodes.join(","), tempfile::tempdir().unwrap());
+        std::thread::spawn(move || {
+            let (secret, dirs) = (data.path().join("secret"), data.path().display());
+            std::fs::write(&secret, "the secret of a test cluster").unwrap();
+            let mut command = weir();
+            command.args(["serve", "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"]);
+            command.args(["--node-id", &node.to_string(), "--cluster", &nodes]);
+            command.args(["--set", &format!("log.dirs={dirs}/first,{dirs}/second")]);
+            command.arg("--cluster-secret-file").arg(secret).stderr(Stdio::null());
+            Weir::spawn(command, data)
+        })
+    };
+    let starting: Vec<_> = (1..=size).map(start).collect();
+    starting.into_iter().map(|it| it.join().unwrap()).collect()
+}
+
+/// Retries until `attempt` succeeds: elections may be under way.
+fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
+    let begun = Instant::now();
+    loop {
+        match attempt() {
+            Ok(value) => return value,
+            Err(why) => assert!(begun.elapsed() < Duration::from_secs(90), "{why}"),
+        }
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+/// The first answer other than "unavailable".
+fn served(broker: &Weir, request: &str, body: &str) -> Answer {
+    eventually(|| match ask(broker, request, &[], body) {
+        answer if matches!(answer.status, 503 | 504) || answer.body.contains("\"unavailable\"") => {
+            Err(format!("{request}: {}", answer.body))
+        }
+        answer => Ok(answer),
+    })
+}
+
+fn redis(client: &mut Client, command: &str) -> String {
+    eventually(|| match client.ask(command) {
+        answer if answer.contains("ERR") => Err(format!("{command}: {answer}")),
+        answer => Ok(answer),
+    })
+}
+
+fn keys() -> Vec<String> {
+    (0..KEYS).map(|number| format!("k{number}")).collect()
+}
+
+/// Writes and reads every key through one broker, in all ways that go by key.
+fn check_by_key(broker: &Weir, round: u32) {
+    let value = |key: &str, step: u32| json!({"id": key, "n": round * 10 + step});
+    let check_all = |step| {
+        let rows = served(broker, "POST /kv/t", &json!({"get": keys()}).to_string()).json();
+        let rows: Vec<_> = rows["rows"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|row| row["value"].clone())
+            .collect();
+        assert_eq!(rows, keys().iter().map(|key| value(key, step)).collect::<Vec<_>>());
+    };
+    for key in keys() {
+        let put = served(broker, &format!("PUT /kv/t/{key}"), &value(&key, 0).to_string());
+        assert_eq!(put.status, 200, "{}", put.body);
+        assert_eq!(served(broker, &format!("GET /kv/t/{key}"), "").json(), value(&key, 0));
+    }
+    check_all(0);
+    assert_eq!(served(broker, "GET /kv/t/nobody", "").status, 404);
+    assert_eq!(served(broker, "PUT /kv/t/twin", r#"{"id":"k1"}"#).status, 409);
+
+    let writes = |write: &dyn Fn(&String) -> Value| json!({"writes": keys().iter().map(write).collect::<Vec<_>>()});
+    let batch = writes(&|key| json!({"key": key, "put": value(key, 1)}));
+    served(broker, "POST /kv/t", &batch.to_string());
+    check_all(1);
+
+    let mut client = Client::connect(broker);
+    redis(&mut client, "SELECT t");
+    let all: Vec<_> = keys().iter().map(|key| value(key, 1).to_string()).collect();
+    assert_eq!(redis(&mut client, &format!("MGET {}", keys().join(" "))), all.join(" "));
+    for key in keys() {
+        redis(&mut client, &format!("SET {key} {}", value(&key, 2)));
+        assert_eq!(redis(&mut client, &format!("GET {key}")), value(&key, 2).to_string());
+    }
+    check_all(2);
+    redis(&mut client, &format!("WATCH {}", keys().join(" ")));
+    let pairs: Vec<_> = keys().iter().map(|key| format!("{key} {}", value(key, 3))).collect();
+    redis(&mut client, &format!("MSET {}", pairs.join(" ")));
+    check_all(3);
+
+    let transaction = writes(&|key| json!({"topic": "t", "key": key, "put": value(key, 4)}));
+    served(broker, "POST /kv", &transaction.to_string());
+    check_all(4);
+
+    let records: String = keys().iter().map(|key| format!("{key}={}\n", value(key, 5))).collect();
+    broker.ok(&["produce", "t", "-K", "="], &records);
+    check_all(5);
+}
+
+/// Creates the topic `t` with three replicas, and then makes a table with a unique index of it.
+fn create(broker: &Weir, partitions: &str) {
+    let create = ["topic", "create", "t", "--if-not-exists", "-p", partitions, "-r", "3"];
+    let enable = [
+        "config",
+        "set",
+        "cleanup.policy=compact",
+        "kv.enable=true",
+        "--topic",
+        "t",
+    ];
+    for command in [&create[..], &enable] {
+        eventually(|| match broker.say(command) {
+            said if said.code == Some(0) => Ok(()),
+            said => Err(said.err),
+        });
+    }
+    assert_eq!(served(broker, "POST /kv/t", r#"{"indexes":"id:unique"}"#).status, 200);
+}
+
+#[test]
+fn a_failed_log_directory_takes_no_key_of_a_replicated_table_along() {
+    let brokers = cluster(200, 3);
+    create(&brokers[0], "12");
+    for key in keys() {
+        served(&brokers[0], &format!("PUT /kv/t/{key}"), "{}");
+    }
+    std::fs::remove_file(brokers[0].data.path().join("second/weir.meta")).unwrap();
+    eventually(|| match brokers[0].say(&["cluster", "health"]).out {
+        said if said.contains("the directory is out of service") => Ok(()),
+        said => Err(said),
+    });
+    for (broker, round) in brokers[..2].iter().zip(0..) {
+        check_by_key(broker, round);
+        assert_eq!(served(broker, "GET /kv/t?count", "").json(), json!({"count": KEYS}));
+        assert_eq!(served(broker, "GET /kv/t?stats", "").json()["rows"], KEYS);
+    }
+    for key in keys() {
+        served(&brokers[0], &format!("PUT /kv/t/{key}?ttl=0.2"), "{}");
+    }
+    eventually(|| match served(&brokers[0], "GET /kv/t?count", "").json() {
+        count if count == json!({"count": 0}) => Ok(()),
+        count => Err(format!("rows do not expire: {count}")),
+    });
+}
+
+#[test]
+fn keys_are_served_without_the_only_broker_that_has_all_partitions() {
+    let mut brokers = cluster(201, 5);
+    create(&brokers[0], "3");
+    let described = brokers[0].json(&["topic", "describe", "t"]);
+    let partitions = described[0]["partitions"].as_array().unwrap();
+    let has_all = |node: &usize| {
+        partitions
+            .iter()
+            .all(|it| it["replicas"].as_array().unwrap().contains(&json!(node)))
+    };
+    let [common] = (1..=5).filter(has_all).collect::<Vec<_>>()[..] else {
+        panic!("not one common broker: {described}")
+    };
+    let other = &brokers[common % 5];
+    check_by_key(other, 0);
+    assert_eq!(served(other, "GET /kv/t?count", "").json(), json!({"count": KEYS}));
+
+    drop(brokers.remove(common - 1));
+    check_by_key(&brokers[0], 1);
+    let refused = ask(&brokers[0], "GET /kv/t?count", &[], "");
+    assert_eq!(refused.status, 503, "{}", refused.body);
+    assert!(refused.body.contains("lacks t-"), "{}", refused.body);
+}
+
+#[test]
+fn a_table_that_cannot_be_loaded_is_reported() {
+    let weir = Weir::open(
+        tempfile::tempdir().unwrap(),
+        &["--set", "weir.tables.memory.bytes=100000"],
+    );
+    weir.ok(
+        &[
+            "topic",
+            "create",
+            "t",
+            "-p",
+            "2",
+            "-c",
+            "cleanup.policy=compact",
+            "-c",
+            "kv.enable=true",
+        ],
+        "",
+    );
+    // Nobody has opened the table yet, so nothing limits the producer.
+    let rows: String = (0..20_000).map(|number| format!("row{number}:{{}}\n")).collect();
+    weir.ok(&["produce", "t", "-K", ":"], &rows);
+    assert_eq!(ask(&weir, "GET /kv/t?count", &[], "").status, 503);
+
+    let health = weir.say(&["cluster", "health", "--output", "json"]);
+    assert_eq!(health.code, Some(1), "{}", health.out);
+    let health: Value = serde_json::from_str(&health.out).unwrap();
+    let mut findings = health["findings"].as_array().unwrap().iter();
+    let closed = findings.find(|it| it["kind"] == "table_closed");
+    let closed = closed.unwrap_or_else(|| panic!("{health}"));
+    assert_eq!((&closed["topic"], &closed["partitions"]), (&json!("t"), &json!([0, 1])));
+    assert!(
+        closed["detail"]
+            .as_str()
+            .unwrap()
+            .contains("weir.tables.memory.bytes=100000")
+    );
+    assert!(weir.metrics().contains("\nweir_tables_closed_partitions 2\n"));
+    let mut admin = TcpStream::connect(&weir.admin).unwrap();
+    admin.write_all(b"GET /readyz HTTP/1.0\r\n\r\n").unwrap();
+    let ready = std::io::read_to_string(admin).unwrap();
+    assert!(ready.contains("\nready\ntable_closed t-0: "), "{ready}");
+
+    weir.ok(&["config", "set", "kv.enable=false", "--topic", "t"], "");
+    assert!(weir.metrics().contains("\nweir_tables_closed_partitions 0\n"));
+}
+
+#[test]
+fn a_corrupt_compressed_batch_is_an_error_and_no_row() {
+    let weir = Weir::start();
+    weir.ok(
+        &[
+            "topic",
+            "create",
+            "t",
+            "-c",
+            "cleanup.policy=compact",
+            "-c",
+            "kv.enable=true",
+            "-c",
+            "compression.type=lz4",
+        ],
+        "",
+    );
+    weir.ok(&["produce", "t", "-K", "="], "ana={\"city\":\"Oslo\"}\n");
+    assert_eq!(ask(&weir, "GET /kv/t/ana", &[], "").body, r#"{"city":"Oslo"}"#);
+    let segment = weir.data.path().join("t-0/00000000000000000000.log");
+    let at = std::fs::read(&segment)
+        .unwrap()
+        .windows(4)
+        .position(|it| it == b"Oslo")
+        .unwrap();
+    let file = std::fs::OpenOptions::new().write(true).open(&segment).unwrap();
+    std::os::unix::fs::FileExt::write_all_at(&file, b"A", at as u64).unwrap();
+    let read = ask(&weir, "GET /kv/t/ana", &[], "");
+    assert_eq!(read.status, 503, "{}", read.body);
+}
