@@ -162,7 +162,8 @@ impl Runner {
 /// For each key the offset of its string, or else of the head of its collection.
 async fn states(topic: &Topic, keys: &[Bytes]) -> Result<Vec<Option<i64>>> {
     let strings = read_in(topic, keys.to_vec()).await?;
-    if topic.values() != Values::Bytes || !topic.key_format().await?.is_plain() {
+    // Only a table of one partition has collections.
+    if topic.values() != Values::Bytes || topic.partitions()? > 1 || !topic.key_format().await?.is_plain() {
         return Ok(strings);
     }
     let heads = keys.iter().map(|key| head_of(key).unwrap_or_else(|| key.clone()));
