@@ -73,7 +73,7 @@ pub use search::Search;
 pub use slots::Keys;
 pub use spread::{Lost, Network, Task};
 pub use table::{Row, Setup, Table};
-pub use tables::{Controller, ServedAt, Tables};
+pub use tables::{ClosedTable, Controller, ServedAt, Tables};
 pub use topic::{
     GivenTo, LedNow, Moment, Rows, Settling, Stats, Topic, Turn, TurnMark, TurnPause, check_together, commit_all,
 };

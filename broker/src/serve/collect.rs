@@ -14,6 +14,13 @@ pub(super) struct TablesCollector(pub(super) Arc<Tables>);
 
 impl Collector for TablesCollector {
     fn collect(&self, out: &mut TextWriter) {
+        let help = "Partitions whose table cannot be loaded";
+        out.single(
+            "weir_tables_closed_partitions",
+            Kind::Gauge,
+            help,
+            self.0.closed().len() as f64,
+        );
         let memory = self.0.memory();
         for (name, help, bytes) in [
             (

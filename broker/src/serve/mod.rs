@@ -193,7 +193,8 @@ async fn serve(
     let entrances = keys.into_entrances(&config, &context, &metrics).await?;
     let rights = Arc::new(Rights::new(&context));
     tokio::spawn(quotas::follow(watch, context.config.clone(), server.clone()));
-    let readiness = Arc::new(readiness::NodeReadiness::new(node.clone(), coordinators.clone()));
+    let readiness = readiness::NodeReadiness::new(node.clone(), coordinators.clone());
+    let readiness = Arc::new(readiness.with_tables(tables.clone()));
     metrics.register(Arc::new(collect::NodeCollector::new(
         node.clone(),
         coordinators.clone(),

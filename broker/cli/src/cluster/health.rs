@@ -170,7 +170,9 @@ pub(crate) async fn told(cluster: &Cluster, place: &ClusterArgs) -> Result<Vec<T
 
 async fn look(cluster: &Cluster, place: &ClusterArgs) -> Result<Health, ToolError> {
     let facts = facts(cluster, place).await?;
-    let findings = judge(&facts);
+    let mut findings = judge(&facts);
+    findings.extend(super::tables::table_findings(cluster, &facts).await);
+    findings.sort();
     Ok(Health {
         healthy: findings.iter().all(|finding| finding.severity == Severity::Warning),
         brokers: facts.nodes.len(),
