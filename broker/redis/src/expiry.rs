@@ -80,7 +80,7 @@ impl OnlyIf {
                 b"GT" => &mut only_if.later,
                 b"LT" => &mut only_if.earlier,
                 _ => {
-                    let option = String::from_utf8_lossy(option);
+                    let option = String::from_utf8_lossy(&option[..option.len().min(128)]);
                     return Err(Halt::Error(format!("ERR Unsupported option {option}").into()));
                 }
             };

@@ -9,7 +9,7 @@ use tables::{Row, Turn, TurnPause};
 use crate::commands::OnRows;
 use crate::hub::{Hub, Message};
 use crate::layout;
-use crate::lua::Scripts;
+use crate::lua::{Deadline, Scripts, TOO_SLOW};
 use crate::reply::Replies;
 use crate::rows::{Done, Halt, Read, Rows};
 
@@ -18,6 +18,9 @@ const ROOMY: usize = 128 << 10;
 /// Bytes of the messages of one turn, and what each takes beside its own.
 const MOST_PUBLISHED: usize = 16 << 20;
 const FRAME: usize = 64;
+/// Bytes of the keys that a script or a transaction has read. They are kept until the commit, outside Lua's memory.
+const MAX_READ_KEY_BYTES: usize = 48 << 20;
+const TOO_MANY_KEYS: &str = "ERR the keys that one script or transaction reads have 48 MiB at most";
 
 /// What others are to hear of if a turn is done.
 #[derive(Debug, Default)]
@@ -44,6 +47,8 @@ pub struct OfTurn<'t> {
     /// The table's mark, once the turn rests on it.
     mark: Option<Option<Row>>,
     published: usize,
+    read_key_bytes: usize,
+    deadline: Option<Deadline>,
     began: Instant,
 }
 
@@ -60,6 +65,8 @@ impl<'t> OfTurn<'t> {
             rests_on: HashMap::new(),
             mark: None,
             published: 0,
+            read_key_bytes: 0,
+            deadline: None,
             began: Instant::now(),
         }
     }
@@ -79,6 +86,12 @@ impl<'t> OfTurn<'t> {
                 return Ok(row);
             }
         }
+        if self.holds_still {
+            self.read_key_bytes += key.len();
+            if self.read_key_bytes > MAX_READ_KEY_BYTES {
+                return Err(TOO_MANY_KEYS.into());
+            }
+        }
         let row = self.turn.get_to_write(key)?;
         if self.holds_still {
             self.rests_on.insert(key.clone(), offset(&row));
@@ -89,6 +102,9 @@ impl<'t> OfTurn<'t> {
 
 impl Rows for OfTurn<'_> {
     fn read(&mut self, key: &Bytes, how: Read) -> Result<Option<Row>, Halt> {
+        if self.deadline.is_some_and(Deadline::has_passed) {
+            return Err(TOO_SLOW.into());
+        }
         let is_mark = *key == layout::MARK && self.escapes();
         match (how, &self.mark) {
             (_, Some(mark)) if is_mark => Ok(mark.clone()),
@@ -150,6 +166,10 @@ impl Rows for OfTurn<'_> {
 
     fn hold_still(&mut self, holds: bool) -> bool {
         std::mem::replace(&mut self.holds_still, holds)
+    }
+
+    fn set_deadline(&mut self, deadline: Option<Deadline>) {
+        self.deadline = deadline;
     }
 
     fn publish(&mut self, channel: &Bytes, message: &Bytes) -> Result<usize, Halt> {

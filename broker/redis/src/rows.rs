@@ -10,7 +10,7 @@ use tables::{Row, TurnPause};
 use crate::collection::Collection;
 use crate::commands::OnRows;
 use crate::layout::{self, stored};
-use crate::lua::Scripts;
+use crate::lua::{Deadline, Scripts};
 use crate::reply::Replies;
 
 pub(crate) const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
@@ -84,6 +84,8 @@ pub trait Rows {
     fn attempt(&mut self, does: OnRows, words: &[Bytes], out: &mut Replies) -> Done;
     /// From now on all that is read has to hold still, or need not any more. Tells what was so before.
     fn hold_still(&mut self, holds: bool) -> bool;
+    /// Makes reads fail after the deadline of a script, or no longer. One command can read for a long time.
+    fn set_deadline(&mut self, deadline: Option<Deadline>);
     /// Has a message sent once all is written. Tells how many listen on this node.
     fn publish(&mut self, channel: &Bytes, message: &Bytes) -> Result<usize, Halt>;
     /// The scripts that are known.
@@ -234,6 +236,8 @@ pub(crate) mod tests {
         fn hold_still(&mut self, _: bool) -> bool {
             true
         }
+
+        fn set_deadline(&mut self, _: Option<Deadline>) {}
 
         fn publish(&mut self, _: &Bytes, _: &Bytes) -> Result<usize, Halt> {
             Ok(0)

@@ -261,6 +261,60 @@ fn json_is_decoded_within_the_memory_limit() {
 }
 
 #[test]
+fn library_functions_and_the_compiler_stop_at_the_time_limit() {
+    // Going through a table takes long after it has been large, and gives two bytes.
+    let emptied =
+        "local\te,t={},{}for\ti=1,5e5\tdo\te[i]=1\tend;for\ti=1,5e5\tdo\te[i]=nil\tend;for\ti=1,1e5\tdo\tt[i]=e\tend;";
+    let chain = format!("do\tlocal\ta;a={}a\tend;", "a\tor\t".repeat(60_000));
+    let scripts = [
+        format!("{emptied}return(#cjson.encode(t))"),
+        format!("{emptied}return(#cmsgpack.pack(t))"),
+        chain.repeat(3),
+    ];
+    std::thread::scope(|scope| {
+        for script in &scripts {
+            scope.spawn(move || {
+                let begun = std::time::Instant::now();
+                let found = ask(&mut InMemory::default(), &format!("EVAL {script} 0"));
+                assert!(found.contains("has run for"), "{}: {found}", &script[..100]);
+                assert!(begun.elapsed().as_secs() < 20, "{}", &script[..100]);
+            });
+        }
+    });
+}
+
+#[test]
+fn what_leaves_a_script_is_bounded_before_it_is_copied() {
+    let mut rows = InMemory::default();
+    let large = "local\ts=('\\255'):rep(1e3):rep(9e3);";
+    for script in [
+        "error(s)",
+        "error({err=s})",
+        "return{err=s}",
+        "return{ok=s}",
+        "redis.call('expire','k',1,s)",
+    ] {
+        let found = ask(&mut rows, &format!("EVAL {large}{script} 0"));
+        assert!(found.len() < 4 << 20, "{script}: {}", found.len());
+    }
+    for script in [
+        format!("{large}return(#cmsgpack.pack(s))"),
+        "return(#cjson.encode(('\\1'):rep(2e6)))".to_owned(),
+    ] {
+        let found = ask(&mut rows, &format!("EVAL {script} 0"));
+        assert!(
+            found.contains("8 MiB") || found.contains("has run for"),
+            "{script}: {found}"
+        );
+    }
+    let found = ask(&mut rows, "EVAL return( 0");
+    assert!(
+        found.starts_with("-ERR Error compiling script (new function): user_script:1:"),
+        "{found}"
+    );
+}
+
+#[test]
 fn matching_channels_with_patterns_is_bounded() {
     let long = "c".repeat(1_025);
     assert!(ask(&mut InMemory::default(), &format!("PUBLISH {long} m")).contains("1 KiB"));

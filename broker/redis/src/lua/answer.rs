@@ -2,12 +2,12 @@
 
 use mlua::{Lua, Value};
 
-use super::{DEEPEST, refusal};
+use super::{DEEPEST, Deadline, message, refusal, string_len};
 use crate::number::whole;
 use crate::reply::{MOST_BYTES, Replies};
 
 /// Takes the first answer off some that a command has written in version 2 of the protocol.
-pub(super) fn read(lua: &Lua, bytes: &mut &[u8]) -> mlua::Result<Value> {
+pub(super) fn read(lua: &Lua, bytes: &mut &[u8], deadline: Deadline) -> mlua::Result<Value> {
     let all = *bytes;
     let Some(end @ 1..) = all.iter().position(|byte| *byte == b'\r') else {
         return refusal("a command has no answer");
@@ -27,7 +27,8 @@ pub(super) fn read(lua: &Lua, bytes: &mut &[u8]) -> mlua::Result<Value> {
         (_, Ok(len)) => {
             let table = lua.create_table()?;
             for place in 1..=len {
-                table.raw_set(place, read(lua, bytes)?)?;
+                deadline.check()?;
+                table.raw_set(place, read(lua, bytes, deadline)?)?;
             }
             Value::Table(table)
         }
@@ -35,12 +36,13 @@ pub(super) fn read(lua: &Lua, bytes: &mut &[u8]) -> mlua::Result<Value> {
 }
 
 /// Writes what a script has returned.
-pub(super) fn write(value: &Value, out: &mut Replies) -> mlua::Result<()> {
-    write_within(value, out, out.len() + MOST_BYTES, DEEPEST)
+pub(super) fn write(value: &Value, out: &mut Replies, deadline: Deadline) -> mlua::Result<()> {
+    write_within(value, out, out.len() + MOST_BYTES, DEEPEST, deadline)
 }
 
-fn write_within(value: &Value, out: &mut Replies, end: usize, depth: usize) -> mlua::Result<()> {
-    if depth == 0 || out.len() > end {
+fn write_within(value: &Value, out: &mut Replies, end: usize, depth: usize, deadline: Deadline) -> mlua::Result<()> {
+    deadline.check()?;
+    if depth == 0 || out.len() + string_len(value) > end {
         return refusal("a script answers 32 MiB at most, in tables that are 64 deep at most");
     }
     match value {
@@ -49,13 +51,13 @@ fn write_within(value: &Value, out: &mut Replies, end: usize, depth: usize) -> m
         Value::Number(number) => out.number(*number as i64),
         Value::String(text) => out.bulk(&text.as_bytes()),
         Value::Table(table) => match (table.raw_get("err")?, table.raw_get("ok")?) {
-            (Value::String(error), _) => out.error(&error.to_string_lossy()),
-            (_, Value::String(word)) => out.simple(&word.to_string_lossy().replace(['\r', '\n'], " ")),
+            (Value::String(error), _) => out.error(&message(&error)),
+            (_, Value::String(word)) => out.simple(&message(&word).replace(['\r', '\n'], " ")),
             _ => {
                 let len = table.sequence_values::<Value>().count();
                 out.array(len);
                 for place in 1..=len {
-                    write_within(&table.raw_get(place)?, out, end, depth - 1)?;
+                    write_within(&table.raw_get(place)?, out, end, depth - 1, deadline)?;
                 }
             }
         },

@@ -6,22 +6,28 @@ use std::fmt;
 use mlua::{Lua, LuaString, Table, Value};
 use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 
-use super::{DEEPEST, refusal};
+use super::{DEEPEST, Deadline, refusal};
 use crate::score::with_exponent;
 
 /// Bytes of a text that is read or written.
 pub(super) const LONGEST: usize = 8 << 20;
 /// A table with gaps is an array up to this length, and beyond it while half of it is there.
 const SHORT: usize = 10;
+const TOO_LARGE: &str = "JSON has 8 MiB at most, and is 64 deep at most";
 
-pub(super) fn decode(lua: &Lua, text: LuaString) -> mlua::Result<Value> {
+pub(super) fn decode(lua: &Lua, text: LuaString, deadline: Deadline) -> mlua::Result<Value> {
     let text = text.as_bytes();
     if text.len() > LONGEST {
         return refusal("JSON has 8 MiB at most");
     }
     let failure = Cell::new(None);
     let mut json = serde_json::Deserializer::from_slice(&text);
-    let decoded = Decoder { lua, failure: &failure }.deserialize(&mut json);
+    let decoded = Decoder {
+        lua,
+        deadline,
+        failure: &failure,
+    }
+    .deserialize(&mut json);
     match (decoded.and_then(|value| json.end().map(|()| value)), failure.take()) {
         (Ok(value), _) => Ok(value),
         (Err(_), Some(error)) => Err(error),
@@ -33,13 +39,14 @@ pub(super) fn decode(lua: &Lua, text: LuaString) -> mlua::Result<Value> {
 #[derive(Clone, Copy)]
 struct Decoder<'a> {
     lua: &'a Lua,
+    deadline: Deadline,
     /// Lua's own error, which serde cannot carry.
     failure: &'a Cell<Option<mlua::Error>>,
 }
 
 impl Decoder<'_> {
     fn check<T, E: de::Error>(self, result: mlua::Result<T>) -> Result<T, E> {
-        result.map_err(|error| {
+        self.deadline.check().and(result).map_err(|error| {
             self.failure.set(Some(error));
             E::custom("Lua failed")
         })
@@ -102,9 +109,9 @@ impl<'de> Visitor<'de> for Decoder<'_> {
     }
 }
 
-pub(super) fn encode(lua: &Lua, value: Value) -> mlua::Result<LuaString> {
+pub(super) fn encode(lua: &Lua, value: Value, deadline: Deadline) -> mlua::Result<LuaString> {
     let mut out = Vec::new();
-    write(&value, &mut out, DEEPEST)?;
+    write(&value, &mut out, DEEPEST, deadline)?;
     lua.create_string(out)
 }
 
@@ -122,21 +129,22 @@ pub(super) fn shape(table: &Table) -> mlua::Result<(usize, Option<usize>)> {
     Ok((count, highest))
 }
 
-fn write(value: &Value, out: &mut Vec<u8>, depth: usize) -> mlua::Result<()> {
+fn write(value: &Value, out: &mut Vec<u8>, depth: usize, deadline: Deadline) -> mlua::Result<()> {
+    deadline.check()?;
     if depth == 0 || out.len() > LONGEST {
-        return refusal("JSON has 8 MiB at most, and is 64 deep at most");
+        return refusal(TOO_LARGE);
     }
     match value {
         Value::Nil | Value::LightUserData(_) => out.extend(b"null"),
         Value::Boolean(is) => out.extend(is.to_string().bytes()),
         Value::Integer(it) => out.extend(number(*it as f64).bytes()),
         Value::Number(it) if it.is_finite() => out.extend(number(*it).bytes()),
-        Value::String(text) if text.as_bytes().len() <= LONGEST => string(&text.as_bytes(), out),
+        Value::String(text) => string(&text.as_bytes(), out)?,
         Value::Table(table) => match shape(table)? {
             (count, Some(len @ 1..)) if len <= SHORT.max(2 * count) => {
                 for place in 1..=len {
                     out.push(if place == 1 { b'[' } else { b',' });
-                    write(&table.raw_get(place)?, out, depth - 1)?;
+                    write(&table.raw_get(place)?, out, depth - 1, deadline)?;
                 }
                 out.push(b']');
             }
@@ -145,9 +153,9 @@ fn write(value: &Value, out: &mut Vec<u8>, depth: usize) -> mlua::Result<()> {
                 let begin = out.len();
                 table.for_each(|name: LuaString, value: Value| {
                     out.extend((out.len() > begin).then_some(b','));
-                    write(&Value::String(name), out, depth)?;
+                    write(&Value::String(name), out, depth, deadline)?;
                     out.push(b':');
-                    write(&value, out, depth - 1)
+                    write(&value, out, depth - 1, deadline)
                 })?;
                 out.push(b'}');
             }
@@ -166,9 +174,12 @@ fn number(number: f64) -> String {
     }
 }
 
-fn string(text: &[u8], out: &mut Vec<u8>) {
+fn string(text: &[u8], out: &mut Vec<u8>) -> mlua::Result<()> {
     out.push(b'"');
     for &byte in text {
+        if out.len() > LONGEST {
+            return refusal(TOO_LARGE);
+        }
         match byte {
             b'"' | b'\\' | b'/' => out.extend([b'\\', byte]),
             8..=10 | 12 | 13 => out.extend([b'\\', b"btn_fr"[usize::from(byte) - 8]]),
@@ -177,4 +188,5 @@ fn string(text: &[u8], out: &mut Vec<u8>) {
         }
     }
     out.push(b'"');
+    Ok(())
 }

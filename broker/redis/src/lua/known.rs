@@ -2,11 +2,13 @@
 //! send them again.
 
 use std::collections::{HashMap, VecDeque};
+use std::time::Instant;
 
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use bytes::Bytes;
 use parking_lot::RwLock;
 
+use super::Deadline;
 use crate::commands::wrong_number;
 use crate::reply::Replies;
 use crate::rows::Done;
@@ -64,7 +66,7 @@ pub(crate) fn script(talker: &mut Talker<'_>, words: &[Bytes], out: &mut Replies
     let scripts = talker.scripts;
     match (words[1].to_ascii_uppercase().as_slice(), &words[2..]) {
         (b"LOAD", [source]) => {
-            super::compile(source)?;
+            super::compile(source, Deadline::starting(Instant::now()))?;
             out.bulk(scripts.keep(source).as_bytes());
         }
         (b"EXISTS", names @ [_, ..]) => {

@@ -12,7 +12,6 @@ use std::cell::RefCell;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use mlua::chunk::ChunkMode;
 use mlua::{Function, HookTriggers, Lua, LuaOptions, LuaString, StdLib, Table, Value, VmState};
 use tables::TurnPause;
 
@@ -26,16 +25,41 @@ pub(crate) use known::script;
 
 /// So long the scripts of one turn may take.
 const TIME_ALLOWED: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 5 });
-const TOO_SLOW: &str = "ERR the script has run for 5 seconds, and nothing of it was done";
+pub(crate) const TOO_SLOW: &str = "ERR the script has run for 5 seconds, and nothing of it was done";
 /// The clock is looked at after so many instructions.
 const STEPS: u32 = 200;
 /// Bytes that a script has.
 const MOST_MEMORY: usize = 64 << 20;
 /// Tables lie in each other so deep at most, where they are turned into something else.
 const DEEPEST: usize = 64;
+/// The compiler is given so many bytes of a script between two looks at the clock.
+const COMPILED_AT_ONCE: usize = 1 << 10;
+/// An error or a status that a script returns is cut after so many bytes.
+const MAX_MESSAGE_BYTES: usize = 1 << 20;
 
 const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
 const UNDECLARED: &str = "ERR in a table of several partitions a script can only use the keys that it is given as KEYS";
+
+/// When a script has to end. Lua's hook checks it only between instructions, so a library function that can take long checks it itself.
+#[derive(Debug, Clone, Copy)]
+pub struct Deadline(Instant);
+
+impl Deadline {
+    fn starting(began: Instant) -> Self {
+        Deadline(began + TIME_ALLOWED)
+    }
+
+    pub(crate) fn has_passed(self) -> bool {
+        Instant::now() > self.0
+    }
+
+    fn check(self) -> mlua::Result<()> {
+        match self.has_passed() {
+            true => refusal(TOO_SLOW),
+            false => Ok(()),
+        }
+    }
+}
 
 /// `EVAL`, `EVALSHA`, and the same with `_RO`.
 pub(crate) fn eval<const BY_DIGEST: bool, const WRITES: bool>(
@@ -50,11 +74,13 @@ pub(crate) fn eval<const BY_DIGEST: bool, const WRITES: bool>(
         true => rows.scripts().get(&words[1]).ok_or(NO_SCRIPT)?,
         false => words[1].clone(),
     };
-    let (lua, function) = compile(&source)?;
+    let end = Deadline::starting(rows.began());
+    let (lua, function) = compile(&source, end)?;
     if !BY_DIGEST {
         rows.scripts().keep(&source);
     }
-    let (end, held_still) = (rows.began() + TIME_ALLOWED, rows.hold_still(true));
+    let held_still = rows.hold_still(true);
+    rows.set_deadline(Some(end));
     let host = Host {
         rows: RefCell::new(rows),
         keys,
@@ -63,17 +89,19 @@ pub(crate) fn eval<const BY_DIGEST: bool, const WRITES: bool>(
         pause: RefCell::new(None),
     };
     let ran = host.run(&lua, function, arguments, out);
-    host.rows.into_inner().hold_still(held_still);
+    let rows = host.rows.into_inner();
+    rows.hold_still(held_still);
+    rows.set_deadline(None);
     match (host.pause.into_inner(), ran) {
         (Some(pause), _) => Err(Halt::Pause(pause)),
         (_, Ok(Ok(()))) => Ok(()),
-        _ if Instant::now() > end => Err(TOO_SLOW.into()),
+        _ if end.has_passed() => Err(TOO_SLOW.into()),
         (_, Ok(Err(halt))) => Err(halt),
         (_, Err(error)) => Err(failed(&error)),
     }
 }
 
-fn compile(source: &[u8]) -> Result<(Lua, Function), Halt> {
+fn compile(source: &[u8], end: Deadline) -> Result<(Lua, Function), Halt> {
     if source.len() > known::LONGEST {
         return Err("ERR a script has 1 MiB at most".into());
     }
@@ -81,21 +109,46 @@ fn compile(source: &[u8]) -> Result<(Lua, Function), Halt> {
     if source.starts_with(b"\x1b") {
         return Err("ERR Error compiling script (new function): only text is taken".into());
     }
-    let compiled = || {
+    let compiled = || -> mlua::Result<_> {
         let lua = Lua::new_with(StdLib::TABLE | StdLib::STRING | StdLib::MATH, LuaOptions::default())?;
         lua.set_memory_limit(MOST_MEMORY)?;
         // Lua 5.1 may else free the name of what it is reading.
         lua.gc_stop();
-        let function = lua.load(source).set_name("@user_script").set_mode(ChunkMode::Text);
-        let function = function.into_function()?;
-        Ok((lua, function))
+        // Compiling can take quadratic time, and only the function that supplies the text can interrupt it.
+        let (load, mut pieces) = (
+            lua.globals().raw_get::<Function>("load")?,
+            source.chunks(COMPILED_AT_ONCE),
+        );
+        let loaded = lua.scope(|scope| {
+            let next = scope.create_function_mut(|lua, ()| {
+                end.check()?;
+                pieces.next().map(|piece| lua.create_string(piece)).transpose()
+            })?;
+            load.call::<(Option<Function>, Value)>((next, "@user_script"))
+        })?;
+        Ok((lua, loaded))
     };
-    compiled().map_err(|error| match error {
-        mlua::Error::SyntaxError { message, .. } => {
-            Halt::Error(format!("ERR Error compiling script (new function): {message}").into())
-        }
-        error => failed(&error),
-    })
+    match compiled().map_err(|error| failed(&error))? {
+        (lua, (Some(function), _)) => Ok((lua, function)),
+        _ if end.has_passed() => Err(TOO_SLOW.into()),
+        (_lua, (None, error)) => Err(thrown("ERR Error compiling script (new function): ", &error)),
+    }
+}
+
+/// The error for a value that Lua has thrown.
+fn thrown(prefix: &str, value: &Value) -> Halt {
+    let text = match value {
+        Value::Error(error) => return failed(error),
+        Value::Table(table) => table.raw_get("err").map(|text: LuaString| message(&text)),
+        Value::String(text) => Ok(format!("{prefix}{}", message(text))),
+        other => other.to_string().map(|text| format!("{prefix}{text}")),
+    };
+    text.map_or_else(|error| failed(&error), |text| Halt::Error(text.into()))
+}
+
+fn message(text: &LuaString) -> String {
+    let text = text.as_bytes();
+    String::from_utf8_lossy(&text[..text.len().min(MAX_MESSAGE_BYTES)]).into_owned()
 }
 
 fn failed(error: &mlua::Error) -> Halt {
@@ -107,6 +160,11 @@ fn failed(error: &mlua::Error) -> Halt {
     }
 }
 
+/// The bytes of a string; 0 for any other value.
+fn string_len(value: &Value) -> usize {
+    value.as_string().map_or(0, |text| text.as_bytes().len())
+}
+
 fn refusal<T>(text: &str) -> mlua::Result<T> {
     Err(mlua::Error::RuntimeError(text.to_owned()))
 }
@@ -116,7 +174,7 @@ struct Host<'h> {
     rows: RefCell<&'h mut dyn Rows>,
     keys: &'h [Bytes],
     may_write: bool,
-    end: Instant,
+    end: Deadline,
     /// Why it is to be run again.
     pause: RefCell<Option<TurnPause>>,
 }
@@ -127,18 +185,31 @@ impl Host<'_> {
         for (name, words) in [("KEYS", self.keys), ("ARGV", arguments)] {
             let table = lua.create_table()?;
             for word in words {
+                end.check()?;
                 table.raw_push(lua.create_string(word)?)?;
             }
             lua.globals().raw_set(name, table)?;
         }
         let host = lua.create_table()?;
-        let sha1hex = |_: &Lua, text: LuaString| Ok(known::name(&text.as_bytes()));
+        let sha1hex = move |_: &Lua, text: LuaString| end.check().map(|()| known::name(&text.as_bytes()));
         host.raw_set("sha1hex", lua.create_function(sha1hex)?)?;
-        host.raw_set("probe", lua.create_function(pattern::probe)?)?;
-        host.raw_set("to_json", lua.create_function(json::encode)?)?;
-        host.raw_set("from_json", lua.create_function(json::decode)?)?;
-        host.raw_set("pack", lua.create_function(msgpack::pack)?)?;
-        host.raw_set("unpack", lua.create_function(msgpack::unpack)?)?;
+        host.raw_set(
+            "probe",
+            lua.create_function(move |lua, it| end.check().and_then(|()| pattern::probe(lua, it)))?,
+        )?;
+        host.raw_set(
+            "to_json",
+            lua.create_function(move |lua, it| json::encode(lua, it, end))?,
+        )?;
+        host.raw_set(
+            "from_json",
+            lua.create_function(move |lua, it| json::decode(lua, it, end))?,
+        )?;
+        host.raw_set("pack", lua.create_function(move |lua, it| msgpack::pack(lua, it, end))?)?;
+        host.raw_set(
+            "unpack",
+            lua.create_function(move |lua, it| msgpack::unpack(lua, it, end))?,
+        )?;
         host.raw_set("most_memory", MOST_MEMORY)?;
         host.raw_set("seed", rand::random_range(1..i32::MAX))?;
         host.raw_set("null", Value::NULL)?;
@@ -151,26 +222,19 @@ impl Host<'_> {
             let protect: Function = lua.load(include_str!("prelude.lua")).set_name("@weir").call(host)?;
             lua.gc_restart();
             lua.set_hook(HookTriggers::new().every_nth_instruction(STEPS), move |_, _| {
-                match Instant::now() > end {
-                    true => refusal(TOO_SLOW),
-                    false => Ok(VmState::Continue),
-                }
+                end.check().map(|()| VmState::Continue)
             })?;
             let (has_ended, value): (bool, Value) = protect.call(script)?;
             if has_ended {
-                return answer::write(&value, out).map(Ok);
+                return answer::write(&value, out, end).map(Ok);
             }
-            Ok(Err(match value {
-                Value::Error(error) => failed(&error),
-                Value::Table(table) => Halt::Error(table.raw_get::<LuaString>("err")?.to_string_lossy().into()),
-                other => Halt::Error(format!("ERR {}", other.to_string()?).into()),
-            }))
+            Ok(Err(thrown("ERR ", &value)))
         })
     }
 
     /// Fails if the script has to end.
     fn check(&self) -> mlua::Result<()> {
-        match self.pause.borrow().is_some() || Instant::now() > self.end {
+        match self.pause.borrow().is_some() || self.end.has_passed() {
             true => refusal("the script has to end"),
             false => Ok(()),
         }
@@ -199,7 +263,7 @@ impl Host<'_> {
             Err(Halt::Pause(pause)) => *self.pause.borrow_mut() = Some(pause),
         }
         self.check()?;
-        answer::read(lua, &mut out.bytes())
+        answer::read(lua, &mut out.bytes(), self.end)
     }
 
     fn ask(&self, words: &[Bytes], out: &mut Replies) -> Done {

@@ -4,10 +4,10 @@ use bytes::BufMut;
 use mlua::{Lua, LuaString, Table, Value};
 
 use super::json::{LONGEST, shape};
-use super::{DEEPEST, refusal};
+use super::{DEEPEST, Deadline, refusal, string_len};
 
 /// The values that follow each other in some bytes, and how many they are.
-pub(super) fn unpack(lua: &Lua, bytes: LuaString) -> mlua::Result<(Table, usize)> {
+pub(super) fn unpack(lua: &Lua, bytes: LuaString, deadline: Deadline) -> mlua::Result<(Table, usize)> {
     let bytes = bytes.as_bytes();
     let (mut rest, values, mut count) = (&bytes[..], lua.create_table()?, 0);
     if rest.len() > LONGEST {
@@ -15,7 +15,7 @@ pub(super) fn unpack(lua: &Lua, bytes: LuaString) -> mlua::Result<(Table, usize)
     }
     while !rest.is_empty() {
         count += 1;
-        values.raw_set(count, read(lua, &mut rest, DEEPEST)?)?;
+        values.raw_set(count, read(lua, &mut rest, DEEPEST, deadline)?)?;
     }
     Ok((values, count))
 }
@@ -31,7 +31,8 @@ fn number(bytes: &mut &[u8], len: u64) -> mlua::Result<u64> {
         .fold(0, |number, byte| number << 8 | u64::from(*byte)))
 }
 
-fn read(lua: &Lua, bytes: &mut &[u8], depth: usize) -> mlua::Result<Value> {
+fn read(lua: &Lua, bytes: &mut &[u8], depth: usize, deadline: Deadline) -> mlua::Result<Value> {
+    deadline.check()?;
     if depth == 0 {
         return refusal("MessagePack is 64 deep at most");
     }
@@ -62,9 +63,9 @@ fn read(lua: &Lua, bytes: &mut &[u8], depth: usize) -> mlua::Result<Value> {
             for place in 1..=len {
                 let key = match sign {
                     0x90..=0x9F | 0xDC | 0xDD => Value::Number(place as f64),
-                    _ => read(lua, bytes, depth - 1)?,
+                    _ => read(lua, bytes, depth - 1, deadline)?,
                 };
-                table.raw_set(key, read(lua, bytes, depth - 1)?)?;
+                table.raw_set(key, read(lua, bytes, depth - 1, deadline)?)?;
             }
             Value::Table(table)
         }
@@ -72,9 +73,9 @@ fn read(lua: &Lua, bytes: &mut &[u8], depth: usize) -> mlua::Result<Value> {
     })
 }
 
-pub(super) fn pack(lua: &Lua, (values, count): (Table, usize)) -> mlua::Result<LuaString> {
+pub(super) fn pack(lua: &Lua, (values, count): (Table, usize), deadline: Deadline) -> mlua::Result<LuaString> {
     let mut out = Vec::new();
-    (1..=count).try_for_each(|place| write(&values.raw_get(place)?, &mut out, DEEPEST))?;
+    (1..=count).try_for_each(|place| write(&values.raw_get(place)?, &mut out, DEEPEST, deadline))?;
     lua.create_string(out)
 }
 
@@ -88,8 +89,9 @@ fn head(out: &mut Vec<u8>, len: usize, (short, few): (u8, usize), long: u8) {
     out.put_uint(len as u64, if is_wide { 4 } else { 2 });
 }
 
-fn write(value: &Value, out: &mut Vec<u8>, depth: usize) -> mlua::Result<()> {
-    if depth == 0 || out.len() > LONGEST {
+fn write(value: &Value, out: &mut Vec<u8>, depth: usize, deadline: Deadline) -> mlua::Result<()> {
+    deadline.check()?;
+    if depth == 0 || out.len() + string_len(value) > LONGEST {
         return refusal("MessagePack has 8 MiB at most, and is 64 deep at most");
     }
     match *value {
@@ -124,13 +126,13 @@ fn write(value: &Value, out: &mut Vec<u8>, depth: usize) -> mlua::Result<()> {
         Value::Table(ref table) => match shape(table)? {
             (count, Some(len)) if count == len => {
                 head(out, len, (0x90, 16), 0xDC);
-                (1..=len).try_for_each(|place| write(&table.raw_get(place)?, out, depth - 1))?;
+                (1..=len).try_for_each(|place| write(&table.raw_get(place)?, out, depth - 1, deadline))?;
             }
             (count, _) => {
                 head(out, count, (0x80, 16), 0xDE);
                 table.for_each(|key: Value, value: Value| {
-                    write(&key, out, depth - 1)?;
-                    write(&value, out, depth - 1)
+                    write(&key, out, depth - 1, deadline)?;
+                    write(&value, out, depth - 1, deadline)
                 })?;
             }
         },

@@ -48,7 +48,14 @@ function table.sort(list, is_before)
   near(#list)
   return sort(list, is_before and function(one, other) return is_before(one, other) end or function(one, other) return one < other end)
 end
+-- These can take a second, and many calls fit between two looks at the clock.
+local concat = table.concat
+function table.concat(...)
+  check()
+  return concat(...)
+end
 function string.rep(text, count)
+  check()
   local bytes = #rep(text, 1) * count
   if not (bytes < host.most_memory) then error("not enough memory", 2) end
   return bytes > 0 and rep(text, count) or ""
