@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::starter::Weir;
 
@@ -293,5 +293,98 @@ fn large_transactions_do_not_wait_for_each_other() {
         }
     });
     assert_eq!(Client::connect(&weir).ask("DBSIZE"), ":36");
+    weir.stop();
+}
+
+/// A script that takes 50 ms by `TIME`, which advances as in Redis 7.0. It has tabs, because spaces separate the words of a command.
+const SLOW: &str = "local\tfunction\tus()local\tt=redis.call('time')return\tt[1]*1e6+t[2]\tend;\
+                    local\tstart=us()repeat\tuntil\tus()>start+5e4;";
+
+#[test]
+fn no_key_expires_within_a_script_or_a_transaction() {
+    let mut weir = start(&[]);
+    let mut client = Client::connect(&weir);
+    let script =
+        format!("redis.call('set','k','v','px',10){SLOW}return{{redis.call('get','k'),redis.call('pttl','k')}}");
+    client.check(&[
+        (&format!("EVAL {script} 0"), "v :10"),
+        ("GET k", "$-1"),
+        ("MULTI", "+OK"),
+        ("RPUSH l a", "+QUEUED"),
+        ("PEXPIRE l 10", "+QUEUED"),
+        (&format!("EVAL {SLOW} 0"), "+QUEUED"),
+        ("LLEN l", "+QUEUED"),
+        ("EXEC", ":1 :1 $-1 :1"),
+        ("LLEN l", ":0"),
+    ]);
+    weir.stop();
+}
+
+#[test]
+fn watch_notices_a_key_that_was_created_and_is_gone_again() {
+    let mut weir = start(&[]);
+    let (mut client, mut other) = (Client::connect(&weir), Client::connect(&weir));
+    let slow = format!("EVAL {SLOW} 0");
+    // The first one also creates the topic.
+    for (between, expected) in [
+        (&["SET k v", "DEL k"][..], "*-1"),
+        (&["SADD k a", "SREM k a"], "*-1"),
+        (&["SET k v PX 10", &slow], "*-1"),
+        (&["SET other v", "RENAME other k", "RENAME k other"], "*-1"),
+        (&["SET other v", "DEL other", "DEL k"], "+PONG"),
+        (&[], "+PONG"),
+    ] {
+        client.check(&[("WATCH k", "+OK")]);
+        between.iter().for_each(|command| _ = other.ask(command));
+        client.check(&[("MULTI", "+OK"), ("PING", "+QUEUED"), ("EXEC", expected)]);
+    }
+    // In a pipeline nothing is committed yet.
+    for (first, expected) in [
+        (["SET k v", "DEL k", "WATCH k"], "+PONG"),
+        (["WATCH k", "SET k v", "DEL k"], "*-1"),
+    ] {
+        client.send(&[first, ["MULTI", "PING", "EXEC"]].concat());
+        let answers: Vec<_> = (0..6).map(|_| client.answer()).collect();
+        assert_eq!(answers[5], expected, "{first:?}");
+    }
+    // The deletion of a key that had expired before WATCH is no change.
+    client.check(&[("SET k v PX 10", "+OK"), (&slow, "$-1"), ("WATCH k", "+OK")]);
+    let begun = Instant::now();
+    while !weir
+        .ok(&["consume", "redis", "-e", "-f", "%k=%s\n"], "")
+        .ends_with("k=\n")
+    {
+        assert!(begun.elapsed() < Duration::from_secs(60), "the key is never deleted");
+        std::thread::sleep(Duration::from_millis(200));
+    }
+    client.check(&[("MULTI", "+OK"), ("PING", "+QUEUED"), ("EXEC", "+PONG")]);
+    weir.stop();
+}
+
+#[test]
+fn a_transaction_is_discarded_after_a_failed_watch() {
+    let mut weir = start(&[]);
+    let keys: Vec<_> = (0..2_000).map(|key| key.to_string()).collect();
+    Client::connect(&weir).check(&[
+        (&format!("WATCH {}", keys.join(" ")), "too many keys are watched"),
+        ("MULTI", "+OK"),
+        ("SET k v", "+QUEUED"),
+        ("EXEC", "-EXECABORT Transaction discarded because WATCH failed"),
+        ("MULTI", "+OK"),
+        ("GET k", "+QUEUED"),
+        ("EXEC", "$-1"),
+    ]);
+    weir.stop();
+}
+
+#[test]
+fn the_keys_that_a_script_reads_are_bounded() {
+    let mut weir = start(&[]);
+    let script = "local\tk=('k'):rep(1e6)for\ti=1,100\tdo\tredis.call('get',i..k)end";
+    let mut client = Client::connect(&weir);
+    client.check(&[("SET k v", "+OK")]);
+    let answer = client.ask(&format!("EVAL {script} 0"));
+    // On a busy machine its time may be over first.
+    assert!(answer.contains("48 MiB") || answer.contains("has run for"), "{answer}");
     weir.stop();
 }

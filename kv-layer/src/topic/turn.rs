@@ -4,9 +4,11 @@
 //! written: then the turn is taken again. It waits for nothing, unless it goes over several partitions: many turns can be decided on
 //! before the first one is settled.
 
+mod since;
+
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
@@ -57,8 +59,8 @@ pub struct Turn {
     prepared: Option<Vec<(i32, Result<()>)>>,
     /// It has used a partition that is unavailable, and must not write the rest.
     unavailable: Option<Error>,
-    /// The time, if no partition is open here.
-    began_ms: i64,
+    /// See [`Turn::now_ms`].
+    now_ms: OnceLock<i64>,
     /// Those of its node.
     of_node: Arc<Tables>,
     /// The partition that its rows lie in.
@@ -176,10 +178,7 @@ impl Topic {
     pub(crate) fn turn_over(&self, tables: Option<Arc<Local>>, sees_all: bool, may_wait: bool) -> Turn {
         Turn {
             json: (self.values() == Values::Json).then(|| self.clone()),
-            began_ms: match tables.as_ref().and_then(|tables| tables.open().next()) {
-                Some(_) => 0,
-                None => self.tables.wall_ms(),
-            },
+            now_ms: OnceLock::new(),
             tables,
             prepared: None,
             unavailable: None,
@@ -339,10 +338,12 @@ impl Turn {
         })
     }
 
-    /// The time by which rows end, in milliseconds since 1970.
+    /// The time by which rows end, in milliseconds since 1970. It is read once per turn, so nothing that the turn writes expires
+    /// within it. If a row that it rests on expires, the turn is taken again.
     pub fn now_ms(&self) -> i64 {
         let tables = self.tables.as_ref().and_then(|tables| tables.open().next());
-        tables.map_or(self.began_ms, |(_, table)| table.now_ms())
+        let read = || tables.map_or_else(|| self.of_node.wall_ms(), |(_, table)| table.now_ms());
+        *self.now_ms.get_or_init(read)
     }
 
     /// Whether the values are bytes that nobody looks into.

@@ -48,14 +48,7 @@ impl Runner {
         let words = |(_, message): (usize, Message)| [Bytes::from_static(PUBLISH), message.channel, message.text];
         let words: Vec<_> = messages.into_iter().map(words).collect();
         let commands: Vec<&[Bytes]> = words.iter().map(|words| &words[..]).collect();
-        let nodes = self.inner.node.peers().connected();
-        for node in nodes {
-            if node != self.inner.node.meta().node_id {
-                others
-                    .ask(node, (&self.session.client.database, false), &commands, WITHIN)
-                    .await;
-            }
-        }
+        others.broadcast(&self.session.client.database, &commands, WITHIN).await;
     }
 
     pub(super) fn subscribe(&mut self, source: Source, words: &[Bytes], out: &mut Replies) -> Result<(), Halt> {

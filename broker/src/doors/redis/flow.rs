@@ -2,16 +2,14 @@
 
 use bytes::Bytes;
 use model::{Error, Result};
-use redis_commands::layout::stored;
-use tables::{Topic, TurnPause, Values};
 
 use super::commands::Flow;
 use super::reply::Replies;
 use super::rows::{Halt, told};
 use super::run::{Asked, Runner, in_time};
-use super::session::{Queue, Watched};
+use super::session::Queue;
 use super::talk::{self, Client};
-use super::turn::{head_of, read_in};
+use super::watched::Watched;
 
 impl Runner {
     /// Does one of them.
@@ -25,6 +23,9 @@ impl Runner {
                 let watched = std::mem::take(&mut session.watched);
                 if queue.is_spoilt {
                     return Err("EXECABORT Transaction discarded because of previous errors.".into());
+                }
+                if watched.is_incomplete {
+                    return Err("EXECABORT Transaction discarded because WATCH failed: watch the keys again".into());
                 }
                 if watched.keys.iter().any(|(of, ..)| of.name() != session.topic.name()) {
                     return Err("EXECABORT keys of another database are watched: a transaction has one".into());
@@ -62,15 +63,19 @@ impl Runner {
                 .into());
             }
             (Flow::Unwatch, None) => session.watched = Watched::default(),
-            (Flow::Watch, None) if self.others.is_some() => {
-                // What is not committed yet only its leader knows.
+            (Flow::Watch, None) => {
+                // The client's earlier writes are no changes after WATCH, and in a cluster only their leader knows them yet.
                 self.settle(out).await;
                 if self.session.quits {
                     return Ok(());
                 }
-                self.watch_in_cluster(&words[1..], out).await?;
+                let watched = match self.others.is_some() {
+                    true => self.watch_in_cluster(&words[1..], out).await,
+                    false => self.watch(&words[1..]).await,
+                };
+                self.session.watched.is_incomplete |= watched.is_err();
+                watched?;
             }
-            (Flow::Watch, None) => self.watch(&words[1..]).await?,
             (Flow::Subscribe(source), None) => return self.subscribe(source, words, out),
             (Flow::Unsubscribe(source), None) => {
                 self.unsubscribe(source, words, out);
@@ -110,67 +115,4 @@ impl Runner {
         (self.session.topic, self.session.client.database) = (topic, name);
         Ok(())
     }
-
-    /// Keeps in mind which states keys have in this node's table.
-    pub(super) async fn watch(&mut self, keys: &[Bytes]) -> Result<(), Halt> {
-        let topic = self.session.topic.clone();
-        if self.others.is_some() {
-            // A turn would need their leaders.
-            let fresh = in_time(topic.clone().as_of_now()).await;
-            let fresh = fresh.map_err(|error| Halt::Error(told(&error).into()))?;
-            let escapes = topic.values() == Values::Bytes;
-            let keys: Vec<_> = keys.iter().map(|key| stored(key, escapes).into_owned()).collect();
-            let offsets = states(&fresh, &keys).await;
-            for (key, offset) in keys
-                .iter()
-                .zip(offsets.map_err(|error| Halt::Error(told(&error).into()))?)
-            {
-                if !self.session.watched.has(&topic, key) {
-                    self.session.watched.push(&topic, key, offset)?;
-                }
-            }
-            return Ok(());
-        }
-        for key in keys {
-            let mut may_wait = false;
-            let (key, row) = loop {
-                let turn = in_time(topic.turn(!self.settling.is_empty(), may_wait)).await;
-                let mut turn = turn.map_err(|error| Halt::Error(told(&error).into()))?;
-                let key = stored(key, topic.values() == Values::Bytes);
-                let head = head_of(&key).filter(|_| turn.is_of_bytes() && turn.is_in_one_piece());
-                let row = turn.get(&key).and_then(|row| match (row, &head) {
-                    (None, Some(head)) => turn.get(head),
-                    (row, _) => Ok(row),
-                });
-                match row {
-                    Err(TurnPause::Cold) => {
-                        let read = read_in(&topic, head.into_iter().chain([key.into_owned()]).collect()).await;
-                        read.map_err(|error| Halt::Error(told(&error).into()))?;
-                        may_wait = true;
-                    }
-                    row => break (key, row?),
-                }
-            };
-            if !self.session.watched.has(&topic, &key) {
-                self.session.watched.push(&topic, &key, row.map(|row| row.offset))?;
-            }
-        }
-        Ok(())
-    }
-}
-
-/// For each key the offset of its string, or else of the head of its collection.
-async fn states(topic: &Topic, keys: &[Bytes]) -> Result<Vec<Option<i64>>> {
-    let strings = read_in(topic, keys.to_vec()).await?;
-    // Only a table of one partition has collections.
-    if topic.values() != Values::Bytes || topic.partitions()? > 1 || !topic.key_format().await?.is_plain() {
-        return Ok(strings);
-    }
-    let heads = keys.iter().map(|key| head_of(key).unwrap_or_else(|| key.clone()));
-    let heads = read_in(topic, heads.collect()).await?;
-    Ok(strings
-        .into_iter()
-        .zip(heads)
-        .map(|(string, head)| string.or(head))
-        .collect())
 }

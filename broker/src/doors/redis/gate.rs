@@ -82,6 +82,7 @@ impl Gate {
                 next
             }
             Err(halt) => {
+                runner.session.watched.is_incomplete |= commands.get(first)[0].eq_ignore_ascii_case(b"watch");
                 runner.refuse_command(halt, out);
                 first + 1
             }

@@ -19,6 +19,7 @@ mod sweep;
 mod turn;
 mod typed;
 mod waiting;
+mod watched;
 mod whole;
 
 use std::pin::Pin;

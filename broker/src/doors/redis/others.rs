@@ -12,15 +12,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
+use futures_util::future::join_all;
+use node::Node;
 use security::client::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::peers::Cluster;
 
 /// Says whose commands follow.
 pub(super) const FOR: &[u8] = b"WEIR.FOR";
-/// Asks which state a key has: the offset of its row, or -1 where there is none.
+/// Asks which [state](super::watched::State) a key has.
 pub(super) const OFFSET: &[u8] = b"WEIR.OFFSET";
 /// Says which state of a key was watched.
 pub(super) const AT: &[u8] = b"WEIR.AT";
@@ -30,10 +32,13 @@ pub(super) const PUBLISH: &[u8] = b"WEIR.PUBLISH";
 pub(super) const ELSEWHERE: &str = "ELSEWHERE";
 /// Room for one read.
 const READ_BYTES: usize = 64 << 10;
+/// Between two checks whether a node that has not answered yet still sends heartbeats.
+const HEARTBEAT_POLL: Duration = Duration::from_millis(100);
 
 /// A client's connections to the other nodes.
 pub(super) struct Others {
     cluster: Arc<Cluster>,
+    node: Arc<Node>,
     open: BTreeMap<i32, Connection>,
 }
 
@@ -54,9 +59,10 @@ pub(super) struct Answered {
 }
 
 impl Others {
-    pub(super) fn new(cluster: Arc<Cluster>) -> Self {
+    pub(super) fn new(cluster: Arc<Cluster>, node: Arc<Node>) -> Self {
         Others {
             cluster,
+            node,
             open: BTreeMap::new(),
         }
     }
@@ -65,29 +71,64 @@ impl Others {
     pub(super) async fn ask(
         &mut self,
         node: i32,
-        (database, is_3): (&str, bool),
+        whose: (&str, bool),
         commands: &[&[Bytes]],
         within: Duration,
     ) -> Answered {
+        let open = self.open.remove(&node);
+        let (open, asked) = self.ask_over(node, open, whose, commands, within).await;
+        self.open.extend(open.map(|connection| (node, connection)));
+        asked
+    }
+
+    /// Sends commands to all other nodes at the same time, so that a slow one delays no other.
+    pub(super) async fn broadcast(&mut self, database: &str, commands: &[&[Bytes]], within: Duration) {
+        let mut nodes = self.node.peers().connected();
+        nodes.retain(|node| *node != self.node.meta().node_id);
+        let open: Vec<_> = nodes.iter().map(|node| (*node, self.open.remove(node))).collect();
+        let mut asking = Vec::new();
+        for (node, open) in open {
+            asking.push(self.ask_over(node, open, (database, false), commands, within));
+        }
+        for (node, (open, _)) in nodes.into_iter().zip(join_all(asking).await) {
+            self.open.extend(open.map(|connection| (node, connection)));
+        }
+    }
+
+    /// Returns the connection if it can be used again. A frozen node keeps its connections open: once its heartbeats stop, nothing is
+    /// sent to it and no answer is awaited.
+    async fn ask_over(
+        &self,
+        node: i32,
+        open: Option<Connection>,
+        whose: (&str, bool),
+        commands: &[&[Bytes]],
+        within: Duration,
+    ) -> (Option<Connection>, Answered) {
         let mut asked = Answered::default();
-        // One that the other node has closed would leave it open whether the commands were done.
-        let open = self.open.remove(&node).filter(Connection::is_alive);
-        let connection = match open {
-            Some(connection) => connection,
-            None => match timeout(within, self.cluster.reach(node)).await {
-                Ok(Ok(stream)) => Connection {
-                    stream,
+        let silent = async {
+            while self.node.is_known_to_run(node) {
+                sleep(HEARTBEAT_POLL).await;
+            }
+        };
+        let work = async {
+            // One that the other node has closed would leave it open whether the commands were done.
+            let connection = match open.filter(Connection::is_alive) {
+                Some(connection) => connection,
+                None => Connection {
+                    stream: self.cluster.reach(node).await.ok()?,
                     read: BytesMut::new(),
                     said: None,
                 },
-                _ => return asked,
-            },
+            };
+            connection.ask(whose, commands, &mut asked).await
         };
-        let work = connection.ask((database, is_3), commands, &mut asked);
-        if let Ok(Some(connection)) = timeout(within, work).await {
-            self.open.insert(node, connection);
-        }
-        asked
+        let open = tokio::select! {
+            biased;
+            () = silent => None,
+            open = timeout(within, work) => open.ok().flatten(),
+        };
+        (open, asked)
     }
 }
 

@@ -21,9 +21,10 @@ use super::parse::Commands;
 use super::reply::Replies;
 use super::route::PAUSE;
 use super::rows::{Halt, told};
-use super::session::{Queue, Session, Watched};
+use super::session::{Queue, Session};
 use super::talk::Client;
 use super::waiting::Waiting;
+use super::watched::{State, Watched};
 use super::{Inner, number, others, whole};
 use crate::entrance::Visitor;
 use crate::quotas::Toll;
@@ -78,7 +79,8 @@ pub(super) enum Asked<'c> {
 impl Runner {
     pub(super) fn new(inner: Arc<Inner>, client: Client, visitor: Option<Visitor>, toll: Arc<Toll>) -> Self {
         let topic = inner.topic(&client.database);
-        let others = inner.cluster.clone().map(Others::new);
+        let others = inner.cluster.clone();
+        let others = others.map(|cluster| Others::new(cluster, inner.node.clone()));
         Runner {
             others,
             visitor,
@@ -221,11 +223,10 @@ impl Runner {
                 session.is_passed_on = true;
                 out.is_3 = version == "3";
             }
-            [name, key, offset] if name == others::AT => {
-                let offset = number::whole(offset).filter(|offset| *offset >= 0);
-                let topic = session.topic.clone();
-                // It was within the bounds where the client has said it.
-                let _ = session.watched.push(&topic, key, offset);
+            [name, key, state] if name == others::AT => {
+                let push = |state| session.watched.push(&session.topic, key, State::decode(state));
+                let is_watched = number::whole(state).map(push) == Some(Ok(()));
+                session.watched.is_incomplete |= !is_watched;
             }
             [name, channel, text] if name == others::PUBLISH => {
                 self.inner.hub.send(session.topic.name(), &Message::new(channel, text));

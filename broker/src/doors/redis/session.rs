@@ -6,12 +6,11 @@ use tables::Topic;
 
 use super::commands::Command;
 use super::talk::Client;
+use super::watched::Watched;
 
 /// Commands that a transaction has at most, and their bytes.
 const MOST_QUEUED: usize = 10_000;
 const MOST_QUEUED_BYTES: usize = tables::MOST_BYTES_TOGETHER;
-/// Bytes of all keys that a client watches.
-const MOST_WATCHED_BYTES: usize = 64 << 10;
 /// What a word takes beside its bytes.
 const FRAME: usize = 64;
 
@@ -49,30 +48,6 @@ impl Queue {
         self.bytes += bytes;
         let words = words.iter().map(|word| Bytes::copy_from_slice(word)).collect();
         self.commands.push((command, words));
-        Ok(())
-    }
-}
-
-/// Keys that a transaction depends on.
-#[derive(Clone, Default)]
-pub(super) struct Watched {
-    /// Each with its database, and the offset of its row, if there was one.
-    pub(super) keys: Vec<(Topic, Bytes, Option<i64>)>,
-    bytes: usize,
-}
-
-impl Watched {
-    pub(super) fn has(&self, topic: &Topic, key: &[u8]) -> bool {
-        let is_it = |(of, known, _): &(Topic, Bytes, _)| of.name() == topic.name() && *known == key;
-        self.keys.iter().any(is_it)
-    }
-
-    pub(super) fn push(&mut self, topic: &Topic, key: &[u8], offset: Option<i64>) -> Result<(), &'static str> {
-        self.bytes += key.len() + FRAME;
-        if self.bytes > MOST_WATCHED_BYTES {
-            return Err("ERR too many keys are watched: 64 KiB of them at most");
-        }
-        self.keys.push((topic.clone(), Bytes::copy_from_slice(key), offset));
         Ok(())
     }
 }

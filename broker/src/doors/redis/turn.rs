@@ -14,8 +14,9 @@ use super::parse::Commands;
 use super::reply::{MOST_BYTES, Replies};
 use super::rows::{Halt, Rows, told};
 use super::run::{Asked, CONTENDED, MUCH, Part, Runner, TIME_ALLOWED, TOO_MUCH, in_doubt, in_time};
-use super::session::{Queue, Watched};
+use super::session::Queue;
 use super::talk::{Client, Talker};
+use super::watched::Watched;
 use super::{Inner, sweep};
 use crate::audit::Ending;
 use crate::doors::rights::{CREATE_TABLE, Need, TOO_MANY_MADE};
@@ -38,16 +39,19 @@ impl Runner {
         let (done, refusal) = loop {
             out.truncate(begin);
             let sees_all = !self.settling.is_empty();
-            let led = match self.others {
-                // Where that fails the turn does, too.
-                Some(_) => in_time(self.session.topic.led_now()).await.ok(),
-                None => None,
+            let (topic, is_clustered) = (&self.session.topic, self.others.is_some());
+            let beginning = async {
+                let led = match is_clustered {
+                    true => Some(topic.led_now().await?),
+                    false => None,
+                };
+                Ok((led, topic.turn(sees_all, may_wait).await?))
             };
-            let turn = match in_time(self.session.topic.turn(sees_all, may_wait)).await {
-                Ok(turn) if is_wide => turn.wide(),
-                Ok(turn) => turn,
+            let (led, turn) = match in_time(beginning).await {
+                Ok((led, turn)) if is_wide => (led, turn.wide()),
+                Ok(begun) => begun,
                 Err(Error::Elsewhere(_)) => break (0, None),
-                Err(Error::Timeout) => break (1, Some(Error::Timeout).map(|_| LOADING.to_owned())),
+                Err(Error::Timeout) => break (1, Some(LOADING.to_owned())),
                 Err(error) => break (1, Some(told(&error))),
             };
             let (turn, (done, pause, effects)) = self.fill(turn, asked, most, out).await;
@@ -70,6 +74,7 @@ impl Runner {
                     }
                     Some(TurnPause::Cold) => told(&Error::Timeout),
                     Some(TurnPause::Refused(Error::Elsewhere(_))) => break (0, None),
+                    Some(TurnPause::Refused(error)) => told(&error),
                     Some(TurnPause::NoTopic) => match self.make().await {
                         Ok(()) => continue,
                         Err(refusal) => refusal,
@@ -128,6 +133,17 @@ impl Runner {
         most: usize,
         out: &mut Replies,
     ) -> (Turn, Filled) {
+        if let Asked::Exec(_, watched) = asked {
+            let has_heads = turn.is_of_bytes() && turn.is_in_one_piece();
+            match Box::pin(self.is_any_created(watched, has_heads)).await {
+                Ok(false) => {}
+                Ok(true) => {
+                    out.null_array();
+                    return (turn, (1, None, Effects::default()));
+                }
+                Err(error) => return (turn, (0, Some(error.into()), Effects::default())),
+            }
+        }
         if !asked.has_lua() {
             let (table, client) = (self.session.topic.name(), &mut self.session.client);
             let filled = fill(&self.inner, (table, client), &mut turn, asked, most, out);
@@ -269,9 +285,9 @@ fn exec(
 ) -> Result<(), TurnPause> {
     let (mark, begin) = (rows.turn.mark(), out.len());
     rows.hold_still(true);
-    for (_, key, offset) in &watched.keys {
+    for (_, key, state) in &watched.keys {
         match (&mut *rows as &mut dyn Rows).state(key) {
-            Ok(state) if state == *offset => {}
+            Ok(offset) if offset == state.offset() => {}
             Ok(_) => {
                 out.null_array();
                 return Ok(());

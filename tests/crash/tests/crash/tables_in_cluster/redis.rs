@@ -1,0 +1,74 @@
+//! Redis commands that involve another node: forwarded to a frozen leader, published to all, or watched away from the leader.
+
+use std::time::{Duration, Instant};
+
+use crash_tests::cluster::{Cluster, create_topic, without_rebalancing};
+
+use super::Client;
+
+const BYTES: [(&str, &str); 3] = [
+    ("cleanup.policy", "compact"),
+    ("kv.enable", "true"),
+    ("kv.value", "bytes"),
+];
+
+#[test]
+fn a_frozen_node_is_not_waited_for() {
+    let cluster = Cluster::start(3, without_rebalancing);
+    create_topic(cluster.any(), "redis", (1, 3), &BYTES);
+    cluster.await_topic(1, "redis", "it is created", |topic| !topic.partitions.is_empty());
+    Client::open(cluster.any()).unwrap().redis(&["SET", "a", "1"]).unwrap();
+    let frozen = cluster.describe(1, "redis").partitions[0].leader_id.0;
+    let [mut reader, mut writer] = [(); 2].map(|()| Client::open(cluster.address(frozen % 3 + 1)).unwrap());
+    reader.redis(&["GET", "a"]).unwrap();
+    writer.redis(&["INCR", "n"]).unwrap();
+
+    cluster.pause(frozen);
+    let begun = Instant::now();
+    let (read, written) = std::thread::scope(|scope| {
+        let read = scope.spawn(|| reader.redis(&["GET", "a"]));
+        let written = writer.redis(&["INCR", "n"]);
+        (read.join().unwrap(), written)
+    });
+    let forwarded_in = begun.elapsed();
+    let published: Vec<_> = (0..10).map(|_| writer.redis(&["PUBLISH", "c", "m"])).collect();
+    let published_in = begun.elapsed() - forwarded_in;
+    cluster.resume(frozen);
+
+    assert_eq!(read.unwrap(), "1");
+    assert!(published.iter().all(Result::is_ok), "{published:?}");
+    // The timeouts are 30 s, and 2 s for each message.
+    assert!(forwarded_in < Duration::from_secs(25), "{forwarded_in:?}");
+    assert!(published_in < Duration::from_secs(15), "{published_in:?}");
+    let count = reader.redis(&["GET", "n"]).unwrap();
+    match written {
+        // The new leader was known before it was sent.
+        Ok(answer) => assert_eq!((&*answer, &*count), (":2", "2")),
+        Err(error) => {
+            assert!(error.to_string().contains("may have been written"), "{error}");
+            assert!(count == "1" || count == "2", "{count}");
+        }
+    }
+    cluster.stop();
+}
+
+#[test]
+fn every_node_notices_a_watched_key_that_was_created_and_deleted() {
+    let cluster = Cluster::start(3, without_rebalancing);
+    // A leader, a follower and a node without a replica; then keys that have different leaders.
+    create_topic(cluster.any(), "redis", (1, 2), &BYTES);
+    create_topic(cluster.any(), "redis-1", (6, 3), &BYTES);
+    for (database, node) in ["0", "1"].into_iter().flat_map(|it| [(it, 1), (it, 2), (it, 3)]) {
+        let [mut client, mut other] = [node, node % 3 + 1].map(|id| Client::open(cluster.address(id)).unwrap());
+        client.redis(&["SELECT", database]).unwrap();
+        other.redis(&["SELECT", database]).unwrap();
+        for (key, expected) in [("c", "*-1"), ("unwatched", "*0")] {
+            client.redis(&["WATCH", "a", "b", "c", "d"]).unwrap();
+            other.redis(&["SET", key, "1"]).unwrap();
+            other.redis(&["DEL", key]).unwrap();
+            let answer = client.redis_at_once(&[&["MULTI"], &["EXEC"]]).unwrap();
+            assert_eq!(answer, expected, "{key} in database {database} at node {node}");
+        }
+    }
+    cluster.stop();
+}
