@@ -19,7 +19,8 @@ use super::parse::Commands;
 use super::reply::{MOST_BYTES, Replies};
 use super::rows::{Halt, told};
 use super::run::{Asked, Runner, TIME_ALLOWED};
-use super::session::{Queue, Watched};
+use super::session::Queue;
+use super::watched::{State, Watched};
 
 /// Before it is looked again who leads.
 pub(super) const PAUSE: Duration = Duration::from_millis(25);
@@ -127,8 +128,8 @@ impl Runner {
                 }
                 ServedAt::Node(node) => {
                     let mut words: Vec<Vec<Bytes>> = Vec::new();
-                    for (_, key, offset) in &watched.keys {
-                        let offset = offset.unwrap_or(-1).to_string();
+                    for (_, key, state) in &watched.keys {
+                        let offset = state.encode().to_string();
                         words.push(vec![Bytes::from_static(AT), key.clone(), offset.into()]);
                     }
                     words.push(vec![Bytes::from_static(b"MULTI")]);
@@ -288,8 +289,7 @@ impl Runner {
             };
             let key = stored(key, escapes);
             if !session.watched.has(&session.topic, &key) {
-                let offset = Some(offset).filter(|offset| *offset >= 0);
-                session.watched.push(&session.topic, &key, offset)?;
+                session.watched.push(&session.topic, &key, State::decode(offset))?;
             }
         }
         Ok(())
@@ -305,7 +305,7 @@ impl Runner {
         // It is watched there, and not here.
         let found = std::mem::take(&mut self.session.watched).keys.pop();
         match watched {
-            Ok(()) => out.number(found.and_then(|(_, _, offset)| offset).unwrap_or(-1)),
+            Ok(()) => out.number(found.map_or(-1, |(_, _, state)| state.encode())),
             Err(Halt::Error(error)) => out.error(&error),
             Err(Halt::Pause(_)) => _ = self.refuse(out),
         }

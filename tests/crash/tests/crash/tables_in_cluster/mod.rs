@@ -3,6 +3,7 @@
 //!
 //! `WEIR_TABLE_KILLS` says how often a leader is killed.
 
+mod redis;
 mod transactions;
 
 use std::io::{self, BufRead, BufReader, Read, Write};
