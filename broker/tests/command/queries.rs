@@ -90,3 +90,49 @@ fn a_watcher_gets_only_the_rows_of_his_query() {
     ask(&weir, "PATCH /kv/users/cy", &[], r#"{"age":60}"#);
     assert_eq!(told(), Some((json!("cy"), json!(60))));
 }
+
+#[test]
+fn a_search_that_cannot_match_works_or_says_why() {
+    let weir = with_users();
+    ask(&weir, "PATCH /kv/users/ana", &[], r#"{"tags":["vip"]}"#);
+    ask(&weir, "PATCH /kv/users/bo", &[], r#"{"tags":["no-vip"]}"#);
+    let get = |words: &str| ask(&weir, &format!("GET /kv/users?{words}"), &[], "").json();
+    for _ in ["without an index", "with one"] {
+        assert_eq!(get("count&where=tags+contains+'vip'"), json!({"count": 1}));
+        assert_eq!(get("where=tags+has+'x'"), json!({"rows": [], "next": null}));
+        assert_eq!(get("count&key=key&where=key='ana'"), json!({"count": 1}));
+        for (words, expected) in [
+            ("where=tags='vip'", "use `tags has VALUE`"),
+            ("where=key='ana'", "does not mean the row's key"),
+            ("where=key!='ana'&count", "does not mean the row's key"),
+            ("order=key+desc", "does not mean the row's key"),
+            ("where=age='31'&explain", "`age` is a number"),
+        ] {
+            let answer = get(words);
+            let warning = answer["warning"].as_str().unwrap_or_default();
+            assert!(warning.contains(expected), "{words}: {answer}");
+        }
+        let added = weir.say(&["kv", "add-index", "users", "tags"]);
+        assert!(added.code == Some(0) && !added.err.contains("warning"), "{}", added.err);
+    }
+    for (words, expected) in [
+        (
+            &["scan", "users", "--where", "key = 'ana'"][..],
+            "no row has the field `key`",
+        ),
+        (&["add-index", "users", "key"], "no row has the field `key`"),
+        (&["add-index", "users", "city+home"], "`home` is an object"),
+        (&["add-index", "users", "age:text"], "`age` is a number"),
+    ] {
+        let said = weir.say(&[&["kv"], words].concat());
+        assert!(
+            said.code == Some(0) && said.err.contains(expected),
+            "{words:?}: {}",
+            said.err
+        );
+    }
+    // A row may have a field of that name.
+    ask(&weir, "PATCH /kv/users/cy", &[], r#"{"key":"k"}"#);
+    assert_eq!(get("count&where=key='k'"), json!({"count": 1}));
+    assert_eq!(get("count&where=key='ana'"), json!({"count": 0}));
+}

@@ -3,8 +3,10 @@
 //! [`Find`] says what is wanted. [`plan`] chooses how it is done: by an index, by the order of keys, or by reading all rows.
 //! [`matching`] looks at the rows one after the other, [`sorted`] keeps the first ones of an order, and [`ordered`] reads only these.
 //! [`summed`] makes a few numbers of them, or a sample. [`words`] has the rows that text indexes name, and [`best`] the best of them.
+//! [`diagnosis`] says why a condition cannot match.
 
 mod best;
+mod diagnosis;
 mod matching;
 mod ordered;
 mod plan;

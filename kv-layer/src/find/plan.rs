@@ -13,7 +13,7 @@ use crate::topic::Rows;
 use crate::{Topic, UniqueState};
 
 /// The largest table that is searched row by row unless the search says `scan`.
-const MOST_ROWS: u64 = 100_000;
+pub(super) const MOST_ROWS: u64 = 100_000;
 /// From so many rows on the log names the fields that an index is missing for, so that nobody meets the limit unwarned.
 const MANY_ROWS: u64 = 10_000;
 /// It does so for so many tables and sets of fields: whoever searches can name any.

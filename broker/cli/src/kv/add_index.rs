@@ -1,16 +1,22 @@
 //! `weir kv add-index`.
 
+use std::time::Duration;
+
 use clap::Args;
 use model::Index;
 
 use super::TableArgs;
+use super::scan::warn;
 use super::stats::unique_state;
 use crate::cluster_args::{ClusterArgs, existing_topic};
+use crate::door::{self, Asked, Door, escaped};
 use crate::error::ToolError;
 use client::admin::{ConfigChange, Resource, ResourceKind};
 
 /// The setting that lists a table's indexes.
 const INDEXES: &str = "kv.indexes";
+/// So long the broker may take to look at the rows for a warning.
+const WARNING_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Args)]
 pub(super) struct AddIndexArgs {
@@ -45,6 +51,8 @@ pub(super) async fn run(args: &AddIndexArgs) -> Result<(), ToolError> {
     }
     let mut indexes = Index::list(known.value.as_deref().unwrap_or_default())
         .map_err(|problem| ToolError::Failed(problem.to_string()))?;
+    // It is only advice: the index is added without it if HTTP is disabled, or the table is still loading.
+    _ = tokio::time::timeout(WARNING_TIMEOUT, warn_if_useless(args)).await;
     if !indexes.contains(&args.index) {
         indexes.push(args.index.clone());
         let change = ConfigChange::Set(INDEXES.to_owned(), Index::text(&indexes));
@@ -60,4 +68,18 @@ pub(super) async fn run(args: &AddIndexArgs) -> Result<(), ToolError> {
         eprintln!("{}: {state}", args.index);
     }
     Ok(())
+}
+
+/// Warns if the rows have nothing that the index can hold, by having a search explained that would use it.
+async fn warn_if_useless(args: &AddIndexArgs) -> Result<(), ToolError> {
+    let fields: Vec<_> = args.index.fields().iter().map(ToString::to_string).collect();
+    let search = match args.index.is_text() {
+        true => format!("where={}", escaped(&format!("{} matches 'a'", fields[0]))),
+        false => format!("order={}", escaped(&fields.join(","))),
+    };
+    let asked = Asked {
+        path: format!("{}?explain&{search}", door::table(&args.table.table)),
+        ..Asked::default()
+    };
+    warn(&Door::new(&args.cluster)?.ask(asked).await?.body)
 }

@@ -84,6 +84,19 @@ struct Counted {
     count: u64,
 }
 
+#[derive(Deserialize)]
+struct Warned {
+    warning: Option<String>,
+}
+
+/// Prints the broker's warning that a search cannot match, if its answer has one.
+pub(super) fn warn(answer: &[u8]) -> Result<(), ToolError> {
+    if let Some(warning) = read::<Warned>(answer)?.warning {
+        eprintln!("warning: {warning}");
+    }
+    Ok(())
+}
+
 pub(super) async fn run(args: &ScanArgs) -> Result<(), ToolError> {
     print(args, &args.condition).await
 }
@@ -95,6 +108,7 @@ pub(super) async fn print(args: &ScanArgs, condition: &str) -> Result<(), ToolEr
     let (mut left, mut after) = (args.limit.unwrap_or(u64::MAX), None);
     while left > 0 {
         let answer = door.ask(args.page(condition, left, after.as_deref())).await?;
+        warn(&answer.body)?;
         if args.explain {
             let said: Explained = read(&answer.body)?;
             let said = writeln!(stdout, "{}", said.explain).and_then(|()| stdout.flush());

@@ -82,7 +82,11 @@ fn passes(test: &Test, found: &Found<'_>) -> bool {
         Test::OneOf(values) => values.binary_search_by(|value| Found::from(value).order(found)).is_ok(),
         Test::IsNull => *found == Found::Null,
         Test::StartsWith(begin) => matches!(found, Found::Text(text) if text.starts_with(begin.as_str())),
-        Test::Contains(part) => matches!(found, Found::Text(text) if text.contains(part.as_str())),
+        Test::Contains(part) => match found {
+            Found::Text(text) => text.contains(part.as_str()),
+            Found::List(elements) => elements.contains(&Found::Text(part.into())),
+            _ => false,
+        },
         Test::Matches(words) => words.are_in(found),
         Test::Has(value) => matches!(found, Found::List(elements) if elements.iter().any(|one| equal(one, value))),
     }

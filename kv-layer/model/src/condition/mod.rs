@@ -76,7 +76,7 @@ pub enum Test {
     IsNull,
     /// It is a text that begins so.
     StartsWith(String),
-    /// It is a text that has this somewhere.
+    /// It is a text that has this somewhere, or a list that has this text as an element.
     Contains(String),
     /// It is a list that has the value as an element.
     Has(Value),

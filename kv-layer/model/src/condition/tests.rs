@@ -94,6 +94,8 @@ fn rows_are_tested() {
         "active = true",
         "active > false",
         "tags has 'vip'",
+        "tags contains 'vip'",
+        "tags not contains 'vi' and tags not contains '7' and tags not contains 'x' and none not contains ''",
         "tags has 7",
         "tags has null",
         "tags not has 'x'",
