@@ -296,7 +296,8 @@ pub(super) async fn run(
             what => topic.explain(&find, what == What::Page).await?,
         };
         let said = asked.select.map(|select| select.explain(&said)).unwrap_or(said);
-        return Ok(answer::json(StatusCode::OK, &json!({ "explain": said })));
+        let warning = topic.diagnose(&Find { scan: true, ..find }, true).await?;
+        return Ok(with_warning(json!({ "explain": said }), warning));
     }
     let (page, seen) = match asked.what {
         What::Page if asked.seen => {
@@ -312,7 +313,8 @@ pub(super) async fn run(
         }
         What::Count => {
             let count = topic.count(&find, shape).await?;
-            return Ok(answer::json(StatusCode::OK, &json!({ "count": count })));
+            let warning = topic.diagnose(&find, count == 0).await?;
+            return Ok(with_warning(json!({ "count": count }), warning));
         }
         What::Stats => {
             let indexes: Vec<_> = topic.indexes().iter().map(ToString::to_string).collect();
@@ -337,6 +339,7 @@ pub(super) async fn run(
             return Ok(answer::json(StatusCode::OK, &stats));
         }
     };
+    let warning = topic.diagnose(&find, page.rows.is_empty()).await?;
     let mut text = b"{\"rows\":[".to_vec();
     for (place, row) in page.rows.into_iter().enumerate() {
         if place > 0 {
@@ -351,8 +354,18 @@ pub(super) async fn run(
         let ends: Vec<_> = seen.ends.iter().map(ToString::to_string).collect();
         text.extend_from_slice(format!(",\"seen\":{},\"keys\":\"{}\"", json!(ends), seen.keys).as_bytes());
     }
+    if let Some(warning) = warning {
+        text.extend_from_slice(format!(",\"warning\":{}", json!(warning)).as_bytes());
+    }
     text.extend_from_slice(b"}\n");
     Ok(answer::json_text(room.body(text.into())))
+}
+
+fn with_warning(mut body: Value, warning: Option<String>) -> Response {
+    if let Some(warning) = warning {
+        body["warning"] = warning.into();
+    }
+    answer::json(StatusCode::OK, &body)
 }
 
 /// Writes a row with what is known of it, times in milliseconds since 1970.
