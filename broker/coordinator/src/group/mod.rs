@@ -66,5 +66,5 @@ pub use offset_memory::OffsetMemory;
 pub use refusal::Refusal;
 pub use runtime::{Client, Effect, MetadataSource, Now, Response, Token, UuidSource};
 pub use shard::Shard;
-pub use share::{CheckedShareHeartbeat, ShareGroupConfig, StateChange, StateOrder};
+pub use share::{CheckedShareHeartbeat, ShareGroupConfig, ShareGroupSeed, StateChange, StateOrder};
 pub use streams::{CheckedStreamsHeartbeat, StreamsConfig};

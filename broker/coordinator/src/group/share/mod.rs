@@ -21,6 +21,7 @@ mod group;
 mod heartbeat;
 mod member;
 pub(super) mod orders;
+mod seed;
 mod states;
 
 pub(super) use advance::{deadline_passed, resume};
@@ -29,6 +30,7 @@ pub(super) use group::ShareGroup;
 pub use heartbeat::CheckedShareHeartbeat;
 pub(super) use member::{Current, Profile};
 pub use orders::{StateChange, StateOrder};
+pub use seed::ShareGroupSeed;
 pub(super) use states::{Listed, States};
 
 /// The type of such groups, and of their protocol.

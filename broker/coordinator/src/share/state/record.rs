@@ -47,7 +47,7 @@ pub(crate) enum Kind {
     Update,
 }
 
-pub(super) fn key(key: &Key) -> Bytes {
+pub(crate) fn key(key: &Key) -> Bytes {
     let mut out = Writer::new(BytesMut::with_capacity(24 + key.group.len()), false);
     out.i16(SNAPSHOT);
     out.string(&key.group);
@@ -56,7 +56,7 @@ pub(super) fn key(key: &Key) -> Bytes {
     out.bytes.freeze()
 }
 
-pub(super) fn value(snapshot: &Snapshot) -> Bytes {
+pub(crate) fn value(snapshot: &Snapshot) -> Bytes {
     let Stored { summary, spans } = &*snapshot.stored;
     let mut out = Writer::new(BytesMut::with_capacity(64 + 20 * spans.len()), true);
     out.i16(VERSION);

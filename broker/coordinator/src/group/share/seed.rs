@@ -1,0 +1,62 @@
+//! The records that make an empty share group with given start offsets, for a restore.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::States;
+use crate::group::assigned::epochs::FIRST_EPOCH;
+use crate::group::records::Part;
+use crate::group::records::share_group::{SharePart, epoch_value, states_value};
+use crate::share::Key;
+use crate::share::state::Stored;
+use crate::share::state::record::{self, Snapshot};
+
+/// A share group without members.
+#[derive(Debug)]
+pub struct ShareGroupSeed {
+    group: Arc<str>,
+    states: States,
+}
+
+impl ShareGroupSeed {
+    /// A group without offsets.
+    pub fn new(group: &str) -> Self {
+        let (group, states) = (group.into(), States::default());
+        ShareGroupSeed { group, states }
+    }
+
+    /// Adds a partition. Returns what chooses the partition of `__share_group_state`, and the key and value to write there.
+    pub fn add(
+        &mut self,
+        topic: &str,
+        (topic_id, partition): (uuid::Uuid, i32),
+        start_offset: i64,
+        now_ms: i64,
+    ) -> (Key, Bytes, Bytes) {
+        self.states.begin(&topic.into(), (topic_id, partition));
+        self.states.made((topic_id, partition));
+        let key = Key {
+            group: self.group.clone(),
+            topic_id,
+            partition,
+        };
+        let value = record::value(&Snapshot {
+            epoch: 0,
+            written_ms: now_ms,
+            stored: Arc::new(Stored::initialized(FIRST_EPOCH, start_offset)),
+            order: None,
+        });
+        let bytes = record::key(&key);
+        (key, bytes, value)
+    }
+
+    /// The keys and values for the group's partition of `__consumer_offsets`, in the order in which they are to be written.
+    pub fn records(&self) -> [(Bytes, Bytes); 2] {
+        let key = |part| Part::Share(part).key(&self.group);
+        [
+            (key(SharePart::Epoch), epoch_value(FIRST_EPOCH, 0)),
+            (key(SharePart::States), states_value(&self.states)),
+        ]
+    }
+}
