@@ -10,6 +10,7 @@ import tool
 from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 from pyiceberg.catalog.rest import RestCatalog
+from pyiceberg.types import StringType
 from tool import call, has, same, start, until
 
 from . import catalog
@@ -157,6 +158,33 @@ def iceberg_catalog() -> str:
     return "read by its name"
 
 
+def iceberg_catalog_columns() -> str:
+    """A column that is added through the catalog never shows another field's values; a rename in the table reaches the catalog."""
+    call("topic", "create", "altered")
+    with catalog.serve() as served:
+        send("altered", {"n": 0, "old": 0})
+        append("altered", *served.options())
+        rest = RestCatalog("lake", uri=served.url, token=catalog.TOKEN)
+        with rest.load_table(catalog.NAME).update_schema() as update:
+            update.add_column("note", StringType())
+        send("altered", {"n": 1, "city": "Oslo"})
+        has(append("altered", *served.options(), status=1), "changed through the catalog", '"note"')
+        same(rest.load_table(catalog.NAME).scan().to_arrow()["note"].to_pylist(), [None])
+        served.metadata = ""
+        append("altered", *served.options())
+        # As the Hadoop catalog renames one column and drops another.
+        versions = folder("altered") / "metadata"
+        metadata = json.loads((versions / "v2.metadata.json").read_text())
+        kept = [field for field in metadata["schemas"][-1]["fields"] if field["name"] != "old"]
+        kept[-1] = kept[-1] | {"name": "town"}
+        metadata["schemas"].append({"type": "struct", "schema-id": 9, "fields": kept})
+        (versions / "v3.metadata.json").write_text(json.dumps(metadata | {"current-schema-id": 9}))
+        append("altered", *served.options())
+        found = rest.load_table(catalog.NAME).scan().to_arrow().sort_by("n")
+        same((found.column_names[7:], found["town"].to_pylist()), (["n", "town"], [None, "Oslo"]))
+    return "refused, then registered again"
+
+
 def iceberg_refusals() -> str:
     """Nothing is appended to the table of another topic, and no record is missed unsaid."""
     for topic in ("short", "other"):
@@ -181,7 +209,8 @@ def iceberg_refusals() -> str:
     return "another topic, a table that was moved or is damaged, a gap"
 
 
-CHECKS = [iceberg_columns, iceberg_registry, iceberg_many_commits, iceberg_once, iceberg_in_s3, iceberg_catalog, iceberg_refusals]
+CHECKS = [iceberg_columns, iceberg_registry, iceberg_many_commits, iceberg_once, iceberg_in_s3, iceberg_catalog, iceberg_catalog_columns,
+          iceberg_refusals]
 if os.environ.get("WEIR_COMPAT_SPARK_JARS"):
     from .spark import iceberg_spark
 

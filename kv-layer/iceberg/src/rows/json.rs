@@ -9,6 +9,8 @@ use serde_json::value::RawValue;
 
 /// Up to here a float of 64 bits holds each whole number.
 const EXACT: u64 = 1 << 53;
+/// A float preserves every decimal number of so many digits.
+const PRESERVED_DIGITS: usize = 15;
 /// Milliseconds since 1970 of the years 1 to 9999, which all readers have.
 const TIMES: std::ops::Range<i64> = -62_135_596_800_000..253_402_300_800_000;
 
@@ -41,6 +43,23 @@ pub(super) fn double(value: &str) -> Option<f64> {
     let is_near_enough = value.contains(['.', 'e', 'E']) || value.parse::<i64>().ok()?.unsigned_abs() <= EXACT;
     let number: f64 = value.parse().ok()?;
     (is_near_enough && number.is_finite()).then_some(number)
+}
+
+/// Whether a float has all digits of the number that it was parsed from, in its shortest form or as `%.17g` prints it.
+pub(super) fn is_exact(value: &str, float: f64) -> bool {
+    fn digits(number: &str) -> String {
+        let mantissa = number.split(['e', 'E']).next().unwrap_or_default();
+        mantissa.replace(['-', '.'], "").trim_matches('0').to_owned()
+    }
+    value.len() <= PRESERVED_DIGITS && float.is_normal()
+        || digits(value) == digits(&format!("{float:e}"))
+        || digits(value) == digits(&format!("{float:.16e}"))
+}
+
+/// Whether a time has digits beyond microseconds.
+pub(super) fn has_nanoseconds(value: &str) -> bool {
+    let time = text(value).and_then(|text| text.parse::<jiff::Timestamp>().ok());
+    time.is_some_and(|time| time.subsec_nanosecond() % 1000 != 0)
 }
 
 /// Microseconds since 1970, of a text with a zone or of milliseconds.

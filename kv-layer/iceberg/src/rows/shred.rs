@@ -106,9 +106,15 @@ impl Shredder {
         match kind {
             Kind::Boolean => self.int(id, level, Some((value == "true").into())),
             Kind::Int | Kind::Long => self.int(id, level, value.parse().ok()),
-            Kind::Time => self.int(id, level, json::time(value)),
+            Kind::Time => {
+                self.int(id, level, json::time(value));
+                return !json::has_nanoseconds(value);
+            }
             Kind::Double => match json::double(value) {
-                Some(float) => self.leaf(id, level.deeper(1)).push_float(float),
+                Some(float) => {
+                    self.leaf(id, level.deeper(1)).push_float(float);
+                    return json::is_exact(value, float);
+                }
                 None => self.blank(id, kind, level),
             },
             Kind::Text => self.bytes(id, level, json::text(value).as_deref().map(str::as_bytes)),

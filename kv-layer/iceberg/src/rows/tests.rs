@@ -114,3 +114,17 @@ fn bounds_of_long_texts_hold() {
         assert!(lower <= text && text <= upper && upper.len() <= 36, "{lower} {upper}");
     }
 }
+
+#[test]
+fn a_number_that_its_column_rounds_is_also_in_the_rest() {
+    let values = [
+        r#"{"n":0.30000000000000004}"#,
+        r#"{"n":99999999999999.99}"#,
+        r#"{"n":0.0}"#,
+    ];
+    let (columns, file) = commit(&[&values]);
+    assert_eq!((columns, file.misfits), (vec!["n double".to_owned()], 1));
+    assert!(column(&file, "_rest")[1].contains("99999999999999.99"));
+    assert!(json::has_nanoseconds("\"2026-01-31T09:00:00.000000001Z\""));
+    assert!(!json::has_nanoseconds("\"2026-01-31T09:00:00.000001Z\""));
+}

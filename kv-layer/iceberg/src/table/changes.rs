@@ -2,9 +2,9 @@
 
 use serde_json::{Value, json};
 
-use super::Table;
 use super::metadata::{GC_ENABLED, MAIN, Metadata, Snapshot};
 use super::names::Attempt;
+use super::{Table, columns};
 use crate::{Error, Result};
 
 /// The catalog's users are to delete no files, which the table may need; and the catalog is to delete its own old copies.
@@ -50,12 +50,7 @@ impl Table {
                  drop it there; those that are made through Hadoop's catalog stay"
             )));
         }
-        let mut updates = Vec::new();
-        if ours.last_column_id > theirs.last_column_id {
-            let (schema, last) = (ours.current_schema(), ours.last_column_id);
-            updates.push(json!({"action": "add-schema", "schema": schema, "last-column-id": last}));
-            updates.push(json!({"action": "set-current-schema", "schema-id": -1}));
-        }
+        let mut updates = columns::updates(ours, &theirs)?;
         for snapshot in ours
             .snapshots
             .iter()
@@ -84,6 +79,8 @@ impl Table {
         let requirements = json!([
             {"type": "assert-table-uuid", "uuid": id},
             {"type": "assert-ref-snapshot-id", "ref": MAIN, "snapshot-id": from},
+            {"type": "assert-current-schema-id", "current-schema-id": theirs.current_schema_id},
+            {"type": "assert-last-assigned-field-id", "last-assigned-field-id": theirs.last_column_id},
         ]);
         Ok((!updates.is_empty()).then(|| json!({"requirements": requirements, "updates": updates})))
     }

@@ -26,7 +26,7 @@ pub(super) struct Metadata {
     pub(super) last_sequence_number: i64,
     pub(super) last_updated_ms: i64,
     pub(super) last_column_id: i32,
-    schemas: Vec<Value>,
+    pub(super) schemas: Vec<Value>,
     pub(super) current_schema_id: i64,
     partition_specs: Vec<Value>,
     #[serde(default)]
@@ -154,13 +154,17 @@ impl Metadata {
         id.ok_or_else(|| Error::Refused("the table takes no files without partitions\n  name another place".to_owned()))
     }
 
+    pub(super) fn next_schema_id(&self) -> i64 {
+        let highest = self.schemas.iter().filter_map(|it| it["schema-id"].as_i64()).max();
+        highest.unwrap_or(0).saturating_add(1)
+    }
+
     /// Makes this the current schema, which has all columns of the one before.
     pub(super) fn evolve(&mut self, schema: &Schema) {
         if schema.last_id == self.last_column_id {
             return;
         }
-        let highest = self.schemas.iter().filter_map(|it| it["schema-id"].as_i64()).max();
-        let id = highest.unwrap_or(0).saturating_add(1);
+        let id = self.next_schema_id();
         let mut next = self.current_schema().clone();
         (next["schema-id"], next["fields"]) = (json!(id), schema.to_json());
         self.schemas.push(next);

@@ -5,6 +5,7 @@
 
 mod avro;
 mod changes;
+mod columns;
 mod list;
 mod manifest;
 mod metadata;

@@ -2,6 +2,7 @@
 //!
 //! `WEIR_SEEDS=1000` runs more seeds, `WEIR_SEED=7` one.
 
+mod columns;
 mod others;
 mod store;
 
