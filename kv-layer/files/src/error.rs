@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 use std::{fmt, io};
 
+/// What an imported file is called in messages.
+pub(crate) const SOURCE: &str = "the file";
 /// So many characters of users' text are shown in a message.
 const SHOWN: usize = 40;
 

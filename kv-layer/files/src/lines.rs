@@ -6,8 +6,9 @@ use std::io::{BufWriter, Write};
 use model::Values;
 
 use crate::columns::{self, EXPIRES, KEY, KEY_BASE64, REST, VALUE, VALUE_BASE64};
+use crate::error::SOURCE;
 use crate::json::{self, Object, push_text};
-use crate::pieces::{self, Objects};
+use crate::pieces::{self, Objects, RecordLimit};
 use crate::{At, Error, Result, Rows};
 
 const BUFFER_BYTES: usize = 256 << 10;
@@ -68,8 +69,8 @@ fn push_fields(line: &mut Object, rest: &mut Object, object: &[u8]) -> Option<()
 }
 
 /// Shows what should be the objects of a file, however they are laid out.
-pub(crate) fn read(file: &File, mut take: impl FnMut(At, &[u8]) -> Result<()>) -> Result<()> {
-    let mut objects = Objects::new("the file");
+pub(crate) fn read(file: &File, limit: RecordLimit, mut take: impl FnMut(At, &[u8]) -> Result<()>) -> Result<()> {
+    let mut objects = Objects::new(SOURCE).with_limit(limit);
     pieces::each(file, |chunk| {
         let whole = objects.push(chunk).map_err(Error::File)?;
         whole

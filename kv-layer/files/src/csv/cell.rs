@@ -56,6 +56,17 @@ impl Guess {
         Some(false)
     }
 
+    /// Adds what was seen of other cells.
+    pub(super) fn merge(&mut self, other: Guess) {
+        self.text |= other.text;
+        self.whole |= other.whole;
+        self.point |= other.point;
+        self.comma |= other.comma;
+        self.comma_or_thousands |= other.comma_or_thousands;
+        self.bool |= other.bool;
+        self.nested |= other.nested;
+    }
+
     /// No further cell changes what it is.
     pub(super) fn is_settled(&self) -> bool {
         self.text
@@ -97,6 +108,11 @@ pub(super) fn may_have_thousands_point(cell: &[u8]) -> bool {
         }
         _ => false,
     }
+}
+
+/// Whether a number is written as `12E3`, as product codes and hashes can be. Programs print a point or a sign with an exponent.
+pub(super) fn has_bare_exponent(number: &[u8]) -> bool {
+    number.iter().all(u8::is_ascii_alphanumeric) && !number.iter().all(u8::is_ascii_digit)
 }
 
 /// Whether people would take a text for an amount: `1,234.50`, `$ 5`, `(7)`, `12 %`. Dates and codes with leading zeros are none.

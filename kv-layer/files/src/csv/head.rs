@@ -2,24 +2,28 @@
 
 use std::cmp::Reverse;
 use std::collections::HashSet;
+use std::fs::File;
+use std::io::Read;
 
 use bytes::Bytes;
 
+use super::AS_TEXT;
 use super::cell::{decoded, unguarded};
-use super::{AS_TEXT, SOURCE};
-use crate::columns::{KEY, KEY_BASE64};
-use crate::error::{listed, quoted};
-use crate::pieces::Rows;
+use crate::columns::{KEY, KEY_BASE64, is_own};
+use crate::error::{SOURCE, listed, quoted};
+use crate::pieces::{self, Rows};
 use crate::{At, Error, Reading, Result};
 
 const SEPARATORS: [u8; 4] = *b",;\t|";
 /// The names are looked for in so many rows.
 const MOST_ROWS: usize = 20;
+/// The names of the columns stand within so many bytes.
+const HEAD_BYTES: u64 = 512 << 10;
 
 /// What the first lines of a file say.
 #[derive(Debug)]
-pub(super) struct Head {
-    pub(super) separator: u8,
+pub(crate) struct Head {
+    pub(crate) separator: u8,
     /// The line of the names, and its cells.
     pub(super) line: u64,
     pub(super) cells: Vec<Bytes>,
@@ -42,8 +46,25 @@ pub(super) struct Column {
 }
 
 impl Head {
-    /// That of a text which begins so. Nothing if it is empty.
-    pub(super) fn find(beginning: &[u8], reading: &Reading) -> Result<Option<Self>> {
+    /// Reads the header of a file. Nothing if it is empty.
+    pub(crate) fn read(file: &File, reading: &Reading) -> Result<Option<Self>> {
+        let mut beginning = Vec::new();
+        pieces::text_of(file)?.take(HEAD_BYTES).read_to_end(&mut beginning)?;
+        if beginning.len() as u64 == HEAD_BYTES && !beginning.iter().any(|byte| matches!(byte, b'\n' | b'\r')) {
+            return Err(At::Line(1).wrong(format!(
+                "it exceeds the limit of {HEAD_BYTES} bytes for a CSV header: check that the file is CSV and has line breaks"
+            )));
+        }
+        Head::find(&beginning, reading)
+    }
+
+    /// The names of the columns whose type is not declared.
+    pub(crate) fn untyped_columns(self) -> Vec<String> {
+        let untyped = self.columns.into_iter().filter(|column| !column.is_text);
+        untyped.map(|column| column.name).filter(|name| !is_own(name)).collect()
+    }
+
+    fn find(beginning: &[u8], reading: &Reading) -> Result<Option<Self>> {
         let said = match beginning {
             // As Excel says it.
             [b's', b'e', b'p', b'=', separator, b'\r' | b'\n', ..] => Some(*separator),
@@ -54,7 +75,8 @@ impl Head {
         for separator in separators {
             let mut rows = Vec::new();
             // The beginning may end within quotes; what is wrong with the file shows when all of it is read.
-            let _ = Rows::new(separator, SOURCE).push(&[beginning, b"\n"].concat(), &mut rows);
+            let mut splitter = Rows::new(separator, SOURCE).with_unchecked_lines(u64::MAX);
+            let _ = splitter.push(&[beginning, b"\n"].concat(), &mut rows);
             rows.retain(|(line, cells)| !(is_blank(cells) || said.is_some() && *line == 1));
             let rows = rows.into_iter().take(MOST_ROWS).enumerate();
             heads.extend(rows.map(|(above, (line, cells))| Head::of(separator, line, cells, above > 0)));

@@ -4,15 +4,15 @@
 //! guess, and says `NAME:text` where it would be wrong.
 
 mod cell;
+mod column;
 mod head;
 mod read;
 mod write;
 
 pub use cell::needs_guard;
+pub(crate) use head::Head;
 pub(crate) use read::Sheet;
 pub(crate) use write::write;
 
 /// Behind the name of a column whose cells are text, whatever they look like.
 const AS_TEXT: &str = ":text";
-/// What the file is called in messages.
-const SOURCE: &str = "the file";

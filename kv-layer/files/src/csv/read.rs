@@ -1,21 +1,17 @@
 //! A file is read twice: for what its columns are, and for its rows.
 
 use std::fs::File;
-use std::io::Read;
 
 use bytes::Bytes;
 
-use super::SOURCE;
-use super::cell::{Guess, Kind, decoded, is_amount, may_have_thousands_point, unguarded};
+use super::cell::{Kind, decoded, unguarded};
+use super::column::{Dialect, Seen};
 use super::head::{Head, is_blank};
-use crate::columns::{KEY, KEY_BASE64, VALUE, VALUE_BASE64};
-use crate::error::quoted;
+use crate::columns::{KEY, KEY_BASE64, VALUE, VALUE_BASE64, is_own};
+use crate::error::SOURCE;
 use crate::json::{Object, push_text};
-use crate::pieces::{self, Rows};
-use crate::{At, Error, Reading, Result};
-
-/// The names of the columns stand within so many bytes.
-const HEAD_BYTES: u64 = 512 << 10;
+use crate::pieces::{self, RecordLimit, Rows};
+use crate::{At, Error, FieldTypes, Reading, Result};
 
 /// A file whose columns are known.
 #[derive(Debug)]
@@ -23,38 +19,19 @@ pub(crate) struct Sheet<'f> {
     file: &'f File,
     head: Head,
     kinds: Vec<Kind>,
-}
-
-/// What is seen of a column.
-#[derive(Debug, Clone, Default)]
-struct Seen {
-    guess: Guess,
-    /// The first cell that is no number.
-    other: Option<(At, String)>,
-    /// Whether people would take that for one.
-    is_amount: bool,
-    /// The first number such as `1.200`.
-    ambiguous_point: Option<(At, String)>,
-    /// Whether a number such as `1.5` shows that points are decimal separators.
-    has_decimal_point: bool,
-}
-
-impl Seen {
-    fn note_point(&mut self, at: At, number: &[u8]) {
-        if may_have_thousands_point(number) {
-            self.ambiguous_point.get_or_insert_with(|| (at, quoted(number)));
-        } else {
-            self.has_decimal_point |= number.contains(&b'.');
-        }
-    }
+    limit: RecordLimit,
 }
 
 impl<'f> Sheet<'f> {
     /// Reads a file through. Nothing if it is empty. What its user should know is added to `notes`.
-    pub(crate) fn survey(file: &'f File, reading: &Reading, notes: &mut Vec<String>) -> Result<Option<Self>> {
-        let mut beginning = Vec::new();
-        pieces::text_of(file)?.take(HEAD_BYTES).read_to_end(&mut beginning)?;
-        let Some(head) = Head::find(&beginning, reading)? else {
+    pub(crate) fn survey(
+        file: &'f File,
+        reading: &Reading,
+        in_table: &FieldTypes,
+        notes: &mut Vec<String>,
+    ) -> Result<Option<Self>> {
+        let limit = reading.limit(None)?;
+        let Some(head) = Head::read(file, reading)? else {
             return Ok(None);
         };
         if head.has_title {
@@ -74,18 +51,11 @@ impl<'f> Sheet<'f> {
             .iter()
             .for_each(|cell| note_encoding(At::Line(head.line), cell));
         let mut sums = None;
-        each_row(file, &head, |at, cells| {
+        each_row(file, &head, limit, |at, cells| {
             sums = Some(at).filter(|_| !head.is_export && is_of_sums(cells));
             for (cell, seen) in cells.iter().zip(&mut seen) {
                 note_encoding(at, cell);
-                let is_number = seen.guess.note(decoded(cell).as_bytes());
-                if is_number == Some(true) {
-                    seen.note_point(at, cell.trim_ascii());
-                }
-                if is_number == Some(false) && seen.other.is_none() {
-                    seen.is_amount = is_amount(&decoded(cell));
-                    seen.other = Some((at, quoted(decoded(cell).as_bytes())));
-                }
+                seen.note(at, &decoded(cell));
             }
             Ok(())
         })?;
@@ -99,8 +69,13 @@ impl<'f> Sheet<'f> {
             (None, _) => {}
         }
         notes.extend(sums.map(|at| format!("{at} looks like a line of sums, and is a row like the others")));
-        let kinds = kinds(&head, &seen, notes);
-        Ok(Some(Sheet { file, head, kinds }))
+        let kinds = kinds(&head, &seen, in_table, notes)?;
+        Ok(Some(Sheet {
+            file,
+            head,
+            kinds,
+            limit,
+        }))
     }
 
     /// The columns of the key that were asked for, as the file spells them.
@@ -111,7 +86,7 @@ impl<'f> Sheet<'f> {
     /// Shows each row as an object. An empty cell is no field.
     pub(crate) fn read(&self, mut take: impl FnMut(At, &[u8]) -> Result<()>) -> Result<()> {
         let (head, mut object) = (&self.head, Object::default());
-        each_row(self.file, head, |at, cells| {
+        each_row(self.file, head, self.limit, |at, cells| {
             object.clear();
             for ((cell, column), kind) in cells.iter().zip(&head.columns).zip(&self.kinds) {
                 let is_trimmed = head.is_padded || *kind != Kind::Text;
@@ -134,43 +109,22 @@ impl<'f> Sheet<'f> {
     }
 }
 
-fn kinds(head: &Head, seen: &[Seen], notes: &mut Vec<String>) -> Vec<Kind> {
-    let mut kinds = Vec::new();
-    // Spreadsheets separate with semicolons where the comma is the decimal separator.
-    let has_decimal_commas =
-        head.separator == b';' || seen.iter().any(|it| it.guess.kind(head.separator) == Kind::CommaNumber);
-    for (column, seen) in head.columns.iter().zip(seen) {
-        let is_bytes = head.is_export && [KEY, KEY_BASE64, VALUE, VALUE_BASE64].contains(&column.name.as_str());
-        if column.is_text || is_bytes {
-            kinds.push(Kind::Text);
-            continue;
+fn kinds(head: &Head, seen: &[Seen], in_table: &FieldTypes, notes: &mut Vec<String>) -> Result<Vec<Kind>> {
+    let dialect = Dialect {
+        separator: head.separator,
+        // Spreadsheets separate with semicolons where the comma is the decimal separator.
+        has_decimal_commas: head.separator == b';'
+            || seen.iter().any(|it| it.guess.kind(head.separator) == Kind::CommaNumber),
+        is_export: head.is_export,
+    };
+    let kinds = head.columns.iter().zip(seen).map(|(column, seen)| {
+        let name = column.name.as_str();
+        if column.is_text || head.is_export && [KEY, KEY_BASE64, VALUE, VALUE_BASE64].contains(&name) {
+            return Ok(Kind::Text);
         }
-        let (kind, name) = (seen.guess.kind(head.separator), quoted(&column.name));
-        if let Some((at, cell)) = &seen.ambiguous_point
-            && kind == Kind::Number
-            && has_decimal_commas
-            && !seen.has_decimal_point
-        {
-            notes.push(format!(
-                "the column {name} is text, since the point in {cell} ({at}) may separate thousands; save the file without \
-                 thousands separators"
-            ));
-            kinds.push(Kind::Text);
-            continue;
-        }
-        match (kind, &seen.other) {
-            (Kind::Text, Some((at, cell))) if (seen.guess.has_numbers() || seen.is_amount) && !head.is_export => notes
-                .push(format!(
-                    "the column {name} is text, its numbers too, since {at} has {cell}; numbers are written as 1234.5"
-                )),
-            (Kind::CommaNumber, _) => {
-                notes.push(format!("the commas in the column {name} were read as decimal points"))
-            }
-            _ => {}
-        }
-        kinds.push(kind);
-    }
-    kinds
+        seen.kind(name, dialect, in_table.get(name).filter(|_| !is_own(name)), notes)
+    });
+    kinds.collect()
 }
 
 /// Sheets often end so.
@@ -180,16 +134,15 @@ fn is_of_sums(cells: &[Bytes]) -> bool {
     first.is_some_and(|first| words.iter().any(|word| first.eq_ignore_ascii_case(word.as_bytes())))
 }
 
-/// Whether a cell has a line break and the tabs of a whole row. Many programs write TSV without any quoting, so its first quote
-/// was probably text.
-fn holds_rows(cell: &[u8], columns: usize) -> bool {
-    let tabs = || cell.iter().filter(|byte| **byte == b'\t').count();
-    columns > 1 && cell.iter().any(|byte| matches!(byte, b'\n' | b'\r')) && tabs() >= columns - 1
-}
-
 /// Shows the rows below the names, each with a cell for every column.
-fn each_row(file: &File, head: &Head, mut take: impl FnMut(At, &[Bytes]) -> Result<()>) -> Result<()> {
-    let (mut rows, mut whole) = (Rows::new(head.separator, SOURCE), Vec::new());
+fn each_row(
+    file: &File,
+    head: &Head,
+    limit: RecordLimit,
+    mut take: impl FnMut(At, &[Bytes]) -> Result<()>,
+) -> Result<()> {
+    let rows = Rows::new(head.separator, SOURCE).with_limit(limit);
+    let (mut rows, mut whole) = (rows.with_unchecked_lines(head.line), Vec::new());
     // Separators behind the last name stand for no cells that a row must have.
     let needed = head.cells.iter().rposition(|cell| !cell.trim_ascii().is_empty());
     let (needed, count) = (needed.map_or(0, |last| last + 1), head.columns.len());
@@ -204,12 +157,6 @@ fn each_row(file: &File, head: &Head, mut take: impl FnMut(At, &[Bytes]) -> Resu
                 continue;
             }
             let at = At::Line(line);
-            if head.separator == b'\t' && cells.iter().any(|cell| holds_rows(cell, needed)) {
-                return Err(at.wrong(
-                    "a cell starts with a quote and would take in the rows below it: write a quote that is text as in \
-                     \"\"\"5 pipe\", or save the file with commas if the cell really has tabs and line breaks",
-                ));
-            }
             if cells.len() < needed || !is_blank(cells.get(count..).unwrap_or_default()) {
                 return Err(at.wrong(format!(
                     "it has {} cells, and line {} names {needed} columns: give each a cell, and put quotes around one that has {:?} in it",

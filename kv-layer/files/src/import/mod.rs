@@ -2,20 +2,21 @@
 
 mod keyed;
 mod settings;
+mod stream;
 
 use std::fs::File;
 use std::io::{Read as _, Seek};
 use std::path::PathBuf;
 
 use keyed::Keyed;
+pub use stream::copy_stream;
 
-use crate::csv::Sheet;
-use crate::{At, Error, Format, Layout, Origin, Result, Settings, Spool, lines, parquet};
+use crate::csv::{Head, Sheet};
+use crate::pieces::RecordLimit;
+use crate::{At, Error, FieldTypes, Format, Layout, Origin, Result, Settings, Spool, lines, parquet};
 
 /// So many bytes tell the format of a file.
 const BEGINNING_BYTES: u64 = 4096;
-/// The library goes down a Parquet file's schema by recursion, as deep as that is. The memory is only taken when it is used.
-const STACK_BYTES: usize = 256 << 20;
 
 /// How a file is read.
 #[derive(Debug, Clone)]
@@ -34,6 +35,14 @@ pub struct Reading {
     pub folder: PathBuf,
     /// Rows that have ended at this time are none.
     pub now_ms: i64,
+}
+
+impl Reading {
+    /// The maximum size of a record in the file.
+    pub(crate) fn limit(&self, origin: Option<&Origin>) -> Result<RecordLimit> {
+        let layout = Layout::of(&settings::of_table(self, origin, false), 1)?;
+        Ok(RecordLimit::for_topic(layout.most_bytes))
+    }
 }
 
 /// The table that rows are for.
@@ -63,38 +72,63 @@ pub struct Read {
 }
 
 /// Reads and checks all rows of a file.
-pub fn read(mut file: File, reading: &Reading) -> Result<Read> {
-    let mut beginning = Vec::new();
-    file.rewind()?;
-    (&file).take(BEGINNING_BYTES).read_to_end(&mut beginning)?;
-    let format = reading.format.map_or_else(|| Format::of_beginning(&beginning), Ok)?;
+pub fn read(file: File, reading: &Reading) -> Result<Read> {
+    read_with_types(file, reading, FieldTypes::default())
+}
+
+/// The same for a table whose rows have these types. CSV columns take them or are refused. JSON and Parquet have types of their own,
+/// so a difference is only noted.
+pub fn read_with_types(file: File, reading: &Reading, in_table: FieldTypes) -> Result<Read> {
+    let format = format_of(&file, reading)?;
     if format != Format::Csv && (!reading.texts.is_empty() || reading.separator.is_some()) {
         return Err(Error::File(
             "it is no CSV, which --text and --separator are for: leave them out".to_owned(),
         ));
     }
     std::thread::scope(|scope| {
-        let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
-        let read = thread.spawn_scoped(scope, || read_as(format, file, reading))?.join();
+        let thread = std::thread::Builder::new().stack_size(parquet::stack_bytes(&file));
+        let read = thread
+            .spawn_scoped(scope, || read_as(format, file, reading, in_table))?
+            .join();
         // Parquet's library panics at some kinds of damage.
         read.unwrap_or_else(|_| Err(Error::File("it is damaged: write it anew".to_owned())))
     })
 }
 
-fn read_as(format: Format, file: File, reading: &Reading) -> Result<Read> {
+/// The columns for which a file gives no type: those of CSV that are not declared as text.
+pub fn untyped_columns(file: &File, reading: &Reading) -> Result<Vec<String>> {
+    Ok(match format_of(file, reading)? {
+        Format::Csv => Head::read(file, reading)?.map_or_else(Vec::new, Head::untyped_columns),
+        Format::JsonLines | Format::Parquet => Vec::new(),
+    })
+}
+
+fn format_of(mut file: &File, reading: &Reading) -> Result<Format> {
+    let mut beginning = Vec::new();
+    file.rewind()?;
+    file.take(BEGINNING_BYTES).read_to_end(&mut beginning)?;
+    reading.format.map_or_else(|| Format::of_beginning(&beginning), Ok)
+}
+
+fn read_as(format: Format, file: File, reading: &Reading, in_table: FieldTypes) -> Result<Read> {
     let mut intake = Intake::new(reading)?;
     match format {
-        Format::JsonLines => lines::read(&file, |at, object| intake.take(at, object))?,
+        Format::JsonLines => {
+            intake.in_table = in_table;
+            lines::read(&file, reading.limit(None)?, |at, object| intake.take(at, object))?;
+        }
         Format::Csv => {
-            if let Some(sheet) = Sheet::survey(&file, reading, &mut intake.read.notes)? {
+            if let Some(sheet) = Sheet::survey(&file, reading, &in_table, &mut intake.read.notes)? {
                 intake.keys = sheet.keys().to_vec();
                 sheet.read(|at, object| intake.take(at, object))?;
             }
         }
         Format::Parquet => {
             let file = parquet::Reader::open(file)?;
-            intake.read.origin = file.origin()?;
-            file.read(|at, object| intake.take(at, object))?;
+            (intake.read.origin, intake.in_table) = (file.origin()?, in_table);
+            let limit = reading.limit(intake.read.origin.as_ref())?;
+            let notes = file.read(limit, |at, object| intake.take(at, object))?;
+            intake.read.notes.extend(notes);
         }
     }
     Ok(intake.finish())
@@ -106,6 +140,8 @@ pub struct Intake<'r> {
     keys: Vec<String>,
     /// From the first object on, which tells a table of bytes.
     keyed: Option<Keyed>,
+    /// Rows that differ from these types are noted.
+    in_table: FieldTypes,
     read: Read,
 }
 
@@ -116,6 +152,7 @@ impl<'r> Intake<'r> {
             reading,
             keys: reading.keys.clone(),
             keyed: None,
+            in_table: FieldTypes::default(),
             read: Read {
                 spool: Spool::new(&reading.folder, reading.now_ms)?,
                 count: 0,
@@ -149,6 +186,11 @@ impl<'r> Intake<'r> {
             }
         };
         let row = keyed.row(object).map_err(|problem| at.wrong(problem))?;
+        if !self.in_table.is_empty() {
+            let conflicts = self.in_table.take_conflicts(row.value).into_iter();
+            read.notes
+                .extend(conflicts.map(|conflict| format!("{at}: {conflict}; the file's values were kept")));
+        }
         match read.spool.put(row)? {
             true => read.count += 1,
             false => read.ended += 1,

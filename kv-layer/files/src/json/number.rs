@@ -4,6 +4,8 @@
 const EXACT: u64 = 1 << 53;
 /// So many digits tell such floats apart.
 const FLOAT_DIGITS: usize = 17;
+/// A float preserves every decimal number of so many digits.
+const PRESERVED_DIGITS: usize = 15;
 /// So many digits fit [`Number::digits`].
 const SAFE_DIGITS: usize = 19;
 /// The most digits of Parquet's decimals that others read.
@@ -95,20 +97,35 @@ impl<'a> Number<'a> {
         if self.is_whole() {
             return self.count <= SAFE_DIGITS && self.digits <= EXACT;
         }
-        if !self.has_exponent && self.count <= FLOAT_DIGITS {
-            return true;
-        }
-        let digits = self.text.iter().take_while(|byte| !matches!(byte, b'e' | b'E'));
-        let digits = digits
-            .filter(|byte| byte.is_ascii_digit())
-            .skip_while(|digit| **digit == b'0');
-        let last = digits.enumerate().filter(|(_, digit)| **digit != b'0').last();
-        last.is_none_or(|(place, _)| place < FLOAT_DIGITS && self.float().is_some_and(f64::is_normal))
+        !self.has_exponent && self.count <= PRESERVED_DIGITS || self.is_printed_float()
+    }
+
+    /// Whether its digits are those of a float, in the shortest form or as `%.17g` prints them. `99999999999999.99` is none: the
+    /// nearest float ends in `.98`.
+    fn is_printed_float(&self) -> bool {
+        let (Some(float), digits) = (self.float(), significant_digits(self.text)) else {
+            return false;
+        };
+        let is_printed_as = |text: String| significant_digits(text.as_bytes()) == digits;
+        digits.is_empty()
+            || float.is_normal()
+                && (is_printed_as(format!("{float:e}")) || is_printed_as(format!("{float:.*e}", FLOAT_DIGITS - 1)))
     }
 
     fn parsed<T: std::str::FromStr>(&self) -> Option<T> {
         str::from_utf8(self.text).ok()?.parse().ok()
     }
+}
+
+/// The digits before the exponent, without leading and trailing zeros.
+fn significant_digits(number: &[u8]) -> Vec<u8> {
+    let mantissa = number.iter().copied().take_while(|byte| !matches!(byte, b'e' | b'E'));
+    let mut digits: Vec<_> = mantissa
+        .filter(u8::is_ascii_digit)
+        .skip_while(|digit| *digit == b'0')
+        .collect();
+    while digits.pop_if(|digit| *digit == b'0').is_some() {}
+    digits
 }
 
 /// Appends the digits that some bytes begin with to a number, and says how many they are: one at least.

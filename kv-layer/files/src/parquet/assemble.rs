@@ -1,22 +1,22 @@
 //! Puts the rows of a file together of its columns, as JSON. Lists may have any of the forms that Parquet has had.
 
+use std::collections::HashSet;
 use std::ops::Range;
 
 use parquet::basic::{ConvertedType, LogicalType, Repetition};
-use parquet::schema::types::Type;
+use parquet::schema::types::{Type, TypePtr};
 
 use super::Spelling;
-use super::leaf::Leaf;
+use super::leaf::{Leaf, Stored};
 use super::meaning::Meaning;
 use crate::columns::{EXPIRES, KEY, KEY_BASE64, VALUE, VALUE_BASE64};
 use crate::error::quoted;
 use crate::json::push_text;
+use crate::pieces::RecordLimit;
 use crate::{Error, Result};
 
 /// The most groups that lie within each other.
 const DEEPEST: usize = 100;
-/// The most bytes of a row: a small file can say very much.
-const MOST_BYTES: usize = 128 << 20;
 
 /// A place of the rows.
 #[derive(Debug)]
@@ -91,6 +91,14 @@ impl Planner<'_> {
         let (first, info) = (self.columns, field.get_basic_info());
         let name = || quoted(self.path.join("."));
         let refused = |what: &str| Error::File(format!("the column {} {what}: write the file anew without it", name()));
+        if let Type::GroupType { fields, .. } = field
+            && let Some(twin) = duplicate_name(fields)
+        {
+            return Err(Error::File(format!(
+                "two columns are called {}: rename one",
+                quoted(twin)
+            )));
+        }
         let form = match field {
             _ if levels.depth > DEEPEST => return Err(refused("lies too deep")),
             _ if matches!(info.logical_type_ref(), Some(LogicalType::Variant(_))) => {
@@ -162,6 +170,14 @@ impl Planner<'_> {
     }
 }
 
+fn duplicate_name(fields: &[TypePtr]) -> Option<&str> {
+    let mut names = HashSet::new();
+    fields
+        .iter()
+        .map(|field| field.name())
+        .find(|name| !names.insert(*name))
+}
+
 fn repetition(field: &Type) -> Repetition {
     let info = field.get_basic_info();
     if info.has_repetition() {
@@ -183,17 +199,23 @@ impl Node {
     }
 
     /// Writes its next value.
-    pub(super) fn write(&self, leaves: &mut [Leaf], out: &mut Vec<u8>) -> Result<(), String> {
-        if out.len() > MOST_BYTES {
-            return Err(format!("it has more than {MOST_BYTES} bytes: take it out"));
-        }
+    pub(super) fn write(&self, leaves: &mut [Leaf], limit: RecordLimit, out: &mut Vec<u8>) -> Result<(), String> {
+        let check = |bytes: usize| match bytes > limit.bytes() {
+            true => Err(limit.exceeded("it", "remove it")),
+            false => Ok(()),
+        };
+        check(out.len())?;
         if self.skip_below(self.defined, leaves)? {
             out.extend_from_slice(b"null");
             return Ok(());
         }
         match &self.form {
             Form::Leaf(meaning, name) => {
-                let written = meaning.write(leaves[self.columns.start].take()?, out);
+                let value = leaves[self.columns.start].take()?;
+                if let Stored::Bytes(bytes) = value {
+                    check(out.len() + bytes.len())?;
+                }
+                let written = meaning.write(value, out);
                 written.map_err(|what| format!("its value in the column {name} {what}"))
             }
             Form::Struct(fields) => {
@@ -201,26 +223,26 @@ impl Node {
                 for field in fields {
                     if !(field.is_left_out && field.node.skip_below(field.node.defined, leaves)?) {
                         out.extend_from_slice(&field.name);
-                        field.node.write(leaves, out)?;
+                        field.node.write(leaves, limit, out)?;
                         out.push(b',');
                     }
                 }
                 close(b'}', out);
                 Ok(())
             }
-            Form::List(elements, further) => {
-                self.repeat(*b"[]", *further, leaves, out, |leaves, out| elements.write(leaves, out))
-            }
+            Form::List(elements, further) => self.repeat(*b"[]", *further, leaves, out, |leaves, out| {
+                elements.write(leaves, limit, out)
+            }),
             Form::Map(entry, further) => self.repeat(*b"{}", *further, leaves, out, |leaves, out| {
                 let begin = out.len();
-                entry[0].write(leaves, out)?;
+                entry[0].write(leaves, limit, out)?;
                 // Names are texts.
                 if out[begin] != b'"' {
                     let key = out.split_off(begin);
                     push_text(&String::from_utf8_lossy(&key), out);
                 }
                 out.push(b':');
-                entry[1].write(leaves, out)
+                entry[1].write(leaves, limit, out)
             }),
         }
     }

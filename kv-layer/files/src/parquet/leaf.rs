@@ -1,8 +1,15 @@
 //! One column of a group of rows, value by value.
 
-use parquet::column::reader::{ColumnReader, ColumnReaderImpl};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use parquet::column::page::PageReader;
+use parquet::column::reader::{ColumnReader, ColumnReaderImpl, get_column_reader};
 use parquet::data_type::{ByteArray, DataType, FixedLenByteArray, Int96};
-use parquet::schema::types::ColumnDescriptor;
+use parquet::schema::types::ColumnDescPtr;
+
+use super::budget::Budget;
+use super::pages::Pages;
 
 /// So many rows are read at once.
 const BATCH_ROWS: usize = 128;
@@ -31,10 +38,13 @@ pub(super) struct Leaf {
     levels: usize,
     level: usize,
     value: usize,
+    batch_bytes: Arc<AtomicUsize>,
+    /// Whether a value so far was NaN.
+    pub(super) has_nan: bool,
 }
 
 impl Leaf {
-    pub(super) fn new(reader: ColumnReader, described: &ColumnDescriptor) -> Self {
+    pub(super) fn new(pages: Box<dyn PageReader>, described: &ColumnDescPtr, budget: &Arc<Budget>) -> Self {
         fn boxed<T: DataType>(reader: ColumnReaderImpl<T>, stored: fn(&T::T) -> Stored<'_>) -> Box<dyn Batches> {
             let values = Vec::new();
             Box::new(Typed { reader, values, stored })
@@ -45,7 +55,14 @@ impl Leaf {
         fn fixed(value: &FixedLenByteArray) -> Stored<'_> {
             Stored::Bytes(value.data())
         }
-        let values = match reader {
+        let batch_bytes = Arc::new(AtomicUsize::new(0));
+        let pages = Pages {
+            inner: pages,
+            budget: budget.clone(),
+            is_in_list: described.max_rep_level() > 0,
+            batch_bytes: batch_bytes.clone(),
+        };
+        let values = match get_column_reader(described.clone(), Box::new(pages)) {
             ColumnReader::BoolColumnReader(reader) => boxed(reader, |value| Stored::Bool(*value)),
             ColumnReader::Int32ColumnReader(reader) => boxed(reader, |value| Stored::Int32(*value)),
             ColumnReader::Int64ColumnReader(reader) => boxed(reader, |value| Stored::Int64(*value)),
@@ -63,6 +80,8 @@ impl Leaf {
             levels: 0,
             level: 0,
             value: 0,
+            batch_bytes,
+            has_nan: false,
         }
     }
 
@@ -71,6 +90,7 @@ impl Leaf {
         if self.level == self.levels {
             self.definitions.clear();
             self.repetitions.clear();
+            self.batch_bytes.store(0, Relaxed);
             let read = self.values.read(&mut self.definitions, &mut self.repetitions);
             self.levels = read.map_err(|problem| format!("{problem}: the file is damaged, write it anew"))?;
             (self.level, self.value) = (0, 0);
@@ -112,6 +132,11 @@ impl Leaf {
         let is_there = self.definition()? == self.defined;
         (self.level, self.value) = (self.level + 1, self.value + 1);
         let value = self.values.get(self.value - 1).filter(|_| is_there);
+        self.has_nan |= match value {
+            Some(Stored::Double(float)) => float.is_nan(),
+            Some(Stored::Float(float)) => float.is_nan(),
+            _ => false,
+        };
         value.ok_or_else(|| DAMAGED.to_owned())
     }
 }

@@ -2,9 +2,10 @@
 //!
 //! Out: [`shape`] finds the types that all rows fit, [`plan`] gives them columns and takes rows apart, [`column`] holds what is not
 //! written yet. In: [`assemble`] puts rows together again, of values that [`leaf`] reads and [`meaning`] writes as JSON.
-//! [`seal`] and [`pages`] refuse what is damaged.
+//! [`seal`] and [`pages`] refuse what is damaged, [`budget`] what is too large.
 
 mod assemble;
+mod budget;
 mod column;
 mod leaf;
 mod meaning;
@@ -19,7 +20,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-pub(crate) use read::Reader;
+pub(crate) use read::{Reader, stack_bytes};
 pub(crate) use write::write;
 
 /// The key in a file's metadata that has its [`crate::Origin`], as JSON.

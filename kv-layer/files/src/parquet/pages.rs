@@ -1,34 +1,59 @@
 //! The pages of a column, looked at before the library takes the memory that they ask for.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
 use parquet::column::page::{Page, PageMetadata, PageReader};
 use parquet::errors::{ParquetError, Result};
 
-/// Refuses a dictionary that claims more values than it has bits.
-pub(super) struct Pages(pub(super) Box<dyn PageReader>);
+use super::budget::Budget;
+
+/// The memory for the levels of a decoded element of a list, and for all of it.
+const LEVEL_BYTES: usize = 4;
+const ELEMENT_BYTES: usize = 12;
+
+/// Refuses a dictionary that claims more values than it has bits, and a batch of rows that exceeds the budget.
+pub(super) struct Pages {
+    pub(super) inner: Box<dyn PageReader>,
+    pub(super) budget: Arc<Budget>,
+    pub(super) is_in_list: bool,
+    /// The memory for the data pages of the current batch. The column's reader resets it.
+    pub(super) batch_bytes: Arc<AtomicUsize>,
+}
 
 impl PageReader for Pages {
     fn get_next_page(&mut self) -> Result<Option<Page>> {
-        match self.0.get_next_page()? {
+        // The batch holds all of its earlier pages. They get half of the budget, which leaves room for the next page.
+        self.budget.check(self.batch_bytes.load(Relaxed).saturating_mul(2))?;
+        match self.inner.get_next_page()? {
             Some(Page::DictionaryPage { buf, num_values, .. }) if num_values as usize / 8 > buf.len() => {
                 Err(ParquetError::General(format!(
                     "a dictionary of {} bytes claims {num_values} values",
                     buf.len()
                 )))
             }
+            Some(page) if page.is_data_page() => {
+                let elements = if self.is_in_list { page.num_values() as usize } else { 0 };
+                // A large page usually spans many batches, so only its levels count until a batch has consumed all of it.
+                self.budget.check(elements.saturating_mul(LEVEL_BYTES))?;
+                let bytes = page.buffer().len().max(elements.saturating_mul(ELEMENT_BYTES));
+                self.batch_bytes.fetch_add(bytes, Relaxed);
+                Ok(Some(page))
+            }
             page => Ok(page),
         }
     }
 
     fn peek_next_page(&mut self) -> Result<Option<PageMetadata>> {
-        self.0.peek_next_page()
+        self.inner.peek_next_page()
     }
 
     fn skip_next_page(&mut self) -> Result<()> {
-        self.0.skip_next_page()
+        self.inner.skip_next_page()
     }
 
     fn at_record_boundary(&mut self) -> Result<bool> {
-        self.0.at_record_boundary()
+        self.inner.at_record_boundary()
     }
 }
 

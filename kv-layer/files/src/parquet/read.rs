@@ -1,24 +1,30 @@
 //! A Parquet file of any program.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
+use std::sync::Arc;
 
 use parquet::basic::Compression;
-use parquet::column::reader::get_column_reader;
 use parquet::file::reader::{FileReader, SerializedFileReader};
 use serde::de::DeserializeOwned;
 
 use super::assemble::Node;
+use super::budget::{Budget, CheckedFile, varint};
 use super::leaf::Leaf;
-use super::pages::Pages;
 use super::{ORIGIN, SPELLING, seal};
+use crate::error::listed;
+use crate::pieces::RecordLimit;
 use crate::{At, Error, Origin, Result};
 
 /// The most columns and groups of a schema, and so the most that lie within each other.
 const MOST_ELEMENTS: u64 = 20_000;
+/// The stack for reading any file, and for each element of a schema: the library descends into it by recursion.
+const STACK_BYTES: usize = 8 << 20;
+const ELEMENT_STACK_BYTES: usize = 13 << 10;
 
 /// A file whose footer was read.
-pub(crate) struct Reader(SerializedFileReader<File>);
+pub(crate) struct Reader(SerializedFileReader<CheckedFile>, Arc<Budget>);
 
 impl Reader {
     pub(crate) fn open(file: File) -> Result<Self> {
@@ -31,7 +37,11 @@ impl Reader {
             ))),
             Some(_) => {
                 seal::check(&file)?;
-                Ok(Reader(SerializedFileReader::new(file)?))
+                let budget = Budget::new();
+                Ok(Reader(
+                    SerializedFileReader::new(CheckedFile(file, budget.clone()))?,
+                    budget,
+                ))
             }
         }
     }
@@ -41,11 +51,16 @@ impl Reader {
         self.said(ORIGIN)
     }
 
-    /// Shows each row as an object.
-    pub(crate) fn read(&self, mut take: impl FnMut(At, &[u8]) -> Result<()>) -> Result<()> {
+    /// Shows each row as an object, and returns notes for the user.
+    pub(crate) fn read(
+        &self,
+        limit: RecordLimit,
+        mut take: impl FnMut(At, &[u8]) -> Result<()>,
+    ) -> Result<Vec<String>> {
+        self.1.set(limit);
         let schema = self.0.metadata().file_metadata().schema();
         let root = Node::root(schema, &self.said(SPELLING)?.unwrap_or_default())?;
-        let (mut row, mut object) = (0, Vec::new());
+        let (mut row, mut object, mut with_nan) = (0, Vec::new(), BTreeSet::new());
         for number in 0..self.0.num_row_groups() {
             let group = self.0.get_row_group(number)?;
             let mut codecs = group.metadata().columns().iter().map(|column| column.compression());
@@ -55,17 +70,22 @@ impl Reader {
             }
             let leaves = (0..group.num_columns()).map(|column| {
                 let described = group.metadata().column(column).column_descr_ptr();
-                let pages = Box::new(Pages(group.get_column_page_reader(column)?));
-                Ok(Leaf::new(get_column_reader(described.clone(), pages), &described))
+                Ok(Leaf::new(group.get_column_page_reader(column)?, &described, &self.1))
             });
             let mut leaves = leaves.collect::<Result<Vec<_>>>()?;
             for _ in 0..group.metadata().num_rows() {
                 row += 1;
                 object.clear();
-                root.write(&mut leaves, &mut object)
-                    .map_err(|problem| At::Row(row).wrong(problem))?;
+                root.write(&mut leaves, limit, &mut object)
+                    .map_err(|problem| At::Row(row).wrong(self.1.exceeded().unwrap_or(problem)))?;
                 take(At::Row(row), &object)?;
             }
+            let columns = leaves.iter().zip(group.metadata().columns());
+            with_nan.extend(
+                columns
+                    .filter(|(leaf, _)| leaf.has_nan)
+                    .map(|(_, it)| it.column_path().string()),
+            );
             // The pages of a group without rows may lie nowhere.
             if group.metadata().num_rows() != 0 {
                 leaves.iter_mut().try_for_each(Leaf::end).map_err(Error::File)?;
@@ -76,7 +96,8 @@ impl Reader {
             said if said > row as i64 => Err(Error::File(format!(
                 "it says that it has {said} rows, and has {row}: the file is damaged, write it anew"
             ))),
-            _ => Ok(()),
+            _ if with_nan.is_empty() => Ok(Vec::new()),
+            _ => Ok(vec![format!("NaN was imported as null in {}", listed(with_nan))]),
         }
     }
 
@@ -89,6 +110,11 @@ impl Reader {
     }
 }
 
+/// The stack that a thread needs to read a file of any format.
+pub(crate) fn stack_bytes(file: &File) -> usize {
+    STACK_BYTES + elements(file).unwrap_or(0).min(MOST_ELEMENTS) as usize * ELEMENT_STACK_BYTES
+}
+
 /// How many elements the schema of a file has. Its footer begins with a version and their list, in Thrift's compact form.
 fn elements(file: &File) -> Option<u64> {
     let (mut end, mut head) = ([0; 8], [0; 16]);
@@ -98,15 +124,7 @@ fn elements(file: &File) -> Option<u64> {
     file.read_exact_at(&mut head, footer_end.checked_sub(length.into())?)
         .ok()?;
     match head {
-        [0x15, _, 0x19, 0xfc, ref count @ ..] => {
-            let last = count.iter().take(5).position(|byte| *byte < 0x80)?;
-            Some(
-                count[..=last]
-                    .iter()
-                    .rev()
-                    .fold(0, |count, byte| count << 7 | u64::from(byte & 0x7f)),
-            )
-        }
+        [0x15, _, 0x19, 0xfc, ref count @ ..] => varint(count),
         [0x15, _, 0x19, short, ..] => Some(u64::from(short >> 4)),
         _ => None,
     }

@@ -1,11 +1,14 @@
 //! Texts that come piece by piece, cut into rows of CSV or into JSON objects.
 
+mod limit;
 mod objects;
+mod quotes;
 mod rows;
 
 use std::fs::File;
 use std::io::{self, Read, Seek};
 
+pub use limit::RecordLimit;
 pub use objects::Objects;
 pub use rows::Rows;
 
@@ -22,8 +25,13 @@ pub(crate) fn text_of(mut file: &File) -> io::Result<TextReader<&File>> {
 }
 
 /// Gives the text of a file piece by piece, and an empty piece at its end.
-pub(crate) fn each(file: &File, mut take: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
-    let (mut text, mut chunk) = (text_of(file)?, vec![0; CHUNK_BYTES]);
+pub(crate) fn each(file: &File, take: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
+    each_of(text_of(file)?, take)
+}
+
+/// The same for a stream.
+pub(crate) fn each_of(mut text: impl Read, mut take: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
+    let mut chunk = vec![0; CHUNK_BYTES];
     loop {
         let read = text.read(&mut chunk)?;
         take(&chunk[..read])?;

@@ -7,14 +7,14 @@ use std::mem;
 
 use bytes::{Bytes, BytesMut};
 
-/// The longest object.
-const MAX_BYTES: usize = 128 << 20;
+use super::RecordLimit;
 
 /// Objects out of a text that comes piece by piece.
 #[derive(Debug, Default)]
 pub struct Objects {
     /// What the text is called in messages.
     source: &'static str,
+    limit: RecordLimit,
     /// Ends of lines so far, and before the object that is being read.
     lines: u64,
     lines_before: u64,
@@ -50,6 +50,11 @@ impl Objects {
         }
     }
 
+    /// Refuses larger objects.
+    pub fn with_limit(self, limit: RecordLimit) -> Self {
+        Objects { limit, ..self }
+    }
+
     /// Takes the next bytes, none at the end of the text, and gives the objects that are whole, each with the line in which it
     /// begins.
     pub fn push(&mut self, bytes: &[u8]) -> Result<Vec<(u64, Bytes)>, String> {
@@ -75,13 +80,13 @@ impl Objects {
             }
         }
         if self.place != Place::Between {
+            if self.object.len() + bytes.len() - begin > self.limit.bytes() {
+                let record = format!("the object at line {} of {}", self.lines_before + 1, self.source);
+                return Err(self
+                    .limit
+                    .exceeded(&record, "look for a brace or quote that is not closed"));
+            }
             self.object.extend_from_slice(&bytes[begin..]);
-        }
-        if self.object.len() > MAX_BYTES {
-            return Err(format!(
-                "an object of {} has more than {MAX_BYTES} bytes: look for a brace that is not closed",
-                self.source
-            ));
         }
         if bytes.is_empty() {
             if self.place != Place::Between {

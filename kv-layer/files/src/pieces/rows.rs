@@ -3,8 +3,9 @@
 use bytes::Bytes;
 use csv_core::{ReadRecordResult, Reader, ReaderBuilder};
 
-/// The longest row.
-const MAX_BYTES: usize = 128 << 20;
+use super::RecordLimit;
+use super::quotes::Quotes;
+
 /// The most fields of a row.
 const MAX_FIELDS: usize = 1 << 20;
 const FIRST_BYTES: usize = 4 << 10;
@@ -14,7 +15,12 @@ const FIRST_BYTES: usize = 4 << 10;
 pub struct Rows {
     /// What the text is called in messages.
     source: &'static str,
+    limit: RecordLimit,
+    separator: u8,
     reader: Reader,
+    quotes: Quotes,
+    /// Quotes are checked in the rows after this line.
+    unchecked_lines: u64,
     /// The fields of the row that is being read, one behind the other, and where each ends.
     fields: Vec<u8>,
     written: usize,
@@ -29,12 +35,29 @@ impl Rows {
     pub fn new(separator: u8, source: &'static str) -> Self {
         Rows {
             source,
+            limit: RecordLimit::default(),
+            separator,
+            quotes: Quotes::new(separator),
+            unchecked_lines: 0,
             reader: ReaderBuilder::new().delimiter(separator).build(),
             fields: vec![0; FIRST_BYTES],
             written: 0,
             ends: vec![0; 8],
             ended: 0,
             count: 0,
+        }
+    }
+
+    /// Refuses larger rows.
+    pub fn with_limit(self, limit: RecordLimit) -> Self {
+        Rows { limit, ..self }
+    }
+
+    /// Accepts misplaced quotes up to this line, as in a title above the header.
+    pub(crate) fn with_unchecked_lines(self, unchecked_lines: u64) -> Self {
+        Rows {
+            unchecked_lines,
+            ..self
         }
     }
 
@@ -63,22 +86,22 @@ impl Rows {
             let (fields, ends) = (&mut self.fields[self.written..], &mut self.ends[self.ended..]);
             let (result, read, written, ended) = self.reader.read_record(bytes, fields, ends);
             let has_ended_line = bytes[..read].ends_with(b"\n");
+            self.quotes.scan(&bytes[..read]);
             bytes = &bytes[read..];
             self.written += written;
             self.ended += ended;
             match result {
                 ReadRecordResult::InputEmpty if is_end => {}
                 ReadRecordResult::InputEmpty | ReadRecordResult::End => return Ok(()),
-                ReadRecordResult::OutputFull if self.fields.len() >= MAX_BYTES => {
-                    return Err(format!(
-                        "a row of {} has more than {MAX_BYTES} bytes: look for a quote that is not closed",
-                        self.source
-                    ));
+                ReadRecordResult::OutputFull if self.fields.len() >= self.limit.bytes() => {
+                    let record = format!("the row at line {} of {}", self.line(false), self.source);
+                    return Err(self.limit.exceeded(&record, "look for a quote that is not closed"));
                 }
-                ReadRecordResult::OutputFull => self.fields.resize(self.fields.len() * 2, 0),
+                ReadRecordResult::OutputFull => self.fields.resize(self.limit.bytes().min(self.fields.len() * 2), 0),
                 ReadRecordResult::OutputEndsFull if self.ends.len() >= MAX_FIELDS => {
                     return Err(format!(
-                        "a row of {} has more than {MAX_FIELDS} fields: look whether its lines have ends",
+                        "the row at line {} of {} has more than {MAX_FIELDS} fields: look whether its lines have ends",
+                        self.line(false),
                         self.source
                     ));
                 }
@@ -87,11 +110,10 @@ impl Rows {
                     let row = Bytes::copy_from_slice(&self.fields[..self.written]);
                     let ends = &self.ends[..self.ended];
                     let starts = std::iter::once(&0).chain(ends);
-                    let fields = starts.zip(ends).map(|(start, end)| row.slice(*start..*end)).collect();
-                    let line_ends = row.iter().filter(|byte| **byte == b'\n').count() + usize::from(has_ended_line);
+                    let fields: Vec<_> = starts.zip(ends).map(|(start, end)| row.slice(*start..*end)).collect();
+                    let line = self.line(has_ended_line);
+                    self.check_quotes(line, &fields)?;
                     self.count += 1;
-                    // The reader does not count lines that end with a carriage return alone.
-                    let line = self.reader.line().saturating_sub(line_ends as u64).max(self.count);
                     rows.push((line, fields));
                     (self.written, self.ended) = (0, 0);
                     if bytes.is_empty() && !is_end {
@@ -102,6 +124,45 @@ impl Rows {
             }
         }
     }
+
+    /// The line in which the current row begins.
+    fn line(&self, has_ended_line: bool) -> u64 {
+        let within = self.fields[..self.written].iter().filter(|byte| **byte == b'\n');
+        let line_ends = within.count() + usize::from(has_ended_line);
+        // The reader does not count lines that end with a carriage return alone.
+        self.reader.line().saturating_sub(line_ends as u64).max(self.count + 1)
+    }
+
+    /// Refuses a row in which a quote that is probably text was read as CSV syntax.
+    fn check_quotes(&mut self, line: u64, fields: &[Bytes]) -> Result<(), String> {
+        let has_trailing_text = self.quotes.take_trailing_text();
+        if line <= self.unchecked_lines {
+            Ok(())
+        } else if self.separator == b'\t' && holds_rows(fields) {
+            Err(format!(
+                "line {line}: a cell starts with a quote and would take in the rows below it: write a quote that is text as in \
+                 \"\"\"5 pipe\", or save the file with commas if the cell really has tabs and line breaks"
+            ))
+        } else if has_trailing_text {
+            Err(format!(
+                "line {line}: a cell has text after its closing quote, so its quotes would be lost: quote the whole cell and double \
+                 the quotes in it, as in \"\"\"big\"\" pipe\""
+            ))
+        } else {
+            Ok(())
+        }
+    }
+}
+
+/// Whether a cell has a line break and the tabs of a whole row. Many programs write TSV without any quoting, so its first quote
+/// was probably text.
+fn holds_rows(cells: &[Bytes]) -> bool {
+    let tabs = |cell: &Bytes| cell.iter().filter(|byte| **byte == b'\t').count();
+    let has_line_break = |cell: &Bytes| cell.iter().any(|byte| matches!(byte, b'\n' | b'\r'));
+    let separators = cells.len().saturating_sub(1).max(1);
+    cells
+        .iter()
+        .any(|cell| has_line_break(cell) && tabs(cell) >= separators)
 }
 
 #[cfg(test)]

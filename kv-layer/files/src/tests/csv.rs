@@ -101,6 +101,51 @@ fn a_quote_in_a_file_with_tabs_does_not_swallow_rows() {
 }
 
 #[test]
+fn quotes_within_a_cell_are_kept_or_refused() {
+    for text in [
+        "id\tsize\n1\t\"big\" pipe\n",
+        "id,size\n1,\"a \"b\" c\"\n",
+        "id,size\n1,\"big\n2,6\" pipe\n",
+    ] {
+        let problem = lines(text, &reading(&["id"])).unwrap_err();
+        assert!(
+            problem.starts_with("line 2: a cell has text after its closing quote"),
+            "{problem}"
+        );
+    }
+    let text = "\"Pipes\" of 2024\nid, a, b\n1,6\" \"x\" y,\"c\"\"\" \n";
+    assert_eq!(
+        lines(text, &reading(&["id"])).unwrap().0,
+        [r#"1 {"id":1,"a":"6\" \"x\" y","b":"c\""}"#]
+    );
+}
+
+#[test]
+fn codes_and_long_numbers_keep_their_spelling() {
+    let read = |cells: [&str; 2]| lines(format!("id,n\na,{}\nb,{}\n", cells[0], cells[1]), &reading(&["id"])).unwrap();
+    for cell in ["12E3", "1e5", "007", "+47", "NaN", "inf", "true", "null"] {
+        let (rows, notes) = read([cell, "5003"]);
+        assert_eq!(
+            rows,
+            [
+                format!(r#"a {{"id":"a","n":"{cell}"}}"#),
+                r#"b {"id":"b","n":"5003"}"#.to_owned()
+            ]
+        );
+        assert!(notes.contains("\"n\" is text") && notes.contains("line 2"), "{notes}");
+    }
+    for cells in [
+        ["1e5", "0.5"],
+        ["1e-05", "7"],
+        ["1.0E10", "7"],
+        ["123456789012345678901234567890", "7"],
+        ["0.1234567890123456789012", "7"],
+    ] {
+        assert_eq!(read(cells).0[0], format!(r#"a {{"id":"a","n":{}}}"#, cells[0]));
+    }
+}
+
+#[test]
 fn what_is_wrong_is_named_with_its_line() {
     for (text, said) in [
         (

@@ -1,7 +1,10 @@
 //! Rows out and in again, and files of others. A property that fails prints its input and its seed.
 
 mod csv;
+mod field_types;
 mod json;
+mod limits;
+mod parquet;
 mod round_trip;
 mod spool;
 
@@ -59,9 +62,13 @@ fn exported(rows: &[Owned], settings: Settings, format: Format) -> Vec<u8> {
 }
 
 fn imported(bytes: &[u8], reading: &Reading) -> Result<Read> {
+    crate::read(file_of(bytes), reading)
+}
+
+fn file_of(bytes: &[u8]) -> std::fs::File {
     let mut file = tempfile::tempfile().unwrap();
     file.write_all(bytes).unwrap();
-    crate::read(file, reading)
+    file
 }
 
 fn rows_of(spool: Spool) -> Vec<Owned> {
@@ -76,7 +83,11 @@ fn rows_of(spool: Spool) -> Vec<Owned> {
 
 /// The rows of a file, each as `KEY VALUE`, and the notes; or what is wrong with it.
 fn lines(bytes: impl AsRef<[u8]>, reading: &Reading) -> Result<(Vec<String>, String), String> {
-    let read = imported(bytes.as_ref(), reading).map_err(|problem| problem.to_string())?;
+    lines_of(imported(bytes.as_ref(), reading))
+}
+
+fn lines_of(read: Result<Read>) -> Result<(Vec<String>, String), String> {
+    let read = read.map_err(|problem| problem.to_string())?;
     let line = |(key, value, _): Owned| String::from_utf8([key, value].join(&b' ')).unwrap();
     Ok((
         rows_of(read.spool).into_iter().map(line).collect(),

@@ -1,0 +1,133 @@
+//! Decides the type of a column from its cells and from the type that the table already has in that field.
+
+use super::cell::{Guess, Kind, has_bare_exponent, is_amount, may_have_thousands_point};
+use crate::error::quoted;
+use crate::field_types::FieldType;
+use crate::{At, Result};
+
+/// A quoted cell and its position.
+type Example = Option<(At, String)>;
+
+/// What the cells of a column have looked like.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Seen {
+    pub(super) guess: Guess,
+    /// The first cells that are not a number, not a boolean, and not an object or list.
+    not_number: Example,
+    not_bool: Example,
+    not_nested: Example,
+    /// Whether people would take `not_number` for a number.
+    is_amount: bool,
+    /// The first cell that is no number in any notation.
+    not_numeric: Example,
+    /// The first number such as `1.200`.
+    ambiguous_point: Example,
+    /// Whether a number such as `1.5` shows that points are decimal separators.
+    has_decimal_point: bool,
+    /// The first number such as `12E3`, which may be a code.
+    bare_exponent: Example,
+    /// Whether a number such as `0.5` or `1e-5` shows that the column has no codes.
+    has_float: bool,
+}
+
+/// What applies to all columns of a file.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Dialect {
+    pub(super) separator: u8,
+    pub(super) has_decimal_commas: bool,
+    pub(super) is_export: bool,
+}
+
+impl Seen {
+    pub(super) fn note(&mut self, at: At, cell: &str) {
+        let (mut alone, trimmed) = (Guess::default(), cell.trim_ascii().as_bytes());
+        let Some(is_number) = alone.note(trimmed) else { return };
+        self.guess.merge(alone);
+        let kind = alone.kind(b',');
+        let keep = |example: &mut Example, is_example: bool| {
+            if is_example && example.is_none() {
+                *example = Some((at, quoted(cell)));
+            }
+        };
+        if !is_number && self.not_number.is_none() {
+            self.is_amount = is_amount(cell);
+        }
+        keep(&mut self.not_number, !is_number);
+        keep(&mut self.not_numeric, !alone.has_numbers());
+        keep(&mut self.not_bool, kind != Kind::Bool);
+        keep(&mut self.not_nested, kind != Kind::Nested);
+        if is_number {
+            let (is_ambiguous, is_bare) = (may_have_thousands_point(trimmed), has_bare_exponent(trimmed));
+            keep(&mut self.ambiguous_point, is_ambiguous);
+            keep(&mut self.bare_exponent, is_bare);
+            self.has_decimal_point |= !is_ambiguous && trimmed.contains(&b'.');
+            self.has_float |= !is_bare && trimmed.iter().any(|byte| matches!(byte, b'.' | b'e' | b'E'));
+        }
+    }
+
+    /// The type of the column. `in_table` is that of the table's field with its name.
+    pub(super) fn kind(
+        &self,
+        name: &str,
+        dialect: Dialect,
+        in_table: Option<FieldType>,
+        notes: &mut Vec<String>,
+    ) -> Result<Kind> {
+        let name = quoted(name);
+        let (kind, reason) = self.inferred(dialect, in_table == Some(FieldType::Number));
+        let misfit = match (in_table, kind) {
+            (Some(FieldType::Text), Kind::Text) => return Ok(Kind::Text),
+            (Some(FieldType::Text), _) => {
+                notes.push(format!("the column {name} was read as text, as in the table's rows"));
+                return Ok(Kind::Text);
+            }
+            (None | Some(FieldType::Mixed), _) | (Some(FieldType::Number), Kind::Number | Kind::CommaNumber) => None,
+            (Some(FieldType::Number), _) => [&self.not_numeric, &self.not_number, &self.ambiguous_point]
+                .into_iter()
+                .find_map(Option::as_ref),
+            (Some(FieldType::Bool), _) => self.not_bool.as_ref(),
+            (Some(FieldType::Nested), _) => self.not_nested.as_ref(),
+        };
+        if let (Some((at, cell)), Some(expected)) = (misfit, in_table) {
+            let hint = match expected {
+                FieldType::Number => " (numbers are written as 1234.5, without thousands separators or leading zeros)",
+                _ => "",
+            };
+            return Err(at.wrong(format!(
+                "the column {name} has {cell}, but the table's rows have {expected} there: correct the cell{hint}, or import the \
+                 column as text with --text {name}"
+            )));
+        }
+        notes.extend(reason.map(|reason| format!("the column {name} is text, {reason}")));
+        if kind == Kind::CommaNumber {
+            notes.push(format!("the commas in the column {name} were read as decimal points"));
+        }
+        if in_table == Some(FieldType::Mixed) && kind != Kind::Text && !dialect.is_export {
+            notes.push(format!(
+                "the table has {} in the field {name}, so its cells decided the type; --text {name} reads them as text",
+                FieldType::Mixed
+            ));
+        }
+        Ok(kind)
+    }
+
+    /// The type that all cells fit, and the reason if it is text although cells look like numbers.
+    fn inferred(&self, dialect: Dialect, expects_numbers: bool) -> (Kind, Option<String>) {
+        let kind = self.guess.kind(dialect.separator);
+        let reason = match (kind, &self.ambiguous_point, &self.bare_exponent, &self.not_number) {
+            (Kind::Number, Some((at, cell)), ..) if dialect.has_decimal_commas && !self.has_decimal_point => format!(
+                "since the point in {cell} ({at}) may separate thousands; save the file without thousands separators"
+            ),
+            (Kind::Number, _, Some((at, cell)), _) if !(self.has_float || expects_numbers || dialect.is_export) => {
+                format!("since {cell} ({at}) may be a code; write an exponent with its sign, as in 1e+5")
+            }
+            (Kind::Text, .., Some((at, cell)))
+                if (self.guess.has_numbers() || self.is_amount) && !dialect.is_export =>
+            {
+                format!("its numbers too, since {at} has {cell}; numbers are written as 1234.5")
+            }
+            _ => return (kind, None),
+        };
+        (Kind::Text, Some(reason))
+    }
+}

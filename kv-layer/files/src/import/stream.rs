@@ -1,0 +1,64 @@
+//! Copies a stream to a temporary file, because an import reads its input more than once.
+
+use std::fs::File;
+use std::io::{self, Read, Seek, Write};
+
+use super::{Reading, format_of};
+use crate::csv::Head;
+use crate::error::SOURCE;
+use crate::pieces::{self, Objects, Rows};
+use crate::text_encoding::TextReader;
+use crate::{Error, Format, Result};
+
+/// This many bytes contain the header of a CSV file in any encoding.
+const PREFIX_BYTES: u64 = 2 << 20;
+
+/// Returns a copy of the stream. An oversized record of CSV or JSON ends the copying, so it cannot fill the temporary folder.
+pub fn copy_stream(source: impl Read, reading: &Reading) -> Result<File> {
+    let mut copy = tempfile::tempfile_in(&reading.folder).map_err(|source| Error::Temporary {
+        folder: reading.folder.clone(),
+        source,
+    })?;
+    let (mut rest, mut prefix) = (Tee(source, copy.try_clone()?), Vec::new());
+    if (rest.by_ref().take(PREFIX_BYTES).read_to_end(&mut prefix)? as u64) < PREFIX_BYTES {
+        return Ok(copy);
+    }
+    let format = format_of(&copy, reading)?;
+    let head = match format {
+        Format::Csv => Head::read(&copy, reading)?,
+        _ => None,
+    };
+    // Both handles share one position, which reading the prefix has moved.
+    copy.seek(io::SeekFrom::End(0))?;
+    let (mut all, limit) = (prefix.as_slice().chain(rest), reading.limit(None)?);
+    if let Some(head) = head {
+        let rows = Rows::new(head.separator, SOURCE).with_limit(limit);
+        let mut rows = rows.with_unchecked_lines(u64::MAX);
+        pieces::each_of(TextReader::new(all), |chunk| {
+            rows.push(chunk, &mut Vec::new()).map_err(Error::File)
+        })?;
+    } else if format == Format::JsonLines {
+        let mut objects = Objects::new(SOURCE).with_limit(limit);
+        pieces::each_of(TextReader::new(all), |chunk| {
+            objects.push(chunk).map(drop).map_err(Error::File)
+        })?;
+    } else {
+        io::copy(&mut all, &mut io::sink())?;
+    }
+    Ok(copy)
+}
+
+/// Writes everything that is read to a file.
+struct Tee<R>(R, File);
+
+impl<R: Read> Read for Tee<R> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let count = self.0.read(into)?;
+        self.1.write_all(&into[..count]).map_err(|problem| {
+            io::Error::other(format!(
+                "cannot keep a temporary copy: {problem}; name another folder in TMPDIR"
+            ))
+        })?;
+        Ok(count)
+    }
+}

@@ -1,0 +1,40 @@
+//! How much of one input record is buffered before it is refused.
+
+/// The limit for a topic with the default `max.message.bytes`, or a smaller one.
+const MIN_BYTES: usize = 16 << 20;
+/// The limit for any topic.
+const MAX_BYTES: usize = 128 << 20;
+/// Escapes, base64 and indentation make a record's text up to this many times larger than the record.
+const EXPANSION: usize = 8;
+
+/// The maximum size of one record in an input.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RecordLimit(usize);
+
+impl RecordLimit {
+    /// The limit for a topic with this `max.message.bytes`. It is above the size of any record that the topic accepts uncompressed.
+    pub fn for_topic(max_message_bytes: usize) -> Self {
+        RecordLimit(max_message_bytes.saturating_mul(EXPANSION).clamp(MIN_BYTES, MAX_BYTES))
+    }
+
+    /// The limit in bytes.
+    pub fn bytes(self) -> usize {
+        self.0
+    }
+
+    /// The error message for a `record` that exceeds the limit. `advice` addresses the likely cause.
+    pub fn exceeded(self, record: &str, advice: &str) -> String {
+        let raise = match self.0 < MAX_BYTES {
+            true => "; for larger records, raise the topic's max.message.bytes",
+            false => "",
+        };
+        format!("{record} exceeds the limit of {} bytes: {advice}{raise}", self.0)
+    }
+}
+
+impl Default for RecordLimit {
+    /// The limit if the topic's settings are unknown.
+    fn default() -> Self {
+        RecordLimit(MAX_BYTES)
+    }
+}

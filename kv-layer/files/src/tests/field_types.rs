@@ -1,0 +1,77 @@
+//! Imports into a table that has rows.
+
+use super::{file_of, lines_of, reading};
+use crate::{FieldTypes, read_with_types, untyped_columns};
+
+const ROW: &str = r#"{"zip":"0150","n":1,"ok":true,"tags":[],"none":null}"#;
+
+fn import(table: &[&str], text: &str) -> Result<(Vec<String>, String), String> {
+    let mut types = FieldTypes::default();
+    table.iter().for_each(|row| types.note(row.as_bytes()));
+    lines_of(read_with_types(file_of(text.as_bytes()), &reading(&["id"]), types))
+}
+
+#[test]
+fn csv_columns_take_the_types_of_the_table() {
+    let (rows, notes) = import(&[ROW], "id,zip,n,ok,tags,none\nb,5003,1e5,TRUE,[1],7\nc,,,,,\n").unwrap();
+    let full = r#"b {"id":"b","zip":"5003","n":1e5,"ok":true,"tags":[1],"none":7}"#;
+    assert_eq!(rows, [full, r#"c {"id":"c"}"#]);
+    assert_eq!(notes, "the column \"zip\" was read as text, as in the table's rows");
+    for cell in ["true", "[1]", "1,5"] {
+        let rows = import(&[ROW], &format!("id;zip\nb;{cell}\n")).unwrap().0;
+        assert_eq!(rows, [format!(r#"b {{"id":"b","zip":"{cell}"}}"#)]);
+    }
+    assert_eq!(
+        import(&[ROW], "id;n;ok\nb;1,5;\n").unwrap().0,
+        [r#"b {"id":"b","n":1.5}"#]
+    );
+}
+
+#[test]
+fn a_cell_that_does_not_fit_the_table_is_refused_unless_text_is_declared() {
+    for (column, first, second) in [
+        ("n", "7", "007"),
+        ("n", "7", "+47"),
+        ("n", "1,5", "NaN"),
+        ("n", "7", "1.200"),
+        ("n", "7", "1,200"),
+        ("ok", "true", "1"),
+        ("tags", "[]", "a"),
+    ] {
+        let cells = format!("\na;{first}\nb;{second}\n");
+        let problem = import(&[ROW], &format!("id;{column}{cells}")).unwrap_err();
+        let expected = format!("line 3: the column \"{column}\" has \"{second}\", but the table's rows have");
+        assert!(
+            problem.starts_with(&expected) && problem.contains("--text"),
+            "{problem}"
+        );
+        let rows = import(&[ROW], &format!("id;{column}:text{cells}")).unwrap().0;
+        assert_eq!(rows[1], format!(r#"b {{"id":"b","{column}":"{second}"}}"#));
+    }
+}
+
+#[test]
+fn a_mixed_field_and_a_typed_file_are_noted() {
+    let (rows, notes) = import(&[ROW, r#"{"zip":1}"#], "id,zip\nb,5003\n").unwrap();
+    assert_eq!(rows, [r#"b {"id":"b","zip":5003}"#]);
+    assert!(notes.contains("several types in the field \"zip\""), "{notes}");
+    let (rows, notes) = import(
+        &[ROW],
+        "{\"id\":1,\"n\":2}\n{\"id\":2,\"zip\":5003}\n{\"id\":3,\"zip\":1}",
+    )
+    .unwrap();
+    assert_eq!(rows[1], r#"2 {"id":2,"zip":5003}"#);
+    let expected = "line 2: the field \"zip\" has numbers here, but text in the table; the file's values were kept";
+    assert_eq!(notes, expected);
+}
+
+#[test]
+fn the_types_are_complete_when_each_untyped_column_has_had_a_value() {
+    let columns = untyped_columns(&file_of(b"_key,a,b:text,c,_rest\n"), &reading(&[])).unwrap();
+    assert_eq!(columns, ["a", "c"]);
+    let mut types = FieldTypes::wanting(columns);
+    types.note(br#"{"a":1,"b":1,"c":null}"#);
+    assert!(!types.is_complete());
+    types.note(br#"{"a":"x","c":1}"#);
+    assert!(types.is_complete());
+}

@@ -1,0 +1,66 @@
+//! Oversized records are refused with their position and the limit.
+
+use std::io::{self, Read, Seek};
+
+use super::{lines, reading, settings};
+use crate::{Destination, Reading, copy_stream};
+
+const LIMIT: usize = 16 << 20;
+/// The beginning of a file whose last record goes on for ever, and what the error starts with.
+const ENDLESS: [(&str, &str); 4] = [
+    (
+        "id,a\n1,x\n2,\"",
+        "the row at line 3 of the file exceeds the limit of 16777216 bytes",
+    ),
+    (
+        "{\"id\":1}\n{\"id\":\"",
+        "the object at line 2 of the file exceeds the limit of 16777216 bytes",
+    ),
+    ("id,", "line 1: it exceeds the limit of 524288 bytes"),
+    ("", "line 1: it exceeds the limit of 524288 bytes"),
+];
+
+#[test]
+fn an_oversized_record_in_a_file_is_refused() {
+    for (beginning, expected) in ENDLESS {
+        let problem = lines(beginning.to_owned() + &"x".repeat(LIMIT + 1), &reading(&["id"])).unwrap_err();
+        assert!(problem.starts_with(expected), "{problem}");
+    }
+}
+
+#[test]
+fn a_stream_is_not_copied_beyond_an_oversized_record() {
+    for (beginning, expected) in ENDLESS {
+        let mut rest = io::repeat(b'x').take(2 * LIMIT as u64);
+        let problem = copy_stream(beginning.as_bytes().chain(&mut rest), &reading(&["id"])).unwrap_err();
+        assert!(problem.to_string().starts_with(expected), "{problem}");
+        assert!(rest.limit() > LIMIT as u64 / 2);
+    }
+}
+
+#[test]
+fn a_long_stream_is_copied_unchanged() {
+    let cell = "x".repeat(1000);
+    for (first, row) in [
+        ("id,a\n", format!("1,{cell}\n")),
+        ("", format!("{{\"a\":\"{cell}\"}}")),
+        ("PAR1", cell),
+    ] {
+        let text = first.to_owned() + &row.repeat(3000);
+        let mut copy = copy_stream(text.as_bytes(), &reading(&["id"])).unwrap();
+        copy.rewind().unwrap();
+        assert!(io::read_to_string(copy).unwrap() == text);
+    }
+}
+
+#[test]
+fn the_limit_follows_max_message_bytes() {
+    let reading = Reading {
+        destination: Destination::New(settings(&[("max.message.bytes", "20000000")])),
+        ..reading(&["id"])
+    };
+    let rows = lines(format!("id,a\n1,{}\n", "x".repeat(LIMIT + 1)), &reading)
+        .unwrap()
+        .0;
+    assert!(rows[0].len() > LIMIT);
+}
