@@ -17,6 +17,7 @@ const SECONDS: std::ops::Range<i64> = 100_000_000..100_000_000_000;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(
     untagged,
+    deny_unknown_fields,
     expecting = "a key, value or header is a string, {\"base64\": \"…\"} or null"
 )]
 pub(super) enum Text {
@@ -166,6 +167,7 @@ mod tests {
         assert!(parse(br#"{"timestamp":1700000000,"timestamp_type":"create"}"#, 0).is_ok());
         assert_eq!(parse(br#"{"timestamp":null}"#, 5).unwrap().timestamp, 5);
         assert!(said(r#"{"value":{"a":1}}"#).starts_with("a key, value or header is a string, "));
+        assert!(said(r#"{"value":{"base64":"aGk=","name":"x"}}"#).starts_with("a key, value or header is a string, "));
         assert!(parse(b"[1]", 0).is_err() && parse(b"{\"key\":{\"base64\":\"?\"}}", 0).is_err());
     }
 }

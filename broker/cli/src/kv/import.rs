@@ -1,10 +1,13 @@
 //! `weir kv import`: a file is read and checked to its end, then its rows are written.
 
 use clap::{Args, ValueHint};
-use files::{Destination, Format, Origin, Reading, has_schemas};
+use files::{Destination, FieldTypes, Format, Layout, Origin, Reading, has_schemas};
+use model::Values;
 
 use super::carry::log::Log;
-use super::carry::{self, FormatName, STANDARD, and, beside, by_schema, counted, now_ms, source, table};
+use super::carry::{
+    self, FormatName, STANDARD, and, beside, by_schema, counted, field_types, memory, now_ms, source, table,
+};
 use super::{TableArgs, database};
 use crate::cluster_args::ClusterArgs;
 use crate::door::Door;
@@ -63,12 +66,21 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
     let existing = Log::find(&cluster, name).await?;
     let reading = args.reading(existing.as_ref())?;
     let (file, called) = match &place {
-        Some(place) => (source::open(place).await?, args.file.as_str()),
-        None => (source::standard_input()?, "standard input"),
+        Some(place) => (source::open(place, &reading).await?, args.file.as_str()),
+        None => (source::standard_input(&reading)?, "standard input"),
     };
     let (Destination::Existing(wanted) | Destination::New(wanted)) = reading.destination.clone();
     let unread = |problem: files::Error| ToolError::Failed(format!("{called}: {problem}\n  nothing was written"));
-    let read = beside(move || files::read(file, &reading)).await.map_err(unread)?;
+    let in_table = match &existing {
+        Some(log) => {
+            args.field_types(log, files::untyped_columns(&file, &reading).map_err(unread)?)
+                .await?
+        }
+        None => FieldTypes::default(),
+    };
+    let read = beside(move || files::read_with_types(file, &reading, in_table))
+        .await
+        .map_err(unread)?;
     let rows = read.spool.finish().map_err(unread)?;
     let replaced = (read.count > rows.count()).then(|| {
         format!(
@@ -80,6 +92,14 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
     for note in read.notes.into_iter().chain(replaced).chain(ended) {
         eprintln!("weir: {called}: {note}");
     }
+    let partitions = match &existing {
+        Some(log) => log.topic.partitions.len() as i32,
+        None => args
+            .partitions
+            .or(read.origin.as_ref().map(Origin::partitions))
+            .unwrap_or(1),
+    };
+    memory::check(&cluster, rows.count(), partitions as usize).await?;
     if args.dry_run {
         eprintln!("would import {} into {name}", counted(rows.count(), "row"));
         return Ok(());
@@ -88,16 +108,15 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
     let topic = match existing {
         Some(log) => log.topic,
         None => {
-            let partitions = args.partitions.or(read.origin.as_ref().map(Origin::partitions));
             let mut settings = read.settings.clone();
             settings.extend(wanted);
-            let made = table::make(&cluster, name, &settings, partitions.unwrap_or(1)).await;
+            let made = table::make(&cluster, name, &settings, partitions).await;
             made.map_err(|problem| and(problem, "no row was written"))?
         }
     };
     let written = match is_encoded_there {
         true => by_schema::fill(&Door::new(&args.cluster)?, name, rows).await,
-        false => table::fill(cluster, &topic, &read.settings, rows).await,
+        false => memory::fill(&args.cluster, cluster, &topic, &read.settings, rows).await,
     };
     let written = written.map_err(|problem| {
         and(
@@ -110,6 +129,26 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
 }
 
 impl ImportArgs {
+    /// The types of the table's fields. An import needs no permission to read, so it goes on with a warning if the scan fails.
+    async fn field_types(&self, log: &Log, columns: Vec<String>) -> Result<FieldTypes, ToolError> {
+        if Layout::of(&log.settings, 1)?.values == Values::Bytes && !has_schemas(&log.settings) {
+            return Ok(FieldTypes::default());
+        }
+        let (name, is_untyped) = (&log.topic.name, !columns.is_empty());
+        match field_types::scan(&Door::new(&self.cluster)?, name, columns).await {
+            Err(ToolError::Failed(problem)) => {
+                if is_untyped {
+                    eprintln!(
+                        "weir: cannot read the types of the rows in {name}: {problem}\n  the file's cells alone decide the types; name \
+                         columns of text with --text"
+                    );
+                }
+                Ok(FieldTypes::default())
+            }
+            types => types,
+        }
+    }
+
     fn reading(&self, existing: Option<&Log>) -> Result<Reading, ToolError> {
         let destination = match existing {
             Some(log) if self.differs_from(log) => {

@@ -11,7 +11,7 @@ use files::{Destination, Format, Layout, Origin, Reading, Settings, Spool, has_s
 use objects::Place;
 
 use super::carry::log::{self, Log};
-use super::carry::{self, and, beside, counted, now_ms, source, table};
+use super::carry::{self, and, beside, counted, memory, now_ms, source, table};
 use super::snapshot;
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
@@ -61,7 +61,7 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), ToolError> {
         folder: std::env::temp_dir(),
         now_ms: now_ms(),
     };
-    let file = source::open(&place).await?;
+    let file = source::open(&place, &reading).await?;
     let unread =
         |problem: &dyn std::fmt::Display| ToolError::Failed(format!("{place}: {problem}\n  nothing was written"));
     let mut read = beside(move || files::read(file, &reading))
@@ -100,7 +100,7 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), ToolError> {
         Some(log) => log.topic,
         None => table::make(&cluster, name, &read.settings, origin.partitions()).await?,
     };
-    let written = table::fill(cluster, &topic, &read.settings, rows).await;
+    let written = memory::fill(&args.cluster, cluster, &topic, &read.settings, rows).await;
     let again = format!("{name} is not whole: delete it with `weir topic delete {name}`, and restore it again");
     eprintln!(
         "restored {} as {name}",

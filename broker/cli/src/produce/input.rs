@@ -6,7 +6,7 @@ use std::io::{self, Read};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use files::pieces::{Objects, Rows};
+use files::pieces::{Objects, RecordLimit, Rows};
 use files::text_encoding::TextReader;
 use tokio::sync::{mpsc, oneshot};
 
@@ -50,6 +50,7 @@ pub(super) type Notes = Vec<String>;
 #[derive(Debug)]
 pub(super) struct Input {
     options: InputOptions,
+    limit: RecordLimit,
     /// Records so far, the lines that are none included.
     count: u64,
     /// The first record of a text that is no UTF-8.
@@ -66,11 +67,12 @@ impl Input {
     /// Reads standard input to its end. What comes back says whether that went well; it is told when the records end.
     pub(super) fn start(
         options: InputOptions,
+        limit: RecordLimit,
         sender: mpsc::Sender<Vec<NewRecord>>,
     ) -> oneshot::Receiver<Result<Notes, String>> {
         let (done, result) = oneshot::channel();
         std::thread::spawn(move || {
-            let outcome = Input::new(options).read(io::stdin().lock(), &sender);
+            let outcome = Input::new(options, limit).read(io::stdin().lock(), &sender);
             // Before the records end, so that it is there when they have.
             let _ = done.send(outcome);
             drop(sender);
@@ -78,9 +80,10 @@ impl Input {
         result
     }
 
-    fn new(options: InputOptions) -> Self {
+    fn new(options: InputOptions, limit: RecordLimit) -> Self {
         Input {
             options,
+            limit,
             count: 0,
             not_utf_8: None,
             without_key: None,
@@ -93,8 +96,8 @@ impl Input {
         match self.options.delimiter.clone() {
             _ if self.options.form == Form::Csv => self.read_rows(TextReader::new(source), sender)?,
             None if self.options.form == Form::Json => self.read_objects(TextReader::new(source), sender)?,
-            None => self.read_pieces(Delimited::new(None), TextReader::new(source), sender)?,
-            delimiter => self.read_pieces(Delimited::new(delimiter), source, sender)?,
+            None => self.read_pieces(Delimited::new(None, self.limit), TextReader::new(source), sender)?,
+            delimiter => self.read_pieces(Delimited::new(delimiter, self.limit), source, sender)?,
         }
         Ok(self.notes())
     }
@@ -127,7 +130,7 @@ impl Input {
 
     fn read_rows(&mut self, source: impl Read, sender: &mpsc::Sender<Vec<NewRecord>>) -> Result<(), String> {
         let separator = self.options.key_delimiter.as_ref().map_or(b',', |it| it.0[0]);
-        let mut rows = Rows::new(separator, SOURCE);
+        let mut rows = Rows::new(separator, SOURCE).with_limit(self.limit);
         each_chunk(source, sender, |chunk, records| {
             let mut whole = Vec::new();
             let outcome = rows.push(chunk, &mut whole);
@@ -139,7 +142,7 @@ impl Input {
     }
 
     fn read_objects(&mut self, source: impl Read, sender: &mpsc::Sender<Vec<NewRecord>>) -> Result<(), String> {
-        let mut objects = Objects::new(SOURCE);
+        let mut objects = Objects::new(SOURCE).with_limit(self.limit);
         each_chunk(source, sender, |chunk, records| {
             for (_, object) in objects.push(chunk)? {
                 records.extend(self.piece(object)?);

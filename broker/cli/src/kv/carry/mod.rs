@@ -3,7 +3,9 @@
 //! They go by Kafka's protocol. A log has offsets that say which moment was read, and a broker sends it without looking at it.
 
 pub(super) mod by_schema;
+pub(super) mod field_types;
 pub(super) mod log;
+pub(super) mod memory;
 mod order;
 mod skipped;
 pub(super) mod source;

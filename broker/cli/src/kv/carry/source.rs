@@ -1,8 +1,10 @@
 //! What is imported, as a file of this machine that can be read more than once.
 
+use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, Read, Write};
 
+use files::Reading;
 use futures_util::StreamExt;
 use objects::Place;
 use objects::object_store::{self, ObjectStoreExt};
@@ -11,24 +13,21 @@ use super::cannot;
 use crate::error::ToolError;
 
 /// All of standard input.
-pub(in crate::kv) fn standard_input() -> Result<File, ToolError> {
-    copy_of(io::stdin().lock()).map_err(|problem| cannot("keep a copy of", "standard input", problem))
+pub(in crate::kv) fn standard_input(reading: &Reading) -> Result<File, ToolError> {
+    copy_of(io::stdin().lock(), "standard input", reading)
 }
 
 /// A file itself; of a pipe or an object, a copy.
-pub(in crate::kv) async fn open(place: &Place) -> Result<File, ToolError> {
+pub(in crate::kv) async fn open(place: &Place, reading: &Reading) -> Result<File, ToolError> {
     let Some(path) = &place.local else {
         return download(place).await;
     };
-    let open = || -> io::Result<File> {
-        let file = File::open(path)?;
-        if file.metadata()?.is_file() {
-            Ok(file)
-        } else {
-            copy_of(file)
-        }
-    };
-    open().map_err(|problem| cannot("read", place, problem))
+    let unreadable = |problem: io::Error| cannot("read", place, problem);
+    let file = File::open(path).map_err(unreadable)?;
+    match file.metadata().map_err(unreadable)?.is_file() {
+        true => Ok(file),
+        false => copy_of(file, place, reading),
+    }
 }
 
 async fn download(place: &Place) -> Result<File, ToolError> {
@@ -51,8 +50,7 @@ async fn download(place: &Place) -> Result<File, ToolError> {
     Ok(copy)
 }
 
-fn copy_of(mut source: impl Read) -> io::Result<File> {
-    let mut copy = tempfile::tempfile()?;
-    io::copy(&mut source, &mut copy)?;
-    Ok(copy)
+fn copy_of(source: impl Read, name: impl Display, reading: &Reading) -> Result<File, ToolError> {
+    let copy = files::copy_stream(source, reading);
+    copy.map_err(|problem| ToolError::Failed(format!("{name}: {problem}\n  nothing was written")))
 }

@@ -1,11 +1,9 @@
 //! A stream of bytes cut into pieces at a delimiter, or a text cut into lines.
 
 use bytes::{Buf, Bytes, BytesMut};
+use files::pieces::RecordLimit;
 
 use crate::escapes::Delimiter;
-
-/// The longest piece.
-const MAX_BYTES: usize = 128 << 20;
 
 /// Pieces out of a stream of bytes.
 #[derive(Debug)]
@@ -16,28 +14,31 @@ pub(super) struct Delimited {
     buffer: BytesMut,
     /// Where the search for a delimiter goes on.
     searched: usize,
-    /// Whether there was any delimiter.
-    is_cut: bool,
+    /// Delimiters so far.
+    count: u64,
+    limit: RecordLimit,
 }
 
 impl Delimited {
     /// Lines where there is no delimiter.
-    pub(super) fn new(delimiter: Option<Delimiter>) -> Self {
+    pub(super) fn new(delimiter: Option<Delimiter>, limit: RecordLimit) -> Self {
         Delimited {
             is_text: delimiter.is_none(),
             delimiter: delimiter.unwrap_or_else(|| Delimiter(b"\n".to_vec())),
             buffer: BytesMut::new(),
             searched: 0,
-            is_cut: false,
+            count: 0,
+            limit,
         }
     }
 
     /// Takes the next bytes, and gives the pieces that are whole.
     pub(super) fn push(&mut self, bytes: &[u8]) -> Result<Vec<Bytes>, String> {
-        if self.buffer.len() > MAX_BYTES {
-            return Err(format!(
-                "standard input has no delimiter in {MAX_BYTES} bytes: name the right one with --delimiter"
-            ));
+        if self.buffer.len() > self.limit.bytes() {
+            let record = format!("record {} of standard input", self.count + 1);
+            return Err(self
+                .limit
+                .exceeded(&record, "name the right delimiter with --delimiter"));
         }
         self.buffer.extend_from_slice(bytes);
         let mut pieces = Vec::new();
@@ -45,7 +46,7 @@ impl Delimited {
             let piece = self.buffer.split_to(end).freeze();
             self.buffer.advance(self.delimiter.0.len());
             self.searched = 0;
-            self.is_cut = true;
+            self.count += 1;
             pieces.push(self.trim(piece));
         }
         // The beginning of a delimiter may stand at the end.
@@ -60,7 +61,7 @@ impl Delimited {
         }
         let last = self.buffer.split().freeze();
         let last = self.trim(last);
-        if self.is_text && !self.is_cut && last.contains(&b'\r') {
+        if self.is_text && self.count == 0 && last.contains(&b'\r') {
             return Err(
                 "standard input has carriage returns and no line feeds: cut it at those with -D '\\r', or keep them in one \
                  record with -D '\\n'"

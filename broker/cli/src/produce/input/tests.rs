@@ -34,7 +34,7 @@ fn read(options: impl Fn() -> InputOptions, text: &str) -> (Vec<NewRecord>, Resu
 fn read_bytes(options: impl Fn() -> InputOptions, text: &[u8]) -> (Vec<NewRecord>, Result<Notes, String>) {
     let run = |source: &mut dyn Read| {
         let (sender, mut records) = mpsc::channel(1000);
-        let outcome = Input::new(options()).read(source, &sender);
+        let outcome = Input::new(options(), RecordLimit::default()).read(source, &sender);
         drop(sender);
         let mut all = Vec::new();
         while let Some(chunk) = records.blocking_recv() {
@@ -236,4 +236,37 @@ fn a_table_that_would_be_split_at_the_wrong_place_is_refused() {
     }
     let named = read(csv, "key,value\nk,v\n");
     assert!(named.0.len() == 2 && named.1.unwrap()[0].contains("names its columns"));
+}
+
+#[test]
+fn an_oversized_record_ends_the_input_with_its_position() {
+    let limit = RecordLimit::for_topic(1 << 20);
+    for (form, beginning, position) in [
+        (Form::Text, "a\n", "record 2"),
+        (Form::Csv, "k,v\nk,\"", "the row at line 2"),
+        (Form::Json, "{}\n{\"value\":\"", "the object at line 2"),
+    ] {
+        let (sender, mut records) = mpsc::channel(1000);
+        let mut rest = io::repeat(b'x').take(2 * limit.bytes() as u64);
+        let input = Input::new(InputOptions { form, ..options() }, limit);
+        let problem = input.read(beginning.as_bytes().chain(&mut rest), &sender).unwrap_err();
+        let expected = format!("{position} of standard input exceeds the limit of 16777216 bytes");
+        assert!(problem.starts_with(&expected), "{problem}");
+        assert!(rest.limit() > limit.bytes() as u64 / 2);
+        assert_eq!(records.try_recv().unwrap().len(), 1);
+    }
+}
+
+#[test]
+fn a_quote_that_is_text_changes_no_record() {
+    let tsv = || InputOptions {
+        form: Form::Csv,
+        key_delimiter: Some(delimiter("\\t").unwrap()),
+        ..options()
+    };
+    for text in ["a\t1\nb\t\"big\" pipe\n", "a\t1\nb\t\"big\nc\t6\"\n"] {
+        let (records, outcome) = read(tsv, text);
+        assert_eq!(pairs(&records), [(Some("a"), Some("1"))]);
+        assert!(outcome.unwrap_err().starts_with("line 2: a cell"));
+    }
 }

@@ -1,0 +1,50 @@
+//! `weir kv import` into a table that has rows, or that does not fit in memory.
+
+use crate::starter::{Weir, said};
+
+fn csv(keys: std::ops::Range<u32>) -> String {
+    keys.fold("id,n\n".to_owned(), |text, key| text + &key.to_string() + ",1\n")
+}
+
+/// The error of an import that has to fail.
+fn refused(weir: &Weir, table: &str, text: &str) -> String {
+    let import = ["kv", "import", table, "-", "--key", "id", "--timeout", "10"];
+    let said = said(weir.run(&import, text.as_bytes()));
+    assert_eq!(said.code, Some(1), "{}", said.err);
+    said.err
+}
+
+#[test]
+fn a_second_file_keeps_the_types_of_the_first() {
+    let weir = Weir::start();
+    let import = ["kv", "import", "t", "-", "--key", "id"];
+    weir.ok(&import, &csv(0..3000));
+    // Only one row of many has the field.
+    weir.ok(&import, "id,zip\n999999,0150\n");
+    weir.ok(&import, "id,zip,n,new\n7,5003,2,3\n");
+    assert_eq!(
+        weir.ok(&["kv", "get", "t", "7"], ""),
+        "{\"id\":7,\"zip\":\"5003\",\"n\":2,\"new\":3}\n"
+    );
+    let problem = refused(&weir, "t", "id,n\n8,1\n9,n/a\n");
+    assert!(problem.contains("line 3: the column \"n\" has \"n/a\""), "{problem}");
+}
+
+#[test]
+fn an_import_that_does_not_fit_in_memory_fails() {
+    let weir = Weir::start_as(tempfile::tempdir().unwrap(), |command| {
+        command.args(["--set", "weir.tables.memory.bytes=40000"]);
+    });
+    let advice = "raise weir.tables.memory.bytes";
+    let problem = refused(&weir, "t", &csv(0..6000));
+    assert!(
+        problem.contains(advice) && problem.contains("no row was written"),
+        "{problem}"
+    );
+    assert_eq!(weir.json(&["topic", "list"]), serde_json::json!([]));
+    // Each file fits, but not both.
+    weir.ok(&["kv", "import", "t", "-", "--key", "id"], &csv(0..600));
+    let problem = refused(&weir, "t", &csv(600..1200));
+    assert!(problem.contains(advice), "{problem}");
+    assert_eq!(weir.ok(&["kv", "get", "t", "7"], ""), "{\"id\":7,\"n\":1}\n");
+}
