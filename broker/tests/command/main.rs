@@ -13,6 +13,7 @@ mod formats;
 mod groups;
 mod growing;
 mod hints;
+mod imports;
 mod metrics;
 mod no_rows;
 mod nodes;

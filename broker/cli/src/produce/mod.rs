@@ -1,6 +1,7 @@
 //! `weir produce`: records from standard input.
 
 mod input;
+mod limit;
 mod written;
 
 use std::io::IsTerminal;
@@ -248,9 +249,10 @@ pub(super) fn run(args: &ProduceArgs) -> Result<(), ToolError> {
             None if topic.partitions.len() > 1 => place(&cluster, &args.topic).await,
             _ => partition_of,
         };
+        let limit = limit::for_topic(&cluster, &args.topic, args.compression != CodecName::None).await;
         let mut producer = Producer::new(cluster, &topic, args.producer_options(place)).await?;
         let (sender, mut records) = mpsc::channel(INPUT_QUEUE);
-        let reader = Input::start(args.input_options(), sender);
+        let reader = Input::start(args.input_options(), limit, sender);
         let progress = Progress::records(None, !args.quiet && !std::io::stdin().is_terminal());
         let sent = producer
             .run(&mut records, |sent| progress.set(sent.records, sent.bytes))

@@ -15,7 +15,7 @@ use crate::cluster_args::ClusterArgs;
 use crate::door::Door;
 use crate::error::ToolError;
 use crate::kv::carry::log::Log;
-use crate::kv::carry::{and, by_schema, counted, table};
+use crate::kv::carry::{and, by_schema, counted, memory, table};
 use crate::kv::row;
 
 /// Where nothing else is said.
@@ -99,7 +99,7 @@ impl Import<'_> {
         let topic = self.topic(&cluster, existing.as_ref(), &settings).await?;
         let written = match has_schemas(&settings) {
             true => by_schema::fill(&Door::new(self.cluster)?, name, rows).await,
-            false => table::fill(cluster, &topic, &settings, rows).await,
+            false => memory::fill(self.cluster, cluster, &topic, &settings, rows).await,
         };
         let again = "the same import can be run again: it replaces what it has written";
         let written = written.map_err(|problem| and(problem, again))?;

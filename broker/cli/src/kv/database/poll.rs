@@ -16,7 +16,7 @@ use super::import::{Import, wanted};
 use super::persist::{Attempts, Setback};
 use super::tell;
 use crate::kv::carry::log::Log;
-use crate::kv::carry::{beside, counted, table};
+use crate::kv::carry::{beside, counted, memory};
 
 pub(super) struct Poller<'p> {
     import: &'p Import<'p>,
@@ -114,7 +114,7 @@ impl<'p> Poller<'p> {
         let topic = import.topic(cluster, existing.as_ref(), &read.settings).await?;
         let written = match changed.count() {
             0 => 0,
-            _ => table::fill(cluster.clone(), &topic, &read.settings, changed).await?,
+            _ => memory::fill(import.cluster, cluster.clone(), &topic, &read.settings, changed).await?,
         };
         self.marks.polled(begun, seen, mark);
         (self.last, self.topic_id) = (Some(rows), Some(topic.id.to_string()));
