@@ -8,7 +8,7 @@ fn csv(keys: std::ops::Range<u32>) -> String {
 
 /// The error of an import that has to fail.
 fn refused(weir: &Weir, table: &str, text: &str) -> String {
-    let import = ["kv", "import", table, "-", "--key", "id", "--timeout", "10"];
+    let import = ["kv", "import", table, "-", "--key", "id", "--timeout", "5"];
     let said = said(weir.run(&import, text.as_bytes()));
     assert_eq!(said.code, Some(1), "{}", said.err);
     said.err
@@ -44,7 +44,7 @@ fn an_import_that_does_not_fit_in_memory_fails() {
     assert_eq!(weir.json(&["topic", "list"]), serde_json::json!([]));
     // Each file fits, but not both.
     weir.ok(&["kv", "import", "t", "-", "--key", "id"], &csv(0..600));
-    let problem = refused(&weir, "t", &csv(600..1200));
+    let problem = refused(&weir, "u", &csv(0..600));
     assert!(problem.contains(advice), "{problem}");
     assert_eq!(weir.ok(&["kv", "get", "t", "7"], ""), "{\"id\":7,\"n\":1}\n");
 }

@@ -20,6 +20,9 @@ use crate::error::ToolError;
 const SETTING: &str = "weir.tables.memory.bytes";
 /// A lower bound for the memory that a broker charges per row.
 const ROW_BYTES: u64 = 50;
+/// A broker admits a whole batch while any memory is left, and reopens tables that exceed the limit by up to an eighth. A tiny row takes
+/// five times its size in memory, so a batch of a fortieth of the limit stays within that margin.
+const BATCHES_PER_LIMIT: u64 = 40;
 /// An unreachable broker delays an import by no more than this.
 const SETTINGS_TIMEOUT: Duration = Duration::from_secs(2);
 const ADVICE: &str = "raise weir.tables.memory.bytes and restart the brokers, or import fewer rows";
@@ -58,7 +61,9 @@ pub(in crate::kv) async fn fill(
     {
         return before.map_err(|problem| and(problem, "no row was written"));
     }
-    let written = table::fill(cluster, topic, settings, rows).await;
+    let batches = BATCHES_PER_LIMIT * topic.partitions.len().max(1) as u64;
+    let max_batch_bytes = limit.map_or(usize::MAX, |limit| (limit / batches).max(1) as usize);
+    let written = table::fill(cluster, topic, settings, rows, max_batch_bytes).await;
     let written = written.map_err(|problem| {
         if is_full(&problem) {
             and(problem, ADVICE)

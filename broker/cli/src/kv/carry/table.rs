@@ -62,13 +62,16 @@ pub(in crate::kv) async fn fill(
     topic: &Topic,
     settings: &Settings,
     rows: Rows,
+    max_batch_bytes: usize,
 ) -> Result<u64, ToolError> {
     let layout = Layout::of(settings, topic.partitions.len() as i32)?;
     let options = ProducerOptions {
         acks: Acks::All,
         codec: Codec::None,
         level: None,
-        batch_bytes: BATCH_BYTES.min(layout.most_bytes.saturating_sub(HEADER_BYTES)),
+        batch_bytes: BATCH_BYTES
+            .min(max_batch_bytes)
+            .min(layout.most_bytes.saturating_sub(HEADER_BYTES)),
         linger: LINGER,
         idempotent: true,
         place: partition_of,
