@@ -9,8 +9,9 @@ use storage::journal::{Checkpoint, EntryKind, GroupState, HardState, RaftEntry, 
 use super::membership::{encode, encode_membership};
 use super::{MembershipChange, Replica, State};
 
-/// A group begins anew so many terms behind the last one that is known: those who are lost may have had elections among themselves.
-pub const TERMS_SKIPPED: u64 = 1_000;
+/// A recovered group skips at least this many terms, because the lost replicas may have held elections among themselves.
+/// [`storage::leader_epochs::recovery_epoch`] gives its first term.
+pub const TERMS_SKIPPED: u64 = storage::leader_epochs::RECOVERY_GAP as u64;
 
 /// How far a replica has come; of two the greater one has more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]

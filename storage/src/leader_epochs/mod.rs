@@ -22,7 +22,27 @@ pub const FILE_NAME: &str = "leader-epoch-checkpoint";
 /// Answered where an epoch is not known (`UNDEFINED_EPOCH`, `UNDEFINED_EPOCH_OFFSET`).
 pub const UNDEFINED: (i32, i64) = (-1, -1);
 
+/// Epochs from this one on belong to a log that was restored, or recovered after the loss of its majority. Such a log assigns offsets
+/// that its predecessor may have used for other records, and only the epoch tells the two apart.
+pub const FIRST_RECOVERY_EPOCH: i32 = 10_000_000;
+
+/// A recovery skips at least this many epochs.
+pub const RECOVERY_GAP: i32 = 1_000;
+
 const VERSION: &str = "0";
+
+/// The first epoch of a log that is restored or recovered at `wall_ms`, if `known` is the highest epoch that survived.
+///
+/// The lost replicas may have held any number of elections, and the same backup may have been restored before. So the epoch also grows
+/// with the clock, by one per second: no group sustains elections at that rate.
+pub fn recovery_epoch(known: u64, wall_ms: i64) -> u64 {
+    /// 2026-01-01, in seconds since 1970.
+    const ORIGIN: i64 = 1_767_225_600;
+    /// About 31 years. A clock that is far ahead must not use up the epochs.
+    const MAX_SECONDS: i64 = 1_000_000_000;
+    let seconds = (wall_ms / 1_000 - ORIGIN).clamp(0, MAX_SECONDS);
+    (known + RECOVERY_GAP as u64).max(FIRST_RECOVERY_EPOCH as u64 + seconds as u64)
+}
 
 /// One epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -129,3 +129,17 @@ proptest! {
         let _ = LeaderEpochs::decode(text.as_bytes());
     }
 }
+
+#[test]
+fn a_recovery_outruns_elections_that_no_survivor_saw() {
+    const NOW_MS: i64 = 1_800_000_000_000;
+    const DAY: u64 = 86_400;
+    let first = recovery_epoch(7, NOW_MS);
+    assert!(first > 7 + 1_000_000);
+    // The lost replicas then hold an election every two seconds for a day.
+    assert!(recovery_epoch(first, NOW_MS + DAY as i64 * 1_000) > first + DAY / 2);
+    // A wrong clock neither moves the epoch back nor exhausts the range.
+    assert_eq!(recovery_epoch(first, 0), first + RECOVERY_GAP as u64);
+    assert_eq!(recovery_epoch(7, 0), FIRST_RECOVERY_EPOCH as u64);
+    assert!(recovery_epoch(7, i64::MAX) < i32::MAX as u64 / 2);
+}

@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use consensus::{FOUNDER, TERMS_SKIPPED, member_of};
+use consensus::{FOUNDER, member_of};
 use parking_lot::Mutex;
 use storage::disk::Disk;
 use storage::journal::{GroupId, Journal};
+use storage::leader_epochs::recovery_epoch;
 use storage::log::{LogFiles, StopKind};
 use uuid::Uuid;
 
@@ -161,7 +162,7 @@ impl RecoverMetadata {
         let reach = metadata.lock_replica().reach().unwrap_or_default();
         drop(metadata);
         if refounds {
-            opening(StopKind::Killed).refound(reach.term + TERMS_SKIPPED)?;
+            opening(StopKind::Killed).refound(recovery_epoch(reach.term, ground.clock.wall_ms()))?;
         }
         Ok(reach)
     }
