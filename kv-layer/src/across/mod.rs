@@ -342,6 +342,7 @@ pub(crate) fn rows(part: &Part, outcomes: &[Outcome], mark: u64) -> Result<Optio
             let mut headers = write.headers();
             headers.extend(part.ids.get(place).map(Once::header));
             headers.push((COMMIT, Some(mark.clone())));
+            headers.extend(part.ids.get(place).and_then(Once::keep_header));
             let headers: Vec<_> = headers.iter().map(|(name, value)| (*name, value.as_deref())).collect();
             batch.push(now_ms, Some(&write.key), write.value.as_deref(), &headers);
         }

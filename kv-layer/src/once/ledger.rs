@@ -11,7 +11,7 @@ use super::{Earlier, Once};
 use crate::commit::MOST_TOGETHER;
 
 /// So long an id is kept at least, in milliseconds, unless a generation is full before.
-pub(super) const KEPT_MS: i64 = 600_000;
+pub(super) const KEPT_MS: i64 = storage::compaction::KEEP_MS;
 /// The ids and rows of a generation, each counted as one.
 const MOST: usize = if cfg!(test) { 2_000 } else { 900_000 };
 /// An id with so many rows gets no more: no request has more, and one that went on growing would never be forgotten, and push out all others.

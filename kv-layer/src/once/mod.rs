@@ -17,6 +17,7 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use bytes::{Buf, BufMut, Bytes};
 use model::Error;
 use serde::{Deserialize, Serialize};
+use storage::compaction::KEEP_HEADER;
 use twox_hash::XxHash3_128;
 
 pub(crate) use recall::Ledgers;
@@ -100,6 +101,12 @@ impl Once {
         bytes.put_u16(self.turn);
         bytes.put_u32(self.asked);
         (ONCE, Some(BASE64_URL_SAFE_NO_PAD.encode(bytes).into()))
+    }
+
+    /// The header that keeps the record from the cleaner while its id counts; it has to be the last. A client that tells the age of its
+    /// tries needs none: it is told if its first try may have been compacted away.
+    pub(crate) fn keep_header(&self) -> Option<(&'static str, Option<Bytes>)> {
+        self.age_ms.is_none().then_some((KEEP_HEADER, None))
     }
 
     /// What a header says, unless it is somebody else's.

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use model::{Error, Result};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use storage::compaction::KEEP_MS;
 use storage::disk::SimulatedDisk;
 use storage::disk::simulated::CrashOptions;
 
@@ -119,4 +120,28 @@ fn a_repeat_is_not_done_where_the_cleaner_may_have_taken_its_id() {
     let refused = wait(&life.node, add(&life.table, named(0, 20_000))).unwrap_err();
     assert!(refused.to_string().contains("may have been done"), "{refused}");
     assert_eq!(wait(&life.node, add(&life.table, named(30, 100))), Ok(31));
+}
+
+#[test]
+fn an_id_without_an_age_outlasts_the_cleaner_and_a_restart() {
+    let (disk, clock) = (SimulatedDisk::new(0), Arc::new(TestClock::default()));
+    let mut life = Life::start(&disk, &clock);
+    let named = |name: u8| Once::new(&[name], 0, None);
+    for name in 0..30 {
+        wait(&life.node, add(&life.table, named(name))).unwrap();
+    }
+    clock.pass(KEEP_MS / 2);
+    clean(&life.node);
+    drop(life);
+    disk.kill(false);
+    life = Life::start(&disk, &clock);
+    clean(&life.node);
+    for name in 0..30 {
+        assert_eq!(wait(&life.node, add(&life.table, named(name))), Ok(i64::from(name) + 1));
+    }
+    let size = life.table.reader.size();
+    clock.pass(KEEP_MS);
+    clean(&life.node);
+    assert!(life.table.reader.size() < size / 2, "expired ids are not compacted");
+    assert_eq!(life.table.get(&KEY).unwrap().unwrap().value, "30");
 }

@@ -8,6 +8,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::filter::{Filter, Filtered, LOOKED_UP_AT_ONCE, LastBatch};
+use super::keep::is_kept;
 use super::transactions::Begun;
 use super::{Choice, KeyHash, OffsetMap, SegmentSize, group};
 use crate::log::{BatchReader, CleanedWriter, Damage, LogError, LogPosition, LogReader, Met, Replacement, Segment};
@@ -117,6 +118,7 @@ pub struct Clean {
     begun: Begun,
     map: OffsetMap,
     mapped_until: i64,
+    stopped_at_kept_record: bool,
     phase: Phase,
     stats: CleanStats,
 }
@@ -167,6 +169,7 @@ impl Clean {
             begun: Begun::default(),
             map,
             mapped_until: choice.first_dirty - 1,
+            stopped_at_kept_record: false,
             phase: Phase::Map {
                 place: place.saturating_sub(1),
                 batches: None,
@@ -190,6 +193,12 @@ impl Clean {
             Phase::Write { at: Some(writing), .. } => writing.out.len() as u64 + budget + writing.writer.index_bytes(),
             _ => 0,
         }
+    }
+
+    /// Whether the round ends early, at a record with [`KEEP_HEADER`](super::KEEP_HEADER). The log then stays dirty, and another round
+    /// is of little use before [`KEEP_MS`](super::KEEP_MS) has passed.
+    pub fn stopped_at_kept_record(&self) -> bool {
+        self.stopped_at_kept_record
     }
 
     /// The offset behind the last that it may touch.
@@ -282,6 +291,10 @@ impl Clean {
                         self.mapped_until = self.mapped_until.max(header.last_offset());
                         continue;
                     }
+                    if header.base_offset >= first && is_kept(&header, bytes, self.options.now_ms) {
+                        self.stopped_at_kept_record = true;
+                        break;
+                    }
                     is_full = !note_keys(
                         &mut self.map,
                         &mut self.mapped_until,
@@ -303,13 +316,16 @@ impl Clean {
                 Met::Damaged(damage, end) => return Err(CleanError::Damaged(damage, end)),
             }
         }
-        if place < self.segments.len() && !is_full {
+        if place < self.segments.len() && !is_full && !self.stopped_at_kept_record {
             self.phase = Phase::Map { place, batches };
             return Ok(Progress::More);
         }
         // Also the segment in which the map became full.
         let until = self.mapped_until;
         let mut groups = self.groups(until);
+        if self.stopped_at_kept_record && self.map.is_empty() {
+            groups.clear();
+        }
         groups.reverse();
         self.phase = Phase::Write { groups, at: None };
         Ok(Progress::More)

@@ -18,6 +18,7 @@ mod choose;
 mod clean;
 mod filter;
 mod group;
+mod keep;
 mod offset_map;
 #[cfg(test)]
 mod tests;
@@ -27,4 +28,5 @@ pub use choose::{Choice, CompactionConfig, SegmentFacts, choose};
 pub use clean::{Clean, CleanError, CleanOptions, CleanStats, Progress};
 pub use filter::{Filter, Filtered, LastBatch};
 pub use group::{SegmentSize, group};
+pub use keep::{KEEP_HEADER, KEEP_MS};
 pub use offset_map::{BYTES_PER_KEY, KeyHash, OffsetMap};
