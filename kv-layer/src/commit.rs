@@ -7,6 +7,7 @@
 mod condition;
 mod ended;
 mod gate;
+mod skip;
 
 use std::future::Future;
 use std::sync::Arc;

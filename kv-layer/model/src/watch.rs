@@ -42,7 +42,7 @@ pub enum From {
 /// offsets, the time in milliseconds since 1970.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WatchPlace {
-    /// A part of the topic's id: one that was deleted and made anew is another table.
+    /// Identifies the log that was read: it differs in a table that was created again, and after a loss of the records that were read.
     pub topic: u16,
     /// The next offset of each partition.
     pub offsets: Vec<i64>,

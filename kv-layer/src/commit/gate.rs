@@ -113,6 +113,7 @@ impl Entering<'_> {
         let offset = self.base + self.batch.len() as i64;
         let mut headers = write.headers();
         headers.extend(once.map(Once::header));
+        headers.extend(once.and_then(Once::keep_header));
         self.once.extend(once.map(|once| (*once, write.clone(), offset)));
         let headers: Vec<_> = headers.iter().map(|(name, value)| (*name, value.as_deref())).collect();
         let value = write.value.as_deref();
@@ -192,7 +193,13 @@ impl Table {
 
     /// Checks writes in their order, and appends those that may be. Only under the gate.
     pub(super) fn decide_all(&self, queued: &[Arc<Queued>]) {
-        let led = match self.take_office_to_check() {
+        let prepared = self.take_office_to_check().and_then(|led| {
+            if queued.iter().any(|queued| !queued.writes.is_empty()) {
+                self.skip_reused_offsets(led).map_err(|error| self.put(error))?;
+            }
+            Ok(led)
+        });
+        let led = match prepared {
             Ok(led) if self.is_crowded().is_none() => led,
             taken => {
                 let put = taken.err().unwrap_or(Put::Off);

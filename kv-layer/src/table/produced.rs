@@ -69,6 +69,8 @@ impl Table {
             if let Some(repeat) = self.admit(batch, records.as_deref(), &encoded, now_ms)? {
                 return Ok(repeat);
             }
+        } else {
+            self.skip_reused_offsets(led)?;
         }
         let append = |led| {
             let appended = append(led);

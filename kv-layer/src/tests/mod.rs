@@ -15,6 +15,7 @@ pub(crate) mod life;
 mod memory;
 mod once;
 mod past;
+mod recreated;
 mod ttl;
 mod turns;
 mod watch;

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::{Change, From};
+use model::{Change, From, WatchPlace};
 use node::{CleanRound, CleanerSettings};
 use storage::disk::SimulatedDisk;
+use storage::disk::simulated::CrashOptions;
 
-use super::life::{KEPT_MS, Life, TestClock, wait};
+use super::life::{CACHED, KEPT_MS, Life, TestClock, wait};
 use crate::{OnlyIf, Watch, Write};
 
 const SETTINGS: CleanerSettings = CleanerSettings {
@@ -124,4 +125,42 @@ fn a_deletion_that_a_long_round_of_the_cleaner_has_found_is_not_missed() {
     }
     let told = told(&life, &mut watch(&life, &From::Place(place)));
     assert!(["no a", "restart"].contains(&&*told[0]), "{told:?}");
+}
+
+#[test]
+fn a_watcher_restarts_if_and_only_if_it_saw_records_that_are_lost() {
+    let mut losses = 0;
+    for seed in 0..20 {
+        let (disk, clock) = (SimulatedDisk::new(seed), Arc::<TestClock>::default());
+        let mut life = Life::start_indexed(&disk, &clock, CACHED, &[]);
+        let mut places = vec![watch(&life, &From::Now).place()];
+        for key in ["a", "b", "c"] {
+            write(&life, key, Some("1"));
+            places.push(watch(&life, &From::Now).place());
+        }
+        drop(life);
+        disk.crash(CrashOptions::default());
+        life = Life::start_indexed(&disk, &clock, CACHED, &[]);
+        let end = life.table.reader.end_offset();
+        (0..4).for_each(|_| write(&life, "new", Some("1")));
+        for place in places {
+            let is_lost = place.offsets[0] > end;
+            losses += usize::from(is_lost);
+            let told = told(&life, &mut watch(&life, &From::Place(place)));
+            assert_eq!(told[0] == "restart", is_lost, "seed {seed}: {told:?}");
+        }
+    }
+    assert!(losses > 0, "no power cut lost a record");
+}
+
+#[test]
+fn a_cursor_of_an_earlier_release_resumes() {
+    let life = Life::start(&SimulatedDisk::new(1), &Arc::default());
+    write(&life, "a", Some("1"));
+    let place = WatchPlace {
+        topic: life.table.partition.id.topic_id.as_u128() as u16,
+        ..watch(&life, &From::Now).place()
+    };
+    write(&life, "b", Some("1"));
+    assert_eq!(told(&life, &mut watch(&life, &From::Place(place))), ["b"]);
 }

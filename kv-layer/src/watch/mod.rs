@@ -1,7 +1,7 @@
 //! Changes of a table as they are written: read from its log, so that a watcher costs no queue and misses nothing.
 //!
 //! Invariant: who applies the changes in their order has the table. Where a deletion may have left the log since the place at which
-//! a watcher goes on, he is told to begin anew ([`Change::Restart`]), and gets all rows.
+//! a watcher goes on, or the log has lost records that it saw, it is told to begin anew ([`Change::Restart`]), and gets all rows.
 
 mod by_schema;
 mod place;
@@ -18,7 +18,7 @@ use tokio::sync::Notify;
 use crate::Table;
 use crate::ends::EXPIRED;
 use crate::table::unavailable;
-pub(crate) use place::place_at;
+pub(crate) use place::{is_in, place_at};
 
 /// Bytes of the log that are read at once, unless one batch has more.
 const READ_BYTES: u64 = 64 << 10;

@@ -192,3 +192,26 @@ pub fn without_records(base_offset: i64, next_offset: i64, leader_epoch: i32) ->
     };
     header.with_records(&[]).expect("a header has a size").1
 }
+
+/// The base sequence that marks a batch of [`skipping`]. Readers ignore the sequence of a batch without a producer.
+const SKIP_MARK: i32 = -2;
+
+/// A batch that uses up `count` offsets. Unlike those of [`without_records`], they never had records.
+pub fn skipping(count: i32, now_ms: i64) -> (BatchHeader, Bytes) {
+    assert!(count > 0, "a batch has an offset at least");
+    let header = BatchHeader {
+        last_offset_delta: count - 1,
+        base_timestamp: now_ms,
+        max_timestamp: now_ms,
+        base_sequence: SKIP_MARK,
+        ..BatchBuilder::new(Codec::None).header
+    };
+    header.with_records(&[]).expect("a header has a size")
+}
+
+impl BatchHeader {
+    /// Whether this is a batch of [`skipping`]: no record was removed from it.
+    pub fn is_skipping(&self) -> bool {
+        self.record_count == 0 && self.producer_id < 0 && self.base_sequence == SKIP_MARK
+    }
+}

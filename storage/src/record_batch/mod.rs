@@ -42,7 +42,7 @@ mod validate;
 
 pub use admitted::{Admission, Admitted, Guard};
 pub use attributes::{Attributes, TimestampType};
-pub use builder::{BatchBuilder, without_records};
+pub use builder::{BatchBuilder, skipping, without_records};
 pub use error::{BatchError, ErrorClass, RecordRejection};
 pub use header::{BatchHeader, MAGIC, prefix, verify_crc};
 pub use keyed::{KeyedRecord, KeyedRecords};

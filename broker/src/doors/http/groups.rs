@@ -82,7 +82,8 @@ impl Groups {
         let mut place = self.keep(topic, &group, None).await?;
         if place.is_none() && asked.from == From::Now {
             // Else who ends before he has confirmed anything would begin later the next time.
-            let now = topic.watch(&From::Now, b"").await?.place();
+            let watch = topic.watch_existing(&From::Now, b"").await?;
+            let now = watch.ok_or_else(|| Refusal::no_topic(topic.name()))?.place();
             place = self.keep(topic, &group, Some(now)).await?;
         }
         if let Some(place) = place {
