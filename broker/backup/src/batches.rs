@@ -18,7 +18,8 @@ impl Batch {
 
     /// Whether a record is missing between `position` and its end.
     pub(crate) fn has_hole_from(&self, position: i64) -> bool {
-        self.header.base_offset > position || self.header.record_count <= self.header.last_offset_delta
+        let header = &self.header;
+        header.base_offset > position || header.record_count <= header.last_offset_delta && !header.is_skipping()
     }
 }
 

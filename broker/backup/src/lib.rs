@@ -36,6 +36,8 @@ pub use verify::{Verified, verify};
 
 /// Partitions that are copied side by side. Each has up to two files in memory.
 const SIDE_BY_SIDE: usize = 8;
+/// `retention.ms` if nothing sets it.
+const DEFAULT_RETENTION_MS: i64 = 7 * 86_400_000;
 
 /// Is told of so many more records, of so many bytes, that are done.
 pub type Progress<'a> = &'a dyn Fn(u64, u64);

@@ -52,6 +52,9 @@ pub(crate) struct Topic {
     pub(crate) replicas: usize,
     pub(crate) is_compacted: bool,
     pub(crate) settings: Settings,
+    /// Defaults that it took from its broker's own configuration. A restore sets them on the topic. Earlier releases recorded none.
+    #[serde(default, skip_serializing_if = "Settings::is_empty")]
+    pub(crate) inherited: Settings,
     pub(crate) partitions: Vec<Chain>,
 }
 
@@ -71,6 +74,9 @@ pub(crate) struct Chain {
     /// The offsets of commit markers that do not count: other partitions may lack theirs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) undone: Vec<i64>,
+    /// The records from this offset on were committed while the backup ran, so a restore may leave them out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) optional_from: Option<i64>,
 }
 
 /// A file of batches.

@@ -12,6 +12,7 @@ mod claims;
 mod establish;
 mod shut;
 mod tend;
+pub(crate) mod values;
 pub(crate) mod wide;
 
 use std::borrow::Cow;

@@ -72,6 +72,7 @@ pub(super) async fn carry_out(
                     };
                     if offset < decided {
                         stretch.end = stretch.end.max(part.from.min(stretch.reach));
+                        stretch.optional_from = stretch.optional_from.map(|from| from.max(part.from));
                     } else if part.from < stretch.end {
                         let others = &mut said.entry(part.partition).or_default().others;
                         others.insert(decision.mark, part.from);

@@ -1,11 +1,16 @@
 //! Writes the log of one partition: its batches as they were, but for commit markers that do not count; then a marker that aborts each
 //! transaction which is still open; then the rows that are owed to it.
 //!
+//! From the first batch that the source does not have at that offset, the log is in a new leader epoch. Readers that resume at a later
+//! offset detect by this that they have read other records.
+//!
 //! Invariant: no marker behind a gap between two backups commits a batch from before it. That one's own marker may have been in the gap.
 
 use std::collections::BTreeMap;
 
+use jiff::Timestamp;
 use node::{Seed, SeedError, SeedLog};
+use storage::leader_epochs::recovery_epoch;
 use storage::record_batch::{BatchHeader, Marker};
 
 use super::stretch::{Stretch, Undone};
@@ -25,6 +30,8 @@ pub(super) struct Written {
 
 struct Writer {
     log: SeedLog,
+    /// The leader epoch of batches that the restore adds or changes.
+    epoch: i32,
     undone: Undone,
     /// Where the earlier of two backups ends.
     seam: i64,
@@ -52,6 +59,7 @@ pub(super) async fn write<'a>(
 ) -> Result<Option<(&'a Stretch, Written)>, Error> {
     let mut writer = Writer {
         log: seed.log(&stretch.topic, stretch.group, stretch.start),
+        epoch: recovery_epoch(stretch.leader_epoch.max(0) as u64, Timestamp::now().as_millisecond()) as i32,
         undone: stretch.undone.clone(),
         seam: stretch.undone.later.as_ref().map_or(0, |later| later.from),
         open: BTreeMap::new(),
@@ -73,8 +81,7 @@ pub(super) async fn write<'a>(
     let owed = stretch.owed.iter().map(|rows| Batch::of(rows.clone()));
     let owed: Result<Vec<_>, _> = owed.collect();
     let owed = owed.map_err(|reason| stretch.senseless(stretch.end, reason))?;
-    let leader_epoch = stretch.leader_epoch;
-    let written = blocking(move || writer.finish(&owed, leader_epoch)).await?;
+    let written = blocking(move || writer.finish(&owed)).await?;
     Ok(Some((stretch, written)))
 }
 
@@ -139,19 +146,19 @@ impl Writer {
         self.abort(abort_of(&last), BatchHeader { base_offset, ..last })
     }
 
-    /// Writes a marker with the offset, the epoch and the time of `like`.
+    /// Writes a marker with the offset and the time of `like`.
     fn abort(&mut self, marker: Marker, like: BatchHeader) -> Result<(), SeedError> {
         let batch = marker.batch(like.max_timestamp);
         let header = BatchHeader {
             base_offset: like.base_offset,
-            leader_epoch: like.leader_epoch,
+            leader_epoch: self.epoch,
             ..batch.header
         };
         self.written.aborted += 1;
         self.log.append(&header, &batch.bytes)
     }
 
-    fn finish(mut self, owed: &[Batch], leader_epoch: i32) -> Result<Written, SeedError> {
+    fn finish(mut self, owed: &[Batch]) -> Result<Written, SeedError> {
         self.written.end = self.log.end();
         for open in std::mem::take(&mut self.open).into_values() {
             self.abort_at_end(open.last)?;
@@ -161,12 +168,13 @@ impl Writer {
             self.log.append(
                 &BatchHeader {
                     base_offset,
+                    leader_epoch: self.epoch,
                     ..rows.header
                 },
                 &rows.bytes,
             )?;
         }
-        self.log.finish(leader_epoch)?;
+        self.log.finish(self.epoch)?;
         Ok(self.written)
     }
 }

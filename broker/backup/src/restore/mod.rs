@@ -1,7 +1,7 @@
 //! Makes a node's data directory of backups.
 //!
 //! [`plan`] says which topics there will be, [`moment`] where each partition ends, and [`decisions`] mends these ends for the
-//! transactions of tables. Then the logs are written side by side ([`log`]), then the groups' [`offsets`], then the [`metadata`]; and
+//! transactions of tables, as [`unique`] does for their unique indexes. Then the logs are written side by side ([`log`]), then the groups' [`offsets`], then the [`metadata`]; and
 //! only then the directory becomes one that starts.
 
 mod decisions;
@@ -10,7 +10,9 @@ mod metadata;
 mod moment;
 mod offsets;
 mod plan;
+mod retention;
 mod stretch;
+mod unique;
 
 use std::cell::RefCell;
 use std::path::Path;

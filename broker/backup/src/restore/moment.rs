@@ -15,6 +15,7 @@ impl Stretch {
         let new = later.pieces.iter().filter(|piece| piece.end > from);
         self.pieces.extend(new.cloned());
         self.reach = from.max(later.end);
+        self.optional_from = None;
         self.leader_epoch = self.leader_epoch.max(later.leader_epoch);
         let below = std::mem::take(&mut self.undone.offsets);
         self.undone = Undone {

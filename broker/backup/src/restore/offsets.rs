@@ -18,6 +18,7 @@ use jiff::Timestamp;
 use node::Seed;
 use storage::compression::Codec;
 use storage::record_batch::{BatchBuilder, BatchHeader, Record, Records};
+use tables::WatchPlace;
 use uuid::Uuid;
 
 use super::stretch::Stretch;
@@ -115,6 +116,7 @@ fn anew(mut key: Bytes, mut value: Bytes, ends: &Ends, now_ms: i64) -> Result<Op
     let Some((_, end)) = ends.get(&(topic.to_string(), index)).filter(is_same) else {
         return Ok(None);
     };
+    let metadata = restarting(&metadata).unwrap_or_else(|| metadata.to_string());
     let metadata = Some(metadata.as_bytes()).filter(|text| text.len() <= i16::MAX as usize);
     let metadata = metadata.unwrap_or_default();
     let mut value = Vec::new();
@@ -125,4 +127,10 @@ fn anew(mut key: Bytes, mut value: Bytes, ends: &Ends, now_ms: i64) -> Result<Op
     value.put_slice(metadata);
     value.put_i64(now_ms);
     Ok(Some((group.to_string(), value)))
+}
+
+/// If this is the metadata of a table watcher's offset, one that makes the watcher restart: it may have seen rows after the backup.
+fn restarting(metadata: &str) -> Option<String> {
+    let place = WatchPlace::noted([(0, metadata)])?;
+    Some(WatchPlace { at_ms: 0, ..place }.note())
 }

@@ -12,7 +12,7 @@ use storage::journal::GroupId;
 use uuid::Uuid;
 
 use super::stretch::Stretch;
-use super::{Wanted, decisions};
+use super::{Wanted, decisions, retention, unique};
 use crate::manifest::{self, Chain, Others, Settings, began_after};
 use crate::{Error, Manifest, SIDE_BY_SIDE, Store, some_of};
 
@@ -26,6 +26,12 @@ const OLD_OFFSETS: &str = "offsets of groups were compacted away: some may be ol
 const CUT_BACK: &str = "as of the earlier backup, for the log was cut back before the later one";
 const DELETED: &str = "as of the earlier backup, for it was deleted before the later one";
 const NOT_YET: &str = "left out: not in the earlier backup, and the later one has no record from before the moment";
+const INHERITED: &str =
+    "defaults that came from the old broker's configuration, such as retention, are now set on the topic";
+const EXPIRED: &str = "has records older than its retention, which the broker deletes after its start; to keep them, start it with \
+                       --set log.retention.check.interval.ms=86400000 and raise retention.ms on the topic";
+const SHARED_VALUES: &str =
+    "two rows have the same value in a unique index; `weir kv stats` names them, and one of them has to be changed";
 const ONE_REPLICA: &str = "one replica instead of several: in a cluster, `weir cluster replicate` adds the others";
 
 /// What a restore writes.
@@ -98,11 +104,29 @@ impl Plan {
                 id: first.id.clone(),
             });
         }
-        if let Some(Topic { id, stretches, .. }) = &decisions {
+        let decisions = decisions.as_ref().map(|Topic { id, stretches, .. }| {
             let has_it = |manifest: &&Manifest| manifest.topics.iter().any(|topic| topic.id == *id);
             let decided = both().filter(has_it).map(|manifest| manifest.decided).max();
-            let decided = stretches[0].end.min(decided.unwrap_or(0));
-            decisions::carry_out(store, &stretches[0], (decided, around.until_ms), &mut topics).await?;
+            (&stretches[0], stretches[0].end.min(decided.unwrap_or(0)))
+        });
+        let now_ms = jiff::Timestamp::now().as_millisecond();
+        // Each may move an end that the other relies on. A cut is never undone, so this ends.
+        let shared = loop {
+            if let Some((log, decided)) = decisions {
+                decisions::carry_out(store, log, (decided, around.until_ms), &mut topics).await?;
+            }
+            if let Some(shared) = unique::cut_conflicts(store, &mut topics, now_ms).await? {
+                break shared;
+            }
+        };
+        let expired = topics
+            .iter()
+            .filter(|topic| retention::has_expired(topic, &first.others, now_ms));
+        let expired = expired.map(|topic| topic.name.clone()).collect();
+        for (what, names) in [(SHARED_VALUES, shared), (EXPIRED, expired)] {
+            if !names.is_empty() {
+                notes.insert(what, names);
+            }
         }
         check_files(store, &topics).await?;
         let notes = notes.iter().map(|(what, names)| format!("{}: {what}", some_of(names)));
@@ -236,13 +260,18 @@ impl Topic {
         let (name, topic_id) = (&topic.name, topic.id);
         let chains = topic.partitions.iter().zip(0..);
         let stretches = chains.map(|(chain, partition)| Stretch::of(name, GroupId { topic_id, partition }, chain));
-        let had_replicas = topic.replicas > 1 && !is_internal_topic(name);
+        let (mut settings, mut notes) = (topic.settings.clone(), Vec::new());
+        if !is_internal_topic(name) {
+            settings.extend(topic.inherited.clone());
+            notes.extend((!topic.inherited.is_empty()).then(|| (INHERITED, name.clone())));
+            notes.extend((topic.replicas > 1).then(|| (ONE_REPLICA, name.clone())));
+        }
         Topic {
             name: name.clone(),
             id: topic_id,
-            settings: topic.settings.clone(),
+            settings,
             stretches: stretches.collect(),
-            notes: had_replicas.then(|| (ONE_REPLICA, name.clone())).into_iter().collect(),
+            notes,
         }
     }
 }

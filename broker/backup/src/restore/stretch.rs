@@ -18,6 +18,8 @@ pub(super) struct Stretch {
     pub(super) end: i64,
     /// So far the end could be moved.
     pub(super) reach: i64,
+    /// The end may be moved back as far as this.
+    pub(super) optional_from: Option<i64>,
     pub(super) leader_epoch: i32,
     /// Those of a later backup may begin with batches that the earlier has, too.
     pub(super) pieces: Vec<Piece>,
@@ -62,6 +64,7 @@ impl Stretch {
             start: chain.start,
             end: chain.end,
             reach: chain.end,
+            optional_from: chain.optional_from,
             leader_epoch: chain.leader_epoch,
             pieces: chain.pieces.clone(),
             undone: Undone {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use client::admin::{OffsetSpec, Resource, ResourceKind, TopicPartition};
+use client::admin::{ConfigEntry, ConfigSource, OffsetSpec, Resource, ResourceKind, TopicPartition};
 use client::{ClientError, Cluster, Effect, ErrorCode};
 use jiff::Timestamp;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -13,11 +13,27 @@ use kafka_protocol::messages::{BrokerId, FetchRequest, TopicName};
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC, TRANSACTION_STATE_TOPIC};
 
 use super::{Described, Fetched, Listed, Offsets, Source, others, transactions};
-use crate::Error;
 use crate::manifest::Others;
+use crate::{DEFAULT_RETENTION_MS, Error};
 
 /// Those of the brokers' own topics that are copied.
 const OWN_TOPICS: [&str; 2] = [CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC];
+/// The sources of a default that a restored broker lacks: set for one running broker, or in its configuration file.
+const OF_ONE_BROKER: [ConfigSource; 2] = [ConfigSource(2), ConfigSource(4)];
+/// The settings that decide which records a topic keeps and accepts. The others are about the machine, or the number of replicas.
+const OF_RECORDS: [&str; 11] = [
+    "cleanup.policy",
+    "delete.retention.ms",
+    "max.compaction.lag.ms",
+    "max.message.bytes",
+    "message.timestamp.after.max.ms",
+    "message.timestamp.before.max.ms",
+    "message.timestamp.type",
+    "min.cleanable.dirty.ratio",
+    "min.compaction.lag.ms",
+    "retention.bytes",
+    "retention.ms",
+];
 /// Before a broker is asked again that does not know a topic which others know.
 const PAUSE: Duration = Duration::from_millis(100);
 const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
@@ -142,7 +158,11 @@ impl Source for ClusterSource {
         // No link is in a backup: what one keeps is restored as a topic like any other.
         let own =
             (entries.iter()).filter(|it| it.source.is_set(ResourceKind::Topic) && !it.name.starts_with("weir.link"));
+        let inherited = entries.iter().filter(|it| is_inherited(it));
         Ok(Some(Described {
+            inherited: inherited
+                .filter_map(|it| Some((it.name.clone(), it.value.clone()?)))
+                .collect(),
             settings: own
                 .filter_map(|it| Some((it.name.clone(), it.value.clone()?)))
                 .collect(),
@@ -204,6 +224,14 @@ impl Source for ClusterSource {
     async fn others(&self) -> Result<Others, Error> {
         Ok(others::read(&self.cluster).await?)
     }
+}
+
+/// Whether a topic has this setting from its broker's own configuration, and needs it after a restore.
+fn is_inherited(entry: &ConfigEntry) -> bool {
+    // As in Kafka, a value from `log.retention.hours` or `.minutes` is reported as the built-in default.
+    let is_converted = (entry.name.as_str(), entry.source) == ("retention.ms", ConfigSource::DEFAULT)
+        && entry.value != Some(DEFAULT_RETENTION_MS.to_string());
+    is_converted || OF_ONE_BROKER.contains(&entry.source) && OF_RECORDS.contains(&entry.name.as_str())
 }
 
 fn is_unknown(error: &ClientError) -> bool {

@@ -32,6 +32,8 @@ pub struct Listed {
 pub struct Described {
     /// What is set on the topic itself.
     pub(crate) settings: Settings,
+    /// See [`Topic::inherited`](crate::manifest::Topic::inherited).
+    pub(crate) inherited: Settings,
     pub(crate) is_compacted: bool,
     /// So long the cleaner leaves a tombstone, at least.
     pub(crate) tombstone_ms: i64,

@@ -244,8 +244,9 @@ impl<S: Source> Taking<'_, S> {
                 self.note(DELETED, listed.name.clone());
                 continue;
             };
-            let chains = partitions.into_iter().zip(&listed.leader_epochs);
-            let chains = chains.map(|(copied, leader_epoch)| Chain {
+            let chains = partitions.into_iter().zip(&listed.leader_epochs).zip(0..);
+            let chains = chains.map(|((copied, leader_epoch), index)| Chain {
+                optional_from: cut.bounds(&listed.name, index).map(|bounds| bounds.sure),
                 leader_epoch: *leader_epoch,
                 undone: producers.undone(&copied.doubts),
                 ..copied.chain
@@ -256,6 +257,7 @@ impl<S: Source> Taking<'_, S> {
                 replicas: listed.replicas,
                 is_compacted: described.is_compacted,
                 settings: described.settings,
+                inherited: described.inherited,
                 partitions: chains.collect(),
             });
         }

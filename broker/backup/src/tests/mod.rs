@@ -3,10 +3,12 @@
 
 mod faults;
 mod rig;
+mod unique;
 mod world;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
+use storage::record_batch::PREFIX_LEN;
 
 use crate::batches::Batch;
 use crate::{Error, Wanted, prune};
@@ -78,7 +80,8 @@ fn check(state: &State, logs: &Logs, from_ms: i64, until_ms: i64) {
         let is_added = |batch: &Batch| batch.header.attributes.is_control() || !record(batch).headers.is_empty();
         let is_old = |batch: &Batch| {
             let was = history.get(batch.header.base_offset as usize);
-            was.is_some_and(|was| was.bytes == batch.bytes)
+            // After a marker that the restore has changed, batches have a new leader epoch.
+            was.is_some_and(|was| was.bytes[PREFIX_LEN..] == batch.bytes[PREFIX_LEN..])
         };
         assert!(log.iter().all(|it| is_old(it) || is_added(it)), "a record has moved");
         let end = log

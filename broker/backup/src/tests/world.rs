@@ -257,7 +257,12 @@ impl Source for World {
     async fn describe(&self, topic: &Listed) -> Result<Option<Described>, Error> {
         let is_compacted = !STREAMS.contains(&place_of(topic));
         Ok(Some(Described {
-            settings: [("kv.enable".to_owned(), is_compacted.to_string())].into(),
+            settings: [
+                ("kv.enable".to_owned(), is_compacted.to_string()),
+                ("retention.ms".to_owned(), "-1".to_owned()),
+            ]
+            .into(),
+            inherited: BTreeMap::new(),
             is_compacted,
             tombstone_ms: TOMBSTONE_MS,
         }))

@@ -1,0 +1,25 @@
+//! Whether retention will delete restored records as soon as the broker runs.
+
+use node::metadata::image::ResourceType;
+use node::metadata::topic_name::is_internal_topic;
+
+use super::plan::Topic;
+use crate::DEFAULT_RETENTION_MS;
+use crate::manifest::Others;
+
+/// Whether a whole file of the topic is older than its retention, on a broker without a configuration file.
+pub(super) fn has_expired(topic: &Topic, others: &Others, now_ms: i64) -> bool {
+    let setting = |name: &str| {
+        let mut defaults = (others.settings.iter()).filter(|(kind, ..)| *kind == ResourceType::Broker.code());
+        let default = defaults.find_map(|(.., settings)| settings.get(&format!("log.{name}")));
+        topic.settings.get(name).or(default)
+    };
+    let deletes = setting("cleanup.policy").is_none_or(|policy| policy.contains("delete"));
+    let retention_ms = setting("retention.ms").and_then(|ms| ms.trim().parse().ok());
+    let retention_ms = retention_ms.unwrap_or(DEFAULT_RETENTION_MS);
+    let mut pieces = topic.stretches.iter().flat_map(|stretch| &stretch.pieces);
+    deletes
+        && retention_ms >= 0
+        && !is_internal_topic(&topic.name)
+        && pieces.any(|piece| (0..now_ms.saturating_sub(retention_ms)).contains(&piece.newest_ms))
+}

@@ -1,0 +1,156 @@
+//! A table of two partitions whose unique values move between rows while a backup runs.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use bytes::Bytes;
+use client::admin::OffsetSpec;
+use proptest::collection::vec;
+use proptest::prelude::*;
+
+use super::rig::{Rig, rows};
+use super::world::{TOPICS, World, id_of};
+use crate::batches::{Batch, split};
+use crate::manifest::Others;
+use crate::source::{Described, Fetched, Listed, Offsets};
+use crate::{Error, Source, Wanted, take};
+
+const TABLE: &str = "users";
+const VALUES: u8 = 3;
+
+/// The world's first two logs as the partitions of one table.
+struct Table<'a> {
+    world: &'a World,
+    /// For each question about an offset, the values that move before it is answered.
+    moves: RefCell<VecDeque<Vec<u8>>>,
+    /// The partition that has each value.
+    holders: RefCell<BTreeMap<u8, usize>>,
+}
+
+impl Table<'_> {
+    fn put(&self, partition: usize, value: u8, is_held: bool) {
+        let mut state = self.world.0.borrow_mut();
+        state.now_ms += 1;
+        let row = format!(r#"{{"email":"{value}"}}"#);
+        state.put(partition, &[partition as u8, value], is_held.then_some(row.as_bytes()));
+    }
+
+    /// Deletes the row that has the value, then gives the value to a row in the other partition.
+    fn move_value(&self, value: u8) {
+        let from = self.holders.borrow().get(&value).copied().unwrap_or(0);
+        self.put(from, value, false);
+        self.put(1 - from, value, true);
+        self.holders.borrow_mut().insert(value, 1 - from);
+    }
+
+    /// Takes a backup and restores it: the rows' values, and the notes.
+    fn restored(&self, rig: &Rig) -> (Vec<Bytes>, Vec<String>) {
+        rig.run(take(self, &rig.store, false, &|_, _| ())).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let notes = rig.restore_into(dir.path(), Wanted::default()).unwrap().notes;
+        let batches = (0..2).flat_map(|partition| {
+            let segment = dir.path().join(format!("{TABLE}-{partition}/{:020}.log", 0));
+            split(std::fs::read(segment).unwrap().into())
+        });
+        let batches: Vec<Batch> = batches.map(Result::unwrap).collect();
+        (rows(&batches).into_values().collect(), notes)
+    }
+}
+
+fn table(rig: &Rig, moves: Vec<Vec<u8>>) -> Table<'_> {
+    let table = Table {
+        world: &rig.world,
+        moves: RefCell::new(moves.into()),
+        holders: RefCell::default(),
+    };
+    (0..VALUES).for_each(|value| table.move_value(value));
+    table
+}
+
+fn listed(name: &str, partitions: usize) -> Listed {
+    Listed {
+        name: name.to_owned(),
+        id: id_of(0),
+        replicas: 1,
+        leader_epochs: vec![0; partitions],
+    }
+}
+
+impl Source for Table<'_> {
+    fn now_ms(&self) -> i64 {
+        self.world.now_ms()
+    }
+
+    async fn cluster_id(&self) -> Result<String, Error> {
+        self.world.cluster_id().await
+    }
+
+    async fn topics(&self) -> Result<Vec<Listed>, Error> {
+        Ok(vec![listed(TABLE, 2)])
+    }
+
+    async fn describe(&self, _: &Listed) -> Result<Option<Described>, Error> {
+        let settings = [
+            ("cleanup.policy", "compact"),
+            ("kv.enable", "true"),
+            ("kv.indexes", "email:unique"),
+        ];
+        Ok(Some(Described {
+            settings: settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
+            inherited: BTreeMap::new(),
+            is_compacted: true,
+            tombstone_ms: i64::MAX,
+        }))
+    }
+
+    async fn offsets(&self, topics: &[Listed], which: OffsetSpec) -> Result<Offsets, Error> {
+        let offset = |partition: usize| {
+            if which == OffsetSpec::Earliest {
+                return 0;
+            }
+            let moves = self.moves.borrow_mut().pop_front().unwrap_or_default();
+            moves.into_iter().for_each(|value| self.move_value(value));
+            self.world.0.borrow().end(partition)
+        };
+        let partitions = (0..2 * topics.len()).map(|index| ((TABLE.to_owned(), index as i32), offset(index)));
+        Ok(partitions.collect())
+    }
+
+    async fn await_markers(&self) -> Result<(), Error> {
+        Ok(())
+    }
+
+    async fn fetch(&self, (_, index): (&Listed, i32), offset: i64, bytes: i32) -> Result<Fetched, Error> {
+        let log = listed(TOPICS[index as usize], 1);
+        self.world.fetch((&log, 0), offset, bytes).await
+    }
+
+    async fn others(&self) -> Result<Others, Error> {
+        Ok(Others::default())
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: super::cases(), ..ProptestConfig::default() })]
+
+    #[test]
+    fn no_two_restored_rows_share_a_unique_value(moves in vec(vec(0..VALUES, 0..6), 4)) {
+        let rig = Rig::new();
+        let moved: BTreeSet<u8> = moves.iter().flatten().copied().collect();
+        let (values, notes) = table(&rig, moves).restored(&rig);
+        prop_assert_eq!(BTreeSet::from_iter(&values).len(), values.len(), "{:?}", values);
+        // A value may be on its way from one row to the next.
+        prop_assert!(values.len() >= usize::from(VALUES) - moved.len());
+        prop_assert_eq!(notes, Vec::<String>::new());
+    }
+}
+
+#[test]
+fn rows_that_shared_a_value_before_the_backup_are_kept_and_reported() {
+    let rig = Rig::new();
+    let table = table(&rig, Vec::new());
+    table.put(0, 0, true);
+    let (values, notes) = table.restored(&rig);
+    assert_eq!(values.len(), usize::from(VALUES) + 1);
+    assert!(notes[0].starts_with("users: two rows have the same value"), "{notes:?}");
+}

@@ -1,0 +1,193 @@
+//! Positions that clients saved before a restore, and what the restored broker makes of them.
+
+use std::io::{BufRead, BufReader, Write};
+use std::process::Stdio;
+
+use tempfile::TempDir;
+
+use crate::starter::{Weir, said, weir, weir_with};
+use crate::tables::{ask, start};
+
+fn path(dir: &TempDir, name: &str) -> String {
+    dir.path().join(name).to_str().unwrap().to_owned()
+}
+
+/// A broker on what the backups have, and what the restore printed.
+fn restore(backups: &str, more: &[&str]) -> (Weir, String) {
+    let data = tempfile::tempdir().unwrap();
+    let mut command = weir();
+    command
+        .args(["restore", backups, "--data-dir"])
+        .arg(data.path())
+        .args(more);
+    let said = said(command.output().unwrap());
+    assert_eq!(said.code, Some(0), "{}", said.err);
+    (Weir::start_as(data, |_| ()), said.out)
+}
+
+/// Writes a row; returns its revision.
+fn put(weir: &Weir, key: &str) -> String {
+    let written = ask(weir, &format!("PUT /kv/t/{key}"), &[], r#"{"n":1}"#);
+    written.json()["revision"].as_str().unwrap().to_owned()
+}
+
+/// The names and ids of the first events of a watch.
+fn events(weir: &Weir, query: &str, count: usize) -> Vec<(String, String)> {
+    let mut stream = weir.connect();
+    write!(stream, "GET /kv/t?watch{query} HTTP/1.0\r\nHost: localhost\r\n\r\n").unwrap();
+    let mut lines = BufReader::new(stream).lines().map(Result::unwrap);
+    let mut field = |name: &str| {
+        lines
+            .find_map(|line| Some(line.strip_prefix(name)?.to_owned()))
+            .unwrap()
+    };
+    (0..count).map(|_| (field("event: "), field("id: "))).collect()
+}
+
+fn cursor(weir: &Weir) -> String {
+    events(weir, "", 1).remove(0).1
+}
+
+/// The first event after the one that tells where the watch begins.
+fn first_change(weir: &Weir, query: &str) -> String {
+    events(weir, query, 2).remove(1).0
+}
+
+fn confirm(weir: &Weir, cursor: &str) -> u16 {
+    ask(
+        weir,
+        "POST /kv/t",
+        &[],
+        &format!(r#"{{"group":"g","confirm":"{cursor}"}}"#),
+    )
+    .status
+}
+
+#[test]
+fn cursors_and_revisions_in_lost_records_do_not_match_new_ones() {
+    let dir = tempfile::tempdir().unwrap();
+    let (backups, old) = (
+        path(&dir, "backups"),
+        start(&["--set", "offsets.topic.num.partitions=1"]),
+    );
+    let kept_revision = put(&old, "kept");
+    let kept_cursor = cursor(&old);
+    assert_eq!(confirm(&old, &kept_cursor), 200);
+    old.ok(&["backup", &backups], "");
+    let mut lost = (put(&old, "k"), cursor(&old));
+    // The second time, the same backup replaces what the first restore has become.
+    for _ in 0..2 {
+        let (new, _) = restore(&backups, &[]);
+        let revision = put(&new, "k");
+        let new_cursor = cursor(&new);
+        put(&new, "later");
+        let replace = |key: &str, revision: &str| {
+            let only_if = format!("If-Match: \"{revision}\"");
+            ask(&new, &format!("PUT /kv/t/{key}"), &[&only_if], "{}").status
+        };
+        assert_eq!((replace("k", &lost.0), replace("kept", &kept_revision)), (412, 200));
+        for (from, expected) in [
+            (&lost.1, "restart"),
+            (&lost.0, "restart"),
+            (&kept_cursor, "put"),
+            (&new_cursor, "put"),
+        ] {
+            assert_eq!(first_change(&new, &format!("&from={from}")), expected, "{from}");
+        }
+        assert_eq!(first_change(&new, "&group=g"), "restart");
+        assert_eq!(confirm(&new, &new_cursor), 200);
+        assert_eq!(first_change(&new, "&group=g"), "put");
+        lost = (revision, new_cursor);
+        // Restores are told apart by the clock's seconds.
+        std::thread::sleep(std::time::Duration::from_secs(1));
+    }
+}
+
+#[test]
+fn exports_continue_only_if_the_restored_log_has_all_that_they_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let (backups, old) = (path(&dir, "backups"), start(&[]));
+    let iceberg = |weir: &Weir, name: &str| weir.say(&["iceberg", "append", "t", &path(&dir, name)]);
+    // The first line that it prints.
+    let follow = |weir: &Weir, name: &str| {
+        let database = format!("sqlite:{}.db", path(&dir, name));
+        let mut command = weir_with(weir, &["kv", "export", "t", &database, "--follow"]);
+        let mut process = command.stderr(Stdio::piped()).spawn().unwrap();
+        let mut lines = BufReader::new(process.stderr.take().unwrap())
+            .lines()
+            .map(Result::unwrap);
+        let line = lines.find(|line| !line.starts_with("exported")).unwrap();
+        process.kill().unwrap();
+        process.wait().unwrap();
+        line
+    };
+    let continues = |weir: &Weir, name: &str| {
+        let (appended, followed) = (iceberg(weir, name), follow(weir, name));
+        assert_eq!(appended.code, Some(0), "{}", appended.err);
+        assert!(followed.contains("follows t from"), "{followed}");
+    };
+    put(&old, "kept");
+    continues(&old, "before");
+    old.ok(&["backup", &backups], "");
+    put(&old, "lost");
+    continues(&old, "after");
+    let (new, _) = restore(&backups, &[]);
+    for key in ["one", "two"] {
+        put(&new, key);
+        continues(&new, "before");
+    }
+    for refusal in [iceberg(&new, "after").err, follow(&new, "after")] {
+        assert!(
+            refusal.contains("lost the records that were read at the offsets 1 to 1"),
+            "{refusal}"
+        );
+    }
+}
+
+#[test]
+fn topics_keep_the_defaults_of_the_old_broker() {
+    let dir = tempfile::tempdir().unwrap();
+    let backups = path(&dir, "backups");
+    let old = start(&[
+        "--set",
+        "log.retention.hours=-1",
+        "--set",
+        "log.cleanup.policy=compact,delete",
+    ]);
+    old.ok(&["topic", "create", "events"], "");
+    old.ok(&["topic", "create", "short", "--config", "retention.ms=1"], "");
+    old.ok(&["produce", "short", "-K", ":"], "k:v\n");
+    old.ok(&["backup", &backups], "");
+    let (new, notes) = restore(&backups, &[]);
+    assert!(notes.contains("short: has records older than its retention"), "{notes}");
+    let described = new.json(&["topic", "describe", "events"]).to_string();
+    assert!(described.contains(r#""retention.ms":"-1""#), "{described}");
+    assert!(
+        described.contains(r#""cleanup.policy":"compact,delete""#),
+        "{described}"
+    );
+}
+
+#[test]
+fn a_moment_is_restored_before_and_after_a_table_was_created_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let (backups, old) = (path(&dir, "backups"), start(&[]));
+    let moment = || {
+        let pause = || std::thread::sleep(std::time::Duration::from_millis(5));
+        pause();
+        let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis().to_string();
+        pause();
+        now
+    };
+    let first_revision = put(&old, "first");
+    old.ok(&["backup", &backups], "");
+    let before = moment();
+    old.ok(&["topic", "delete", "t", "--yes"], "");
+    assert_ne!(put(&old, "second"), first_revision);
+    let after = moment();
+    old.ok(&["backup", &backups], "");
+    for (until, key) in [(before, "first"), (after, "second")] {
+        let (new, _) = restore(&backups, &["--until", &until]);
+        assert_eq!(new.ok(&["consume", "t", "-e", "-f", "%k"], ""), key);
+    }
+}
