@@ -144,7 +144,7 @@ impl Taken {
         }
         let origin = Origin {
             table: log.topic.name.clone(),
-            topic_id: log.topic.id.to_string(),
+            topic_id: log.topic.log_id(),
             taken_ms: reached.taken_ms,
             offsets: reached.offsets,
             settings: log.settings.clone(),
@@ -159,7 +159,7 @@ impl Taken {
         }
         let mut origin = Origin {
             table: log.topic.name.clone(),
-            topic_id: log.topic.id.to_string(),
+            topic_id: log.topic.log_id(),
             taken_ms: now_ms(),
             offsets: log.offsets(OffsetSpec::Latest).await?,
             settings: log.settings.clone(),

@@ -1,5 +1,6 @@
 //! `weir cluster recover`: partitions whose majority is lost go on with what is left.
 
+mod groups;
 mod metadata;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -164,7 +165,22 @@ async fn carry_out(cluster: &ClusterArgs, steps: &[Step]) -> Result<Vec<String>,
         steps.iter().filter(move |step| without.contains(&step.name()))
     };
     let is_over = |status: &Status| left(status).all(|step| step.survivor.is_none_or(|it| it.damaged));
-    Ok(left(&status_when(cluster, is_over).await?).map(Step::name).collect())
+    let leaderless = left(&status_when(cluster, is_over).await?).map(Step::name).collect();
+    let ends = steps.iter().filter_map(|step| {
+        let survivor = step.survivor.filter(|it| !it.damaged)?;
+        Some(((step.topic.clone(), step.partition), survivor.end))
+    });
+    let ends: BTreeMap<_, _> = ends.collect();
+    if !ends.is_empty() {
+        match groups::rewind(&brokers, &ends).await {
+            Ok(lines) => lines.iter().for_each(|line| eprintln!("weir: {line}")),
+            Err(error) => eprintln!(
+                "weir: consumer groups could not be checked ({error}): one that has committed a later offset than shown skips records; \
+                 see `weir group describe`"
+            ),
+        }
+    }
+    Ok(leaderless)
 }
 
 pub(super) fn run(args: &RecoverArgs) -> Result<(), ToolError> {

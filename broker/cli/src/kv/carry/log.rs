@@ -79,6 +79,22 @@ impl Log {
         }))
     }
 
+    /// The id to save with offsets that are read from now on, or else which records below these offsets the log has lost.
+    pub(in crate::kv) async fn next_log_id(
+        &self,
+        log_id: &str,
+        offsets: &[i64],
+    ) -> Result<Result<String, String>, ToolError> {
+        let topic = self.cluster.topic(&self.topic.name).await?;
+        // A topic that was created again is noticed after reading. Without a leader a partition has no epoch.
+        let is_usable = topic.has_log_id(log_id) && topic.partitions.iter().all(|it| it.leader_epoch.is_some());
+        Ok(match self.cluster.lost_records(&topic, log_id, offsets).await? {
+            Some(lost) => Err(lost),
+            None if is_usable => Ok(topic.log_id()),
+            None => Ok(log_id.to_owned()),
+        })
+    }
+
     /// An offset of each partition; its end where it has no such.
     pub(in crate::kv) async fn offsets(&self, spec: OffsetSpec) -> Result<Vec<i64>, ToolError> {
         let ask = async |spec: OffsetSpec| {

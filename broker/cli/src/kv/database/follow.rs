@@ -126,6 +126,10 @@ impl<'f> Follower<'f> {
         if let Some(why) = self.obstacle(log, before).await? {
             return Ok(Round::Lost(why));
         }
+        let log_id = match log.next_log_id(&before.topic_id, &before.offsets).await? {
+            Ok(log_id) => log_id,
+            Err(lost) => return Ok(Round::Lost(lost)),
+        };
         let mut spool = Spool::of_changes(&std::env::temp_dir(), now_ms())?;
         let reached = log.read_to_end(before.offsets.clone(), &mut spool).await?;
         if log.lost_deletions(&reached, before.as_of_ms).is_some() {
@@ -136,7 +140,7 @@ impl<'f> Follower<'f> {
         }
         let origin = Origin {
             table: before.topic.clone(),
-            topic_id: before.topic_id.clone(),
+            topic_id: log_id,
             taken_ms: reached.taken_ms,
             offsets: reached.offsets,
             settings: log.settings.clone(),
@@ -153,7 +157,7 @@ impl<'f> Follower<'f> {
         if position.topic != name {
             return Ok(Some(format!("it follows the table {}", position.topic.escape_debug())));
         }
-        if position.topic_id != log.topic.id.to_string() || from.len() != log.topic.partitions.len() {
+        if !log.topic.has_log_id(&position.topic_id) || from.len() != log.topic.partitions.len() {
             return Ok(Some(format!(
                 "it has followed another {name}: one that was deleted, or is in another cluster"
             )));

@@ -1,0 +1,67 @@
+//! Consumer groups that had committed offsets in the records that a recovery gave up. They would skip as many new records.
+
+use std::collections::BTreeMap;
+
+use client::admin::{Committed, TopicPartition};
+use client::{ClientError, Cluster};
+use model::WatchPlace;
+
+/// Moves such groups back to the recovered `ends`. Returns a line for the operator about each partition of each group.
+pub(super) async fn rewind(
+    cluster: &Cluster,
+    ends: &BTreeMap<TopicPartition, i64>,
+) -> Result<Vec<String>, ClientError> {
+    let mut lines = Vec::new();
+    for group in cluster.groups().await? {
+        if group.kind.is_some_and(|kind| kind.eq_ignore_ascii_case("share")) {
+            continue;
+        }
+        let name = group.name;
+        let targets = beyond(&cluster.committed(&name).await?, ends);
+        if targets.is_empty() {
+            continue;
+        }
+        let outcomes = cluster.commit(&name, &targets).await?;
+        for (at @ (topic, index), end) in &targets {
+            lines.push(match outcomes.get(at) {
+                Some(Ok(())) => format!("group {name} was moved back to offset {end} of {topic}-{index}"),
+                _ => format!(
+                    "group {name} may skip records of {topic}-{index}: stop its members, then move it back to offset {end} with `weir group reset`"
+                ),
+            });
+        }
+    }
+    Ok(lines)
+}
+
+/// The new offset of each partition that was committed beyond its end. Table watchers detect the loss themselves, and restart.
+fn beyond(
+    committed: &BTreeMap<TopicPartition, Committed>,
+    ends: &BTreeMap<TopicPartition, i64>,
+) -> BTreeMap<TopicPartition, i64> {
+    let is_beyond = |at: &TopicPartition, end: i64| {
+        let committed = committed.get(at);
+        committed.is_some_and(|it| it.offset > end && WatchPlace::noted([(0, it.metadata.as_str())]).is_none())
+    };
+    let beyond = ends.iter().filter(|(at, end)| is_beyond(at, **end));
+    beyond.map(|(at, end)| (at.clone(), *end)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_consumers_beyond_a_recovered_end_are_moved() {
+        let at = |index: i32| ("t".to_owned(), index);
+        let committed = [(11, ""), (10, ""), (11, "weir-watch 002f-5"), (11, "")]
+            .into_iter()
+            .zip(0..);
+        let committed = committed.map(|((offset, metadata), index)| {
+            let metadata = metadata.to_owned();
+            (at(index), Committed { offset, metadata })
+        });
+        let ends = [0, 1, 2, 4].map(|index| (at(index), 10)).into();
+        assert_eq!(beyond(&committed.collect(), &ends), [(at(0), 10)].into());
+    }
+}

@@ -1,0 +1,85 @@
+//! Whether offsets that were saved earlier still point into the same log, by OffsetForLeaderEpoch (KIP-320).
+//!
+//! A topic keeps its id when it is restored or recovered, but assigns the offsets of lost records again. A *log id* tells the two
+//! apart: it is the topic id, followed by `@` and each partition's leader epoch if any partition was ever restored or recovered.
+
+use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
+use kafka_protocol::messages::{BrokerId, OffsetForLeaderEpochRequest};
+use storage::leader_epochs::{FIRST_RECOVERY_EPOCH, RECOVERY_GAP};
+
+use super::Topic;
+use crate::cluster::{Cluster, Effect};
+use crate::error::{ClientError, check};
+use crate::topic_name;
+
+impl Topic {
+    /// The id to save with offsets that are read after this description was fetched.
+    pub fn log_id(&self) -> String {
+        let epochs = self.partitions.iter().map(|it| it.leader_epoch.unwrap_or(0));
+        if epochs.clone().all(|epoch| epoch < FIRST_RECOVERY_EPOCH) {
+            return self.id.to_string();
+        }
+        let epochs: Vec<_> = epochs.map(|epoch| epoch.to_string()).collect();
+        format!("{}@{}", self.id, epochs.join("."))
+    }
+
+    /// Whether a log id is one of this topic, whatever has happened to its records since.
+    pub fn has_log_id(&self, log_id: &str) -> bool {
+        log_id.split('@').next() == Some(&self.id.to_string())
+    }
+}
+
+impl Cluster {
+    /// Describes the records below `offsets` that a topic has lost since they were read under `log_id`; `None` if it has lost none.
+    pub async fn lost_records(
+        &self,
+        topic: &Topic,
+        log_id: &str,
+        offsets: &[i64],
+    ) -> Result<Option<String>, ClientError> {
+        let epochs = log_id.split_once('@').map_or("", |(_, epochs)| epochs);
+        let mut epochs = epochs.split('.').map(|epoch| epoch.parse().unwrap_or(0_i32));
+        for (partition, next) in topic.partitions.iter().zip(offsets) {
+            // Ordinary elections may have happened while the records were read; a recovery skips further.
+            let last_epoch = epochs.next().unwrap_or(0).saturating_add(RECOVERY_GAP / 2);
+            let last_epoch = last_epoch.max(FIRST_RECOVERY_EPOCH - 1);
+            if partition.leader_epoch.is_some_and(|epoch| epoch <= last_epoch) {
+                continue;
+            }
+            let end = self.end_of_epoch(&topic.name, partition.index, last_epoch).await?;
+            if let Some(end) = end.filter(|end| end < next) {
+                return Ok(Some(format!(
+                    "{}-{} was restored or recovered, and lost the records that were read at the offsets {end} to {}",
+                    topic.name,
+                    partition.index,
+                    next - 1
+                )));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The first offset of a later epoch than this one, if there is any.
+    async fn end_of_epoch(&self, topic: &str, index: i32, epoch: i32) -> Result<Option<i64>, ClientError> {
+        let asked = OffsetForLeaderPartition::default()
+            .with_partition(index)
+            .with_leader_epoch(epoch);
+        let asked = OffsetForLeaderTopic::default()
+            .with_topic(topic_name(topic))
+            .with_partitions(vec![asked]);
+        let request = OffsetForLeaderEpochRequest::default()
+            .with_replica_id(BrokerId(-1))
+            .with_topics(vec![asked]);
+        let subject = || format!("{topic}-{index}");
+        self.retry(Effect::None, async || {
+            let no_leader = || ClientError::NoLeader { subject: subject() };
+            let leader = self.leaders(&[topic]).await?.remove(&(topic.to_owned(), index));
+            let answer = self.broker(leader.ok_or_else(no_leader)?).await?.call(&request).await?;
+            let found = answer.topics.iter().flat_map(|it| &it.partitions).next();
+            let found = found.ok_or_else(no_leader)?;
+            check(found.error_code, None, subject)?;
+            Ok(Some(found.end_offset).filter(|end| *end >= 0))
+        })
+        .await
+    }
+}
