@@ -78,6 +78,7 @@ pub use topic::{
     GivenTo, LedNow, Moment, Rows, Settling, Stats, Topic, Turn, TurnMark, TurnPause, check_together, commit_all,
 };
 pub use unique::UniqueState;
+pub use unique::values::UniqueValues;
 pub use value_check::ValueCheck;
 pub use walk::Walk;
 pub use watch::Watch;

@@ -25,6 +25,7 @@ mod released;
 mod released_clusters;
 mod remote;
 mod remote_cluster;
+mod restored;
 mod secured;
 mod serve;
 #[path = "../../../kv-layer/weir/tests/shared/mod.rs"]

@@ -93,12 +93,19 @@ impl Appender {
             let topic = self.cluster.topic(&self.topic).await?;
             let begins = Reached {
                 topic: topic.name.clone(),
-                topic_id: topic.id.to_string(),
+                topic_id: topic.log_id(),
                 offsets: offsets(&self.cluster, &topic, OffsetSpec::Earliest).await?,
             };
             let ends = offsets(&self.cluster, &topic, OffsetSpec::Latest).await?;
             self.decoder.age();
-            let had = table.reached()?;
+            let mut had = table.reached()?;
+            if let Some(had) = had.as_mut().filter(|had| topic.has_log_id(&had.topic_id)) {
+                if let Some(lost) = self.cluster.lost_records(&topic, &had.topic_id, &had.offsets).await? {
+                    let advice = "roll the table back to a snapshot of before, or name another place";
+                    return Err(Error::Refused(format!("{lost}\n  {advice}")));
+                }
+                had.topic_id.clone_from(&begins.topic_id);
+            }
             let start = had.as_ref().unwrap_or(&begins);
             let (offsets, gaps) = start.resume(&begins, &ends, self.options.accepts_gaps)?;
             table.schema()?.declare(&self.options.columns)?;
@@ -168,7 +175,7 @@ impl Appender {
         tell: &mut impl FnMut(Event),
     ) -> Result<bool> {
         // Records are fetched by the topic's name.
-        if self.cluster.topic(&self.topic).await?.id.to_string() != reached.topic_id {
+        if !self.cluster.topic(&self.topic).await?.has_log_id(&reached.topic_id) {
             let topic = &self.topic;
             return Err(Error::Refused(format!(
                 "{topic} was deleted and made anew while it was read"

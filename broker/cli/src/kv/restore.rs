@@ -131,12 +131,16 @@ impl RestoreArgs {
     async fn add_log(&self, cluster: &Arc<Cluster>, origin: &Origin, spool: &mut Spool) -> Result<(), ToolError> {
         let (name, from) = (origin.table.escape_debug(), origin.offsets.clone());
         let log = Log::find(cluster, &origin.table).await?;
-        let Some(log) = log.filter(|log| log.topic.id.to_string() == origin.topic_id) else {
+        let Some(log) = log.filter(|log| log.topic.has_log_id(&origin.topic_id)) else {
             eprintln!(
                 "weir: that topic {name} is not in this cluster (any more): what was written after the snapshot is not restored"
             );
             return Ok(());
         };
+        if let Some(lost) = cluster.lost_records(&log.topic, &origin.topic_id, &from).await? {
+            eprintln!("weir: {lost}: what was written after the snapshot is not restored");
+            return Ok(());
+        }
         let (begins, ends) = (
             log.offsets(OffsetSpec::Earliest).await?,
             log.offsets(OffsetSpec::Latest).await?,

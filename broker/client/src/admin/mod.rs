@@ -5,6 +5,7 @@ mod cluster_info;
 mod configs;
 mod groups;
 mod log_dirs;
+mod log_id;
 mod offsets;
 mod quotas;
 mod rules;

@@ -14,6 +14,7 @@ use super::Decision;
 use super::features::{WEIR_VERSION, finalize, knows_security};
 use super::image::Image;
 use super::log::{Appended, MetadataError, Proposal, replay};
+use super::names::TopicNames;
 use super::record::Record;
 use crate::ground::Ground;
 use crate::partition::{Held, Partition};
@@ -28,6 +29,7 @@ pub(crate) struct Metadata {
     appended: Mutex<Appended>,
     /// Topics that the metadata says were deleted, as far as this life has read it: their directories may go.
     pub(crate) deleted: Mutex<BTreeSet<Uuid>>,
+    pub(super) names: TopicNames,
     /// The offset up to which the image is applied, and its topics opened.
     applied: watch::Sender<i64>,
     /// The format that the data directory was seen to have at least. Held while that is raised.
@@ -43,6 +45,7 @@ impl Metadata {
             image: ArcSwap::from_pointee(image.clone()),
             appended: Mutex::new(Appended { image, epoch: None }),
             deleted: Mutex::default(),
+            names: TopicNames::default(),
             applied: watch::Sender::new(0),
             format: Mutex::new(0),
         }
@@ -51,6 +54,7 @@ impl Metadata {
     /// Reads all that is committed, at the start. The image counts once it is published.
     pub(crate) fn load(&self) -> Result<Image, MetadataError> {
         let image = replay(self.held.metadata().reader(), &self.image.load(), |record| {
+            self.names.see(record);
             if let Record::RemoveTopic(removed) = record {
                 self.deleted.lock().insert(removed.topic_id);
             }
@@ -61,7 +65,9 @@ impl Metadata {
 
     /// The committed image after the one that is published, which may be the same.
     pub(crate) fn read_on(&self) -> Result<Image, MetadataError> {
-        replay(self.held.metadata().reader(), &self.image.load(), |_| ())
+        replay(self.held.metadata().reader(), &self.image.load(), |record| {
+            self.names.see(record)
+        })
     }
 
     /// Whether more is committed than was applied.

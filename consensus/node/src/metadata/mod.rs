@@ -9,6 +9,7 @@ pub mod image;
 pub(crate) mod known;
 pub(crate) mod lease;
 pub(crate) mod log;
+mod names;
 pub(crate) mod reconcile;
 pub mod record;
 pub mod topic_name;

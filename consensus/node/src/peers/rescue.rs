@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use consensus::{TERMS_SKIPPED, node_of};
+use consensus::node_of;
 use parking_lot::Mutex;
 use storage::journal::GroupId;
+use storage::leader_epochs::recovery_epoch;
 
 use super::Stranded;
 use crate::metadata::Decision;
@@ -97,7 +98,7 @@ impl Node {
             .map(|it| it.reach.term)
             .chain(known.refounded().map(|it| it.term));
         let last_led = self.peers.leaders().last(group).map_or(0, |it| it.epoch.max(0) as u64);
-        let term = terms.fold(last_led, u64::max) + TERMS_SKIPPED;
+        let term = recovery_epoch(terms.fold(last_led, u64::max), self.ground.clock.wall_ms());
         let chosen = survivors.iter().find(|it| node_of(it.member) == Some(node));
         // Each waits by its own clock before it tells: the first one need not be the best.
         let is_untold = |id: &&i32| self.lives(**id) && !survivors.iter().any(|it| node_of(it.member) == Some(**id));

@@ -98,6 +98,8 @@ pub struct Cleaner {
 struct Work {
     at_work: BTreeSet<GroupId>,
     left_out: BTreeMap<GroupId, LeftOut>,
+    /// Until when, on the monotonic clock, a partition waits for recent idempotency keys to expire.
+    deferred: BTreeMap<GroupId, u64>,
 }
 
 /// A partition that could not be cleaned.
@@ -323,6 +325,8 @@ impl Cleaner {
     fn candidates(&self, now_ms: i64) -> Vec<Candidate> {
         let mut found = Vec::new();
         let mut max_dirty: f64 = 0.0;
+        let monotonic_ms = self.ground.clock.monotonic_ms();
+        self.work.lock().deferred.retain(|_, until_ms| *until_ms > monotonic_ms);
         let topics = self.held.topics.load_full();
         let compacted = topics.partitions().filter(|it| it.settings().log.compact);
         let compacted = compacted.filter(|it| !it.dir().is_offline() && !it.dir().is_stalled());
@@ -482,6 +486,10 @@ impl Cleaner {
             say::warn!(%partition, %error, "cannot note how far the log is clean");
         }
         self.work.lock().left_out.remove(&partition.id);
+        if clean.stopped_at_kept_record() {
+            let until_ms = self.ground.clock.monotonic_ms() + storage::compaction::KEEP_MS as u64;
+            self.work.lock().deferred.insert(partition.id, until_ms);
+        }
         say::info!(
             %partition, dirty_from, read = stats.bytes_read, replaced = stats.bytes_replaced, written = stats.bytes_written,
             keys = stats.keys, "cleaned"
@@ -542,6 +550,7 @@ impl Cleaner {
         let cleaner = self.work.lock();
         let waits = cleaner.left_out.get(&partition.id);
         !cleaner.at_work.contains(&partition.id)
+            && !cleaner.deferred.contains_key(&partition.id)
             && waits.is_none_or(|it| it.retry_ms <= self.ground.clock.monotonic_ms())
     }
 
