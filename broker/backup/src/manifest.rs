@@ -111,8 +111,28 @@ pub struct Others {
     pub(crate) settings: Vec<(i8, String, Settings)>,
     pub(crate) rules: Vec<Rule>,
     pub(crate) quotas: Vec<Quota>,
+    /// Earlier releases recorded none.
+    #[serde(default)]
+    pub(crate) shares: Shares,
     /// What no client can read, in sentences.
     pub(crate) left_out: Vec<String>,
+}
+
+/// The start offsets of share groups.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Shares {
+    /// The number of partitions of `__share_group_state`.
+    pub(crate) state_partitions: i32,
+    pub(crate) groups: BTreeMap<String, Vec<ShareStart>>,
+}
+
+/// A share group has finished all records of a partition below `offset`.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct ShareStart {
+    pub(crate) topic: String,
+    pub(crate) topic_id: Uuid,
+    pub(crate) partition: i32,
+    pub(crate) offset: i64,
 }
 
 /// An access rule, in Kafka's codes.

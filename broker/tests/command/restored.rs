@@ -191,3 +191,35 @@ fn a_moment_is_restored_before_and_after_a_table_was_created_again() {
         assert_eq!(new.ok(&["consume", "t", "-e", "-f", "%k"], ""), key);
     }
 }
+
+#[test]
+fn a_share_group_starts_where_it_stood_and_never_beyond_the_restored_end() {
+    let dir = tempfile::tempdir().unwrap();
+    let few = [
+        "--set=offsets.topic.num.partitions=3",
+        "--set=share.coordinator.state.topic.num.partitions=3",
+    ];
+    let (backups, old) = (path(&dir, "backups"), start(&few));
+    let reset = |weir: &Weir, group: &str, offset: &str| {
+        let reset = ["group", "reset", group, "--share", "--topic", "jobs", "--execute"];
+        weir.ok(&[&reset[..], &["--to-offset", offset]].concat(), "");
+    };
+    let start_and_lag = |weir: &Weir, group: &str| {
+        let described = weir.json(&["group", "describe", group]);
+        let partition = &described[0]["offsets"][0];
+        (partition["committed"].as_i64(), partition["lag"].as_i64())
+    };
+    old.ok(&["produce", "jobs"], "a\nb\nc\n");
+    reset(&old, "behind", "1");
+    reset(&old, "ahead", "3");
+    old.ok(&["backup", &backups], "");
+    old.ok(&["produce", "jobs"], &"lost\n".repeat(5));
+    reset(&old, "ahead", "8");
+
+    let (new, _) = restore(&backups, &[]);
+    new.ok(&["produce", "jobs"], &"new\n".repeat(8));
+    assert_eq!(start_and_lag(&new, "behind"), (Some(1), Some(10)));
+    assert_eq!(start_and_lag(&new, "ahead"), (Some(3), Some(8)));
+    reset(&new, "ahead", "4");
+    assert_eq!(start_and_lag(&new, "ahead"), (Some(4), Some(7)));
+}

@@ -1,7 +1,7 @@
 //! Makes a node's data directory of backups.
 //!
 //! [`plan`] says which topics there will be, [`moment`] where each partition ends, and [`decisions`] mends these ends for the
-//! transactions of tables, as [`unique`] does for their unique indexes. Then the logs are written side by side ([`log`]), then the groups' [`offsets`], then the [`metadata`]; and
+//! transactions of tables, as [`unique`] does for their unique indexes. Then the logs are written side by side ([`log`]), then the groups' [`offsets`] and [`shares`], then the [`metadata`]; and
 //! only then the directory becomes one that starts.
 
 mod decisions;
@@ -11,6 +11,7 @@ mod moment;
 mod offsets;
 mod plan;
 mod retention;
+mod shares;
 mod stretch;
 mod unique;
 
@@ -28,6 +29,7 @@ use uuid::Uuid;
 
 use crate::{Error, Progress, SIDE_BY_SIDE, Store, some_of};
 use offsets::Ends;
+use shares::ShareRecords;
 use plan::Plan;
 
 const UNKNOWN_ENDS: &str = "transactions that were open where records are missing are aborted, for no backup has their end; other \
@@ -130,9 +132,14 @@ async fn write(store: &Store, plan: Plan, directory: &NewDir, restore: &Restore<
     if let Some(error) = failure.into_inner() {
         return Err(error);
     }
-    for stretch in plan.topics.iter().filter(is_offsets).flat_map(|topic| &topic.stretches) {
-        restored.groups += offsets::write(store, &seed, stretch, &ends).await?;
+    let of_groups = plan.topics.iter().find(is_offsets).map_or(&[][..], |it| &it.stretches);
+    let mut shares = ShareRecords::new(&plan.others.shares, &ends, of_groups.len() as i32);
+    for stretch in of_groups {
+        let records = shares.of_groups.remove(&stretch.group.partition).unwrap_or_default();
+        restored.groups += offsets::write(store, &seed, stretch, &ends, records).await?;
     }
+    restored.groups += shares.groups;
+    let share_states = shares.write_states(&seed)?;
     let topics = plan.topics.iter().map(|topic| SeedTopic {
         name: topic.name.clone(),
         id: topic.id,
@@ -145,7 +152,7 @@ async fn write(store: &Store, plan: Plan, directory: &NewDir, restore: &Restore<
     if all.any(|topic| tables::check_partitions(&topic.settings, topic.stretches.len()).is_err()) {
         records.push(finalize());
     }
-    seed.finish(&topics.collect::<Vec<_>>(), records)?;
+    seed.finish(&topics.chain(share_states).collect::<Vec<_>>(), records)?;
     let topics = of_users().count();
     in_doubt.sort_unstable();
     let in_doubt = (!in_doubt.is_empty()).then(|| format!("{}: {UNKNOWN_ENDS}", some_of(&in_doubt)));

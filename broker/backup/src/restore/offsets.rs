@@ -15,7 +15,7 @@ use client::admin::TopicPartition;
 use client::reader::Reader;
 use client::{DecodeError, MAX_DECOMPRESSED_BYTES};
 use jiff::Timestamp;
-use node::Seed;
+use node::{Seed, SeedLog};
 use storage::compression::Codec;
 use storage::record_batch::{BatchBuilder, BatchHeader, Record, Records};
 use tables::WatchPlace;
@@ -37,31 +37,42 @@ pub(super) type Ends = HashMap<TopicPartition, (Uuid, i64)>;
 /// The latest record of each key.
 type Latest = BTreeMap<Bytes, Record>;
 
-/// Answers how many groups it has offsets of.
-pub(super) async fn write(store: &Store, seed: &Seed, stretch: &Stretch, ends: &Ends) -> Result<usize, Error> {
-    let (mut log, now_ms) = (
-        seed.log(&stretch.topic, stretch.group, 0),
-        Timestamp::now().as_millisecond(),
-    );
-    let (mut groups, mut batch) = (BTreeSet::new(), BatchBuilder::new(Codec::None));
-    let mut records = latest(store, stretch).await?.into_iter().peekable();
-    while let Some((key, record)) = records.next() {
+/// Writes the offsets after the given `records`. Answers how many groups it has offsets of.
+pub(super) async fn write(
+    store: &Store,
+    seed: &Seed,
+    stretch: &Stretch,
+    ends: &Ends,
+    mut records: Vec<(Bytes, Bytes)>,
+) -> Result<usize, Error> {
+    let (mut groups, now_ms) = (BTreeSet::new(), Timestamp::now().as_millisecond());
+    for (key, record) in latest(store, stretch).await? {
         let made = record
             .value
             .map(|value| anew(key.clone(), value, ends, now_ms))
             .transpose();
         if let Some((group, value)) = made.map_err(|error| stretch.senseless(record.offset, error))?.flatten() {
-            batch.push(now_ms, Some(&key), Some(&value), &[]);
+            records.push((key, value.into()));
             groups.insert(group);
         }
-        if !batch.is_empty() && (batch.size() >= BATCH_BYTES || records.peek().is_none()) {
+    }
+    write_records(seed.log(&stretch.topic, stretch.group, 0), records, stretch.leader_epoch)?;
+    Ok(groups.len())
+}
+
+/// Writes a whole log of keys and values.
+pub(super) fn write_records(mut log: SeedLog, records: Vec<(Bytes, Bytes)>, leader_epoch: i32) -> Result<(), Error> {
+    let (mut batch, now_ms) = (BatchBuilder::new(Codec::None), Timestamp::now().as_millisecond());
+    let mut records = records.into_iter().peekable();
+    while let Some((key, value)) = records.next() {
+        batch.push(now_ms, Some(&key), Some(&value), &[]);
+        if batch.size() >= BATCH_BYTES || records.peek().is_none() {
             let full = std::mem::replace(&mut batch, BatchBuilder::new(Codec::None));
             let bytes = full.base_offset(log.end()).build();
             log.append(&BatchHeader::parse(&bytes).expect("it was just built"), &bytes)?;
         }
     }
-    log.finish(stretch.leader_epoch)?;
-    Ok(groups.len())
+    Ok(log.finish(leader_epoch)?)
 }
 
 /// Of the offsets that were committed by themselves, or in a transaction that counts.

@@ -1,4 +1,6 @@
-//! What a cluster has beside its topics: settings, access rules and quotas; and what of that no client can read.
+//! What a cluster has beside its topics: settings, access rules, quotas and share groups; and what of that no client can read.
+
+use std::collections::BTreeMap;
 
 use client::admin::{ConfigSource, Resource, ResourceKind};
 use client::{ClientError, Cluster, Effect};
@@ -6,7 +8,7 @@ use kafka_protocol::messages::{DescribeAclsRequest, ListConfigResourcesRequest};
 use node::metadata::topic_name::SHARE_GROUP_STATE_TOPIC;
 
 use super::cluster::check;
-use crate::manifest::{Others, Quota, Rule, Settings};
+use crate::manifest::{Others, Quota, Rule, Settings, ShareStart, Shares};
 use crate::some_of;
 
 /// In a filter: whichever.
@@ -58,13 +60,39 @@ pub(super) async fn read(cluster: &Cluster) -> Result<Others, ClientError> {
             "secrets and settings of listeners are not in a backup: after a restore set {names} again"
         ));
     }
-    if (cluster.topics().await?.iter()).any(|topic| topic.name == SHARE_GROUP_STATE_TOPIC) {
-        others.left_out.push(
-            "where share groups stand is not in a backup: after a restore they begin as new ones, or where `weir group reset` puts them"
-                .to_owned(),
-        );
+    match shares(cluster).await {
+        Ok(shares) => others.shares = shares,
+        // The records are worth a backup without them.
+        Err(error) => others.left_out.push(format!(
+            "the offsets of share groups are not in this backup ({error}): after a restore set them with `weir group reset --share`"
+        )),
     }
     Ok(others)
+}
+
+async fn shares(cluster: &Cluster) -> Result<Shares, ClientError> {
+    let (topics, mut shares) = (cluster.topics().await?, Shares::default());
+    let topics: BTreeMap<_, _> = topics.iter().map(|topic| (topic.name.as_str(), topic)).collect();
+    let Some(states) = topics.get(SHARE_GROUP_STATE_TOPIC) else {
+        return Ok(shares);
+    };
+    shares.state_partitions = states.partitions.len() as i32;
+    for group in cluster.groups().await? {
+        if !group.kind.is_some_and(|kind| kind.eq_ignore_ascii_case("share")) {
+            continue;
+        }
+        let offsets = cluster.share_offsets(&group.name).await?.into_iter();
+        let starts = offsets.filter_map(|((topic, partition), offset)| {
+            Some(ShareStart {
+                topic_id: topics.get(topic.as_str())?.id,
+                offset: offset.start?,
+                topic,
+                partition,
+            })
+        });
+        shares.groups.insert(group.name, starts.collect());
+    }
+    Ok(shares)
 }
 
 /// All brokers, and the groups and subscriptions that have settings.
