@@ -89,7 +89,13 @@ fn table_problems(tables: &Tables) -> Vec<TableProblem> {
     });
     let closed = tables.closed().into_iter();
     let closed = closed.map(|it| TableProblem::new(Some((it.topic, it.partition)), it.reason));
-    full.into_iter().chain(closed).collect()
+    let skipped = tables.skipped().into_iter();
+    let misplaced = skipped.filter(|((_, reason), keys)| *reason == model::SkipReason::WrongPartition && *keys > 0);
+    let misplaced = misplaced.map(|((topic, _), keys)| {
+        let reason = format!("reads do not see {keys} keys that were written to the wrong partition");
+        TableProblem::new(Some((topic.to_string(), TableProblem::MISPLACED_KEYS)), reason)
+    });
+    full.into_iter().chain(closed).chain(misplaced).collect()
 }
 
 /// The partitions in a directory, by the names of their topics.

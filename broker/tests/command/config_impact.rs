@@ -94,6 +94,8 @@ fn skipped_and_rejected_records_are_logged_counted_and_fail_exports() {
     let hidden = 1000 - stats["rows"].as_u64().unwrap();
     assert!(hidden > 700, "{stats}");
     assert_eq!(stats["skipped"], json!({"wrong_partition": hidden}));
+    let health = weir.say(&["cluster", "health"]).out;
+    assert!(health.contains(&format!("reads do not see {hidden} keys")), "{health}");
 
     // murmur2 puts "abc" in partition 3.
     for _ in 0..3 {

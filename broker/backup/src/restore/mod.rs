@@ -29,8 +29,8 @@ use uuid::Uuid;
 
 use crate::{Error, Progress, SIDE_BY_SIDE, Store, some_of};
 use offsets::Ends;
-use shares::ShareRecords;
 use plan::Plan;
+use shares::ShareRecords;
 
 const UNKNOWN_ENDS: &str = "transactions that were open where records are missing are aborted, for no backup has their end; other \
                             partitions may have their records";

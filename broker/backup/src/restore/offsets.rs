@@ -56,7 +56,11 @@ pub(super) async fn write(
             groups.insert(group);
         }
     }
-    write_records(seed.log(&stretch.topic, stretch.group, 0), records, stretch.leader_epoch)?;
+    write_records(
+        seed.log(&stretch.topic, stretch.group, 0),
+        records,
+        stretch.leader_epoch,
+    )?;
     Ok(groups.len())
 }
 

@@ -1,4 +1,4 @@
-//! Health findings about tables: those that cannot be loaded, and full table memory.
+//! Health findings about tables: those that cannot be loaded or hide keys, and full table memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,12 +29,21 @@ pub async fn table_findings(cluster: &Cluster, facts: &Facts) -> Vec<Finding> {
 
 /// One finding for each table, with the reason of its first partition.
 fn judge(broker: i32, problems: Vec<TableProblem>) -> Vec<Finding> {
-    let mut findings = BTreeMap::new();
+    let (mut findings, mut warnings) = (BTreeMap::new(), Vec::new());
     for TableProblem { partition, reason, .. } in problems {
         let Some((topic, index)) = partition else {
             findings.insert(None, problem("table_memory_full", broker, reason, MORE_MEMORY));
             continue;
         };
+        if index == TableProblem::MISPLACED_KEYS {
+            let step = "make kv.partitioner and the producers' partitioner match: the broker's log says how";
+            warnings.push(Finding {
+                severity: Severity::Warning,
+                topic: Some(topic),
+                ..problem("misplaced_keys", broker, format!("on broker {broker} {reason}"), step)
+            });
+            continue;
+        }
         let detail = format!("the table cannot be loaded on broker {broker}: {reason}");
         let finding = findings.entry(Some(topic.clone())).or_insert_with(|| Finding {
             topic: Some(topic),
@@ -42,7 +51,7 @@ fn judge(broker: i32, problems: Vec<TableProblem>) -> Vec<Finding> {
         });
         finding.partitions.push(index);
     }
-    findings.into_values().collect()
+    findings.into_values().chain(warnings).collect()
 }
 
 fn problem(kind: &str, broker: i32, detail: String, step: &str) -> Finding {

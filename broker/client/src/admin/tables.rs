@@ -23,6 +23,9 @@ pub struct TableProblem {
 }
 
 impl TableProblem {
+    /// In place of a partition's index: the table serves, but hides keys that were written to the wrong partition.
+    pub const MISPLACED_KEYS: i32 = -1;
+
     /// See the fields.
     pub fn new(partition: Option<TopicPartition>, reason: String) -> Self {
         TableProblem { partition, reason }
