@@ -140,7 +140,7 @@ fn a_proof_is_worth_nothing_in_another_session() {
             keys.answer(&mut Wire::new(listener.accept().unwrap().0), &identity(2), true)
                 .unwrap_err()
         });
-        let (mut back, mut bytes) = (keys.open(&address).unwrap(), [0; 1024]);
+        let (mut back, mut bytes) = (keys.open(&|| super::connect(&address), &address).unwrap(), [0; 1024]);
         let mut pass = |from: &mut Wire, to: &mut Wire| {
             let length = from.read(&mut bytes).unwrap();
             to.write_all(&bytes[..length]).unwrap();
