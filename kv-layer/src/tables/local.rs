@@ -113,6 +113,10 @@ pub(crate) fn has_leader(partition: &Partition) -> bool {
 
 /// Why a replica cannot serve, if it cannot.
 pub(super) fn outage(partition: &Partition) -> Option<String> {
+    // Reads must not wait for the replica's lock, which is held during writes. A replica that fails forgets its leader.
+    if partition.has_company() && partition.known_leader().is_some() {
+        return None;
+    }
     match partition.dir().why_offline() {
         Some(reason) => Some(format!("its log directory is offline: {reason}")),
         None => partition.out_of_service(),

@@ -48,6 +48,8 @@ fn no_revision_of_a_deleted_table_matches_in_its_successors() {
         }
         assert_eq!(revisions[19], revisions[0] + 19);
         assert_eq!(revisions[0] == 0, earlier.is_empty());
+        let untouched = [(b"other".to_vec(), 0)].into();
+        assert_eq!(life.table.may_be_written_since(&untouched), Ok(false));
         clean(&life.node);
         drop(life);
         disk.crash(CrashOptions::default());

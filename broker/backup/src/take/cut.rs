@@ -27,6 +27,7 @@ pub(super) struct Cut {
     pub(super) taken_ms: i64,
     starts: Offsets,
     first_ends: Offsets,
+    decided_ends: Offsets,
     ends: Offsets,
 }
 
@@ -36,6 +37,8 @@ pub(super) struct Bounds {
     pub(super) start: i64,
     /// A marker below counts.
     pub(super) sure: i64,
+    /// Records from here on were written after `decided` was read, so leaving them out splits no finished transaction of tables.
+    pub(super) optional_from: i64,
     pub(super) end: i64,
 }
 
@@ -60,6 +63,7 @@ impl Cut {
         // What has happened by now may be in a topic that is new.
         let mut topics = source.topics().await?;
         let starts = source.offsets(&topics, Earliest).await?;
+        let decided_ends = source.offsets(&topics, Latest).await?;
         let mut ends = source.offsets(&topics, Latest).await?;
         let decisions = decisions_of(&source.topics().await?);
         let is_same = |it: &Listed| listed.iter().any(|before| before.id == it.id);
@@ -73,6 +77,7 @@ impl Cut {
             taken_ms: source.now_ms(),
             starts,
             first_ends,
+            decided_ends,
             ends,
         })
     }
@@ -85,6 +90,7 @@ impl Cut {
         Some(Bounds {
             start: of(&self.starts).unwrap_or(0).min(end),
             sure: of(&self.first_ends).unwrap_or(0),
+            optional_from: of(&self.decided_ends).unwrap_or(end),
             end,
         })
     }

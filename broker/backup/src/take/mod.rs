@@ -246,7 +246,7 @@ impl<S: Source> Taking<'_, S> {
             };
             let chains = partitions.into_iter().zip(&listed.leader_epochs).zip(0..);
             let chains = chains.map(|((copied, leader_epoch), index)| Chain {
-                optional_from: cut.bounds(&listed.name, index).map(|bounds| bounds.sure),
+                optional_from: cut.bounds(&listed.name, index).map(|bounds| bounds.optional_from),
                 leader_epoch: *leader_epoch,
                 undone: producers.undone(&copied.doubts),
                 ..copied.chain

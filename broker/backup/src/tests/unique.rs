@@ -134,7 +134,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: super::cases(), ..ProptestConfig::default() })]
 
     #[test]
-    fn no_two_restored_rows_share_a_unique_value(moves in vec(vec(0..VALUES, 0..6), 4)) {
+    fn no_two_restored_rows_share_a_unique_value(moves in vec(vec(0..VALUES, 0..6), 6)) {
         let rig = Rig::new();
         let moved: BTreeSet<u8> = moves.iter().flatten().copied().collect();
         let (values, notes) = table(&rig, moves).restored(&rig);

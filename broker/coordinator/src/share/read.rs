@@ -159,11 +159,13 @@ impl Search {
             let (producer, base) = (header.producer_id, header.base_offset);
             let next_abort = aborted.range((producer, base)..=(producer, i64::MAX)).next();
             let is_data = header.attributes.is_transactional() && !header.attributes.is_control();
+            let is_aborted = is_data
+                && !is_planted(Bug::AbortedRecordShared)
+                && next_abort.is_some_and(|(_, first)| *first <= header.last_offset());
             self.found.batches.push(Batch {
                 offsets: base..header.next_offset(),
-                is_aborted: is_data
-                    && !is_planted(Bug::AbortedRecordShared)
-                    && next_abort.is_some_and(|(_, first)| *first <= header.last_offset()),
+                // Millions of skipped offsets would be handed out a lot at a time.
+                is_aborted: is_aborted || header.is_skipping(),
             });
             let file = file.clone();
             self.found.places.push(Slice { file, position, len });

@@ -78,7 +78,8 @@ pub(super) async fn take_over(context: &Arc<Context>, key: &Key, partition: &Par
 /// has no epoch, and ends where the log was recovered.
 fn epoch_end(partition: &Partition, leader_epoch: i32, recovered_in: Option<i32>) -> Option<EpochEnd> {
     let epoch = if leader_epoch == UNSET {
-        recovered_in? - 1
+        // Earlier releases reset states without an epoch even after their recoveries.
+        recovered_in.filter(|epoch| *epoch >= storage::leader_epochs::FIRST_RECOVERY_EPOCH)? - 1
     } else {
         leader_epoch
     };

@@ -9,7 +9,7 @@ use kafka_protocol::messages::{
     ApiKey, IncrementalAlterConfigsRequest, ReadShareGroupStateSummaryRequest, ShareFetchRequest, ShareFetchResponse,
 };
 use storage::disk::simulated::{CrashOptions, Keep};
-use storage::record_batch::{Record, Records};
+use storage::record_batch::{ProducedBatch, Record, Records, skipping};
 
 use super::states;
 use crate::api::test_node::{TestNode, batch, decode, request, text};
@@ -202,6 +202,17 @@ async fn what_was_answered_outlasts_a_power_cut_and_what_was_held_comes_again() 
     let lost = scene.ask(&mut one, &[], 9, 0).await;
     assert_eq!(lost.error_code, ResponseError::ShareSessionNotFound.code());
     assert_eq!(scene.take(&mut consumer("one"), 9).await, [(1, 2), (4, 1), (5, 1)]);
+}
+
+#[tokio::test]
+async fn offsets_that_a_table_has_skipped_are_not_handed_out() {
+    let scene = Scene::new(0, 0).await;
+    let node = &scene.node.context.node;
+    let partition = node.topics().partition("jobs", 0).unwrap();
+    let (header, bytes) = skipping(5_000_000, node.clock().wall_ms());
+    node.append(&partition, &ProducedBatch::new(header, bytes)).unwrap();
+    scene.produce("first").await;
+    assert_eq!(scene.take(&mut consumer("one"), 10).await, [(5_000_000, 1)]);
 }
 
 #[tokio::test]

@@ -296,7 +296,7 @@ pub(super) async fn run(
             what => topic.explain(&find, what == What::Page).await?,
         };
         let said = asked.select.map(|select| select.explain(&said)).unwrap_or(said);
-        let warning = topic.diagnose(&Find { scan: true, ..find }, true).await?;
+        let warning = topic.diagnose(&Find { scan: true, ..find }, true).await.ok().flatten();
         return Ok(with_warning(json!({ "explain": said }), warning));
     }
     let (page, seen) = match asked.what {
@@ -313,7 +313,7 @@ pub(super) async fn run(
         }
         What::Count => {
             let count = topic.count(&find, shape).await?;
-            let warning = topic.diagnose(&find, count == 0).await?;
+            let warning = topic.diagnose(&find, count == 0).await.ok().flatten();
             return Ok(with_warning(json!({ "count": count }), warning));
         }
         What::Stats => {
@@ -339,7 +339,8 @@ pub(super) async fn run(
             return Ok(answer::json(StatusCode::OK, &stats));
         }
     };
-    let warning = topic.diagnose(&find, page.rows.is_empty()).await?;
+    // The result is right without a warning, too.
+    let warning = topic.diagnose(&find, page.rows.is_empty()).await.ok().flatten();
     let mut text = b"{\"rows\":[".to_vec();
     for (place, row) in page.rows.into_iter().enumerate() {
         if place > 0 {

@@ -73,7 +73,8 @@ impl Table {
             read += bytes.len();
             for_each_batch(&bytes, |_, header, batch| {
                 // Compaction leaves gaps between batches and within them.
-                is_written |= header.base_offset > next || header.record_count <= header.last_offset_delta;
+                let has_gaps = header.record_count <= header.last_offset_delta && !header.is_skipping();
+                is_written |= header.base_offset > next || has_gaps;
                 next = header.next_offset();
                 each_key(header, batch, None, self.max_decompressed, |key, place, value| {
                     is_written |= value.is_some() && keys.get(key).is_some_and(|since| place.offset >= *since);
