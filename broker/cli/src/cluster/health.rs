@@ -4,15 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
-use futures_util::future::join_all;
 use jiff::Timestamp;
 use serde::Serialize;
 
 use super::judge::{Facts, Finding, Severity, judge, told_together};
-use super::ready;
-use super::status::{self, Status};
+use super::{links, ready};
 use crate::cluster_args::{ClusterArgs, block_on};
-use crate::door::Door;
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report};
 use crate::signals::stopped;
@@ -188,26 +185,10 @@ async fn facts(cluster: &Cluster, place: &ClusterArgs) -> Result<Facts, ToolErro
         .nodes
         .iter()
         .filter(|node| facts.disks.dirs.iter().any(|dir| dir.broker == node.id));
-    let mut asking = Vec::new();
-    for node in answering.filter(|_| facts.disks.are_of_nodes) {
-        let (id, door) = (node.id, Door::new(place)?.at(node.address.clone()));
-        // Where HTTP is switched off, the rest is still judged.
-        asking.push(async move { Some((id, status::ask_at(&door).await.ok()?)) });
-    }
-    let status = best_informed(join_all(asking).await.into_iter().flatten().collect());
+    // Where HTTP is switched off, the rest is still judged.
+    let all = links::ask_each(place, answering.filter(|_| facts.disks.are_of_nodes)).await?;
+    let status = links::best_informed(all);
     Ok(Facts { status, ..facts })
-}
-
-/// The status that the controller gives, which hears a majority, or else the node that hears most; with the relayed links of all.
-fn best_informed(mut all: Vec<(i32, Status)>) -> Option<Status> {
-    let relayed = all.iter_mut().flat_map(|(_, it)| std::mem::take(&mut it.relayed));
-    let relayed = relayed.collect();
-    let rank = |(id, it): &(i32, Status)| {
-        let heard = it.nodes.iter().filter(|node| node.lives).count();
-        (it.controller == Some(*id), it.controller.is_some(), heard)
-    };
-    let (_, best) = all.into_iter().max_by_key(rank)?;
-    Some(Status { relayed, ..best })
 }
 
 /// What a cluster tells over Kafka's protocol: all but how its nodes stand.

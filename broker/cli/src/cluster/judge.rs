@@ -74,6 +74,7 @@ impl Finding {
     pub fn subject(&self) -> String {
         let topic = match (&self.topic, &self.partitions[..]) {
             (None, _) => None,
+            (Some(topic), []) => Some(topic.clone()),
             (Some(topic), [one]) => Some(format!("{topic}-{one}")),
             (Some(topic), all) => {
                 let named: Vec<String> = all.iter().take(MAX_NAMED).map(i32::to_string).collect();
@@ -207,7 +208,7 @@ fn of_brokers(facts: &Facts) -> Vec<Finding> {
         .filter(|id| !facts.nodes.iter().any(|node| node.id == **id))
     {
         let count = partitions().filter(|it| it.replicas.contains(missing)).count();
-        let detail = format!("it is not there, and has replicas of {count} partitions");
+        let detail = format!("it is stopped or cut off, and has replicas of {count} partitions");
         let mut nodes = facts.status.iter().flat_map(|status| &status.nodes);
         let step = bring_back(*missing, nodes.any(|it| it.id == *missing && it.to_be_replaced));
         findings.push(of_broker(
@@ -258,7 +259,12 @@ fn of_nodes(status: &Status, disks: &Disks, is_told: impl Fn(i32) -> bool) -> Ve
         let step = format!("repair the network between them before you stop broker {through}");
         of_broker(Severity::Problem, "link_down", Some(from), detail, step)
     });
-    untold.filter_map(of_node).chain(relayed).collect()
+    let unheard = status.unheard.iter().map(|&(from, to)| {
+        let detail = format!("it does not hear broker {from}, which runs");
+        let step = "look at the network between them, and at both logs";
+        of_broker(Severity::Problem, "link_down", Some(to), detail, step)
+    });
+    untold.filter_map(of_node).chain(relayed).chain(unheard).collect()
 }
 
 fn of_disks(disks: &Disks) -> Vec<Finding> {
@@ -551,6 +557,7 @@ mod tests {
             nodes: vec![node(1, true), node(2, true), node(3, third_lives)],
             lacking: Vec::new(),
             relayed: Vec::new(),
+            unheard: Vec::new(),
         };
         facts.status = Some(Status {
             controller: None,

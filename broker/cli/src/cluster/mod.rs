@@ -5,6 +5,7 @@ mod drain;
 pub(super) mod health;
 #[doc(hidden)]
 pub(super) mod judge;
+mod links;
 mod ready;
 mod recover;
 mod replace;

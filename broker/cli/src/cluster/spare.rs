@@ -4,7 +4,8 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 
-use super::status::{self, Status, named};
+use super::links;
+use super::status::{self, Relayed, Status, named};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 
@@ -48,11 +49,24 @@ impl SpareArgs {
             let refusal = match status.nodes.iter().find(|node| node.id == id) {
                 None => format!("the cluster has no node {id}"),
                 Some(node) if node.needed_by.is_empty() => {
-                    if status.nodes.len() == 1 || spared_since.get_or_insert_with(Instant::now).elapsed() >= HOLDS_FOR {
+                    if status.nodes.len() == 1 {
                         return Ok((status, Ok(())));
                     }
-                    tokio::time::sleep(PAUSE).await;
-                    continue;
+                    if spared_since.get_or_insert_with(Instant::now).elapsed() < HOLDS_FOR {
+                        tokio::time::sleep(PAUSE).await;
+                        continue;
+                    }
+                    let relayed = links::relayed(cluster).await;
+                    match status.relayed.iter().chain(&relayed).find(|link| link.through == id) {
+                        None => return Ok((status, Ok(()))),
+                        Some(_) if Instant::now() < end => {
+                            spared_since = None;
+                            continue;
+                        }
+                        Some(Relayed { from, to, .. }) => {
+                            format!("node {id} relays between nodes {from} and {to}\n  repair their link first")
+                        }
+                    }
                 }
                 Some(_) if Instant::now() < end => {
                     spared_since = None;

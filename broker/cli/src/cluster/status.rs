@@ -30,6 +30,9 @@ pub struct Status {
     pub lacking: Vec<Lacking>,
     #[serde(default)]
     pub relayed: Vec<Relayed>,
+    /// Pairs of running nodes of which the second does not hear the first. Known only if several nodes were asked.
+    #[serde(skip)]
+    pub unheard: Vec<(i32, i32)>,
 }
 
 /// A link between two nodes that does not work, and the node that relays for it.

@@ -156,6 +156,11 @@ fn a_third_node_relays_for_one_whose_connections_are_refused() {
     });
     assert!(brokers[0].metrics().contains(r#"weir_peer_relayed{node="2"} 1"#));
     await_that("all replicas are in sync", || is_whole(&brokers[0]));
+    await_that("the relay cannot be spared", || {
+        let spare = brokers[2].say(&["cluster", "status", "--spare", "3"]);
+        assert_eq!(spare.code, Some(1));
+        spare.err.contains("node 3 relays between nodes 1 and 2")
+    });
     // Some of these keys are in partitions that the second node leads.
     let mut client = redis::Client::connect(&brokers[0]);
     for key in 0..24 {
