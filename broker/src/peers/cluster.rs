@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread::Builder;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -39,6 +39,10 @@ use crate::config::{ClusterConfig, HostPort, TransferRates};
 
 /// Between two rounds of questions.
 const ROUND: Duration = Duration::from_millis(300);
+/// How long a stop waits for the other nodes to close their streams, how often it looks, and how long they then take to dial again.
+const LEAVE_TIMEOUT: Duration = Duration::from_millis(500);
+const LEAVE_POLL: Duration = Duration::from_millis(5);
+const REDIAL_TIME: Duration = Duration::from_millis(100);
 /// So many requests are passed on at once.
 const MAX_PASSED_ON: usize = 24;
 /// Under this name the metadata has where a node listens for the others.
@@ -113,6 +117,7 @@ pub struct Cluster {
     pub(super) keys: Keys,
     pub(super) node_id: i32,
     life: Uuid,
+    listener: TcpListener,
     /// Where this node listens for the others.
     own_address: Mutex<HostPort>,
     /// For each request that is passed on.
@@ -180,6 +185,7 @@ impl Cluster {
             keys,
             node_id,
             life: Uuid::new_v4(),
+            listener: listener.try_clone().map_err(failed)?,
             own_address: Mutex::new(own_address),
             passed_on: Semaphore::new(MAX_PASSED_ON),
             changing_tables: tokio::sync::Mutex::default(),
@@ -372,10 +378,22 @@ impl Cluster {
         listed().or(registered)
     }
 
-    /// Ends the connections that this node has made.
+    /// Ends the connections that this node has made, and refuses new ones. The other nodes take that for its death, and stop naming it
+    /// to clients. Returns when they have had the time for that, so that it happens before the process ends.
     pub fn end(&self) {
         self.ending.store(true, Ordering::Release);
         self.ended.1.notify_all();
+        _ = rustix::net::shutdown(&self.listener, rustix::net::Shutdown::Read);
+        let Some(node) = self.node() else { return };
+        let mut peers = node.peers().connected();
+        peers.iter().for_each(|peer| node.doubt_peer(*peer));
+        // Each one closes its own stream, and dials again.
+        let begun = Instant::now();
+        while !peers.is_empty() && begun.elapsed() < LEAVE_TIMEOUT {
+            std::thread::sleep(LEAVE_POLL);
+            peers.retain(|peer| self.streams.is_heard(*peer));
+        }
+        std::thread::sleep(REDIAL_TIME);
     }
 
     pub(super) fn is_ending(&self) -> bool {

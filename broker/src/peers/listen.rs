@@ -73,17 +73,14 @@ impl Streams {
     }
 }
 
-/// Takes connections until the process ends.
+/// Takes connections until the cluster is left.
 pub(super) fn run(cluster: &Arc<Cluster>, listener: &TcpListener) {
     let strangers = Arc::<Strangers>::default();
-    for stream in listener.incoming() {
+    for stream in listener.incoming().take_while(|_| !cluster.is_ending()) {
         let Ok(stream) = stream else {
             cluster.pause(Duration::from_millis(50));
             continue;
         };
-        if cluster.is_ending() {
-            continue;
-        }
         let Ok(place) = strangers.admit(&stream) else { continue };
         let cluster = cluster.clone();
         let serve = move || {

@@ -287,7 +287,8 @@ async fn serve(
     let _ = tokio::task::spawn_blocking(move || kept.housekeep()).await;
     if let Some(cluster) = &cluster {
         cluster.drain_tables().await;
-        cluster.end();
+        let cluster = cluster.clone();
+        let _ = tokio::task::spawn_blocking(move || cluster.end()).await;
     }
     chores.end().await;
     let stopped = tokio::task::spawn_blocking(move || {
