@@ -26,6 +26,7 @@ use crate::table::unavailable;
 use crate::{Once, Table};
 use gate::fitting;
 pub(crate) use gate::{Put, Queue};
+pub use skip::skip_reused_offsets;
 
 /// The longest key.
 pub const MAX_KEY_BYTES: usize = 16 << 10;

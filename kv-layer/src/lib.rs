@@ -57,7 +57,7 @@ pub use apply::says_end;
 pub use block_on::block_on;
 pub use breathe::breathe;
 pub use by_schema::{Schemas, Unread};
-pub use commit::{Decided, MAX_KEY_BYTES, MOST_BYTES_TOGETHER, OnlyIf, Outcome, RestsOn, Write};
+pub use commit::{Decided, MAX_KEY_BYTES, MOST_BYTES_TOGETHER, OnlyIf, Outcome, RestsOn, Write, skip_reused_offsets};
 pub use define::{Definition, Made, check_partitions, check_settings, register_alone};
 pub use find::Matches;
 pub use keydir::SECRET_LEN;

@@ -489,9 +489,14 @@ impl Work {
         if settings.row_check == node::RowCheck::Schema {
             values::check(&self.context, partition, &batch, now_ms, place, Demand::Rows)?;
         }
-        let append = || match self.acks {
-            ALL => node.append_awaited(partition, &batch),
-            _ => node.append(partition, &batch),
+        let append = || {
+            if settings.row_check != node::RowCheck::None {
+                tables::skip_reused_offsets(node, partition)?;
+            }
+            match self.acks {
+                ALL => node.append_awaited(partition, &batch),
+                _ => node.append(partition, &batch),
+            }
         };
         let appended = match append() {
             Err(AppendError::Held) if place == Place::Connection => return Err(Stop::TooHeavy(records.len())),

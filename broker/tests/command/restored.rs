@@ -209,6 +209,7 @@ fn a_share_group_starts_where_it_stood_and_never_beyond_the_restored_end() {
         let partition = &described[0]["offsets"][0];
         (partition["committed"].as_i64(), partition["lag"].as_i64())
     };
+    old.ok(&["topic", "create", "jobs", "--partitions", "1"], "");
     old.ok(&["produce", "jobs"], "a\nb\nc\n");
     reset(&old, "behind", "1");
     reset(&old, "ahead", "3");
@@ -222,4 +223,26 @@ fn a_share_group_starts_where_it_stood_and_never_beyond_the_restored_end() {
     assert_eq!(start_and_lag(&new, "ahead"), (Some(3), Some(8)));
     reset(&new, "ahead", "4");
     assert_eq!(start_and_lag(&new, "ahead"), (Some(4), Some(7)));
+}
+
+#[test]
+fn an_old_revision_does_not_match_a_row_that_a_producer_wrote_to_the_next_table() {
+    let weir = start(&[]);
+    let create = "topic create t --partitions 1 --config cleanup.policy=compact --config kv.enable=true";
+    let mut revisions = Vec::new();
+    for is_open in [false, false, true] {
+        weir.ok(&Vec::from_iter(create.split(' ')), "");
+        if is_open {
+            assert_eq!(ask(&weir, "GET /kv/t/k", &[], "").status, 404);
+        }
+        weir.ok(&["produce", "t", "-K", "="], "k={}\n");
+        for old in &revisions {
+            let only_if = format!("If-Match: \"{old}\"");
+            assert_eq!(ask(&weir, "PUT /kv/t/k", &[&only_if], "{}").status, 412);
+        }
+        let found = ask(&weir, "GET /kv/t", &[], "").json();
+        revisions.push(found["rows"][0]["revision"].as_str().unwrap().to_owned());
+        assert_eq!(weir.ok(&["consume", "t", "--exit"], ""), "{}\n");
+        weir.ok(&["topic", "delete", "t", "--yes"], "");
+    }
 }
