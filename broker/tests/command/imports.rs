@@ -31,6 +31,25 @@ fn a_second_file_keeps_the_types_of_the_first() {
 }
 
 #[test]
+fn the_user_says_whether_a_point_separates_thousands() {
+    let weir = Weir::start();
+    let import = |text: &str, more: &[&str]| {
+        weir.ok(&[&["kv", "import", "t", "-", "--key", "id"][..], more].concat(), text);
+        weir.ok(&["kv", "get", "t", "a"], "")
+    };
+    // Into a new table, then into its numeric field.
+    for _ in 0..2 {
+        assert_eq!(import("id;n\na;59.913\n", &[]), "{\"id\":\"a\",\"n\":59.913}\n");
+    }
+    let sheet = "id;n;price\na;1.200;2,75\n";
+    assert!(refused(&weir, "t", sheet).contains("--decimal comma"));
+    assert_eq!(
+        import(sheet, &["--decimal", "comma"]),
+        "{\"id\":\"a\",\"n\":1200,\"price\":2.75}\n"
+    );
+}
+
+#[test]
 fn an_import_that_does_not_fit_in_memory_fails() {
     let weir = Weir::start_as(tempfile::tempdir().unwrap(), |command| {
         command.args(["--set", "weir.tables.memory.bytes=40000"]);

@@ -31,7 +31,7 @@ mod tests;
 
 use std::io::Write;
 
-pub use csv::needs_guard;
+pub use csv::{Decimal, needs_guard};
 pub use error::{At, Error, Result, listed, quoted};
 pub use field::Field;
 pub use field_types::FieldTypes;

@@ -40,6 +40,7 @@ pub struct Spool {
     latest: Latest,
     now_ms: i64,
     keeps_deletions: bool,
+    missing: u64,
 }
 
 /// The rows that they have left.
@@ -48,6 +49,8 @@ pub struct Rows {
     scratch: Scratch,
     blocks: Vec<Block>,
     chosen: Chosen,
+    /// See [`Spool::set_missing`].
+    pub(crate) missing: u64,
 }
 
 impl Spool {
@@ -60,6 +63,7 @@ impl Spool {
             latest: Latest::new(folder)?,
             now_ms: now_ms.max(0),
             keeps_deletions: false,
+            missing: 0,
         })
     }
 
@@ -101,6 +105,11 @@ impl Spool {
         }
     }
 
+    /// Sets how many keys of the table were skipped instead of put. A Parquet file of the rows records the number.
+    pub fn set_missing(&mut self, keys: u64) {
+        self.missing = keys;
+    }
+
     /// There are no more records.
     pub fn finish(mut self) -> Result<Rows> {
         self.blocks.push(self.scratch.take(&mut self.newest)?);
@@ -108,6 +117,7 @@ impl Spool {
             scratch: self.scratch,
             blocks: self.blocks,
             chosen: self.latest.finish()?,
+            missing: self.missing,
         })
     }
 }

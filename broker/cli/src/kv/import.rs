@@ -1,7 +1,7 @@
 //! `weir kv import`: a file is read and checked to its end, then its rows are written.
 
 use clap::{Args, ValueHint};
-use files::{Destination, FieldTypes, Format, Layout, Origin, Reading, has_schemas};
+use files::{Decimal, Destination, FieldTypes, Format, Layout, Origin, Reading, has_schemas};
 use model::Values;
 
 use super::carry::log::Log;
@@ -10,6 +10,7 @@ use super::carry::{
 };
 use super::{TableArgs, database};
 use crate::cluster_args::ClusterArgs;
+use crate::confirm::warn;
 use crate::door::Door;
 use crate::error::ToolError;
 
@@ -32,6 +33,9 @@ pub(super) struct ImportArgs {
     /// What separates the cells of CSV [default: a comma, semicolon, tab or |, by the first lines]
     #[arg(long, value_name = "CHARACTER", value_parser = separator)]
     separator: Option<u8>,
+    /// The decimal separator in CSV: point reads 1,234.5 as a number, comma reads 1.234,5 [default: by the cells]
+    #[arg(long, value_name = "point|comma")]
+    decimal: Option<Decimal>,
     /// A setting for the table if it is made, such as kv.key=int
     #[arg(long, short = 'c', value_name = "NAME=VALUE", value_parser = setting)]
     config: Vec<(String, String)>,
@@ -49,7 +53,7 @@ pub(super) struct ImportArgs {
 
 pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
     let name = &args.table.table;
-    let of_files = args.format.is_some() || args.separator.is_some() || !args.text.is_empty();
+    let of_files = args.format.is_some() || args.separator.is_some() || args.decimal.is_some() || !args.text.is_empty();
     if let Some(theirs) = args.database.theirs(name, &args.file, of_files)? {
         let import = database::import::Import {
             cluster: &args.cluster,
@@ -78,7 +82,8 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
         }
         None => FieldTypes::default(),
     };
-    let read = beside(move || files::read_with_types(file, &reading, in_table))
+    let decimal = args.decimal;
+    let read = beside(move || files::read_with_types(file, &reading, in_table, decimal))
         .await
         .map_err(unread)?;
     let rows = read.spool.finish().map_err(unread)?;
@@ -91,6 +96,9 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
     let ended = (read.ended > 0).then(|| format!("left out: {} whose time is over", counted(read.ended, "row")));
     for note in read.notes.into_iter().chain(replaced).chain(ended) {
         eprintln!("weir: {called}: {note}");
+    }
+    if let Some(problem) = carry::incomplete(called, read.missing) {
+        warn(&problem);
     }
     let partitions = match &existing {
         Some(log) => log.topic.partitions.len() as i32,

@@ -14,6 +14,7 @@ use super::carry::log::{self, Log};
 use super::carry::{self, and, beside, counted, memory, now_ms, source, table};
 use super::snapshot;
 use crate::cluster_args::ClusterArgs;
+use crate::confirm::warn;
 use crate::error::ToolError;
 use crate::time::{parse_time, show_time};
 
@@ -33,6 +34,9 @@ pub(super) struct RestoreArgs {
     /// Leave out what was written after the snapshot
     #[arg(long)]
     snapshot_only: bool,
+    /// Succeed even if the snapshot lacks keys that its table skipped
+    #[arg(long)]
+    allow_skipped: bool,
     #[command(flatten)]
     cluster: ClusterArgs,
 }
@@ -106,7 +110,15 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), ToolError> {
         "restored {} as {name}",
         counted(written.map_err(|problem| and(problem, again))?, "row")
     );
-    Ok(())
+    match carry::incomplete(&place, read.missing) {
+        Some(problem) if !args.allow_skipped => Err(ToolError::Failed(format!(
+            "{problem}\n  to accept that, use {name} as it is; with --allow-skipped this is only a warning"
+        ))),
+        problem => {
+            problem.iter().for_each(|problem| warn(problem));
+            Ok(())
+        }
+    }
 }
 
 impl RestoreArgs {

@@ -38,6 +38,14 @@ pub(super) struct Guess {
 }
 
 impl Guess {
+    /// What a cell of text looks like.
+    pub(super) fn text() -> Self {
+        Guess {
+            text: true,
+            ..Guess::default()
+        }
+    }
+
     /// Looks at a cell in UTF-8. Says whether it is a number as JSON writes them, unless it is blank.
     pub(super) fn note(&mut self, cell: &[u8]) -> Option<bool> {
         let cell = cell.trim_ascii();

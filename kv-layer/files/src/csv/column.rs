@@ -1,6 +1,7 @@
 //! Decides the type of a column from its cells and from the type that the table already has in that field.
 
 use super::cell::{Guess, Kind, has_bare_exponent, is_amount, may_have_thousands_point};
+use super::decimal::{Decimal, has_decimal_comma};
 use crate::error::quoted;
 use crate::field_types::FieldType;
 use crate::{At, Result};
@@ -24,6 +25,8 @@ pub(super) struct Seen {
     ambiguous_point: Example,
     /// Whether a number such as `1.5` shows that points are decimal separators.
     has_decimal_point: bool,
+    /// Whether a cell such as `1,5` shows that commas are.
+    pub(super) has_decimal_comma: bool,
     /// The first number such as `12E3`, which may be a code.
     bare_exponent: Example,
     /// Whether a number such as `0.5` or `1e-5` shows that the column has no codes.
@@ -34,14 +37,45 @@ pub(super) struct Seen {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Dialect {
     pub(super) separator: u8,
+    /// The decimal separator that the user has declared.
+    pub(super) decimal: Option<Decimal>,
+    /// Whether any column has a decimal comma.
     pub(super) has_decimal_commas: bool,
     pub(super) is_export: bool,
 }
 
+impl Dialect {
+    /// How to get a cell read as a number.
+    fn notation(self) -> &'static str {
+        match self.decimal {
+            None => {
+                "--decimal comma reads 1.234,5 as a number and --decimal point 1,234.5; leading zeros make a cell text"
+            }
+            Some(Decimal::Point) => {
+                "with --decimal point, numbers are written as 1234.5 or 1,234.5, without leading zeros"
+            }
+            Some(Decimal::Comma) => {
+                "with --decimal comma, numbers are written as 1234,5 or 1.234,5, without leading zeros"
+            }
+        }
+    }
+}
+
 impl Seen {
-    pub(super) fn note(&mut self, at: At, cell: &str) {
-        let (mut alone, trimmed) = (Guess::default(), cell.trim_ascii().as_bytes());
-        let Some(is_number) = alone.note(trimmed) else { return };
+    pub(super) fn note(&mut self, at: At, cell: &str, decimal: Option<Decimal>) {
+        let declared = decimal.and_then(|decimal| decimal.to_json(cell.trim_ascii()));
+        let (mut alone, trimmed) = (
+            Guess::default(),
+            declared.as_deref().unwrap_or(cell.trim_ascii()).as_bytes(),
+        );
+        let Some(mut is_number) = alone.note(trimmed) else {
+            return;
+        };
+        // A number in the other notation, such as `1.5` where commas are decimal.
+        if decimal.is_some() && declared.is_none() && alone.has_numbers() {
+            (alone, is_number) = (Guess::text(), false);
+        }
+        self.has_decimal_comma = self.has_decimal_comma || !is_number && has_decimal_comma(cell);
         self.guess.merge(alone);
         let kind = alone.kind(b',');
         let keep = |example: &mut Example, is_example: bool| {
@@ -57,7 +91,8 @@ impl Seen {
         keep(&mut self.not_bool, kind != Kind::Bool);
         keep(&mut self.not_nested, kind != Kind::Nested);
         if is_number {
-            let (is_ambiguous, is_bare) = (may_have_thousands_point(trimmed), has_bare_exponent(trimmed));
+            let is_ambiguous = decimal.is_none() && may_have_thousands_point(trimmed);
+            let is_bare = has_bare_exponent(trimmed);
             keep(&mut self.ambiguous_point, is_ambiguous);
             keep(&mut self.bare_exponent, is_bare);
             self.has_decimal_point |= !is_ambiguous && trimmed.contains(&b'.');
@@ -90,8 +125,8 @@ impl Seen {
         };
         if let (Some((at, cell)), Some(expected)) = (misfit, in_table) {
             let hint = match expected {
-                FieldType::Number => " (numbers are written as 1234.5, without thousands separators or leading zeros)",
-                _ => "",
+                FieldType::Number => format!(" ({})", dialect.notation()),
+                _ => String::new(),
             };
             return Err(at.wrong(format!(
                 "the column {name} has {cell}, but the table's rows have {expected} there: correct the cell{hint}, or import the \
@@ -99,6 +134,17 @@ impl Seen {
             )));
         }
         notes.extend(reason.map(|reason| format!("the column {name} is text, {reason}")));
+        // Spreadsheets separate with semicolons where the comma is the decimal separator, but so do other programs.
+        if let Some((at, cell)) = &self.ambiguous_point
+            && kind == Kind::Number
+            && dialect.separator == b';'
+            && !self.has_decimal_point
+        {
+            notes.push(format!(
+                "the points in the column {name} were read as decimal points; if the one in {cell} ({at}) separates thousands, \
+                 import the file with --decimal comma"
+            ));
+        }
         if kind == Kind::CommaNumber {
             notes.push(format!("the commas in the column {name} were read as decimal points"));
         }
@@ -116,7 +162,8 @@ impl Seen {
         let kind = self.guess.kind(dialect.separator);
         let reason = match (kind, &self.ambiguous_point, &self.bare_exponent, &self.not_number) {
             (Kind::Number, Some((at, cell)), ..) if dialect.has_decimal_commas && !self.has_decimal_point => format!(
-                "since the point in {cell} ({at}) may separate thousands; save the file without thousands separators"
+                "since the file has decimal commas, so the point in {cell} ({at}) may separate thousands; {}",
+                dialect.notation()
             ),
             (Kind::Number, _, Some((at, cell)), _) if !(self.has_float || expects_numbers || dialect.is_export) => {
                 format!("since {cell} ({at}) may be a code; write an exponent with its sign, as in 1e+5")
@@ -124,7 +171,7 @@ impl Seen {
             (Kind::Text, .., Some((at, cell)))
                 if (self.guess.has_numbers() || self.is_amount) && !dialect.is_export =>
             {
-                format!("its numbers too, since {at} has {cell}; numbers are written as 1234.5")
+                format!("its numbers too, since {at} has {cell}; {}", dialect.notation())
             }
             _ => return (kind, None),
         };

@@ -5,11 +5,13 @@
 
 mod cell;
 mod column;
+mod decimal;
 mod head;
 mod read;
 mod write;
 
 pub use cell::needs_guard;
+pub use decimal::Decimal;
 pub(crate) use head::Head;
 pub(crate) use read::Sheet;
 pub(crate) use write::write;

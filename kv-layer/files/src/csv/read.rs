@@ -6,7 +6,8 @@ use bytes::Bytes;
 
 use super::cell::{Kind, decoded, unguarded};
 use super::column::{Dialect, Seen};
-use super::head::{Head, is_blank};
+use super::decimal::Decimal;
+use super::head::{Column, Head, is_blank};
 use crate::columns::{KEY, KEY_BASE64, VALUE, VALUE_BASE64, is_own};
 use crate::error::SOURCE;
 use crate::json::{Object, push_text};
@@ -19,6 +20,7 @@ pub(crate) struct Sheet<'f> {
     file: &'f File,
     head: Head,
     kinds: Vec<Kind>,
+    decimal: Option<Decimal>,
     limit: RecordLimit,
 }
 
@@ -28,6 +30,7 @@ impl<'f> Sheet<'f> {
         file: &'f File,
         reading: &Reading,
         in_table: &FieldTypes,
+        decimal: Option<Decimal>,
         notes: &mut Vec<String>,
     ) -> Result<Option<Self>> {
         let limit = reading.limit(None)?;
@@ -55,7 +58,7 @@ impl<'f> Sheet<'f> {
             sums = Some(at).filter(|_| !head.is_export && is_of_sums(cells));
             for (cell, seen) in cells.iter().zip(&mut seen) {
                 note_encoding(at, cell);
-                seen.note(at, &decoded(cell));
+                seen.note(at, &decoded(cell), decimal);
             }
             Ok(())
         })?;
@@ -69,11 +72,12 @@ impl<'f> Sheet<'f> {
             (None, _) => {}
         }
         notes.extend(sums.map(|at| format!("{at} looks like a line of sums, and is a row like the others")));
-        let kinds = kinds(&head, &seen, in_table, notes)?;
+        let kinds = kinds(&head, &seen, in_table, decimal, notes)?;
         Ok(Some(Sheet {
             file,
             head,
             kinds,
+            decimal,
             limit,
         }))
     }
@@ -99,7 +103,11 @@ impl<'f> Sheet<'f> {
                 match kind {
                     Kind::Text if head.is_export => push_text(unguarded(&cell), out),
                     Kind::Text => push_text(&cell, out),
-                    Kind::Number | Kind::Nested => out.extend_from_slice(cell.as_bytes()),
+                    Kind::Number => {
+                        let declared = self.decimal.and_then(|decimal| decimal.to_json(&cell));
+                        out.extend_from_slice(declared.as_deref().unwrap_or(&cell).as_bytes());
+                    }
+                    Kind::Nested => out.extend_from_slice(cell.as_bytes()),
                     Kind::CommaNumber => out.extend(cell.bytes().map(|byte| if byte == b',' { b'.' } else { byte })),
                     Kind::Bool => out.extend(cell.bytes().map(|byte| byte.to_ascii_lowercase())),
                 }
@@ -109,12 +117,21 @@ impl<'f> Sheet<'f> {
     }
 }
 
-fn kinds(head: &Head, seen: &[Seen], in_table: &FieldTypes, notes: &mut Vec<String>) -> Result<Vec<Kind>> {
+fn kinds(
+    head: &Head,
+    seen: &[Seen],
+    in_table: &FieldTypes,
+    decimal: Option<Decimal>,
+    notes: &mut Vec<String>,
+) -> Result<Vec<Kind>> {
+    // In an export, `1,5` is text and `1.200` a number, unless a spreadsheet has saved it again with other separators.
+    let shows_commas = |(column, seen): (&Column, &Seen)| {
+        seen.has_decimal_comma && !(head.is_export && (head.separator == b',' || column.is_text))
+    };
     let dialect = Dialect {
         separator: head.separator,
-        // Spreadsheets separate with semicolons where the comma is the decimal separator.
-        has_decimal_commas: head.separator == b';'
-            || seen.iter().any(|it| it.guess.kind(head.separator) == Kind::CommaNumber),
+        decimal,
+        has_decimal_commas: head.columns.iter().zip(seen).any(shows_commas),
         is_export: head.is_export,
     };
     let kinds = head.columns.iter().zip(seen).map(|(column, seen)| {

@@ -13,7 +13,7 @@ pub use stream::copy_stream;
 
 use crate::csv::{Head, Sheet};
 use crate::pieces::RecordLimit;
-use crate::{At, Error, FieldTypes, Format, Layout, Origin, Result, Settings, Spool, lines, parquet};
+use crate::{At, Decimal, Error, FieldTypes, Format, Layout, Origin, Result, Settings, Spool, lines, parquet};
 
 /// So many bytes tell the format of a file.
 const BEGINNING_BYTES: u64 = 4096;
@@ -65,6 +65,8 @@ pub struct Read {
     pub ended: u64,
     /// What it says of the table that it was made of.
     pub origin: Option<Origin>,
+    /// How many keys of that table it lacks, because they were skipped when it was exported.
+    pub missing: u64,
     /// The settings that the table has, or is to have.
     pub settings: Settings,
     /// What was decided on the way that its user should know.
@@ -73,22 +75,22 @@ pub struct Read {
 
 /// Reads and checks all rows of a file.
 pub fn read(file: File, reading: &Reading) -> Result<Read> {
-    read_with_types(file, reading, FieldTypes::default())
+    read_with_types(file, reading, FieldTypes::default(), None)
 }
 
 /// The same for a table whose rows have these types. CSV columns take them or are refused. JSON and Parquet have types of their own,
-/// so a difference is only noted.
-pub fn read_with_types(file: File, reading: &Reading, in_table: FieldTypes) -> Result<Read> {
+/// so a difference is only noted. Without `decimal`, the cells of CSV show their decimal separator.
+pub fn read_with_types(file: File, reading: &Reading, in_table: FieldTypes, decimal: Option<Decimal>) -> Result<Read> {
     let format = format_of(&file, reading)?;
-    if format != Format::Csv && (!reading.texts.is_empty() || reading.separator.is_some()) {
+    if format != Format::Csv && (!reading.texts.is_empty() || reading.separator.is_some() || decimal.is_some()) {
         return Err(Error::File(
-            "it is no CSV, which --text and --separator are for: leave them out".to_owned(),
+            "it is no CSV, which --text, --separator and --decimal are for: leave them out".to_owned(),
         ));
     }
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().stack_size(parquet::stack_bytes(&file));
         let read = thread
-            .spawn_scoped(scope, || read_as(format, file, reading, in_table))?
+            .spawn_scoped(scope, || read_as(format, file, reading, in_table, decimal))?
             .join();
         // Parquet's library panics at some kinds of damage.
         read.unwrap_or_else(|_| Err(Error::File("it is damaged: write it anew".to_owned())))
@@ -110,7 +112,13 @@ fn format_of(mut file: &File, reading: &Reading) -> Result<Format> {
     reading.format.map_or_else(|| Format::of_beginning(&beginning), Ok)
 }
 
-fn read_as(format: Format, file: File, reading: &Reading, in_table: FieldTypes) -> Result<Read> {
+fn read_as(
+    format: Format,
+    file: File,
+    reading: &Reading,
+    in_table: FieldTypes,
+    decimal: Option<Decimal>,
+) -> Result<Read> {
     let mut intake = Intake::new(reading)?;
     match format {
         Format::JsonLines => {
@@ -118,7 +126,7 @@ fn read_as(format: Format, file: File, reading: &Reading, in_table: FieldTypes) 
             lines::read(&file, reading.limit(None)?, |at, object| intake.take(at, object))?;
         }
         Format::Csv => {
-            if let Some(sheet) = Sheet::survey(&file, reading, &in_table, &mut intake.read.notes)? {
+            if let Some(sheet) = Sheet::survey(&file, reading, &in_table, decimal, &mut intake.read.notes)? {
                 intake.keys = sheet.keys().to_vec();
                 sheet.read(|at, object| intake.take(at, object))?;
             }
@@ -126,6 +134,7 @@ fn read_as(format: Format, file: File, reading: &Reading, in_table: FieldTypes) 
         Format::Parquet => {
             let file = parquet::Reader::open(file)?;
             (intake.read.origin, intake.in_table) = (file.origin()?, in_table);
+            intake.read.missing = file.missing()?;
             let limit = reading.limit(intake.read.origin.as_ref())?;
             let notes = file.read(limit, |at, object| intake.take(at, object))?;
             intake.read.notes.extend(notes);
@@ -158,6 +167,7 @@ impl<'r> Intake<'r> {
                 count: 0,
                 ended: 0,
                 origin: None,
+                missing: 0,
                 settings: Settings::new(),
                 notes: Vec::new(),
             },

@@ -27,6 +27,8 @@ pub(crate) use write::write;
 const ORIGIN: &str = "weir";
 /// That which has its [`Spelling`].
 const SPELLING: &str = "weir.spelling";
+/// The key for the number of skipped keys. Only an incomplete export has it.
+const MISSING: &str = "weir.missing";
 
 /// What types do not say of how rows are written. A field is named by the names that lead to it.
 #[derive(Debug, Default, Serialize, Deserialize)]

@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use super::assemble::Node;
 use super::budget::{Budget, CheckedFile, varint};
 use super::leaf::Leaf;
-use super::{ORIGIN, SPELLING, seal};
+use super::{MISSING, ORIGIN, SPELLING, seal};
 use crate::error::listed;
 use crate::pieces::RecordLimit;
 use crate::{At, Error, Origin, Result};
@@ -49,6 +49,11 @@ impl Reader {
     /// What an export says of its table.
     pub(crate) fn origin(&self) -> Result<Option<Origin>> {
         self.said(ORIGIN)
+    }
+
+    /// How many keys of its table an export lacks.
+    pub(crate) fn missing(&self) -> Result<u64> {
+        Ok(self.said(MISSING)?.unwrap_or(0))
     }
 
     /// Shows each row as an object, and returns notes for the user.

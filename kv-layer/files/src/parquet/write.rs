@@ -15,7 +15,7 @@ use super::column::{Column, Leaf};
 use super::plan::{Group, Struct, Within, without_twins};
 use super::seal::{Sealing, WRITER};
 use super::shape::Survey;
-use super::{ORIGIN, SPELLING};
+use super::{MISSING, ORIGIN, SPELLING};
 use crate::columns::{EXPIRES, KEY, REST, VALUE};
 use crate::json::{Number, Object, Scanner, is_utf_8};
 use crate::{Error, Layout, Origin, Result, Row, Rows};
@@ -29,18 +29,23 @@ const DICTIONARY_BYTES: usize = 64 << 10;
 const LEVEL_BYTES: usize = 4;
 
 pub(crate) fn write(rows: &mut Rows, layout: &Layout, origin: &Origin, out: impl Write + Send) -> Result<()> {
+    let keys = rows.count();
     let (mut table, schema) = Table::plan(&Seen::of(rows, layout)?, layout)?;
     let json = |key: &str, value: serde_json::Result<String>| KeyValue::new(key.to_owned(), value.ok());
+    let mut metadata = vec![
+        json(ORIGIN, serde_json::to_string(origin)),
+        json(SPELLING, serde_json::to_string(&table.group.spelling)),
+    ];
+    let skips_invalid = origin.settings.get("kv.invalid").is_some_and(|value| value == "skip");
+    let missing = rows.missing + if skips_invalid { 0 } else { keys - rows.count() };
+    metadata.extend((missing > 0).then(|| json(MISSING, serde_json::to_string(&missing))));
     let properties = WriterProperties::builder()
         .set_created_by(WRITER.to_owned())
         .set_compression(Compression::SNAPPY)
         .set_statistics_enabled(EnabledStatistics::Chunk)
         .set_dictionary_page_size_limit(DICTIONARY_BYTES)
         .set_column_dictionary_enabled(ColumnPath::from(KEY), false)
-        .set_key_value_metadata(Some(vec![
-            json(ORIGIN, serde_json::to_string(origin)),
-            json(SPELLING, serde_json::to_string(&table.group.spelling)),
-        ]));
+        .set_key_value_metadata(Some(metadata));
     let mut file = SerializedFileWriter::new(Sealing::new(out), schema, Arc::new(properties.build()))?;
     rows.each(|row| {
         let misfit = || Error::File("a row does not fit the types that were found of all rows".to_owned());

@@ -1,7 +1,7 @@
 //! CSV as people save it, and as sheets open it.
 
-use super::{exported, lines, reading};
-use crate::{Format, Reading, Settings};
+use super::{exported, file_of, lines, lines_of, reading};
+use crate::{Decimal, FieldTypes, Format, Reading, Settings, read_with_types};
 
 const PLAIN: &str = "id,name,zip,price,vip\n1,Zoë €,01234,1.5,TRUE\n2,\"B, \"\"o\"\"\",12345,,false\n";
 const ROWS: [&str; 2] = [
@@ -82,13 +82,68 @@ fn a_point_that_may_separate_thousands_is_not_read_as_a_decimal_point() {
         assert_eq!(rows[1], r#"b {"id":"b","qty":"1.200","price":2.75}"#);
         assert!(notes.contains("\"qty\" is text") && notes.contains("line 3"), "{notes}");
     }
+    for separator in [",", ";", "\t", "|"] {
+        for price in ["1,5", "0,125", "1.234,50", "1.234,500", "-1 234,5", "12,50 €"] {
+            let text = format!("id;qty;price\na;950;\"{price}\"\nb;1.200;n/a\n").replace(';', separator);
+            let (rows, notes) = read(&text);
+            assert_eq!(rows[1], r#"b {"id":"b","qty":"1.200","price":"n/a"}"#, "{text}");
+            assert!(
+                notes.contains("\"qty\" is text") && notes.contains("--decimal"),
+                "{notes}"
+            );
+        }
+    }
     for text in [
         "id,n\na,1.125\n",
         "id\tn\na\t1.125\n",
         "id;n\na;1.125\nb;0.125\n",
         "id;n\na;1.125\nb;2.5\n",
     ] {
-        assert_eq!(read(text).0[0], r#"a {"id":"a","n":1.125}"#, "{text}");
+        let (rows, notes) = read(text);
+        assert_eq!((&*rows[0], &*notes), (r#"a {"id":"a","n":1.125}"#, ""), "{text}");
+    }
+    let (rows, notes) = read("id;lat\na;59.913\n");
+    assert_eq!(rows, [r#"a {"id":"a","lat":59.913}"#]);
+    assert!(notes.contains("--decimal comma"), "{notes}");
+    let export = csv(&[r#"{"n":1.125,"text":"1,5"}"#]);
+    assert_eq!(
+        lines(export, &reading(&[])).unwrap().0,
+        [r#"a {"n":1.125,"text":"1,5"}"#]
+    );
+}
+
+#[test]
+fn a_declared_decimal_separator_decides() {
+    for (cell, with_point, with_comma) in [
+        ("1.200", "1.200", "1200"),
+        ("1,200", "1200", "1.200"),
+        ("-1.234.567,50", "", "-1234567.50"),
+        ("1,234.5", "1234.5", ""),
+        ("1.5", "1.5", ""),
+        ("1,5", "", "1.5"),
+        ("0.125", "0.125", ""),
+        ("1234.567", "1234.567", ""),
+        ("1,5e-3", "", "1.5e-3"),
+        ("7", "7", "7"),
+        ("007", "", ""),
+        ("1,2,3", "", ""),
+        ("31.01.2024", "", ""),
+    ] {
+        for (decimal, number) in [(Decimal::Point, with_point), (Decimal::Comma, with_comma)] {
+            for separator in [',', ';'] {
+                let file = file_of(format!("id{separator}n\na{separator}\"{cell}\"\n").as_bytes());
+                let read = read_with_types(file, &reading(&["id"]), FieldTypes::default(), Some(decimal));
+                let value = match number {
+                    "" => format!("\"{cell}\""),
+                    number => number.to_owned(),
+                };
+                assert_eq!(
+                    lines_of(read).unwrap().0,
+                    [format!(r#"a {{"id":"a","n":{value}}}"#)],
+                    "{decimal:?}"
+                );
+            }
+        }
     }
 }
 

@@ -8,7 +8,12 @@ const ROW: &str = r#"{"zip":"0150","n":1,"ok":true,"tags":[],"none":null}"#;
 fn import(table: &[&str], text: &str) -> Result<(Vec<String>, String), String> {
     let mut types = FieldTypes::default();
     table.iter().for_each(|row| types.note(row.as_bytes()));
-    lines_of(read_with_types(file_of(text.as_bytes()), &reading(&["id"]), types))
+    lines_of(read_with_types(
+        file_of(text.as_bytes()),
+        &reading(&["id"]),
+        types,
+        None,
+    ))
 }
 
 #[test]
@@ -33,7 +38,6 @@ fn a_cell_that_does_not_fit_the_table_is_refused_unless_text_is_declared() {
         ("n", "7", "007"),
         ("n", "7", "+47"),
         ("n", "1,5", "NaN"),
-        ("n", "7", "1.200"),
         ("n", "7", "1,200"),
         ("ok", "true", "1"),
         ("tags", "[]", "a"),
@@ -74,4 +78,17 @@ fn the_types_are_complete_when_each_untyped_column_has_had_a_value() {
     assert!(!types.is_complete());
     types.note(br#"{"a":"x","c":1}"#);
     assert!(types.is_complete());
+}
+
+#[test]
+fn an_ambiguous_point_fits_a_numeric_field_unless_the_file_has_decimal_commas() {
+    assert_eq!(
+        import(&[ROW], "id;n\nb;59.913\n").unwrap().0,
+        [r#"b {"id":"b","n":59.913}"#]
+    );
+    let problem = import(&[ROW], "id;n;price\nb;1.200;1,5\n").unwrap_err();
+    assert!(
+        problem.contains("\"1.200\"") && problem.contains("--decimal comma"),
+        "{problem}"
+    );
 }

@@ -1,5 +1,6 @@
 //! A table's log, read as a consumer of committed records reads it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use client::admin::{ConfigSource, OffsetSpec, Resource, ResourceKind, Topic};
@@ -188,6 +189,7 @@ impl Log {
         }
         progress.finish();
         self.skipped.lock().warn(name, layout.partitioner);
+        spool.set_missing(self.missing().values().sum());
         if self.cluster.topic(name).await?.id != self.topic.id {
             return Err(ToolError::Failed(format!(
                 "{name} was deleted and made anew while it was read"
@@ -209,15 +211,19 @@ impl Log {
         skipped.warn(&self.topic.name, partitioner.unwrap_or_default());
     }
 
-    /// Why an export of what was read is incomplete. `kv.invalid=skip` declares invalid keys and values expected, but a key in the
+    /// The skipped keys that make an export incomplete. `kv.invalid=skip` declares invalid keys and values expected, but a key in the
     /// wrong partition is a valid row that is missing.
-    pub(in crate::kv) fn incomplete(&self) -> Option<String> {
-        let counts = self.skipped.lock().counts();
+    fn missing(&self) -> BTreeMap<SkipReason, u64> {
+        let mut counts = self.skipped.lock().counts();
         let skips = self.settings.get("kv.invalid").is_some_and(|value| value == "skip");
-        let is_incomplete = counts
-            .keys()
-            .any(|reason| !skips || *reason == SkipReason::WrongPartition);
-        is_incomplete.then(|| {
+        counts.retain(|reason, _| !skips || *reason == SkipReason::WrongPartition);
+        counts
+    }
+
+    /// Why an export of what was read is incomplete.
+    pub(in crate::kv) fn incomplete(&self) -> Option<String> {
+        let counts = self.missing();
+        (!counts.is_empty()).then(|| {
             let reasons = counts
                 .iter()
                 .map(|(reason, keys)| format!("{} ({})", counted(*keys, "key"), reason.problem()));

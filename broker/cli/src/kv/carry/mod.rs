@@ -25,6 +25,13 @@ pub(super) const STANDARD: &str = "-";
 /// From so many records on, a terminal shows how far they are.
 const MANY: u64 = 100_000;
 
+/// The warning for a file that lacks keys of the table it was exported from.
+pub(super) fn incomplete(file: impl std::fmt::Display, missing: u64) -> Option<String> {
+    let keys = counted(missing, "key");
+    (missing > 0)
+        .then(|| format!("{file} is incomplete: it lacks {keys} that the table skipped when the file was written"))
+}
+
 /// A kind of file, as the command line calls it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum FormatName {
