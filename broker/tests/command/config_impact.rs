@@ -79,6 +79,32 @@ fn a_new_table_gets_the_partitioner_of_its_keys_or_is_refused() {
     check(&weir, &format!("{enable} --set kv.value=bytes"), 0, &[]);
 }
 
+#[tokio::test]
+async fn records_in_and_after_an_open_transaction_are_checked() {
+    let weir = Weir::open(
+        tempfile::tempdir().unwrap(),
+        &["--set", "transaction.state.log.num.partitions=2"],
+    );
+    check(&weir, "topic create t -p 6 -c kv.partitioner=murmur2", 0, &[]);
+    // Its record has no key.
+    crate::transactions::begin(&weir, "open").await;
+    // murmur2 puts "abc" in partition 3.
+    weir.ok(&["produce", "t", "-K", ":", "-p", "0"], "abc:{}\n");
+    let enable = "topic alter t --set cleanup.policy=compact --set kv.enable=true";
+    let (keyless, misplaced) = (
+        "1 of the records of t have no key",
+        "1 of the 1 keys of t are in the wrong",
+    );
+    check(&weir, enable, 1, &["has open transactions", keyless, misplaced]);
+
+    weir.ok(&["transaction", "abort", "open", "--yes"], "");
+    let begun = Instant::now();
+    while run(&weir, enable).err.contains("has open transactions") {
+        assert!(begun.elapsed() < Duration::from_secs(60), "the transaction stays open");
+    }
+    assert!(!check(&weir, enable, 1, &[misplaced]).err.contains(keyless));
+}
+
 #[test]
 fn skipped_and_rejected_records_are_logged_counted_and_fail_exports() {
     let (folder, data) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
@@ -134,6 +160,15 @@ fn skipped_and_rejected_records_are_logged_counted_and_fail_exports() {
     let snapshot = format!("kv snapshot t {place}/snapshots --keep 1");
     check(&weir, &snapshot, 1, &["older ones are not deleted"]);
     assert_eq!(std::fs::read_dir(folder.path().join("snapshots")).unwrap().count(), 2);
+    let (restore, phrases) = (
+        format!("kv restore {place}/snapshots --of t"),
+        ["is incomplete", &lacks],
+    );
+    check(&weir, &format!("{restore} partial"), 1, &phrases);
+    assert_eq!(weir.json(&["kv", "stats", "partial"])["rows"], stats["rows"]);
+    check(&weir, &format!("{restore} accepted --allow-skipped"), 0, &phrases);
+    check(&weir, &format!("kv export t {place}/t.parquet"), 1, &phrases);
+    check(&weir, &format!("kv import imported {place}/t.parquet"), 0, &phrases);
 
     weir.stop();
     weir = Weir::open(std::mem::replace(&mut weir.data, tempfile::tempdir().unwrap()), &[]);

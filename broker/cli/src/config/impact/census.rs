@@ -38,6 +38,8 @@ pub(super) struct Census {
     pub(super) past_ttl: u64,
     /// Reading stopped before the end.
     pub(super) is_partial: bool,
+    /// Some of the records may still be aborted.
+    pub(super) has_open_transactions: bool,
 }
 
 /// What is known of a key's latest record.
@@ -61,7 +63,7 @@ struct Rules {
 }
 
 impl Census {
-    /// Reads all committed records of a topic that is to have these settings.
+    /// Reads the records of a topic that is to have these settings: the committed ones, then those from the first open transaction on.
     pub(super) async fn take(
         cluster: &Arc<Cluster>,
         topic: &Topic,
@@ -76,47 +78,75 @@ impl Census {
             now_ms: jiff::Timestamp::now().as_millisecond(),
             ttl_ms,
         };
-        let offsets = async |spec| {
+        let offsets = async |spec, committed| {
             let asked: Vec<_> = (0..partitions)
                 .map(|index| ((topic.name.clone(), index), spec))
                 .collect();
-            cluster.offsets(&asked, true).await
+            let offsets = cluster.offsets(&asked, committed).await?.into_values();
+            Ok::<Vec<i64>, ToolError>(offsets.map(|offset| offset.unwrap_or(0)).collect())
         };
-        let (starts, ends) = (offsets(OffsetSpec::Earliest).await?, offsets(OffsetSpec::Latest).await?);
-        let (mut positions, mut total) = (BTreeMap::new(), 0);
-        for ((partition, start), end) in starts.into_iter().zip(ends.into_values()) {
-            let (next, end) = (start.unwrap_or(0), end.unwrap_or(0));
-            if next < end {
-                total += end.abs_diff(next);
-                positions.insert(partition, Position { next, end: Some(end) });
-            }
-        }
-        let mut census = Census::default();
-        if positions.is_empty() {
-            return Ok(census);
-        }
-        let mut consumer = Consumer::start(cluster.clone(), positions, FetchOptions::default());
+        // In this order, a last stable offset is below the high watermark only if a transaction is open.
+        let starts = offsets(OffsetSpec::Earliest, true).await?;
+        let high = offsets(OffsetSpec::Latest, false).await?;
+        let stable = offsets(OffsetSpec::Latest, true).await?;
+        let spans = |from: &[i64], to: &[i64]| {
+            let spans = (0..partitions).zip(from.iter().copied().zip(to.iter().copied()));
+            spans.filter(|(_, (next, end))| next < end).collect::<Vec<_>>()
+        };
+        let (decided, undecided) = (spans(&starts, &stable), spans(&stable, &high));
+        let total: u64 = decided
+            .iter()
+            .chain(&undecided)
+            .map(|(_, (next, end))| end.abs_diff(*next))
+            .sum();
+        let mut census = Census {
+            has_open_transactions: !undecided.is_empty(),
+            ..Census::default()
+        };
         let progress = Progress::records(Some(total), total >= PROGRESS_FROM);
-        let (hasher, mut latest) = (RandomState::new(), HashMap::new());
+        let (hasher, mut latest) = (RandomState::new(), HashMap::<u64, Latest>::new());
         let (mut records, mut bytes) = (0, 0);
-        while !census.is_partial
-            && let Some(chunk) = consumer.next().await?
-        {
-            let partition = chunk.partition.1;
-            for (record, _) in &chunk.decoded.records {
-                match (record.key.as_deref(), record.value.as_deref()) {
-                    (Some(key), Some(value)) => {
-                        bytes += value.len() as u64;
-                        let checked = rules.check(partition, key, value, record);
-                        latest.insert(hasher.hash_one((partition, key)), checked);
-                    }
-                    (Some(key), None) => _ = latest.remove(&hasher.hash_one((partition, key))),
-                    (None, _) => census.invalid_keys += 1,
-                }
+        for (spans, committed) in [(decided, true), (undecided, false)] {
+            if spans.is_empty() {
+                continue;
             }
-            records += chunk.decoded.records.len() as u64;
-            progress.set(records, bytes);
-            census.is_partial = latest.len() >= MAX_KEYS;
+            let positions: BTreeMap<_, _> = spans
+                .into_iter()
+                .map(|(index, (next, end))| ((topic.name.clone(), index), Position { next, end: Some(end) }))
+                .collect();
+            let options = FetchOptions {
+                committed,
+                ..FetchOptions::default()
+            };
+            let mut consumer = Consumer::start(cluster.clone(), positions, options);
+            while !census.is_partial
+                && let Some(chunk) = consumer.next().await?
+            {
+                let partition = chunk.partition.1;
+                for (record, _) in &chunk.decoded.records {
+                    let Some(key) = record.key.as_deref() else {
+                        census.invalid_keys += 1;
+                        continue;
+                    };
+                    let hash = hasher.hash_one((partition, key));
+                    // A record that may still be aborted adds problems, but neither corrects nor deletes an earlier one.
+                    match record.value.as_deref() {
+                        Some(value) => {
+                            bytes += value.len() as u64;
+                            let checked = rules.check(partition, key, value, record);
+                            match latest.get_mut(&hash) {
+                                Some(earlier) if !committed => earlier.add(&checked),
+                                _ => _ = latest.insert(hash, checked),
+                            }
+                        }
+                        None if committed => _ = latest.remove(&hash),
+                        None => {}
+                    }
+                }
+                records += chunk.decoded.records.len() as u64;
+                progress.set(records, bytes);
+                census.is_partial = latest.len() >= MAX_KEYS;
+            }
         }
         progress.finish();
         latest.values().for_each(|latest| census.count(latest));
@@ -134,6 +164,16 @@ impl Census {
         self.expiring += u64::from(latest.expired == Some(false));
         self.invalid_expires += u64::from(latest.invalid_expires);
         self.past_ttl += u64::from(latest.past_ttl);
+    }
+}
+
+impl Latest {
+    /// Adds the problems of another record with the same key and partition.
+    fn add(&mut self, other: &Latest) {
+        self.invalid_value |= other.invalid_value;
+        self.expired = self.expired.max(other.expired);
+        self.invalid_expires |= other.invalid_expires;
+        self.past_ttl |= other.past_ttl;
     }
 }
 

@@ -36,6 +36,12 @@ pub(super) async fn assess(
         let warning = format!("only the first {} keys of {name} were checked", census.keys);
         impact.warnings.push(warning);
     }
+    if census.has_open_transactions {
+        impact.warnings.push(format!(
+            "{name} has open transactions: their records so far were checked, whether they commit or abort\n  list them with \
+             `weir transaction list --open`"
+        ));
+    }
     if let Some(ms) = lowered_ttl_ms.filter(|_| census.past_ttl > 0) {
         impact.warnings.push(format!(
             "kv.ttl.ms={ms} will delete {} of the {} rows of {name} at once: they were last written longer ago than that",
