@@ -66,6 +66,15 @@ fn collect<'f>(condition: &'f Condition, asked: &mut Vec<(&'f FieldPath, Option<
         Condition::All => {}
         Condition::Test { field, test } => asked.push((field, Some(test))),
         Condition::And(parts) | Condition::Or(parts) => parts.iter().for_each(|part| collect(part, asked)),
+        // `!= null` is true of the very rows that `= null` would be explained with.
+        Condition::Not(inner)
+            if matches!(
+                **inner,
+                Condition::Test {
+                    test: Test::Eq(Value::Null),
+                    ..
+                }
+            ) => {}
         Condition::Not(inner) => collect(inner, asked),
     }
 }
@@ -134,6 +143,9 @@ impl<'f> Probe<'f> {
                 _,
                 Some(Test::Lt(Value::Null) | Test::Lte(Value::Null) | Test::Gt(Value::Null) | Test::Gte(Value::Null)),
             ) => "nothing is less or greater than null: use `is null` or `is not null`".to_owned(),
+            (_, Some(Test::Eq(Value::Null))) => {
+                "`= null` means `is null`, and finds only rows in which the field is null or missing".to_owned()
+            }
             (Found::Other, _) => format!("name a field inside it, as in {field}.name"),
             (Found::List(elements), _) if elements == &[Found::Other] => {
                 "conditions and indexes do not look into these elements: store the values in a list of their own"
@@ -156,7 +168,8 @@ fn can_pass(test: Option<&Test>, found: &Found<'_>) -> bool {
     let is_single = |found: &Found<'_>| matches!(found, Found::Bool(_) | Found::Number(_) | Found::Text(_));
     match test {
         None => is_single(found) || has(&is_single),
-        Some(Test::IsNull | Test::Eq(Value::Null)) => true,
+        Some(Test::IsNull) => true,
+        Some(Test::Eq(Value::Null)) => *found == Found::Null,
         Some(Test::Eq(value) | Test::Lt(value) | Test::Lte(value) | Test::Gt(value) | Test::Gte(value)) => {
             is_single(found) && is_like(found, value)
         }
@@ -219,6 +232,7 @@ mod tests {
             ("home.zip = 150", "`home.zip` is text", "quotes"),
             ("on = 'true'", "`on` is a boolean", "quotes"),
             ("age > null", "`age` is a number", "is not null"),
+            ("age = null", "`age` is a number", "null or missing"),
         ] {
             let warning = warning(condition).expect(condition);
             assert!(
@@ -233,6 +247,7 @@ mod tests {
         for condition in [
             "name = 'Bo' and age > 99 and on = false and home.zip starts with '9'",
             "tags has 'x' and tags contains 'x' and tags matches 'x' and ids has 8 and none has 1",
+            "age is null and age != null and gone != null",
             "gone is null and gone = null and gone in (1, null) and gone in () and age in ('x', 1)",
         ] {
             assert_eq!(warning(condition), None, "{condition}");
