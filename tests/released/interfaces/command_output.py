@@ -7,7 +7,7 @@ from harness import AUTHORIZER, Sandbox, wait_for
 
 from . import shapes, workload
 
-# Each script runs in order: later lines use what earlier ones created.
+# Each script runs in order: later lines use what earlier ones created. The user is deleted late, so that backups have a note.
 RUNNING = """
 topic create spare --config min.insync.replicas=2
 topic list
@@ -41,7 +41,6 @@ transaction abort tx --yes
 user add ann
 user passwd ann
 user list
-user delete ann --yes
 acl allow ann read topic:orders
 acl deny ann write topic:orders
 acl list
@@ -65,6 +64,7 @@ backup list backups
 backup verify backups
 backup prune backups --keep 1
 restore backups --data-dir restored
+user delete ann --yes
 bench produce --seconds 1 --max-mib 1 --partitions 1
 link create old --bootstrap {source} --topics remote --groups *
 """
