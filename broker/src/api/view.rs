@@ -37,6 +37,9 @@ pub(super) fn describe<R>(context: &Context, request: &Request, describe: impl F
         node_id: config.node_id,
         astray: &request.connection.astray,
         cluster: context.cluster.as_deref(),
+        stopped: (image.brokers().map(|broker| broker.id))
+            .filter(|id| context.cluster.is_some() && context.node.has_stopped(*id))
+            .collect(),
     };
     let controller = match context.node.metadata_partition().leader_epoch() {
         Some(_) => Some(config.node_id),
@@ -68,6 +71,8 @@ struct LocalLeaders<'a> {
     node_id: i32,
     astray: &'a Astray,
     cluster: Option<&'a Cluster>,
+    /// The brokers whose processes have ended.
+    stopped: Vec<i32>,
 }
 
 impl PartitionLeaders for LocalLeaders<'_> {
@@ -123,6 +128,10 @@ impl PartitionLeaders for LocalLeaders<'_> {
             told = 0;
         }
         leaders.truncate(told);
+        // Naming it would put it back into the list of brokers.
+        for last in leaders.iter_mut().filter(|it| self.stopped.contains(&it.leader)) {
+            *last = no_leader(last.epoch);
+        }
         for index in self.astray.take(topic.id, Instant::now()) {
             if let Some(other) = leaders.get_mut(index as usize).filter(|it| it.leader != self.node_id) {
                 *other = no_leader(other.epoch);
@@ -140,7 +149,7 @@ impl PartitionLeaders for LocalLeaders<'_> {
     }
 
     fn has_stopped(&self, broker: i32) -> bool {
-        self.node.has_stopped(broker)
+        self.stopped.contains(&broker)
     }
 }
 

@@ -220,11 +220,14 @@ fn a_stopped_broker_leaves_the_metadata_before_its_session_expires() {
     let mut cluster = Cluster::start(3, |_| vec![("broker.session.timeout.ms", "600000".to_owned())]);
     let await_brokers = |cluster: &Cluster, expected: &[i32]| {
         cluster.await_that("Metadata lists the brokers that run", || {
-            let brokers = cluster.connect(1).call(&MetadataRequest::default()).unwrap().brokers;
+            let request = MetadataRequest::default().with_topics(None);
+            let brokers = cluster.connect(1).call(&request).unwrap().brokers;
             let ids: BTreeSet<_> = brokers.iter().map(|broker| broker.node_id.0).collect();
             ids.iter().eq(expected).then_some(()).ok_or(format!("{ids:?}"))
         });
     };
+    // It is the last leader of a partition that gets no other one.
+    create(&cluster, "single", 3, 1, &[]);
     cluster.await_whole();
     cluster.end(3);
     await_brokers(&cluster, &[1, 2]);
