@@ -53,13 +53,23 @@ def other_tables(database: Database) -> str:
                   ("whole_all", "of_whole", partitioned("whole") + child("of_whole", references("whole"))),
                   ("base", "heir", parent("base") + child("heir", ") inherits (base")),
                   ("ruling", "ruled", parent("ruling") + child("ruled") + "create rule too as on delete to ruling do also delete from ruled"),
+                  ("cutting", "cut", parent("cutting") + child("cut") + _trigger(database, "cutting", "truncate cut")),
                   ("stubborn", "stubborn", parent("stubborn") + "create rule never as on delete to stubborn do instead nothing")]
         database.ask(partitioned("harmless"))
     else:
         database.ask(parent("harmless"))
+    if database.name == "sqlite":
+        for module, columns, values in (("fts5", "id", "(1), (2)"), ("fts4", "id", "(1), (2)"), ("rtree", "id, x, y", "(1, 0, 0), (2, 0, 0)")):
+            cases.append((f"of_{module}", module, parent(f"of_{module}") + f"create virtual table {module} using {module}({columns});"
+                          f"insert into {module} values {values};" + _trigger(database, f"of_{module}", f"delete from {module}")))
+        # A full-text index of the table itself stores no rows.
+        database.ask("create virtual table words using fts5(id, content=searched);" + parent("searched")
+                     + "insert into words (words) values ('rebuild');"
+                     + _trigger(database, "searched", "insert into words (words, rowid, id) values ('delete', old.rowid, old.id)"))
+        replace("searched", 0)
     for table, other, sql in cases:
         database.ask(sql)
-        has(replace(table), "to empty it", "no row was written")
+        has(replace(table), "to empty it", "no row was written", *([f'"{other}"'] if other in ("cut", "fts5", "fts4", "rtree") else []))
         same(database.ask(f"select id from {other} order by id"), [["1"], ["2"]])
     database.ask("create table audit (id int);" + _trigger(database, "harmless", "insert into audit values (old.id)"))
     replace("harmless", 0)
@@ -148,6 +158,48 @@ def changed_values(database: Database) -> str:
         told = said("kv", "export", name, address, "--table", f"narrow{at}", status=int(at >= len(rounded)))
         has(told, "may round or cut" if at < len(rounded) else "no row was written")
     return f"{len(rounded)} rounded, {len(refused[database.name])} refused"
+
+
+def large_rows(database: Database) -> str:
+    """A row above the record limit is refused by its key or position, and never loaded."""
+    name, limit = f"{database.name}-large", "exceeds the limit of 16777216 bytes"
+
+    def text(megabytes: int) -> str:
+        return f"printf('%.*c', {megabytes}000000, 'x')" if database.name == "sqlite" else f"repeat('x', {megabytes}000000)"
+
+    def refusal(table: str, *options: str) -> str:
+        done = subprocess.run(["prlimit", f"--data={128 << 20}", tool.BINARY, "kv", "import", name, database.address(), "--table", table,
+                               "--key", "id", *options], capture_output=True, text=True, timeout=SECONDS)
+        assert done.returncode == 1, done.stderr
+        return done.stderr
+
+    long = "longtext" if database.name == "mariadb" else "text"
+    columns = [f"c{at}" for at in range(10)]
+    database.ask(f"create table wide (id {long}, n int, {', '.join(f'{it} {long}' for it in columns)});"
+                 "insert into wide (id, n) values ('small', 1), ('large', 2);"
+                 f"update wide set {', '.join(f'{it} = {text(15)}' for it in columns)} where n = 2")
+    has(refusal("wide"), f'the row "large" {limit}', "max.message.bytes")
+    has(refusal("wide", "--follow", "--changed", "n"), f'the row "large" {limit}')
+    database.ask(f"update wide set id = c0, {', '.join(f'{it} = null' for it in columns[2:])} where n = 2")
+    has(refusal("wide"), f"row number 2 {limit}")
+    database.ask("update wide set id = 'large' where n = 2")
+    has(said("kv", "import", name, database.address(), "--table", "wide", "--key", "id", "--config", "max.message.bytes=40000000", "--dry-run"),
+        "would import 2 rows")
+    if database.name != "mariadb":
+        database.ask(f"update wide set c0 = {text(150)} where n = 2")
+        has(refusal("wide"), f'the row "large" {limit}')
+    database.ask("drop table wide")
+    return "one large cell, many cells, a large key"
+
+
+def endless_value() -> str:
+    """`kv put` stops reading its standard input at the record limit."""
+    with open("/dev/zero", "rb") as zeros:
+        done = subprocess.run(["prlimit", f"--data={512 << 20}", tool.BINARY, "kv", "put", "endless", "key"], stdin=zeros,
+                              capture_output=True, text=True, timeout=SECONDS)
+    same(done.returncode, 1)
+    has(done.stderr, "standard input exceeds the limit of 134217728 bytes")
+    return "refused at 128 MiB"
 
 
 def hidden_rows(database: Server) -> str:

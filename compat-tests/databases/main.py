@@ -20,7 +20,7 @@ import tool
 from servers import PASSWORD, Database, MariaDb, Postgres, Sqlite
 
 OF_EACH = [once.there_and_back, once.their_types, once.their_table, following.exactly_once, following.later_rows, following.polling,
-           guards.other_tables, guards.colliding_keys, guards.changed_values]
+           guards.other_tables, guards.colliding_keys, guards.changed_values, guards.large_rows]
 OF_SERVERS = [guards.hidden_rows, guards.certificates]
 
 
@@ -71,6 +71,7 @@ def main() -> None:
         for future in [pool.submit(run_on, "sqlite", lambda _: Sqlite()),
                        pool.submit(run_on, "postgres", lambda stack: Postgres(stack, Path(unpacked))),
                        pool.submit(run_on, "mariadb", lambda stack: MariaDb(stack, Path(unpacked))),
+                       pool.submit(run_alone, guards.endless_value),
                        pool.submit(run_alone, following.broker_lost)]:
             future.result()
 

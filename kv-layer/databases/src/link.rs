@@ -25,6 +25,8 @@ const PATIENCE: Duration = Duration::from_secs(600);
 /// A connection that was not used for so long is not trusted: the servers are told to end it after twice that, so that a writer who
 /// hangs does not keep his locks.
 const IDLE: Duration = Duration::from_secs(60);
+/// Rows that SQLite's thread reads ahead. Each can be as large as an import's record limit.
+const SQLITE_ROWS_AHEAD: usize = 8;
 const POSTGRES_SESSION: &str = "SET TIME ZONE 'UTC'; SET idle_in_transaction_session_timeout = '120s'";
 /// With this a statement fails if a policy would hide rows from it, unless the address's `options` ask for the policies.
 const POSTGRES_ALL_ROWS: &str =
@@ -169,6 +171,7 @@ impl Wire {
                         .filename(path)
                         .read_only(access == Access::Read)
                         .create_if_missing(access == Access::Write)
+                        .row_buffer_size(SQLITE_ROWS_AHEAD)
                         .busy_timeout(CONNECT_PATIENCE);
                     Wire::Sqlite(SqliteConnection::connect_with(&options).await?)
                 }

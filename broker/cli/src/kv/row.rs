@@ -4,6 +4,7 @@ use std::io::{Read, Write};
 
 use axum::http::{HeaderMap, HeaderValue, Method, header};
 use clap::Args;
+use files::pieces::RecordLimit;
 use jiff::{Span, Zoned};
 use model::Revision;
 
@@ -11,6 +12,9 @@ use super::TableArgs;
 use crate::cluster_args::ClusterArgs;
 use crate::door::{self, Asked, Door};
 use crate::error::ToolError;
+
+/// Up to this size, the buffer for standard input grows as needed.
+const SMALL_VALUE_BYTES: u64 = 4 << 20;
 
 #[derive(Debug, Args)]
 pub(super) struct GetArgs {
@@ -86,12 +90,7 @@ pub(super) async fn put(args: &PutArgs) -> Result<(), ToolError> {
     path.extend(args.ttl.map(|ttl| format!("?ttl={ttl}")));
     let value = match &args.value {
         Some(value) => value.clone().into_bytes(),
-        None => {
-            let mut value = Vec::new();
-            let read = std::io::stdin().read_to_end(&mut value);
-            read.map_err(|problem| ToolError::Failed(format!("cannot read standard input: {problem}")))?;
-            value
-        }
+        None => read_value()?,
     };
     let mut headers = if_match(args.if_revision);
     if args.if_absent {
@@ -138,6 +137,26 @@ pub(super) fn seconds(text: &str) -> Result<u64, String> {
     let span: Span = text.parse().map_err(|_| expected())?;
     let end = now.checked_add(span).map_err(|_| expected())?;
     u64::try_from(end.timestamp().as_second() - now.timestamp().as_second()).map_err(|_| expected())
+}
+
+/// Reads standard input, up to the record limit of any topic.
+fn read_value() -> Result<Vec<u8>, ToolError> {
+    let (limit, mut value) = (RecordLimit::default(), Vec::new());
+    let mut input = std::io::stdin().take(limit.bytes() as u64 + 1);
+    let mut read = || {
+        // A large value gets its whole buffer at once: repeated doubling would take four times the limit.
+        if input.by_ref().take(SMALL_VALUE_BYTES).read_to_end(&mut value)? as u64 == SMALL_VALUE_BYTES {
+            value.try_reserve_exact(input.limit() as usize)?;
+            input.read_to_end(&mut value)?;
+        }
+        std::io::Result::Ok(())
+    };
+    read().map_err(|problem| ToolError::Failed(format!("cannot read standard input: {problem}")))?;
+    if value.len() > limit.bytes() {
+        let advice = "it is stored as one row; to load many rows, use `weir kv import`";
+        return Err(ToolError::Failed(limit.exceeded("standard input", advice)));
+    }
+    Ok(value)
 }
 
 fn if_match(revision: Option<Revision>) -> HeaderMap {

@@ -16,8 +16,17 @@ use crate::{Error, Result, Theirs};
 const POSTGRES_COUNTERS: &str = "SELECT oid::regclass::text, pg_stat_get_xact_tuples_deleted(oid)::text, \
     pg_stat_get_xact_tuples_updated(oid)::text FROM pg_class WHERE relkind = 'r' AND oid NOT IN (SELECT oid FROM storage) \
     AND pg_stat_get_xact_tuples_deleted(oid) + pg_stat_get_xact_tuples_updated(oid) > 0";
-/// The tables that a trigger could delete from. Full-text indexes and other virtual tables are derived data.
-const SQLITE_OTHERS: &str = "SELECT name FROM pragma_table_list WHERE schema = 'main' AND type = 'table' \
+/// The data file of each other table. TRUNCATE counts no deletions, but it replaces that file.
+const POSTGRES_FILES: &str = "SELECT oid::regclass::text, relfilenode::text FROM pg_class \
+    WHERE relkind = 'r' AND oid NOT IN (SELECT oid FROM storage)";
+/// Excludes the files that other sessions have replaced meanwhile.
+const POSTGRES_LOCKED: &str =
+    "AND oid IN (SELECT relation FROM pg_locks WHERE pid = pg_backend_pid() AND mode = 'AccessExclusiveLock')";
+/// The tables that a trigger could delete from, each with the table that stores its rows: for a full-text table or an R-tree, a shadow
+/// table. A full-text index with external or no content stores no rows.
+const SQLITE_OTHERS: &str = "SELECT iif(type = 'shadow', substr(name, 1, length(name) - iif(name GLOB '*_rowid', 6, 8)), name), name \
+    FROM pragma_table_list WHERE schema = 'main' \
+    AND (type = 'table' OR type = 'shadow' AND (name GLOB '*_content' OR name GLOB '*_rowid')) \
     AND name <> ?1 COLLATE NOCASE AND EXISTS (SELECT 1 FROM sqlite_schema WHERE type = 'trigger' AND tbl_name = ?1 COLLATE NOCASE)";
 const MYSQL_COUNTERS: &str =
     "SHOW SESSION STATUS WHERE variable_name IN ('Handler_delete', 'Handler_update', 'Handler_write')";
@@ -60,7 +69,14 @@ pub(super) async fn empty(link: &mut Link, theirs: &Theirs, table: &Table) -> Re
 
 async fn empty_measured(link: &mut Link, theirs: &Theirs) -> Result<BTreeSet<String>> {
     let before = of_other_tables(link, theirs).await?;
+    let files = data_files(link, theirs, "").await?;
     link.command(&format!("DELETE FROM {}", theirs.sql())).await?;
+    for (name, file) in data_files(link, theirs, POSTGRES_LOCKED).await? {
+        if files.get(&name).is_some_and(|before| *before != file) {
+            let name = listed([name]);
+            return Err(refusal(&format!("would truncate {name}, by a trigger or a rule")));
+        }
+    }
     let mut notes = BTreeSet::new();
     for (name, after) in of_other_tables(link, theirs).await? {
         let written = after.since(before.get(&name).copied().unwrap_or_default());
@@ -79,6 +95,17 @@ async fn empty_measured(link: &mut Link, theirs: &Theirs) -> Result<BTreeSet<Str
     Ok(notes)
 }
 
+/// The data files of PostgreSQL's other tables, by table name. SQLite has no TRUNCATE.
+async fn data_files(link: &mut Link, theirs: &Theirs, filter: &str) -> Result<BTreeMap<String, i64>> {
+    if link.dialect != Dialect::Postgres {
+        return Ok(BTreeMap::new());
+    }
+    let sql = format!("{POSTGRES_STORAGE} {POSTGRES_FILES} {filter}");
+    let rows = link.ask(&sql, &[catalog::parameter(theirs)]).await?;
+    let file = |row: &Vec<Cell>| Some((row.first()?.text().to_owned(), row.get(1)?.whole()));
+    Ok(rows.iter().filter_map(file).collect())
+}
+
 async fn of_other_tables(link: &mut Link, theirs: &Theirs) -> Result<BTreeMap<String, Counters>> {
     let (name, mut tables) = ([catalog::parameter(theirs)], BTreeMap::new());
     if link.dialect == Dialect::Postgres {
@@ -93,8 +120,9 @@ async fn of_other_tables(link: &mut Link, theirs: &Theirs) -> Result<BTreeMap<St
         }
         return Ok(tables);
     }
-    for name in link.ask(SQLITE_OTHERS, &name).await?.iter().flatten() {
-        let count = format!("SELECT count(*) FROM {}", link.dialect.quote(name.text()));
+    for row in link.ask(SQLITE_OTHERS, &name).await? {
+        let [name, storage] = &row[..] else { continue };
+        let count = format!("SELECT count(*) FROM {}", link.dialect.quote(storage.text()));
         let count: i64 = link.ask(&count, &[]).await?.iter().flatten().map(Cell::whole).sum();
         tables.entry(name.text().to_owned()).or_default().deleted = -count;
     }

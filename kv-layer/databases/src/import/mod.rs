@@ -6,6 +6,7 @@ mod object;
 mod query;
 
 use files::columns::{EXPIRES, KEY, VALUE};
+use files::pieces::RecordLimit;
 use files::{At, Destination, Intake, Read, Reading, quoted};
 
 use crate::catalog::Table;
@@ -33,7 +34,7 @@ impl Source {
     /// Reads and checks all rows, as they are at one moment.
     pub async fn read(&mut self, reading: Reading) -> Result<Read> {
         let table = self.describe().await?;
-        self.select(&table, query::all(&table), &[], reading).await
+        self.select(&table, "", &[], reading).await
     }
 
     /// The same for those within reach by a column; and how far that column was before they were read.
@@ -42,8 +43,8 @@ impl Source {
         let at = table.named(column, "--changed")?;
         let highest = self.link.ask(&query::highest(&table, at)?, &[]).await?;
         let highest = highest.into_iter().flatten().find(|cell| *cell != Cell::Null);
-        let (sql, cells) = query::within(&table, at, reach);
-        Ok((highest.map(Mark), self.select(&table, sql, &cells, reading).await?))
+        let (filter, cells) = query::within(&table, at, reach);
+        Ok((highest.map(Mark), self.select(&table, &filter, &cells, reading).await?))
     }
 
     async fn describe(&mut self) -> Result<Table> {
@@ -53,18 +54,29 @@ impl Source {
         table.ok_or_else(|| Error::Wrong(advice.to_owned()))
     }
 
-    async fn select(&mut self, table: &Table, sql: String, cells: &[Cell], mut reading: Reading) -> Result<Read> {
+    async fn select(&mut self, table: &Table, filter: &str, cells: &[Cell], mut reading: Reading) -> Result<Read> {
         let key = table.key(&reading.keys)?;
         complete(&mut reading, table, &key);
+        let limit = record_limit(&reading);
+        let sql = format!("{} {filter}", query::all(table, &key, limit.bytes()));
         let (mut intake, mut number) = (Intake::new(&reading)?, 0);
         let are_bytes: Vec<_> = table.columns.iter().map(|it| it.kind == Kind::Bytes).collect();
-        let mut take = |row: Vec<Cell>| {
+        let mut take = |mut row: Vec<Cell>| {
             number += 1;
-            let taken = intake.take(At::Row(number), object::of(table, &row).as_bytes());
+            let fits = row.pop().is_some_and(|fits| fits != Cell::Null);
+            let object = fits.then(|| object::of(table, &row));
+            let Some(object) = object.filter(|object| object.len() <= limit.bytes()) else {
+                let name = match key.iter().any(|at| row.get(*at) == Some(&Cell::Null)) {
+                    true => format!("row number {number}"),
+                    false => row_name(table, &row, &key),
+                };
+                let advice = "shorten it, or import a view without it";
+                return Err(Error::Wrong(limit.exceeded(&name, advice)));
+            };
+            let taken = intake.take(At::Row(number), object.as_bytes());
             taken.map_err(|problem| match problem {
                 files::Error::Row { problem, .. } => {
-                    let key: Vec<_> = key.iter().map(|at| object::shown(table, &row, *at)).collect();
-                    Error::Wrong(format!("the row {}: {problem}", quoted(key.join("/"))))
+                    Error::Wrong(format!("{}: {problem}", row_name(table, &row, &key)))
                 }
                 other => other.into(),
             })
@@ -72,6 +84,19 @@ impl Source {
         self.link.each(&sql, cells, &are_bytes, &mut take).await?;
         Ok(intake.finish())
     }
+}
+
+/// The same limit as for a record in a file.
+fn record_limit(reading: &Reading) -> RecordLimit {
+    let (Destination::Existing(settings) | Destination::New(settings)) = &reading.destination;
+    let max_message_bytes = settings.get("max.message.bytes").and_then(|it| it.parse().ok());
+    RecordLimit::for_topic(max_message_bytes.unwrap_or(0))
+}
+
+/// Names a row by its key, for a message.
+fn row_name(table: &Table, row: &[Cell], key: &[usize]) -> String {
+    let key: Vec<_> = key.iter().map(|at| object::shown(table, row, *at)).collect();
+    format!("the row {}", quoted(key.join("/")))
 }
 
 /// Adds what the table says of itself: its key, and for a new table what keys and values are.

@@ -16,7 +16,7 @@ pub(super) fn of(table: &Table, row: &[Cell]) -> String {
     let exact = rest.and_then(|rest| Field::all(rest.text().as_bytes()));
     let exact = exact.iter().flatten();
     let exact: HashMap<_, _> = exact.filter_map(|field| Some((field.name()?, field.value))).collect();
-    let mut fields = Vec::new();
+    let mut object = String::from("{");
     for (column, cell) in table.columns.iter().zip(row) {
         if rest.is_some() && *cell == Cell::Null {
             continue;
@@ -31,9 +31,12 @@ pub(super) fn of(table: &Table, row: &[Cell]) -> String {
         let json = exact
             .filter(|exact| stands_for(&json, exact, column.kind, table))
             .unwrap_or(&json);
-        fields.push(format!("{}:{json}", json_text(name)));
+        let (comma, name) = (if object.len() > 1 { "," } else { "" }, json_text(name));
+        // With room for the closing brace, which would otherwise double a large buffer.
+        object.reserve(name.len() + json.len() + 3);
+        object.extend([comma, &name, ":", json]);
     }
-    format!("{{{}}}", fields.join(","))
+    object + "}"
 }
 
 /// What a row has in a column, for a message.

@@ -9,16 +9,36 @@ use crate::kind::Kind;
 use crate::value::Cell;
 use crate::{Error, Result};
 
-/// All rows.
-pub(super) fn all(table: &Table) -> String {
-    let columns: Vec<_> = (0..table.columns.len()).map(|at| selected(table, at)).collect();
-    format!("SELECT {} FROM {}", columns.join(", "), table.sql)
+/// A row that exceeds the limit keeps key columns up to this size, for the error message.
+const MAX_SHOWN_KEY_BYTES: usize = 4096;
+
+/// All rows, with one more column at the end. It is NULL if the row's values exceed `limit` bytes; the database then withholds them,
+/// because the drivers buffer whole rows. The join makes it measure each row once, in the same scan.
+pub(super) fn all(table: &Table, key: &[usize], limit: usize) -> String {
+    let sizes: Vec<_> = (0..table.columns.len()).map(|at| size(table, at)).collect();
+    let column = |(at, size): (usize, &Option<String>)| {
+        let value = selected(table, at);
+        match size {
+            None => value,
+            Some(size) if key.contains(&at) => {
+                format!("CASE WHEN weir_row_fits IS NOT NULL OR {size} <= {MAX_SHOWN_KEY_BYTES} THEN {value} END")
+            }
+            Some(_) => format!("CASE WHEN weir_row_fits IS NOT NULL THEN {value} END"),
+        }
+    };
+    let columns: Vec<_> = sizes.iter().enumerate().map(column).collect();
+    let total = sum(&sizes.into_iter().flatten().collect::<Vec<_>>());
+    format!(
+        "SELECT {}, weir_row_fits FROM {} LEFT JOIN (SELECT 'yes' AS weir_row_fits) weir_row_limit ON {total} <= {limit}",
+        columns.join(", "),
+        table.sql
+    )
 }
 
-/// The rows within reach by a column, and those that have NULL there.
+/// The WHERE clause for the rows within reach by a column, and those that have NULL there.
 pub(super) fn within(table: &Table, at: usize, reach: &Reach) -> (String, Vec<Cell>) {
     let (sign, mark) = match reach {
-        Reach::All => return (all(table), Vec::new()),
+        Reach::All => return (String::new(), Vec::new()),
         Reach::From(mark) => (">=", mark),
         Reach::After(mark) => (">", mark),
     };
@@ -30,7 +50,7 @@ pub(super) fn within(table: &Table, at: usize, reach: &Reach) -> (String, Vec<Ce
         (Dialect::MySql, Kind::Decimal { scale, .. }) => format!("CAST(? AS DECIMAL(65,{scale}))"),
         (Dialect::MySql, _) => "CAST(? AS SIGNED)".to_owned(),
     };
-    let sql = format!("{} WHERE {name} {sign} {bound} OR {name} IS NULL", all(table));
+    let sql = format!("WHERE {name} {sign} {bound} OR {name} IS NULL");
     (sql, vec![mark.0.clone()])
 }
 
@@ -64,6 +84,31 @@ pub(super) fn highest(table: &Table, at: usize) -> Result<String> {
         Dialect::MySql => format!("CAST(max({name}) AS CHAR)"),
     };
     Ok(format!("SELECT {highest} FROM {} WHERE {is_past}", table.sql))
+}
+
+/// An expression for the bytes of a value, unless its type is always short. SQLite computes it without loading the value.
+fn size(table: &Table, at: usize) -> Option<String> {
+    let is_long = matches!(
+        table.columns[at].kind,
+        Kind::Text | Kind::Bytes | Kind::Json | Kind::Other
+    );
+    match table.dialect {
+        Dialect::Postgres | Dialect::MySql if !is_long => None,
+        Dialect::Postgres => Some(format!("COALESCE(octet_length({})::bigint, 0)", selected(table, at))),
+        _ => Some(format!("COALESCE(octet_length({}), 0)", table.quoted(at))),
+    }
+}
+
+/// A balanced sum, because databases limit the depth of an expression.
+fn sum(terms: &[String]) -> String {
+    match terms {
+        [] => "0".to_owned(),
+        [term] => term.clone(),
+        _ => {
+            let (left, right) = terms.split_at(terms.len() / 2);
+            format!("({} + {})", sum(left), sum(right))
+        }
+    }
 }
 
 fn selected(table: &Table, at: usize) -> String {
