@@ -45,7 +45,9 @@ impl TheirTable {
         }
         let password = std::env::var(PASSWORD).ok().filter(|it| !it.is_empty());
         match Address::named(place, password.as_deref()).map_err(|problem| usage(&problem))? {
-            Some(_) if given.of_files => Err(usage(&"--format, --text and --separator are for files: leave them out")),
+            Some(_) if given.of_files => Err(usage(
+                &"--format, --text, --decimal and --separator are for files: leave them out",
+            )),
             Some(address) => {
                 let theirs = address.table(self.schema.as_deref(), self.their_table.as_deref().unwrap_or(table));
                 theirs.map(Some).map_err(|problem| usage(&problem))
