@@ -32,8 +32,14 @@ def produce_code(cluster: Cluster, topic: str, key: bytes | None, value: bytes |
     """The error code of producing one record, 0 for none."""
     codes: list[int] = []
     producer = cluster.producer(message_timeout_ms=20_000, topic_metadata_propagation_max_ms=1000)
-    producer.produce(topic, key=key, value=value,
-                     on_delivery=lambda error, _: codes.append(error.code() if error else 0), **options)
+    try:
+        producer.produce(topic, key=key, value=value,
+                         on_delivery=lambda error, _: codes.append(error.code() if error else 0), **options)
+    except KafkaException as problem:
+        # librdkafka refuses an unknown partition at once if it already has the topic's metadata.
+        if problem.args[0].code() != KafkaError._UNKNOWN_PARTITION:
+            raise
+        return KafkaError._UNKNOWN_PARTITION
     producer.flush(PATIENCE_SECONDS)
     equal(1, len(codes), "answers")
     return codes[0]
