@@ -153,11 +153,15 @@ fn leader_elsewhere<M: Machine>(context: &Context, of: Of<M>, key: &str) -> Opti
     (node_id != context.config.load().node_id).then_some(Server { node_id, is_believed })
 }
 
-/// Whether the partition of this key has had a leader, and this node is not its next one yet. That can take any time.
-fn is_in_election<M: Machine>(context: &Context, of: Of<M>, key: &str) -> bool {
-    let (image, topics) = (context.node.image(), context.node.topics());
-    let partition = || topics.partition_by_id(image.topic(M::TOPIC)?.id, of(context).partition_of(key)?);
-    context.cluster.is_some() && partition().is_some_and(|it| it.made_at().is_none() && it.leader_epoch().is_none())
+/// Whether too few replicas of this key's partition run to elect a leader. An election is waited for, because librdkafka retries
+/// only a few times.
+fn lacks_majority<M: Machine>(context: &Context, of: Of<M>, key: &str) -> bool {
+    let image = context.node.image();
+    let partition = || image.topic(M::TOPIC)?.partition(of(context).partition_of(key)?);
+    partition().is_some_and(|partition| {
+        let running = partition.replicas.iter().filter(|id| !context.node.has_stopped(**id));
+        2 * running.count() <= partition.replicas.len()
+    })
 }
 
 /// Makes the topic if it is not there, and waits until the partitions of these keys take batches.
@@ -180,7 +184,7 @@ async fn make_ready<M: Machine>(context: &Context, of: Of<M>, request: &Request,
             return;
         }
     }
-    for key in keys.iter().filter(|key| !is_in_election(context, of, key)) {
+    for key in keys.iter().filter(|key| !lacks_majority(context, of, key)) {
         if let Ok(coordinator) = of(context).find(key) {
             // An error: it never will. That is answered.
             let _ = coordinator.writable().await;

@@ -128,9 +128,13 @@ impl PartitionLeaders for LocalLeaders<'_> {
             told = 0;
         }
         leaders.truncate(told);
-        // Naming it would put it back into the list of brokers.
-        for last in leaders.iter_mut().filter(|it| self.stopped.contains(&it.leader)) {
-            *last = no_leader(last.epoch);
+        // Naming a stopped leader keeps it in the list of brokers. That is wanted while its successor is being elected: librdkafka's
+        // `send_offsets_to_transaction` can hang if its coordinator leaves the list before there is a new one.
+        for (last, partition) in leaders.iter_mut().zip(&topic.partitions) {
+            let running = || partition.replicas.iter().filter(|id| !self.stopped.contains(id));
+            if self.stopped.contains(&last.leader) && 2 * running().count() <= partition.replicas.len() {
+                *last = no_leader(last.epoch);
+            }
         }
         for index in self.astray.take(topic.id, Instant::now()) {
             if let Some(other) = leaders.get_mut(index as usize).filter(|it| it.leader != self.node_id) {
