@@ -38,7 +38,7 @@ pub(super) fn describe<R>(context: &Context, request: &Request, describe: impl F
         astray: &request.connection.astray,
         cluster: context.cluster.as_deref(),
         stopped: (image.brokers().map(|broker| broker.id))
-            .filter(|id| context.cluster.is_some() && context.node.has_stopped(*id))
+            .filter(|id| context.cluster.as_ref().is_some_and(|cluster| cluster.has_left(*id)))
             .collect(),
     };
     let controller = match context.node.metadata_partition().leader_epoch() {
@@ -71,7 +71,7 @@ struct LocalLeaders<'a> {
     node_id: i32,
     astray: &'a Astray,
     cluster: Option<&'a Cluster>,
-    /// The brokers whose processes have ended.
+    /// The brokers that are no longer named to clients, although they may not be fenced yet.
     stopped: Vec<i32>,
 }
 
@@ -128,13 +128,9 @@ impl PartitionLeaders for LocalLeaders<'_> {
             told = 0;
         }
         leaders.truncate(told);
-        // Naming a stopped leader keeps it in the list of brokers. That is wanted while its successor is being elected: librdkafka's
-        // `send_offsets_to_transaction` can hang if its coordinator leaves the list before there is a new one.
-        for (last, partition) in leaders.iter_mut().zip(&topic.partitions) {
-            let running = || partition.replicas.iter().filter(|id| !self.stopped.contains(id));
-            if self.stopped.contains(&last.leader) && 2 * running().count() <= partition.replicas.len() {
-                *last = no_leader(last.epoch);
-            }
+        // Naming it would put it back into the list of brokers.
+        for last in leaders.iter_mut().filter(|it| self.stopped.contains(&it.leader)) {
+            *last = no_leader(last.epoch);
         }
         for index in self.astray.take(topic.id, Instant::now()) {
             if let Some(other) = leaders.get_mut(index as usize).filter(|it| it.leader != self.node_id) {

@@ -23,6 +23,7 @@ use node::metadata::record::Directory;
 use node::{DataDirError, Node};
 use parking_lot::{Condvar, Mutex};
 use security::tls::TlsError;
+use storage::journal::GroupId;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use uuid::Uuid;
@@ -133,6 +134,8 @@ pub struct Cluster {
     /// Where the other nodes listen, as far as the list or they themselves have said it.
     addresses: Mutex<BTreeMap<i32, HostPort>>,
     streams: Streams,
+    /// The nodes whose last process ended while it led a partition that others could have taken over.
+    crashed_leaders: Mutex<BTreeSet<i32>>,
     pub(super) relayed: Relayed,
     pub(super) transfers: files::Transfers,
     runtime: Handle,
@@ -195,6 +198,7 @@ impl Cluster {
             partitions_at_start: OnceLock::new(),
             addresses: Mutex::new(known.collect()),
             streams: Streams::default(),
+            crashed_leaders: Mutex::default(),
             relayed: Relayed::default(),
             transfers: files::Transfers::default(),
             runtime: Handle::current(),
@@ -354,6 +358,28 @@ impl Cluster {
 
     pub(super) fn node(&self) -> Option<Arc<Node>> {
         self.node.get().cloned()
+    }
+
+    /// Whether a broker's process has ended, and it can leave Metadata before it is fenced. A crashed leader stays until then, as in
+    /// Kafka: librdkafka's `send_offsets_to_transaction` can hang if its coordinator leaves while it looks for the next one.
+    pub(crate) fn has_left(&self, node_id: i32) -> bool {
+        self.node().is_some_and(|node| node.has_stopped(node_id)) && !self.crashed_leaders.lock().contains(&node_id)
+    }
+
+    /// Notes whether a node that has just died had handed over its leaderships.
+    pub(super) fn note_death(&self, node: &Node, peer: i32) {
+        let leads = |topic_id, partition| {
+            let known = node.peers().leaders().of(GroupId { topic_id, partition });
+            known.is_some_and(|it| it.node_id == peer)
+        };
+        let has_crashed = node.image().topics().any(|topic| {
+            let mut partitions = topic.partitions.iter().zip(0..);
+            partitions.any(|(it, index)| it.replicas.len() > 2 && leads(topic.id, index))
+        });
+        match has_crashed {
+            true => self.crashed_leaders.lock().insert(peer),
+            false => self.crashed_leaders.lock().remove(&peer),
+        };
     }
 
     pub(super) fn config(&self) -> &ClusterConfig {

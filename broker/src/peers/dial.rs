@@ -95,6 +95,7 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
             Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
                 if known.take().is_some() {
                     tracing::warn!(peer, "another node is gone: what it led elects new leaders");
+                    cluster.note_death(node, peer);
                     node.peer_died(peer);
                 }
             }
