@@ -235,3 +235,27 @@ fn a_stopped_broker_leaves_the_metadata_before_its_session_expires() {
     await_brokers(&cluster, &[1, 2, 3]);
     cluster.stop();
 }
+
+/// librdkafka's `send_offsets_to_transaction` can hang if its coordinator leaves the list of brokers during the failover.
+#[test]
+fn a_crashed_leader_stays_in_the_metadata_until_its_session_expires() {
+    let mut cluster = Cluster::start(3, |id| {
+        let mut settings = without_rebalancing(id);
+        settings.push(("broker.session.timeout.ms", "600000".to_owned()));
+        settings
+    });
+    create(&cluster, TOPIC, 1, 3, &[]);
+    let crashed = await_leader(&cluster);
+    cluster.await_whole();
+    cluster.kill(crashed);
+    let elected = cluster.await_that("a survivor leads", || {
+        let leads = |id: &i32| cluster.describe(*id, TOPIC).partitions[0].leader_id.0 == *id;
+        cluster.running().into_iter().find(leads).ok_or_else(String::new)
+    });
+    let request = MetadataRequest::default().with_topics(None);
+    let brokers = cluster.connect(elected).call(&request).unwrap().brokers;
+    let ids: BTreeSet<_> = brokers.iter().map(|broker| broker.node_id.0).collect();
+    assert_eq!(ids, BTreeSet::from([1, 2, 3]));
+    cluster.restart(crashed);
+    cluster.stop();
+}
