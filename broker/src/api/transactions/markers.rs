@@ -17,7 +17,7 @@ use crate::error_codes::{of_append, unless_deleted};
 use crate::group::Response;
 use crate::wire::codec_gaps::write_txn_markers::Markers;
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, is_internal_topic};
-use node::{Commit, Committed, Located, TopicKey};
+use node::{Commit, Committed, Located, RowCheck, TopicKey};
 
 /// So long a marker may take.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(5);
@@ -66,10 +66,16 @@ fn append(context: &Context, markers: &Markers, topic: &str, index: i32) -> Resu
     if partition.leader_epoch().is_some() && partition.lacks_replicas() {
         return Err(ResponseError::NotEnoughReplicas);
     }
-    match context
-        .node
-        .append_marker_of(partition, marker, bumps_epoch, decided_ms)
-    {
+    // The marker may be the first batch of a table that was recreated or recovered while its transaction was open.
+    let skipped = match partition.settings().row_check {
+        RowCheck::None => Ok(()),
+        _ => tables::skip_reused_offsets(&context.node, partition),
+    };
+    match skipped.and_then(|()| {
+        context
+            .node
+            .append_marker_of(partition, marker, bumps_epoch, decided_ms)
+    }) {
         Ok(appended) => Ok(UnderWay::Records(
             Commit::new(partition.clone(), appended.end()),
             appended.end(),

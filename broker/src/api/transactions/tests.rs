@@ -9,8 +9,8 @@ use kafka_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 use kafka_protocol::messages::{
-    EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest, OffsetFetchRequest, ProduceRequest,
-    TxnOffsetCommitRequest,
+    DeleteTopicsRequest, EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest, OffsetFetchRequest,
+    ProduceRequest, TxnOffsetCommitRequest,
 };
 use storage::compression::Codec;
 use storage::disk::simulated::{CrashOptions, Keep, SimulatedDisk};
@@ -255,6 +255,29 @@ async fn a_marker_is_synced_also_where_records_are_cached() {
         .reader()
         .clone();
     assert_eq!(reader.end_offset(), 2);
+}
+
+#[tokio::test]
+async fn a_recreated_table_skips_offsets_before_the_marker_of_an_older_transaction() {
+    let scene = Scene::new(&[], &[]).await;
+    let producer = scene.init(ID).await.unwrap();
+    assert_eq!(scene.produce(12, producer, 0).await, (0, 0));
+    let delete = DeleteTopicsRequest::default()
+        .with_topic_names(vec![name(TOPIC)])
+        .with_timeout_ms(60_000);
+    assert_eq!(scene.0.call(4, &delete).await.responses[0].error_code, 0);
+    let table = [("cleanup.policy", "compact"), ("kv.enable", "true")];
+    scene.0.create_topic(TOPIC, 1, &table).await;
+    // The next producer aborts what is open.
+    _ = scene.init(ID).await;
+    let partition = scene.0.context.node.topics().partition(TOPIC, 0).unwrap();
+    let written = async {
+        while partition.reader().end_offset() == 0 {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), written).await.unwrap();
+    assert!(partition.reader().end_offset() >= 1_000_000);
 }
 
 #[tokio::test]
