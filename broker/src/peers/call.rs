@@ -48,6 +48,8 @@ pub(super) enum Question {
     LedBy { node_id: i32 },
     /// To [relay](super::relay) this connection to a third node. Earlier releases hang up.
     Relay { node_id: i32 },
+    /// To note that this process of the node that asks is stopping in order. Earlier releases hang up.
+    Stopping { node_id: i32, life: Uuid },
 }
 
 /// Whose request is passed on.

@@ -4,6 +4,7 @@ mod answer;
 mod ask;
 mod hearsay;
 mod join;
+mod leave;
 mod releases;
 mod renew;
 
@@ -13,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread::Builder;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -23,7 +24,6 @@ use node::metadata::record::Directory;
 use node::{DataDirError, Node};
 use parking_lot::{Condvar, Mutex};
 use security::tls::TlsError;
-use storage::journal::GroupId;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use uuid::Uuid;
@@ -40,10 +40,6 @@ use crate::config::{ClusterConfig, HostPort, TransferRates};
 
 /// Between two rounds of questions.
 const ROUND: Duration = Duration::from_millis(300);
-/// How long a stop waits for the other nodes to close their streams, how often it looks, and how long they then take to dial again.
-const LEAVE_TIMEOUT: Duration = Duration::from_millis(500);
-const LEAVE_POLL: Duration = Duration::from_millis(5);
-const REDIAL_TIME: Duration = Duration::from_millis(100);
 /// So many requests are passed on at once.
 const MAX_PASSED_ON: usize = 24;
 /// Under this name the metadata has where a node listens for the others.
@@ -134,8 +130,7 @@ pub struct Cluster {
     /// Where the other nodes listen, as far as the list or they themselves have said it.
     addresses: Mutex<BTreeMap<i32, HostPort>>,
     streams: Streams,
-    /// The nodes whose last process ended while it led a partition that others could have taken over.
-    crashed_leaders: Mutex<BTreeSet<i32>>,
+    departures: Mutex<leave::Departures>,
     pub(super) relayed: Relayed,
     pub(super) transfers: files::Transfers,
     runtime: Handle,
@@ -198,7 +193,7 @@ impl Cluster {
             partitions_at_start: OnceLock::new(),
             addresses: Mutex::new(known.collect()),
             streams: Streams::default(),
-            crashed_leaders: Mutex::default(),
+            departures: Mutex::default(),
             relayed: Relayed::default(),
             transfers: files::Transfers::default(),
             runtime: Handle::current(),
@@ -360,28 +355,6 @@ impl Cluster {
         self.node.get().cloned()
     }
 
-    /// Whether a broker's process has ended, and it can leave Metadata before it is fenced. A crashed leader stays until then, as in
-    /// Kafka: librdkafka's `send_offsets_to_transaction` can hang if its coordinator leaves while it looks for the next one.
-    pub(crate) fn has_left(&self, node_id: i32) -> bool {
-        self.node().is_some_and(|node| node.has_stopped(node_id)) && !self.crashed_leaders.lock().contains(&node_id)
-    }
-
-    /// Notes whether a node that has just died had handed over its leaderships.
-    pub(super) fn note_death(&self, node: &Node, peer: i32) {
-        let leads = |topic_id, partition| {
-            let known = node.peers().leaders().of(GroupId { topic_id, partition });
-            known.is_some_and(|it| it.node_id == peer)
-        };
-        let has_crashed = node.image().topics().any(|topic| {
-            let mut partitions = topic.partitions.iter().zip(0..);
-            partitions.any(|(it, index)| it.replicas.len() > 2 && leads(topic.id, index))
-        });
-        match has_crashed {
-            true => self.crashed_leaders.lock().insert(peer),
-            false => self.crashed_leaders.lock().remove(&peer),
-        };
-    }
-
     pub(super) fn config(&self) -> &ClusterConfig {
         &self.config
     }
@@ -402,24 +375,6 @@ impl Cluster {
         });
         let listed = || self.addresses.lock().get(&node_id).cloned();
         listed().or(registered)
-    }
-
-    /// Ends the connections that this node has made, and refuses new ones. The other nodes take that for its death, and stop naming it
-    /// to clients. Returns when they have had the time for that, so that it happens before the process ends.
-    pub fn end(&self) {
-        self.ending.store(true, Ordering::Release);
-        self.ended.1.notify_all();
-        _ = rustix::net::shutdown(&self.listener, rustix::net::Shutdown::Read);
-        let Some(node) = self.node() else { return };
-        let mut peers = node.peers().connected();
-        peers.iter().for_each(|peer| node.doubt_peer(*peer));
-        // Each one closes its own stream, and dials again.
-        let begun = Instant::now();
-        while !peers.is_empty() && begun.elapsed() < LEAVE_TIMEOUT {
-            std::thread::sleep(LEAVE_POLL);
-            peers.retain(|peer| self.streams.is_heard(*peer));
-        }
-        std::thread::sleep(REDIAL_TIME);
     }
 
     pub(super) fn is_ending(&self) -> bool {

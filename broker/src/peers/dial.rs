@@ -93,9 +93,9 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
                 continue;
             }
             Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
-                if known.take().is_some() {
+                if let Some(life) = known.take() {
                     tracing::warn!(peer, "another node is gone: what it led elects new leaders");
-                    cluster.note_death(node, peer);
+                    cluster.note_death(node, peer, life);
                     node.peer_died(peer);
                 }
             }

@@ -288,7 +288,7 @@ async fn serve(
     if let Some(cluster) = &cluster {
         cluster.drain_tables().await;
         let cluster = cluster.clone();
-        let _ = tokio::task::spawn_blocking(move || cluster.end()).await;
+        let _ = tokio::task::spawn_blocking(move || cluster.leave()).await;
     }
     chores.end().await;
     let stopped = tokio::task::spawn_blocking(move || {

@@ -78,6 +78,7 @@ impl Cluster {
                 Answer::Done { applied }
             }
             Question::LedBy { node_id } => self.led_by(node_id),
+            Question::Stopping { node_id, life } => self.note_stopping(node_id, life),
             // Answered where the connection is.
             Question::Files { .. } | Question::Relay { .. } => Answer::Refused("it is asked for apart".to_owned()),
         };

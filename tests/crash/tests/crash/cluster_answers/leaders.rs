@@ -228,6 +228,8 @@ fn a_stopped_broker_leaves_the_metadata_before_its_session_expires() {
     };
     // It is the last leader of a partition that gets no other one.
     create(&cluster, "single", 3, 1, &[]);
+    // It hands these over just before it ends.
+    create(&cluster, TOPIC, 6, 3, &[]);
     cluster.await_whole();
     cluster.end(3);
     await_brokers(&cluster, &[1, 2]);
