@@ -42,7 +42,10 @@ impl Authority {
     }
 
     fn file(&self, name: &str, text: &str) -> String {
-        let (draft, path) = (self.folder.path().join("draft"), self.folder.path().join(name));
+        let (draft, path) = (
+            self.folder.path().join(format!("{name}.draft")),
+            self.folder.path().join(name),
+        );
         fs::write(&draft, text).unwrap();
         fs::rename(draft, &path).unwrap();
         path.to_str().unwrap().to_owned()
