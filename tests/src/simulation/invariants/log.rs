@@ -31,7 +31,10 @@ const MAX_DECOMPRESSED: usize = 1 << 20;
 impl World {
     /// A caching partition that could not be opened yet (the disk is full, say) shows only later what it has lost.
     fn forget_weak_that_are_closed(&mut self) {
-        let open: Vec<_> = self.user_partitions().iter().map(|partition| partition.id).collect();
+        let open: Vec<_> = (self.user_partitions().iter())
+            .filter(|partition| partition.out_of_service().is_none())
+            .map(|partition| partition.id)
+            .collect();
         let closed = self
             .partitions
             .iter_mut()
