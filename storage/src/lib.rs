@@ -19,5 +19,6 @@ pub mod offset_index;
 pub mod planted;
 pub mod producer_state;
 pub mod record_batch;
+pub mod ring;
 pub mod time_index;
 pub mod txn_index;

@@ -264,6 +264,24 @@ pub enum Defect {
     DeletesOnUnconfirmedSettings,
     /// Recovery cuts what a failed sync has lost, and leaves no trace of that for a start that follows before the journal has it.
     FailedSyncCutUnmarked,
+    /// The write-ahead ring is freed before the segments are synced.
+    RingFreedBeforeSync,
+    /// The write-ahead ring is freed although the sync of a segment has failed.
+    RingFreedAfterFailedSync,
+    /// Frames of the write-ahead ring are overwritten before a durable frame says that they are free.
+    RingReusedBeforeTailIsDurable,
+    /// Batches are written to the write-ahead ring without regard to the journal's entries between them.
+    RingIgnoresJournalEntries,
+    /// Recovery takes a batch of another term from the write-ahead ring: one that was truncated.
+    RingReplayIgnoresTerm,
+    /// Recovery does not sync what it takes from the write-ahead ring.
+    RingReplayUnsynced,
+    /// The write-ahead ring of the last run is removed while a partition that needs it cannot be opened.
+    RingRemovedBeforeReplay,
+    /// A partition that is reopened while the node runs does not read the write-ahead ring.
+    RingSkippedAtReopen,
+    /// A corrupt frame of the write-ahead ring is taken for a torn write.
+    RingCorruptionTakenForTornWrite,
 }
 
 #[cfg(feature = "planted-bugs")]

@@ -85,6 +85,19 @@ pub trait Disk: Send + Sync + fmt::Debug + 'static {
     fn is_encrypted(&self) -> bool {
         false
     }
+    /// The cipher for a write-ahead ring, whose file the disk stores as it is given: under this data key, or the newest. `None` if
+    /// the disk does not encrypt.
+    fn stream_cipher(&self, _key_id: Option<[u8; 8]>, _salt: &[u8]) -> io::Result<Option<Box<dyn StreamCipher>>> {
+        Ok(None)
+    }
+}
+
+/// Encrypts and decrypts without changing the length.
+pub trait StreamCipher: Send + Sync + fmt::Debug {
+    /// The data key that it is derived from.
+    fn key_id(&self) -> [u8; 8];
+    /// Encrypts, or decrypts, in place. A nonce must not be used for two different plaintexts.
+    fn apply(&self, nonce: u64, bytes: &mut [u8]) -> io::Result<()>;
 }
 
 /// One open file.
@@ -109,6 +122,11 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     fn read_uncached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize>;
     /// Writes at a position, possibly fewer bytes than given. They are to reach the file's end: an encrypted file takes no others.
     fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize>;
+    /// Writes past the page cache, and makes these bytes durable (`O_DIRECT` and `O_DSYNC`). Their address, length and position are
+    /// multiples of 4,096. [`io::ErrorKind::Unsupported`] if the system or the filesystem cannot do that.
+    fn overwrite_durably(&self, _blocks: &[u8], _position: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
     /// Cuts or extends (with zeroes) the file.
     fn set_len(&self, len: u64) -> io::Result<()>;
     /// Makes the file's bytes and length durable (`fdatasync`). After an error the file's unsynced bytes are in doubt for

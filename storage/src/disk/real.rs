@@ -147,6 +147,7 @@ impl RealDisk {
             shared: self.shared.clone(),
             is_memory: OnceLock::new(),
             maps: OnceLock::new(),
+            direct: OnceLock::new(),
         }))
     }
 
@@ -330,6 +331,8 @@ struct RealFile {
     is_memory: OnceLock<bool>,
     /// Of who reads much that is small.
     maps: OnceLock<Box<Maps>>,
+    /// For [`DiskFile::overwrite_durably`].
+    direct: OnceLock<OwnedFd>,
 }
 
 impl RealFile {
@@ -361,6 +364,27 @@ impl RealFile {
         let result = change(borrow(&guard));
         self.slot.end_write();
         result
+    }
+
+    fn direct_descriptor(&self) -> io::Result<&OwnedFd> {
+        if let Some(descriptor) = self.direct.get() {
+            return Ok(descriptor);
+        }
+        let direct = system::DIRECT.ok_or_else(|| unsupported("this system has no direct writes"))?;
+        let names = self.shared.names.read();
+        let path = names.path_of(self.slot.id).ok_or_else(removed)?;
+        let open = || open_file(path, self.shared.access | direct | OFlags::DSYNC);
+        match self.shared.descriptors.make_room_for(open) {
+            Err(error) if is_unsupported(&error) => Err(unsupported("this filesystem has no direct writes")),
+            opened => opened.map(|descriptor| self.direct.get_or_init(|| descriptor)),
+        }
+    }
+
+    /// Whether a sync that succeeded counts: see [`still_takes_changes`].
+    fn check_filesystem(&self, descriptor: BorrowedFd<'_>) -> Result<(), Errno> {
+        // Asked of another inode where there is one: the answer would wait for writes that are under way to this one.
+        let filesystem = self.shared.filesystems.lock().get(&self.slot.device()).cloned();
+        still_takes_changes(filesystem.as_ref().map_or(descriptor, |filesystem| filesystem.as_fd()))
     }
 
     /// Reads by `O_DIRECT`, or says with `None` that this filesystem cannot.
@@ -442,6 +466,18 @@ impl DiskFile for RealFile {
         self.change(|descriptor| Ok(system::write(descriptor, parts, position)?))
     }
 
+    fn overwrite_durably(&self, blocks: &[u8], position: u64) -> io::Result<()> {
+        let descriptor = self.direct_descriptor()?;
+        let mut done = 0;
+        while done < blocks.len() {
+            match retry_on_intr(|| rustix::io::pwrite(descriptor, &blocks[done..], position + done as u64))? {
+                0 => return Err(io::ErrorKind::WriteZero.into()),
+                n => done += n,
+            }
+        }
+        Ok(self.check_filesystem(descriptor.as_fd())?)
+    }
+
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.change(|descriptor| Ok(retry_on_intr(|| rustix::fs::ftruncate(descriptor, len))?))
     }
@@ -458,10 +494,7 @@ impl DiskFile for RealFile {
             None => self.shared.descriptors.open_for_sync(|| self.open_again())?,
         };
         let descriptor = borrow(&guard);
-        // Asked of another inode where there is one: the answer would wait for writes that are under way to this one.
-        let filesystem = self.shared.filesystems.lock().get(&self.slot.device()).cloned();
-        let witness = filesystem.as_ref().map_or(descriptor, |filesystem| filesystem.as_fd());
-        match system::sync_data(descriptor).and_then(|()| still_takes_changes(witness)) {
+        match system::sync_data(descriptor).and_then(|()| self.check_filesystem(descriptor)) {
             Ok(()) => {
                 self.slot.synced(covered);
                 self.shared.descriptors.shrink();

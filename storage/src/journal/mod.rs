@@ -275,6 +275,11 @@ impl Journal {
         state
     }
 
+    /// Whether it has any record of a group, as of the last append.
+    pub fn has_group(&self, group: GroupId) -> bool {
+        self.state.lock().mirror.groups.contains_key(&group)
+    }
+
     /// Where a group's log lies, as of the last append.
     pub fn home(&self, group: GroupId) -> Home {
         let state = self.state.lock();

@@ -138,11 +138,13 @@ impl Log {
         }
     }
 
+    /// The next flush has to sync so many bytes of batches; with none, the segment's length.
     pub(super) fn mark_dirty(&mut self, segment: &Segment, bytes: u64) {
         if !self.dirty.active {
             self.dirty.files.push(segment.file().clone());
             self.dirty.active = true;
         }
+        self.dirty.has_cut |= bytes == 0;
         self.dirty.bytes += bytes;
     }
 

@@ -61,6 +61,7 @@ impl LogFlush {
     pub fn sync(&self) -> Result<(), LogError> {
         for file in &self.dirty {
             file.sync_data()
+                .inspect_err(|_| self.shared.note_failed_sync())
                 .map_err(|error| LogError::io("sync a file of", &self.files.dir, error))?;
         }
         if self.directory && !is_planted(Bug::NewFileWithoutDirectorySync) {

@@ -16,6 +16,7 @@
 mod aborted;
 mod aborts;
 mod append;
+mod appended_range;
 mod batch_reader;
 mod beside;
 mod bookmarks;
@@ -54,6 +55,7 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use parking_lot::RwLock;
 
 pub use append::Appended;
+pub use appended_range::AppendedRange;
 pub(crate) use batch_reader::{BatchReader, Met};
 pub use beside::name_beside;
 pub use config::LogConfig;
@@ -160,6 +162,8 @@ struct Dirty {
     /// The active segment's file is among `files`.
     active: bool,
     directory: bool,
+    /// The active segment's length was set.
+    has_cut: bool,
     bytes: u64,
     checkpoint_due: bool,
 }

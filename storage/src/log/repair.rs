@@ -30,6 +30,7 @@ use crate::disk::{read_exact_at, read_file, write_all_at};
 use crate::journal::{Anchor, CleanedSegment, GroupState, Record};
 use crate::leader_epochs::LeaderEpochs;
 use crate::record_batch::without_records;
+use crate::ring::RingBatches;
 use records::{LastEntry, records, records_anew};
 
 /// What a repair does.
@@ -64,6 +65,16 @@ pub struct RepairPlan {
 /// Reads the whole log and says what a repair does; `None` where nothing is damaged. `found` is damage that a start
 /// reported: it can know better, from the journal, than the files alone show.
 pub fn plan(files: &LogFiles, group: &GroupState, found: Option<&Damage>) -> Result<Option<RepairPlan>, LogError> {
+    plan_with(files, group, found, &RingBatches::default())
+}
+
+/// The same for a log of which the write-ahead ring has batches: their offsets are not given again.
+pub fn plan_with(
+    files: &LogFiles,
+    group: &GroupState,
+    found: Option<&Damage>,
+    ring: &RingBatches,
+) -> Result<Option<RepairPlan>, LogError> {
     refuse_while_replacing(files, group)?;
     let mut segments = segments(files)?;
     // What retention was removing goes at the next start.
@@ -76,7 +87,8 @@ pub fn plan(files: &LogFiles, group: &GroupState, found: Option<&Damage>) -> Res
     let Some(mut reason) = reason else {
         return Ok(lost_beginning(&segments, group, end));
     };
-    let given = given::read(files, &segments, group, end)?;
+    let mut given = given::read(files, &segments, group, end)?;
+    given.next_offset = given.next_offset.max(ring.end_offset().unwrap_or(0));
     let (from, cut) = cut_cleaned(files, group, end)?;
     if let Some(damage) = found.filter(|damage| damage.offset <= from.offset) {
         reason.clone_from(&damage.reason);

@@ -4,7 +4,7 @@
 //! poisoned is taken for durable.
 
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use parking_lot::{Mutex, MutexGuard};
 
@@ -15,6 +15,8 @@ pub(super) struct Shared {
     cuts: Mutex<u64>,
     /// Why the log takes no writes until a restart, if it does not.
     poisoned: OnceLock<String>,
+    /// A sync of one of its files has failed, whether or not the log was told.
+    has_failed_sync: AtomicBool,
     /// The newest snapshot whose name is durable.
     durable_snapshot: AtomicI64,
 }
@@ -36,6 +38,15 @@ impl Shared {
 
     pub(super) fn poison(&self, reason: String) {
         self.poisoned.get_or_init(|| reason);
+    }
+
+    /// Whether what was written may be missing from the device, although a later sync succeeds.
+    pub(super) fn has_failed_sync(&self) -> bool {
+        self.is_poisoned() || self.has_failed_sync.load(Ordering::Acquire)
+    }
+
+    pub(super) fn note_failed_sync(&self) {
+        self.has_failed_sync.store(true, Ordering::Release);
     }
 
     /// The newest snapshot that a crash would leave; 0 for none.

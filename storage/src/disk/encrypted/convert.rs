@@ -13,8 +13,9 @@ use super::file::EncryptedFile;
 use super::{
     EncryptedDisk, EncryptionError, Entropy, KEYRING, Keyring, MasterKey, TEMPORARY, is_encrypted_name, is_plain,
 };
-use crate::disk::{Disk, DiskFile, LOCK_FILE, read_exact_at, write_all_at};
+use crate::disk::{Disk, DiskFile, LOCK_FILE, read_exact_at, replace_file, write_all_at};
 use crate::planted::{Bug, is_planted};
+use crate::ring::{RingName, recode};
 
 /// Bytes that are copied at once.
 const STEP: u64 = 1 << 20;
@@ -121,6 +122,10 @@ impl Walk {
     fn directory(&mut self, dir: &Path, is_top: bool) -> Result<(), EncryptionError> {
         for entry in self.disk.list(dir).map_err(EncryptionError::io("list", dir))? {
             let (name, path) = (entry.name.as_str(), dir.join(&entry.name));
+            if let Some(ring) = RingName::parse(name) {
+                self.ring(dir, ring).map_err(EncryptionError::io("convert", &path))?;
+                continue;
+            }
             if is_plain(name) || [LOCK_FILE, FORMER_KEYRING, LOST_AND_FOUND].contains(&name) {
                 continue;
             }
@@ -140,6 +145,16 @@ impl Walk {
         }
         // Also where nothing was done: a run before may have been killed behind its renames.
         self.disk.sync_dir(dir).map_err(EncryptionError::io("sync", dir))
+    }
+
+    /// The write-ahead ring that a crash has left. Each frame names its key, so this can be repeated.
+    fn ring(&mut self, dir: &Path, name: RingName) -> io::Result<()> {
+        let below = &*self.disk.below;
+        let content = recode(&self.disk, if self.encrypts { &self.disk } else { below }, dir, name)?;
+        replace_file(below, &name.path(dir), &content)?;
+        self.converted.files += 1;
+        self.converted.bytes += content.len() as u64;
+        Ok(())
     }
 
     fn file(&mut self, path: &Path) -> io::Result<()> {

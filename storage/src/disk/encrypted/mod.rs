@@ -13,6 +13,7 @@ mod error;
 mod file;
 mod header;
 mod keyring;
+mod stream;
 #[cfg(test)]
 mod tests;
 
@@ -26,8 +27,10 @@ pub use self::error::EncryptionError;
 use self::file::EncryptedFile;
 pub use self::header::HEADER_LEN;
 pub use self::keyring::{KEY_LEN, KEYRING, Keyring, MasterKey};
-use super::{Disk, DiskFile, Entry};
+use self::stream::CounterMode;
+use super::{Disk, DiskFile, Entry, StreamCipher};
 use crate::log::PARTITION_METADATA;
+use crate::ring::RingName;
 
 /// The file that says whose data directory it is, and in which format.
 const META: &str = "weir.meta";
@@ -115,8 +118,10 @@ pub fn has_header(bytes: &[u8]) -> bool {
     header::Header::decode(bytes).is_some()
 }
 
+/// A write-ahead ring encrypts its frames itself.
 fn is_plain(name: &str) -> bool {
-    PLAIN.contains(&name.strip_suffix(TEMPORARY).unwrap_or(name))
+    let name = name.strip_suffix(TEMPORARY).unwrap_or(name);
+    PLAIN.contains(&name) || RingName::parse(name).is_some()
 }
 
 impl Disk for EncryptedDisk {
@@ -174,5 +179,13 @@ impl Disk for EncryptedDisk {
 
     fn is_encrypted(&self) -> bool {
         true
+    }
+
+    fn stream_cipher(&self, key_id: Option<[u8; 8]>, salt: &[u8]) -> io::Result<Option<Box<dyn StreamCipher>>> {
+        let key_id = key_id.unwrap_or_else(|| self.keys.ring.newest());
+        let data_key = self.keys.ring.find(key_id);
+        let data_key =
+            data_key.ok_or_else(|| io::Error::other(format!("it is under a key that {KEYRING} does not have")))?;
+        Ok(Some(Box::new(CounterMode::new(key_id, data_key, salt)?)))
     }
 }

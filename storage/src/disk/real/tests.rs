@@ -272,6 +272,7 @@ fn a_direct_read_sees_the_device() {
     create_synced(&shared, &path, b"0123456789");
     let file = RealFile {
         is_memory: OnceLock::new(),
+        direct: OnceLock::new(),
         maps: OnceLock::new(),
         slot: Arc::new(Slot::new(99, 0)),
         shared: shared.shared.clone(),
@@ -330,4 +331,26 @@ fn a_disk_to_read_changes_nothing() {
     let file = disk.open(&path).unwrap();
     assert!(write_all_at(&*file, &[b"other"], 0).is_err() && file.set_len(0).is_err());
     assert_eq!(std::fs::read(&path).unwrap(), b"as it is");
+}
+
+#[cfg(all(target_os = "linux", not(weir_portable)))]
+#[test]
+fn a_ring_on_a_real_disk_is_read_back() {
+    use crate::ring::{MIN_BYTES, Ring, RingContents};
+
+    // The temporary directory may be on a filesystem without direct writes.
+    let dir = tempfile::tempdir_in(std::env::current_exe().unwrap().parent().unwrap()).unwrap();
+    let disk = RealDisk::new(4);
+    let ring = Ring::create(&disk, dir.path(), uuid::Uuid::new_v4(), MIN_BYTES, || false).unwrap();
+    for _ in 0..20 {
+        ring.write(ring.reserve(5_000).unwrap(), |_| {}).unwrap();
+        ring.free_below(ring.head()).unwrap();
+    }
+    let stored = fs::read(ring.name().path(dir.path())).unwrap();
+    assert_eq!(stored.len() as u64, MIN_BYTES);
+    assert!(stored.starts_with(ring.name().id.as_bytes()));
+    assert_eq!(
+        RingContents::read(&disk, dir.path(), ring.name()).unwrap().corrupt_at,
+        None
+    );
 }

@@ -15,7 +15,7 @@ use super::names::NodeId;
 use super::state::State;
 use super::trace::{self, Operation};
 use super::{MAX_FILE_LEN, SimulatedDisk};
-use crate::disk::DiskFile;
+use crate::disk::{DiskFile, write_all_at};
 
 /// An open file of a [`SimulatedDisk`].
 #[derive(Debug)]
@@ -120,6 +120,11 @@ impl DiskFile for SimulatedFile {
             }
         }
         self.operate(operation, |state| state.write(self.node, &self.path, bytes, position))
+    }
+
+    fn overwrite_durably(&self, blocks: &[u8], position: u64) -> io::Result<()> {
+        write_all_at(self, &[blocks], position)?;
+        self.sync_data()
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

@@ -13,6 +13,7 @@
 mod below_mark;
 mod damaged;
 mod failed_sync;
+mod from_ring;
 mod missing;
 mod tail;
 mod terms;
@@ -32,6 +33,7 @@ use crate::journal::{GroupState, SyncedMark};
 use crate::leader_epochs::LeaderEpochs;
 use crate::planted::{Bug, is_planted};
 use crate::record_batch::BatchHeader;
+use crate::ring::RingBatches;
 pub use damaged::still_damaged;
 pub(super) use tail::{Fault, read_batch};
 pub(super) use terms::{Terms, has_dropped, has_synced, log_start, start, synced_mark, term_at};
@@ -133,14 +135,19 @@ impl Recovery<'_> {
 
     /// Opens the log.
     pub fn run(self) -> Result<Recovered, LogError> {
+        self.run_with(&RingBatches::default())
+    }
+
+    /// Opens the log, and continues it with what the write-ahead ring has. Unless it is damaged, it needs the ring no more afterwards.
+    pub fn run_with(self, ring: &RingBatches) -> Result<Recovered, LogError> {
         let listing = self.list()?;
         let has_failed_sync = listing.has_failed_sync;
-        let mut recovered = self.open_listed(listing)?;
+        let mut recovered = self.open_listed(listing, ring)?;
         recovered.has_failed_sync |= has_failed_sync;
         Ok(recovered)
     }
 
-    fn open_listed(self, mut listing: Listing) -> Result<Recovered, LogError> {
+    fn open_listed(self, mut listing: Listing, ring: &RingBatches) -> Result<Recovered, LogError> {
         if let Some(damage) = self.missing(&listing) {
             let end = LogPosition {
                 offset: damage.offset,
@@ -178,7 +185,7 @@ impl Recovery<'_> {
         if let Some(stopped) = self.read_below_mark(&mut log, &mark)? {
             return self.damaged(log, stopped);
         }
-        self.read_above_mark(log, &mark)
+        self.read_above_mark(log, &mark, ring)
     }
 
     fn list(&self) -> Result<Listing, LogError> {

@@ -15,6 +15,7 @@ use crate::disk::{DiskFile, read_exact_at};
 use crate::journal::SyncedMark;
 use crate::planted::{Bug, is_planted};
 use crate::record_batch::{BatchHeader, HEADER_LEN, verify_crc};
+use crate::ring::RingBatches;
 
 /// Bytes that are searched at once for a batch behind a bad one.
 const SEARCH: usize = 1 << 20;
@@ -44,8 +45,13 @@ pub(in crate::log) enum Fault {
 }
 
 impl Recovery<'_> {
-    /// Verifies what was written after the last mark, and cuts what is torn.
-    pub(super) fn read_above_mark(&self, mut log: Log, mark: &SyncedMark) -> Result<Recovered, LogError> {
+    /// Verifies what was written after the last mark, cuts what is torn, and appends what only the ring has.
+    pub(super) fn read_above_mark(
+        &self,
+        mut log: Log,
+        mark: &SyncedMark,
+        ring: &RingBatches,
+    ) -> Result<Recovered, LogError> {
         let segments = log.reader.segments();
         let marked = segments.partition_point(|segment| segment.base_offset() < mark.segment_base);
         let mut terms = Terms::new(self.group, mark);
@@ -59,6 +65,7 @@ impl Recovery<'_> {
             self.sync_from(&segments[marked..])?;
             log.dirty.directory = false;
         }
+        let (mut cut_bytes, mut has_failed_sync) = (0, false);
         for (place, segment) in segments.iter().enumerate().skip(marked) {
             if place > marked {
                 if segment.base_offset() != end.offset {
@@ -66,7 +73,8 @@ impl Recovery<'_> {
                     if self.stop != StopKind::Rebooted {
                         return self.damaged(log, stopped(place, 0, reason));
                     }
-                    return self.cut(log, tail, terms, end, place, reason);
+                    cut_bytes = self.cut(&mut log, end, place, reason)?;
+                    break;
                 }
                 self.seal(&mut log, &segments[place - 1]);
                 self.open_index(&mut log, segment, segment.base_offset(), 0)?;
@@ -77,22 +85,28 @@ impl Recovery<'_> {
                 };
             }
             let is_last = place + 1 == segments.len();
-            match self.verify(&mut log, segment, is_last, &mut end, &mut terms, &mut tail)? {
-                Verdict::Whole => {}
-                Verdict::Damaged { position, reason } => {
+            let reason = match self.verify(&mut log, segment, is_last, &mut end, &mut terms, &mut tail)? {
+                Verdict::Whole => continue,
+                Verdict::Damaged { position, reason } if ring.get(terms.index + 1, terms.term).is_none() => {
                     return self.damaged(log, stopped(place, position, reason));
                 }
-                Verdict::Cut { reason } => return self.cut(log, tail, terms, end, place + 1, reason),
-                Verdict::Lost { reason } => {
+                Verdict::Cut { reason } => reason,
+                // The ring still has the batch: its sync has failed, and the page cache has dropped it since.
+                Verdict::Lost { reason } | Verdict::Damaged { reason, .. } => {
                     self.mark_failed_sync()?;
-                    let mut recovered = self.cut(log, tail, terms, end, place + 1, reason)?;
-                    recovered.has_failed_sync = true;
-                    return Ok(recovered);
+                    has_failed_sync = true;
+                    reason
                 }
-            }
+            };
+            cut_bytes = self.cut(&mut log, end, place + 1, reason)?;
+            break;
         }
         *log.reader.end.write() = end;
-        self.finish(log, tail, terms, 0)
+        self.replay(ring, &mut log, &mut terms, &mut tail)?;
+        Ok(Recovered {
+            has_failed_sync,
+            ..self.finish(log, tail, terms, cut_bytes)?
+        })
     }
 
     fn sync_from(&self, segments: &[Arc<Segment>]) -> Result<(), LogError> {
@@ -196,16 +210,8 @@ impl Recovery<'_> {
         }
     }
 
-    /// Ends the log at `end`; the segments from `keep` on go.
-    fn cut(
-        &self,
-        mut log: Log,
-        tail: Vec<TailBatch>,
-        terms: Terms<'_>,
-        end: LogPosition,
-        keep: usize,
-        reason: String,
-    ) -> Result<Recovered, LogError> {
+    /// Ends the log at `end`; the segments from `keep` on go. Returns the bytes that were cut.
+    fn cut(&self, log: &mut Log, end: LogPosition, keep: usize, reason: String) -> Result<u64, LogError> {
         let marked = self.group.synced_mark.map_or(0, |mark| mark.next_offset);
         assert!(
             end.offset >= marked || is_planted(Bug::CutBelowSyncedMark),
@@ -228,8 +234,7 @@ impl Recovery<'_> {
         log.cut_file(&last, end.position)?;
         log.active.segment = last;
         log.swap_segments(segments[..keep].to_vec());
-        *log.reader.end.write() = end;
-        self.finish(log, tail, terms, bytes)
+        Ok(bytes)
     }
 }
 

@@ -1,0 +1,142 @@
+//! Reads a ring: the batches that may be missing from their segments, and whether a frame with such batches is corrupt.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+
+use super::RingName;
+use super::frame::{self, BLOCK, EntryHeader, StoredFrame};
+use crate::disk::{Disk, DiskFile, is_lost};
+use crate::journal::GroupId;
+use crate::planted::Defect;
+use crate::record_batch::{BatchHeader, verify_crc};
+
+/// The batches that rings have of one partition, by Raft index and term.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct RingBatches(BTreeMap<(u64, u64), (BatchHeader, Vec<u8>)>);
+
+impl RingBatches {
+    /// The batch that is this Raft entry.
+    pub fn get(&self, index: u64, term: u64) -> Option<(&BatchHeader, &[u8])> {
+        let found = match Defect::RingReplayIgnoresTerm.is_planted() {
+            true => self.0.range((index, 0)..(index + 1, 0)).next().map(|(_, batch)| batch),
+            false => self.0.get(&(index, term)),
+        };
+        found.map(|(header, bytes)| (header, &bytes[..]))
+    }
+
+    /// All of them with their Raft indexes, in that order.
+    pub fn iter(&self) -> impl Iterator<Item = (u64, &BatchHeader, &[u8])> {
+        let batches = self.0.iter();
+        batches.map(|((index, _), (header, bytes))| (*index, header, &bytes[..]))
+    }
+
+    /// The offset behind the last of their records; `None` if there are none.
+    pub fn end_offset(&self) -> Option<i64> {
+        self.0.values().map(|(header, _)| header.next_offset()).max()
+    }
+
+    /// Adds those of another ring.
+    pub fn merge(&mut self, mut other: RingBatches) {
+        self.0.append(&mut other.0);
+    }
+
+    /// An entry is copied from the segment without a lock. If the log was truncated meanwhile, the copy may go on with other bytes.
+    fn add(&mut self, entry: EntryHeader, mut bytes: &[u8]) {
+        for index in entry.first_index..u64::MAX {
+            let Ok(header) = BatchHeader::parse(bytes) else { return };
+            let Some((batch, rest)) = bytes.split_at_checked(header.size()) else {
+                return;
+            };
+            if u64::try_from(header.leader_epoch) != Ok(entry.term) || verify_crc(batch, &header).is_err() {
+                return;
+            }
+            self.0.insert((index, entry.term), (header, batch.to_vec()));
+            bytes = rest;
+        }
+    }
+}
+
+/// What a ring holds.
+#[derive(Debug, Default)]
+pub struct RingContents {
+    /// The batches that were not known to be synced in their segments.
+    pub batches: BTreeMap<GroupId, RingBatches>,
+    /// The first byte of the file at which a frame was durable, is still needed, and cannot be read. Its batches may have been
+    /// acknowledged, and nothing says which partitions they belong to.
+    pub corrupt_at: Option<u64>,
+}
+
+impl RingContents {
+    /// Reads a ring in `dir`, bypassing the page cache. Changes nothing.
+    pub fn read(disk: &dyn Disk, dir: &Path, name: RingName) -> io::Result<Self> {
+        let file = read_whole(&*disk.open(&name.path(dir))?, name.is_salvaged)?;
+        let mut frames: Vec<_> = frames(&file, name).collect();
+        let tail = frames.iter().map(|frame| frame.at.tail).max().unwrap_or(0);
+        frames.retain(|frame| frame.at.previous >= tail);
+        frames.sort_by_key(|frame| frame.at.start);
+        let mut contents = RingContents {
+            batches: BTreeMap::new(),
+            corrupt_at: first_gap(&frames, tail).map(|position| position % file.len() as u64),
+        };
+        for frame in &frames {
+            for (entry, batches) in frame::entries(&frame.plain_entries(disk, name.id)?) {
+                contents.batches.entry(entry.group).or_default().add(entry, batches);
+            }
+        }
+        Ok(contents)
+    }
+}
+
+/// The content of a ring with its frames encrypted for `to`, or plain. `from` has their present keys. Other bytes become zeroes.
+#[cfg(feature = "encryption")]
+pub(crate) fn recode(from: &dyn Disk, to: &dyn Disk, dir: &Path, name: RingName) -> io::Result<Vec<u8>> {
+    let file = read_whole(&*from.open(&name.path(dir))?, name.is_salvaged)?;
+    let cipher = to.stream_cipher(None, name.id.as_bytes())?;
+    let mut recoded = vec![0; file.len()];
+    for frame in frames(&file, name) {
+        let place = (frame.at.start % file.len() as u64) as usize;
+        let Some(blocks) = recoded.get_mut(place..place + frame.at.bytes() as usize) else {
+            continue;
+        };
+        let entries = frame.plain_entries(from, name.id)?;
+        frame::Frame::with_entries(blocks, &entries).seal(name.id, &frame.at, cipher.as_deref())?;
+    }
+    Ok(recoded)
+}
+
+/// The intact frames of any lap.
+fn frames(file: &[u8], name: RingName) -> impl Iterator<Item = StoredFrame<'_>> {
+    let places = (0..file.len()).step_by(BLOCK);
+    places.filter_map(move |place| StoredFrame::parse(file, place, name.id))
+}
+
+/// The first position from `tail` on that has no frame, although a later frame says that it was durable.
+fn first_gap(frames: &[StoredFrame<'_>], tail: u64) -> Option<u64> {
+    let durable = frames.iter().map(|frame| frame.at.durable).max()?;
+    let mut end = tail;
+    for frame in frames {
+        if frame.at.previous == end {
+            end = frame.at.end;
+        }
+    }
+    (end < durable && !Defect::RingCorruptionTakenForTornWrite.is_planted()).then_some(end)
+}
+
+/// With `skips_lost`, blocks that the device cannot read are zeroes.
+fn read_whole(file: &dyn DiskFile, skips_lost: bool) -> io::Result<Vec<u8>> {
+    let mut content = vec![0; file.len()? as usize];
+    let mut done = 0;
+    while done < content.len() {
+        let end = match skips_lost {
+            true => (done + 1).next_multiple_of(BLOCK).min(content.len()),
+            false => content.len(),
+        };
+        done += match file.read_uncached_at(&mut content[done..end], done as u64) {
+            Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+            Err(error) if skips_lost && is_lost(&error) => end - done,
+            read => read?,
+        };
+    }
+    Ok(content)
+}

@@ -1,0 +1,165 @@
+//! The bytes of a frame and of its entries, as the parent module draws them.
+
+use std::io;
+
+use bytes::{Buf, BufMut};
+use crc32c::crc32c;
+use uuid::Uuid;
+
+use super::space::Reservation;
+use crate::disk::{Disk, StreamCipher};
+use crate::journal::GroupId;
+
+/// Frames begin and end at multiples of this, in the file and in memory. It is a multiple of every usual sector size.
+pub const BLOCK: usize = 4096;
+/// Bytes of an entry before its batches.
+pub const ENTRY_HEADER_LEN: usize = 40;
+const HEADER_LEN: usize = 64;
+/// Bytes of the id and the checksum.
+const UNCHECKED_LEN: usize = 20;
+const PLAIN: [u8; 8] = [0; 8];
+
+/// Bytes of a frame with this many bytes of entries.
+pub(super) fn padded_len(entry_bytes: usize) -> usize {
+    (HEADER_LEN + entry_bytes).next_multiple_of(BLOCK)
+}
+
+/// Which Raft entries the batches of an entry are: consecutive ones of one term.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct EntryHeader {
+    /// The partition.
+    pub group: GroupId,
+    /// The Raft index of the first batch.
+    pub first_index: u64,
+    /// The term of all of them.
+    pub term: u64,
+}
+
+/// A frame that is being filled.
+#[derive(Debug)]
+pub struct Frame<'a> {
+    blocks: &'a mut [u8],
+    end: usize,
+}
+
+impl<'a> Frame<'a> {
+    pub(super) fn new(blocks: &'a mut [u8]) -> Self {
+        Frame {
+            blocks,
+            end: HEADER_LEN,
+        }
+    }
+
+    /// Adds an entry whose `len` bytes of batches `read` fills in. After an error the frame is as before.
+    ///
+    /// # Panics
+    /// If the frame was reserved for fewer bytes.
+    pub fn add(
+        &mut self,
+        header: EntryHeader,
+        len: usize,
+        read: impl FnOnce(&mut [u8]) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let end = self.end + ENTRY_HEADER_LEN + len;
+        let (mut out, batches) = self.blocks[self.end..end].split_at_mut(ENTRY_HEADER_LEN);
+        read(batches)?;
+        out.put_slice(header.group.topic_id.as_bytes());
+        out.put_i32(header.group.partition);
+        out.put_u64(header.first_index);
+        out.put_u64(header.term);
+        out.put_u32(len as u32);
+        self.end = end;
+        Ok(())
+    }
+
+    /// A frame with entries that were read from another.
+    #[cfg(feature = "encryption")]
+    pub(super) fn with_entries(blocks: &'a mut [u8], entries: &[u8]) -> Self {
+        let end = HEADER_LEN + entries.len();
+        blocks[HEADER_LEN..end].copy_from_slice(entries);
+        Frame { blocks, end }
+    }
+
+    /// Encrypts the entries and adds the header. Returns all blocks.
+    pub(super) fn seal(self, id: Uuid, at: &Reservation, cipher: Option<&dyn StreamCipher>) -> io::Result<&'a [u8]> {
+        let Frame { blocks, end } = self;
+        blocks[end..].fill(0);
+        // The length has to reach the last block, even if an entry could not be read: it tells where the next frame begins.
+        let end = end.max(blocks.len() - BLOCK + 1);
+        if let Some(cipher) = cipher {
+            cipher.apply(at.start, &mut blocks[HEADER_LEN..end])?;
+        }
+        let mut out = &mut blocks[UNCHECKED_LEN..HEADER_LEN];
+        out.put_u32((end - HEADER_LEN) as u32);
+        for position in [at.start, at.previous, at.tail, at.durable] {
+            out.put_u64(position);
+        }
+        out.put_slice(&cipher.map_or(PLAIN, StreamCipher::key_id));
+        let crc = crc32c(&blocks[UNCHECKED_LEN..end]);
+        blocks[..16].copy_from_slice(id.as_bytes());
+        blocks[16..UNCHECKED_LEN].copy_from_slice(&crc.to_be_bytes());
+        Ok(blocks)
+    }
+}
+
+/// An intact frame in a ring's file.
+#[derive(Debug)]
+pub(super) struct StoredFrame<'a> {
+    pub(super) at: Reservation,
+    key_id: [u8; 8],
+    stored: &'a [u8],
+}
+
+impl<'a> StoredFrame<'a> {
+    /// The frame that begins at byte `place` of the whole file, if there is an intact one.
+    pub(super) fn parse(file: &'a [u8], place: usize, id: Uuid) -> Option<Self> {
+        let mut header = file.get(place..place + HEADER_LEN)?.strip_prefix(id.as_bytes())?;
+        let (crc, len) = (header.get_u32(), header.get_u32() as usize);
+        let checked = file.get(place + UNCHECKED_LEN..place + HEADER_LEN + len)?;
+        let [start, previous, tail, durable] = [(); 4].map(|()| header.get_u64());
+        let is_ordered = tail <= durable && durable <= previous && previous <= start;
+        if !is_ordered || start % file.len() as u64 != place as u64 || crc32c(checked) != crc {
+            return None;
+        }
+        Some(StoredFrame {
+            at: Reservation {
+                previous,
+                start,
+                end: start.checked_add(padded_len(len) as u64)?,
+                tail,
+                durable,
+            },
+            key_id: *header.first_chunk()?,
+            stored: &checked[HEADER_LEN - UNCHECKED_LEN..],
+        })
+    }
+
+    /// Its entries, decrypted with a key of this disk.
+    pub(super) fn plain_entries(&self, disk: &dyn Disk, id: Uuid) -> io::Result<Vec<u8>> {
+        let mut entries = self.stored.to_vec();
+        if self.key_id != PLAIN {
+            let cipher = disk.stream_cipher(Some(self.key_id), id.as_bytes())?;
+            let cipher = cipher.ok_or_else(|| io::Error::other("it is encrypted, and no key is set"))?;
+            cipher.apply(self.at.start, &mut entries)?;
+        }
+        Ok(entries)
+    }
+}
+
+/// The entries of a frame, each with its batches.
+pub(super) fn entries(mut bytes: &[u8]) -> impl Iterator<Item = (EntryHeader, &[u8])> {
+    std::iter::from_fn(move || {
+        let (mut fields, rest) = bytes.split_at_checked(ENTRY_HEADER_LEN)?;
+        let header = EntryHeader {
+            group: GroupId {
+                topic_id: Uuid::from_u128(fields.get_u128()),
+                partition: fields.get_i32(),
+            },
+            first_index: fields.get_u64(),
+            term: fields.get_u64(),
+        };
+        let (batches, rest) = rest.split_at_checked(fields.get_u32() as usize)?;
+        bytes = rest;
+        (!batches.is_empty()).then_some((header, batches))
+    })
+}

@@ -1,0 +1,117 @@
+//! Which positions of a ring are in use. No I/O.
+//!
+//! Invariant: `reusable ≤ tail ≤ durable ≤ head ≤ reusable + size`, and frames with entries leave one block for the empty frame that
+//! frees the ring.
+
+use std::collections::BTreeSet;
+
+use super::frame::BLOCK;
+use crate::planted::Defect;
+
+/// The place of one frame, and what it says about the others.
+#[derive(Debug, PartialEq, Eq)]
+#[must_use = "the ring is not freed beyond a frame that was never written"]
+pub struct Reservation {
+    pub(super) previous: u64,
+    pub(super) start: u64,
+    pub(super) end: u64,
+    pub(super) tail: u64,
+    pub(super) durable: u64,
+}
+
+impl Reservation {
+    /// The frame is kept if the ring is freed up to this position and no further.
+    pub fn position(&self) -> u64 {
+        self.previous
+    }
+
+    /// Bytes that are written for it.
+    pub fn bytes(&self) -> u64 {
+        self.end - self.start
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Space {
+    size: u64,
+    head: u64,
+    /// The frames below are not needed any more.
+    tail: u64,
+    /// The highest tail that a durable frame carries.
+    reusable: u64,
+    /// The frames that are reserved and not durable, by [`Reservation::position`].
+    in_flight: BTreeSet<u64>,
+    has_failed: bool,
+}
+
+impl Space {
+    pub(super) fn new(size: u64) -> Self {
+        Space {
+            size,
+            head: 0,
+            tail: 0,
+            reusable: 0,
+            in_flight: BTreeSet::new(),
+            has_failed: false,
+        }
+    }
+
+    pub(super) fn head(&self) -> u64 {
+        self.head
+    }
+
+    pub(super) fn used(&self) -> u64 {
+        self.head - self.reusable
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        self.has_failed
+    }
+
+    pub(super) fn reserve(&mut self, len: u64) -> Option<Reservation> {
+        self.reserve_leaving(len, BLOCK as u64)
+    }
+
+    /// Moves the tail, and reserves the empty frame that records it. `None` if it is recorded already.
+    pub(super) fn advance_tail(&mut self, position: u64) -> Option<Reservation> {
+        self.tail = self.tail.max(position.min(self.durable()));
+        if Defect::RingReusedBeforeTailIsDurable.is_planted() {
+            self.reusable = self.tail;
+        }
+        (self.tail > self.reusable).then(|| self.reserve_leaving(BLOCK as u64, 0))?
+    }
+
+    /// A frame that failed stays in flight, so that no other says that it is durable.
+    pub(super) fn finish(&mut self, reservation: &Reservation, is_durable: bool) {
+        if is_durable {
+            assert!(self.in_flight.remove(&reservation.previous), "a frame of another ring");
+            self.reusable = self.reusable.max(reservation.tail);
+        } else {
+            self.has_failed = true;
+        }
+    }
+
+    fn durable(&self) -> u64 {
+        self.in_flight.first().copied().unwrap_or(self.head)
+    }
+
+    fn reserve_leaving(&mut self, len: u64, spare: u64) -> Option<Reservation> {
+        let start = match self.head % self.size + len > self.size {
+            true => self.head.next_multiple_of(self.size),
+            false => self.head,
+        };
+        if self.has_failed || start + len + spare > self.reusable + self.size {
+            return None;
+        }
+        let reservation = Reservation {
+            previous: self.head,
+            start,
+            end: start + len,
+            tail: self.tail,
+            durable: self.durable(),
+        };
+        self.in_flight.insert(self.head);
+        self.head = reservation.end;
+        Some(reservation)
+    }
+}

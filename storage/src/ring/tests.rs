@@ -1,0 +1,263 @@
+use std::collections::BTreeSet;
+
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
+use super::*;
+use crate::compression::Codec;
+use crate::disk::SimulatedDisk;
+use crate::disk::simulated::{CrashOptions, Fault};
+use crate::journal::GroupId;
+use crate::planted::Defect;
+use crate::record_batch::BatchBuilder;
+
+const DIR: &str = "/data";
+const ID: Uuid = Uuid::from_u128(0x51de);
+const GROUP: GroupId = GroupId {
+    topic_id: Uuid::from_u128(7),
+    partition: 3,
+};
+const TERM: u64 = 5;
+const SECRET: &[u8] = b"a value that must not be stored as it is";
+
+fn new_disk(seed: u64) -> SimulatedDisk {
+    let disk = SimulatedDisk::new(seed);
+    disk.create_dir_all(DIR.as_ref()).unwrap();
+    disk.sync_dir("/".as_ref()).unwrap();
+    disk
+}
+
+fn create(disk: &dyn Disk, blocks: u64) -> Ring {
+    Ring::create(disk, DIR.as_ref(), ID, blocks * BLOCK as u64, || false).unwrap()
+}
+
+fn batch(value: &[u8], term: u64) -> Vec<u8> {
+    let mut bytes = BatchBuilder::new(Codec::None)
+        .push(0, None, Some(value), &[])
+        .build()
+        .to_vec();
+    bytes[12..16].copy_from_slice(&(term as i32).to_be_bytes());
+    bytes
+}
+
+fn write(ring: &Ring, reservation: Reservation, first_index: u64, batches: &[u8]) -> io::Result<()> {
+    let header = EntryHeader {
+        group: GROUP,
+        first_index,
+        term: TERM,
+    };
+    ring.write(reservation, |frame| {
+        let copy = |out: &mut [u8]| {
+            out.copy_from_slice(batches);
+            Ok(())
+        };
+        frame.add(header, batches.len(), copy).unwrap();
+    })
+}
+
+fn append(ring: &Ring, index: u64, value: &[u8]) {
+    let batch = batch(value, TERM);
+    write(
+        ring,
+        ring.reserve(ENTRY_HEADER_LEN + batch.len()).unwrap(),
+        index,
+        &batch,
+    )
+    .unwrap();
+}
+
+/// The indexes that it has, and where it is corrupt.
+fn read(disk: &dyn Disk, ring: &Ring) -> (Vec<u64>, Option<u64>) {
+    let contents = RingContents::read(disk, DIR.as_ref(), ring.name()).unwrap();
+    let batches = contents.batches.get(&GROUP).into_iter().flat_map(RingBatches::iter);
+    (batches.map(|(index, ..)| index).collect(), contents.corrupt_at)
+}
+
+/// Frames of any size are reserved, written in any order and freed, until the power is cut in the middle of a write.
+fn run_until_power_cut(seed: u64) -> Result<(), String> {
+    let (disk, mut random) = (new_disk(seed), StdRng::seed_from_u64(seed));
+    let ring = create(&disk, random.random_range(8..20));
+    disk.halt_at(disk.operations() + random.random_range(1..200));
+    let (mut reserved, mut needed) = (Vec::new(), BTreeSet::new());
+    for index in 1.. {
+        let batch = batch(&vec![index as u8; random.random_range(0..3 * BLOCK)], TERM);
+        if let Some(reservation) = ring.reserve(ENTRY_HEADER_LEN + batch.len()) {
+            reserved.push((reservation, index, batch));
+        }
+        if !reserved.is_empty() && (reserved.len() > 2 || random.random_bool(0.7)) {
+            let (reservation, index, batch) = reserved.swap_remove(random.random_range(0..reserved.len()));
+            let position = reservation.position();
+            if write(&ring, reservation, index, &batch).is_err() {
+                break;
+            }
+            needed.insert((position, index));
+        }
+        if random.random_bool(0.3) {
+            let kept = needed.iter().nth(random.random_range(0..=needed.len()));
+            let position = kept.map_or(ring.head(), |(position, _)| *position);
+            needed = needed.split_off(&(position, 0));
+            if ring.free_below(position).is_err() {
+                break;
+            }
+        }
+        assert!(index < 10_000, "seed {seed}: the ring stays full");
+    }
+    disk.crash(CrashOptions::default());
+    let (found, corrupt_at) = read(&disk, &ring);
+    match needed.iter().find(|(_, index)| !found.contains(index)) {
+        Some((_, index)) => Err(format!("seed {seed}: batch {index} is lost")),
+        None => corrupt_at.map_or(Ok(()), |at| Err(format!("seed {seed}: corrupt at {at}"))),
+    }
+}
+
+#[test]
+fn a_power_cut_loses_no_durable_frame_and_is_not_taken_for_corruption() {
+    assert_eq!((0..2_000).try_for_each(run_until_power_cut), Ok(()));
+}
+
+#[cfg(feature = "planted-bugs")]
+#[test]
+fn reusing_blocks_before_the_tail_is_durable_is_caught() {
+    Defect::plant(Some(Defect::RingReusedBeforeTailIsDurable));
+    assert!((0..2_000).try_for_each(run_until_power_cut).is_err());
+}
+
+#[test]
+fn a_corrupt_frame_is_reported_only_if_it_is_needed_and_known_to_be_durable() {
+    let flipped = |frame: u64, freed: u64| {
+        let disk = new_disk(1);
+        let ring = create(&disk, 8);
+        (1..=3).for_each(|index| append(&ring, index, b"value"));
+        ring.free_below(freed * BLOCK as u64).unwrap();
+        disk.flip_bit(&ring.name().path(DIR.as_ref()), frame * BLOCK as u64 + 100, 3)
+            .unwrap();
+        read(&disk, &ring)
+    };
+    assert_eq!(flipped(1, 0), (vec![1, 3], Some(BLOCK as u64)));
+    assert_eq!(
+        flipped(2, 0),
+        (vec![1, 2], None),
+        "nothing says that the last one was durable"
+    );
+    assert_eq!(flipped(2, 1), (vec![2], Some(2 * BLOCK as u64)));
+    assert_eq!(flipped(1, 2), (vec![3], None));
+    #[cfg(feature = "planted-bugs")]
+    {
+        Defect::plant(Some(Defect::RingCorruptionTakenForTornWrite));
+        assert_eq!(flipped(1, 0).1, None);
+    }
+}
+
+#[test]
+fn a_full_ring_refuses_frames_until_it_is_freed() {
+    let disk = new_disk(1);
+    let ring = create(&disk, 8);
+    (1..=7).for_each(|index| append(&ring, index, b"value"));
+    assert_eq!(ring.reserve(1), None);
+    ring.free_below(ring.head()).unwrap();
+    append(&ring, 8, b"value");
+    assert_eq!(read(&disk, &ring), (vec![8], None));
+}
+
+#[test]
+fn after_a_failed_write_nothing_more_is_reserved() {
+    let disk = new_disk(1);
+    let ring = create(&disk, 8);
+    disk.fail_next(Fault::SyncDataError, DIR.as_ref(), 1);
+    let batch = batch(b"value", TERM);
+    write(&ring, ring.reserve(1_000).unwrap(), 1, &batch).unwrap_err();
+    assert!(ring.has_failed());
+    assert_eq!(ring.reserve(1), None);
+}
+
+#[test]
+fn an_entry_that_cannot_be_read_leaves_no_gap() {
+    let disk = new_disk(1);
+    let ring = create(&disk, 8);
+    let header = EntryHeader {
+        group: GROUP,
+        first_index: 1,
+        term: TERM,
+    };
+    let reservation = ring.reserve(ENTRY_HEADER_LEN + 2 * BLOCK).unwrap();
+    let refuse = |frame: &mut Frame<'_>| {
+        assert!(
+            frame
+                .add(header, 2 * BLOCK, |_| Err(io::ErrorKind::Other.into()))
+                .is_err()
+        )
+    };
+    ring.write(reservation, refuse).unwrap();
+    append(&ring, 2, b"value");
+    assert_eq!(read(&disk, &ring), (vec![2], None));
+}
+
+#[test]
+fn an_entry_ends_at_a_batch_of_another_term() {
+    let disk = new_disk(1);
+    let ring = create(&disk, 8);
+    let batches = [TERM, TERM, TERM + 1, TERM].map(|term| batch(b"value", term)).concat();
+    write(&ring, ring.reserve(1_000).unwrap(), 4, &batches).unwrap();
+    assert_eq!(read(&disk, &ring), (vec![4, 5], None));
+}
+
+#[test]
+fn a_cancelled_ring_leaves_no_file() {
+    let disk = new_disk(1);
+    Ring::create(&disk, DIR.as_ref(), ID, MIN_BYTES, || true).unwrap_err();
+    assert_eq!(disk.list(DIR.as_ref()).unwrap(), []);
+}
+
+#[test]
+fn only_names_of_rings_are_parsed() {
+    for is_salvaged in [false, true] {
+        let name = RingName { id: ID, is_salvaged };
+        assert_eq!(RingName::parse(name.path("".as_ref()).to_str().unwrap()), Some(name));
+    }
+    for other in [
+        "weir.keyring",
+        "a.ring",
+        &format!("{}.ring-0", ID.simple()),
+        &"ä".repeat(40),
+    ] {
+        assert_eq!(RingName::parse(other), None);
+    }
+}
+
+#[cfg(feature = "encryption")]
+#[test]
+fn a_ring_is_encrypted_and_follows_its_directory_when_that_is_converted() {
+    use crate::disk::encrypted::{Conversion, EncryptedDisk, Entropy, KEY_LEN, MasterKey};
+
+    let (disk, masters) = (new_disk(1), [MasterKey::new(&[1; KEY_LEN])]);
+    let below: Arc<dyn Disk> = Arc::new(disk.clone());
+    let open = || EncryptedDisk::open(below.clone(), DIR.as_ref(), &masters, Entropy::of_a_seed(1)).unwrap();
+    let ring = create(&open(), 8);
+    (1..=2).for_each(|index| append(&ring, index, SECRET));
+    let stored = || disk.look_at_device(&ring.name().path(DIR.as_ref())).unwrap();
+    let is_plain = || stored().windows(SECRET.len()).any(|bytes| bytes == SECRET);
+    assert!(!is_plain());
+    assert_ne!(
+        stored()[110..200],
+        stored()[BLOCK + 110..BLOCK + 200],
+        "equal batches look alike"
+    );
+    assert_eq!(read(&open(), &ring), (vec![1, 2], None));
+    RingContents::read(&disk, DIR.as_ref(), ring.name()).unwrap_err();
+
+    let conversion = |is_marked| Conversion {
+        disk: below.clone(),
+        dir: DIR.as_ref(),
+        further: &[],
+        masters: &masters,
+        entropy: Entropy::of_a_seed(2),
+        is_marked,
+        mark: &|_| Ok(()),
+    };
+    conversion(true).decrypt().unwrap();
+    assert!(is_plain());
+    assert_eq!(read(&disk, &ring), (vec![1, 2], None));
+    conversion(false).encrypt().unwrap();
+    assert!(!is_plain());
+    assert_eq!(read(&open(), &ring), (vec![1, 2], None));
+}
