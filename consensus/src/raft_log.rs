@@ -273,6 +273,11 @@ impl RaftLog {
             .map(|((_, own), _)| own)
     }
 
+    /// Whether the journal has an entry above `index`.
+    pub(crate) fn has_own_above(&self, index: u64) -> bool {
+        self.own.last_key_value().is_some_and(|(last, _)| *last > index)
+    }
+
     /// The newest of the journal's entries that stand where the log ends, and begin an epoch there.
     pub(crate) fn epoch_at_end(&self) -> Option<u64> {
         let end = self.log.end().offset;

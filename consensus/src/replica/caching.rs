@@ -136,7 +136,7 @@ impl Core {
         self.cache.dirty_ticks += u64::from(self.node.store().log.is_dirty());
         self.cache.idle_ticks += 1;
         let is_over = self.cache.idle_ticks > IDLE_TICKS || !self.may_cache();
-        if is_over && self.synced.0 >= self.cache.counted {
+        if is_over && self.durable.0 >= self.cache.counted {
             self.note_caching(false);
         }
     }

@@ -51,7 +51,7 @@ impl Replica {
         }
     }
 
-    /// How far the log is synced; `None` when the replica is out of service.
+    /// How far the segments are synced; `None` when the replica is out of service.
     pub fn synced_end(&self) -> Option<LogPosition> {
         match &self.state {
             State::Up(core) => Some(core.synced.1),
@@ -146,15 +146,18 @@ impl Replica {
 
 impl Core {
     pub(super) fn needs_flush(&self) -> bool {
-        self.node.store().log.is_dirty() || self.waits_for_sync()
+        (self.node.store().log.is_dirty() && !self.is_all_in_ring()) || self.waits_for_sync()
     }
 
     /// Whether a sync can bring it on. One that waits for room on the disk is brought on by its next tick; one that wrote to
     /// the journal alone, as after a change of the members, takes no batches before that is synced.
     pub(super) fn waits_for_sync(&self) -> bool {
+        self.is_journal_behind() || (!self.unpersisted.is_empty() && !self.is_refused)
+    }
+
+    pub(super) fn is_journal_behind(&self) -> bool {
         let noted = self.barrier.max(self.cache.noted_at);
-        let is_journal_behind = self.journal_synced < noted && self.journal.synced() < noted;
-        is_journal_behind || (!self.unpersisted.is_empty() && !self.is_refused)
+        self.journal_synced < noted && self.journal.synced() < noted
     }
 
     fn take_flush(&mut self, checkpoint: bool) -> Option<ReplicaFlush> {
@@ -189,6 +192,9 @@ impl Core {
             if flight.written >= self.synced.0 {
                 self.synced = (flight.written, flight.end);
             }
+            if flight.written >= self.durable.0 {
+                self.durable = (flight.written, flight.end);
+            }
         }
     }
 
@@ -201,6 +207,10 @@ impl Core {
         if self.synced.0 >= index {
             self.synced = (index - 1, end);
         }
+        if self.durable.0 >= index {
+            self.durable = (index - 1, end);
+        }
+        self.cuts += 1;
     }
 
     pub(super) fn take_mark(&mut self) -> Vec<Record> {

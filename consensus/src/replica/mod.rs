@@ -29,6 +29,7 @@ mod peer;
 mod reading;
 mod ready;
 mod refound;
+mod ring;
 mod turns;
 
 #[cfg(test)]
@@ -55,6 +56,7 @@ pub use offer::Offer;
 pub use outbound::Outbound;
 pub use peer::PeerMessage;
 pub use refound::{Reach, TERMS_SKIPPED};
+pub use ring::RingFlush;
 
 use crate::error::ReplicaError;
 use crate::raft_log::RaftLog;
@@ -144,6 +146,10 @@ pub(crate) struct Core {
     written_index: u64,
     /// Every batch up to this index is synced, and the log's end there.
     synced: (u64, LogPosition),
+    /// The same for batches that are synced or in the write-ahead ring; never below `synced`.
+    durable: (u64, LogPosition),
+    /// How often entries were cut.
+    cuts: u64,
     /// No batch is written before the journal is synced up to here.
     barrier: JournalPosition,
     /// How far the journal was synced when this replica last asked: most calls need not ask again.
@@ -333,6 +339,8 @@ impl Replica {
             unpersisted: VecDeque::new(),
             written_index: last_index,
             synced: (last_index, end),
+            durable: (last_index, end),
+            cuts: 0,
             barrier,
             journal_synced: JournalPosition::default(),
             proposed: VecDeque::new(),

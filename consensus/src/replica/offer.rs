@@ -70,7 +70,7 @@ impl Core {
         let raft_log = self.node.store();
         let reader = raft_log.log.reader();
         // What is only cached may be lost by all before the files are in their place.
-        let (index, place) = match self.synced {
+        let (index, place) = match self.durable {
             (index, place) if index < self.applied => (index, place),
             _ => (self.applied, reader.high_watermark()),
         };

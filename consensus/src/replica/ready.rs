@@ -201,12 +201,12 @@ impl Core {
         {
             let held = match (caches && !has_own) || is_planted(Bug::WatermarkAboveSyncedEnd) {
                 true => self.written_index,
-                false => self.synced.0,
+                false => self.durable.0,
             };
             if last_batch > held || !self.is_synced(journal) {
                 break;
             }
-            if last_batch > self.synced.0 {
+            if last_batch > self.durable.0 {
                 self.cache.counted = last_batch;
             }
             let front = self.unpersisted.pop_front().expect("just seen");
@@ -270,7 +270,7 @@ impl Core {
     /// The high watermark is about to move to `end`, which is what acks=all and consumers go by.
     fn check_synced(&self, end: i64) {
         let (synced, mark) = (
-            self.synced.1.offset,
+            self.durable.1.offset,
             self.node.store().log.reader().high_watermark().offset,
         );
         let is_held = end <= synced.max(mark).max(self.vouched) || self.durability == Durability::Written;

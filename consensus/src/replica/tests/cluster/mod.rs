@@ -19,6 +19,7 @@ mod planted;
 mod producer;
 mod promises;
 mod readers;
+mod ring;
 mod stuck;
 mod world;
 
@@ -41,6 +42,18 @@ fn seeds() -> std::ops::Range<u64> {
 /// A group whose members change all the time, while everything fails.
 fn run_with_changes(seed: u64) -> BTreeMap<&'static str, u64> {
     let mut world = World::new(seed, 4, &[1, 2, 3], Durability::Synced, Faults::ALL);
+    world.change_members();
+    world.run();
+    world.counts
+}
+
+/// The same, with a write-ahead ring on each node.
+fn run_with_rings(seed: u64) -> BTreeMap<&'static str, u64> {
+    let mut world = World::new(seed, 4, &[1, 2, 3], Durability::Synced, Faults::ALL);
+    world
+        .nodes
+        .iter_mut()
+        .for_each(|node| node.ring = Some(ring::KeptRing::new()));
     world.change_members();
     world.run();
     world.counts
@@ -112,6 +125,11 @@ fn written_batches_survive_kills() {
 #[test]
 fn members_are_replaced_whatever_fails() {
     run_all("with changes", run_with_changes);
+}
+
+#[test]
+fn a_ring_keeps_what_was_acknowledged_and_brings_back_nothing_else() {
+    run_all("with rings", run_with_rings);
 }
 
 #[test]

@@ -12,12 +12,15 @@ use storage::record_batch::BatchHeader;
 use uuid::Uuid;
 
 use super::history::History;
+use super::ring::KeptRing;
 use crate::{
-    Append, AppendError, BatchEnd, Durability, Fate, OpenReplica, Outbound, PeerMessage, Replica, ReplicaFlush, Role,
-    member_of,
+    Append, AppendError, BatchEnd, Durability, Fate, OpenReplica, Outbound, PeerMessage, Replica, ReplicaFlush,
+    RingFlush, Role, member_of,
 };
 
 const DATA: &str = "data";
+/// With a ring, the segments are synced in one of so many passes.
+const DRAIN_EVERY: u64 = 40;
 pub(super) const PARTITION: &str = "data/topic-0";
 
 fn group() -> GroupId {
@@ -35,6 +38,7 @@ pub(super) struct Node {
     /// Nothing that is written gets durable, and no sync ends.
     pub(super) hangs: bool,
     pub(super) disk: SimulatedDisk,
+    pub(super) ring: Option<KeptRing>,
     process: Option<Process>,
     /// Counts its processes.
     pub(super) start: u64,
@@ -48,6 +52,10 @@ struct Process {
     journal: Arc<Journal>,
     replica: Replica,
     flight: Option<Flight>,
+    /// Written to the ring, and not reported yet.
+    in_ring: Option<RingFlush>,
+    /// Counts the calls of [`Node::begin_flush`].
+    passes: u64,
     /// The high watermark when it was last looked at.
     seen: i64,
 }
@@ -77,6 +85,7 @@ impl Node {
             epoch: 0,
             hangs: false,
             disk,
+            ring: None,
             process: None,
             start: 0,
             synced_end: 0,
@@ -94,6 +103,7 @@ impl Node {
         *self = Node {
             epoch: self.epoch + 1,
             start: self.start,
+            ring: self.ring.take(),
             ..Node::new(self.id, seed + self.start)
         };
     }
@@ -127,7 +137,7 @@ impl Node {
             now_ms,
             is_filesystem_synced: false,
         })
-        .run()
+        .run_with(&self.ring.as_ref().map(|ring| ring.batches(group())).unwrap_or_default())
         {
             Ok(recovered) => recovered,
             Err(_) => return false,
@@ -170,6 +180,8 @@ impl Node {
             journal,
             replica,
             flight: None,
+            in_ring: None,
+            passes: 0,
             // What was cleaned is not what it was.
             seen,
         });
@@ -231,7 +243,8 @@ impl Node {
     /// Stops in order. `false` where the disk did not let it.
     pub(super) fn stop(&mut self) -> bool {
         self.finish_flush();
-        while self.replica().is_some_and(|replica| replica.needs_flush()) && !self.is_lost() {
+        let is_unsynced = |replica: &mut Replica| replica.needs_flush() || replica.is_durable_in_ring();
+        while self.replica().is_some_and(is_unsynced) && !self.is_lost() {
             self.begin_flush(true);
             self.finish_flush();
         }
@@ -286,6 +299,19 @@ impl Node {
     /// Takes a flush, unless one is under way, and may sync it at once; its report comes with [`Node::finish_flush`].
     pub(super) fn begin_flush(&mut self, sync_now: bool) {
         let Some(process) = &mut self.process else { return };
+        process.passes += 1;
+        if let Some(ring) = self.ring.as_ref().filter(|_| !self.hangs) {
+            if process.in_ring.is_none() {
+                process.in_ring = ring.write(&mut process.replica);
+                if process.in_ring.is_some() {
+                    self.synced_end = process.replica.reader().end_offset();
+                }
+            }
+            let is_covered = process.in_ring.is_some() || process.replica.is_durable_in_ring();
+            if is_covered && process.passes % DRAIN_EVERY != 0 {
+                return;
+            }
+        }
         if process.flight.is_some() || self.hangs {
             return;
         }
@@ -334,6 +360,11 @@ impl Node {
 
     /// Reports the flush under way.
     pub(super) fn finish_flush(&mut self) {
+        if let Some(process) = &mut self.process
+            && let Some(flush) = process.in_ring.take()
+        {
+            let _ = process.replica.ring_flushed(&flush);
+        }
         self.sync_flush();
         if let Some(process) = &mut self.process
             && let Some(flight) = process.flight.take()

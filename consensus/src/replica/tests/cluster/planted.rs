@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use storage::planted::{Bug, plant};
+use storage::planted::{Bug, Defect, plant};
 
-use super::{run_with_changes, run_with_leader_cut_off};
+use super::{run_with_changes, run_with_leader_cut_off, run_with_rings};
 
 fn caught(bug: Bug, limit: u64) {
     caught_by(bug, limit, run_with_changes);
@@ -36,4 +36,24 @@ fn member_id_reused() {
 #[test]
 fn read_without_a_majority() {
     caught_by(Bug::ReadWithoutMajority, 100, run_with_leader_cut_off);
+}
+
+fn caught_with_rings(defect: Defect) {
+    Defect::plant(Some(defect));
+    let seed = (0..100).find(|&seed| std::panic::catch_unwind(|| run_with_rings(seed)).is_err());
+    Defect::plant(None);
+    println!(
+        "{defect:?} is caught by seed {}",
+        seed.expect("one of 100 seeds catches it")
+    );
+}
+
+#[test]
+fn ring_replay_ignores_term() {
+    caught_with_rings(Defect::RingReplayIgnoresTerm);
+}
+
+#[test]
+fn ring_ignores_journal_entries() {
+    caught_with_rings(Defect::RingIgnoresJournalEntries);
 }
