@@ -13,6 +13,7 @@ use crate::Clock;
 use crate::dirs::Dirs;
 use crate::metadata::lease::MetadataLease;
 use crate::repeats::Repeats;
+use crate::ring::marker::MetaLock;
 
 /// The disk, the clock and the journal of a node.
 pub(crate) struct Ground {
@@ -23,6 +24,7 @@ pub(crate) struct Ground {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) journal: Arc<Journal>,
     pub(crate) lease: MetadataLease,
+    pub(crate) meta_lock: MetaLock,
     /// What was logged of things that go wrong again and again.
     pub(crate) repeats: Mutex<Repeats>,
 }

@@ -16,6 +16,7 @@ mod node;
 mod partition;
 pub mod peers;
 mod repeats;
+mod ring;
 mod say;
 mod start;
 mod threads;
@@ -45,6 +46,8 @@ pub use partition::{
     PartitionSettings, RowCheck, SeenFollower, TopicKey, TopicMap, Topics, Visible,
 };
 pub use repeats::Repeats;
+pub use ring::offline::{StoppedRing, read_rings};
+pub use ring::{RingCounters, RingSettings};
 pub use start::data_dir::{
     DataDirError, FORMAT, META, Meta, Place, note_encryption, read as read_meta, write as write_meta,
 };

@@ -367,6 +367,7 @@ impl Node {
             self.room.first().measure();
             self.retention.trim(first);
             self.removals.run(first);
+            first.remove_leftover_rings(&self.ground);
             self.rebuild_metadata();
             self.reconciler.apply_behind();
             self.reconciler.open_missing();
@@ -430,7 +431,13 @@ impl Node {
         self.flusher.checkpoint(&all);
         while self.flusher.pass() {}
         self.flusher.lanes().for_each(Flusher::write_marks);
-        let sound = self.out_of_service().is_empty() && !all.iter().any(|partition| partition.needs_flush());
+        self.ground
+            .dirs
+            .online()
+            .for_each(|dir| dir.remove_leftover_rings(&self.ground));
+        let open_rings = self.flusher.lanes().filter(|lane| !lane.close_ring()).count();
+        let sound =
+            open_rings == 0 && self.out_of_service().is_empty() && !all.iter().any(|partition| partition.needs_flush());
         if !sound {
             say::warn!("some partitions are out of service: the next start verifies all");
             return;

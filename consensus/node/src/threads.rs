@@ -52,6 +52,10 @@ impl NodeThreads {
             let (node, thread) = (node.clone(), Builder::new().name(format!("weir-flush-{number}")));
             threads.flushers.push(thread.spawn(move || node.flusher().run())?);
         }
+        if node.ground.dirs.first().ring.is_enabled() {
+            let (node, thread) = (node.clone(), Builder::new().name("weir-ring".to_owned()));
+            threads.flushers.push(thread.spawn(move || node.flusher().run_ring())?);
+        }
         for number in 0..FOLLOWERS {
             let (node, thread) = (node.clone(), Builder::new().name(format!("weir-follow-{number}")));
             threads.followers.push(thread.spawn(move || node.errands().run())?);

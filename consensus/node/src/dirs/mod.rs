@@ -25,6 +25,7 @@ use uuid::Uuid;
 
 use crate::follow::Errands;
 use crate::metadata::image::{CORDONED, Image, ResourceType};
+use crate::ring::DirRing;
 use crate::say;
 
 pub use moves::{Move, MoveError};
@@ -53,6 +54,7 @@ pub struct LogDir {
     pub(crate) disk: Arc<dyn Disk>,
     /// What writes followers' batches here; the first directory has the node's.
     pub(crate) errands: Option<Arc<Errands>>,
+    pub(crate) ring: DirRing,
     offline: OnceLock<String>,
     under_way: UnderWay,
     /// What was seen of it last: nobody who asks waits for its disk.
@@ -79,6 +81,7 @@ impl LogDir {
             path,
             disk,
             errands: (place > 0).then(Arc::default),
+            ring: DirRing::default(),
             offline: OnceLock::new(),
             under_way: UnderWay::default(),
             seen: Mutex::default(),

@@ -59,6 +59,11 @@ impl DirThreads {
                 node.tend_dir(dir, &schedule);
                 false
             })?;
+            if dir.ring.is_enabled() {
+                let (node, own) = (node.clone(), dir.clone());
+                self.flushers
+                    .push(spawn(dir, "ring", move || node.flusher.of(&own).run_ring())?);
+            }
             for _ in 0..EACH {
                 let (node, own, errands) = (node.clone(), dir.clone(), errands.clone());
                 self.flushers
@@ -142,6 +147,7 @@ impl Node {
         if schedule.slow.is_due(now) {
             self.retention.trim(dir);
             self.removals.run(dir);
+            dir.remove_leftover_rings(&self.ground);
         }
         if schedule.retention.is_due(now) {
             self.retention.run(dir);

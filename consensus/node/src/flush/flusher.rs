@@ -70,6 +70,11 @@ impl Flusher {
         &self.ground
     }
 
+    /// The directory whose partitions it flushes.
+    pub(crate) fn dir(&self) -> &LogDir {
+        &self.dir
+    }
+
     /// What partitions are opened with: they ask for their flushes themselves.
     pub(crate) fn queue_and_counters(&self) -> (&Arc<FlushQueue>, &Arc<FlushCounters>) {
         (&self.queue, &self.counters)
@@ -78,6 +83,14 @@ impl Flusher {
     /// A partition is to be flushed.
     pub(crate) fn push(&self, partition: &Arc<Partition>, urgency: Urgency) {
         self.of(partition.dir()).queue.push(partition, urgency);
+    }
+
+    /// A partition's segments are to be synced now, even if the write-ahead ring has their batches.
+    pub(crate) fn sync_segments(&self, partition: &Arc<Partition>) {
+        if partition.dir().ring.is_active() {
+            partition.ask_for_segment_sync();
+        }
+        self.push(partition, Urgency::Now);
     }
 
     /// What is queued is flushed at once, all in one pass.
@@ -139,7 +152,10 @@ impl Flusher {
 
     /// Lets the threads end once all that is queued is flushed. Nothing may be appended any more.
     pub fn stop(&self) {
-        self.lanes().for_each(|lane| lane.queue.stop());
+        for lane in self.lanes() {
+            lane.dir.ring.stop();
+            lane.queue.stop();
+        }
     }
 
     /// Flushes what is queued on the caller's thread, where that has been fast of late.
@@ -189,11 +205,15 @@ impl Flusher {
 
     /// Whether there was anything to sync.
     fn flush(&self, partitions: Vec<Arc<Partition>>, checkpoint: bool) -> bool {
-        let mut pass = FlushPass::begin(partitions, self, checkpoint);
+        let pass = FlushPass::begin(partitions, self, checkpoint);
         let has_work = pass.has_work();
+        self.finish(pass);
+        has_work
+    }
+
+    pub(crate) fn finish(&self, mut pass: FlushPass) {
         self.sync(&mut pass);
         self.end(pass);
-        has_work
     }
 
     /// [`Flusher::pass`] in three parts, for who wants to act in between: takes what is queued, if anything is.
@@ -216,6 +236,11 @@ impl Flusher {
         let flushed = pass.end(self);
         self.doubt_names_after(failures);
         self.marks.later(flushed);
+    }
+
+    /// See [`WholeSync::doubted`].
+    pub(crate) fn names_doubted(&self) -> u64 {
+        self.whole_sync.doubted()
     }
 
     pub(crate) fn filesystem_failures(&self) -> u64 {

@@ -12,5 +12,5 @@ mod whole_sync;
 pub use flusher::Flusher;
 pub use pass::{FlushCounters, FlushPass};
 
-pub(crate) use pass::or_abort;
+pub(crate) use pass::{Taken, or_abort};
 pub(crate) use queue::{FlushQueue, Urgency};

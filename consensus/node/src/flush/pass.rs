@@ -4,19 +4,26 @@
 //! the other; only then does a replica count what was in the flush. A partition is in one flush at a time, so a later
 //! flush never finishes before an earlier one of the same partition.
 //!
+//! Small appends go into the [write-ahead ring](crate::ring) instead. Its drain is a pass too, which runs beside the others: a partition
+//! can be in a drain and in a write of the ring at once, but never in two syncs of its segments.
+//!
 //! When a pass begins, and who does it, says [`super::queue`].
 
 use std::io::Write as _;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
 
 use consensus::{Durability, ReplicaFlush};
 use storage::journal::{JournalError, JournalPosition};
 use storage::log::{CheckpointFiles, LogError, LogFlush};
+use storage::planted::Defect;
 
 use super::flusher::Flusher;
+use super::queue::Urgency;
 use crate::partition::Partition;
+use crate::ring::{Drain, RingWrite};
 use crate::say;
 
 /// From this many files on, one `syncfs` is cheaper than syncing each (measured on ext4 without a journal, 16 KB in each: 12
@@ -45,6 +52,11 @@ pub(crate) type Taken = (Arc<Partition>, Option<ReplicaFlush>, Result<(), LogErr
 /// One pass on its way: taken, then synced, then told. Appends go on at any time in between.
 pub struct FlushPass {
     flushes: Vec<Taken>,
+    ring_write: Option<RingWrite>,
+    /// Those whose segments are to be synced while a drain is syncing them. Its end queues them again.
+    deferred: Vec<Arc<Partition>>,
+    /// Set if this pass is a drain.
+    drain: Option<Drain>,
     /// [`WholeSync::doubted`](super::whole_sync::WholeSync::doubted) when it was taken.
     doubted: u64,
     /// It was synced with the whole filesystem.
@@ -69,8 +81,14 @@ impl Turn {
 
 impl FlushPass {
     /// Takes what is dirty. With `checkpoint` the logs' derived files are written out as well.
-    pub(crate) fn begin(partitions: Vec<Arc<Partition>>, flusher: &Flusher, checkpoint: bool) -> Self {
+    pub(crate) fn begin(mut partitions: Vec<Arc<Partition>>, flusher: &Flusher, checkpoint: bool) -> Self {
         flusher.counters.passes.fetch_add(1, Ordering::Relaxed);
+        let doubted = flusher.names_doubted();
+        let ring_write = match checkpoint {
+            true => None,
+            false => RingWrite::take(&flusher.dir, &mut partitions, flusher.ground.clock.monotonic_ms()),
+        };
+        let deferred = partitions.extract_if(.., |it| !it.begin_segment_sync()).collect();
         let take = |partition: Arc<Partition>| {
             let flush = if partition.is_closed() {
                 None
@@ -80,27 +98,53 @@ impl FlushPass {
             (partition, flush, Ok(()))
         };
         FlushPass {
-            doubted: flusher.whole_sync.doubted(),
-            is_whole: false,
             flushes: partitions.into_iter().map(take).collect(),
+            ring_write,
+            deferred,
+            drain: None,
+            doubted,
+            is_whole: false,
+        }
+    }
+
+    /// A drain of the ring. Its partitions are not marked as queued.
+    pub(crate) fn of_drain(flushes: Vec<Taken>, doubted: u64, drain: Drain) -> Self {
+        FlushPass {
+            flushes,
+            ring_write: None,
+            deferred: Vec::new(),
+            drain: Some(drain),
+            doubted,
+            is_whole: false,
         }
     }
 
     /// Whether there is anything to sync.
     pub(crate) fn has_work(&self) -> bool {
-        self.flushes.iter().any(|(_, flush, _)| flush.is_some())
+        self.ring_write.is_some() || self.flushes.iter().any(|(_, flush, _)| flush.is_some())
     }
 
     /// Syncs it.
     pub(crate) fn sync(&mut self, flusher: &Flusher) {
+        let dir = &flusher.dir;
+        if let Some(write) = &mut self.ring_write {
+            dir.watched(|| write.write(dir, &flusher.counters));
+        }
+        if let Some(drain) = &mut self.drain {
+            dir.watched(|| drain.sync_orphans(flusher));
+        }
         let journal_result = sync_journal(&self.flushes, flusher);
-        self.is_whole = flusher.dir.watched(|| sync_filesystem(&self.flushes, flusher));
+        let begun = Instant::now();
+        self.is_whole = dir.watched(|| sync_filesystem(&self.flushes, flusher));
         match journal_result {
             Err(error) => self.set_results(|_| Err(poisoned_by(&error))),
             Ok(()) if self.is_whole => {
                 self.set_results(|flush| flush.log.as_ref().map_or(Ok(()), LogFlush::check_sound))
             }
-            Ok(()) => flusher.dir.watched(|| sync_logs(&mut self.flushes, flusher)),
+            Ok(()) => dir.watched(|| sync_logs(&mut self.flushes, flusher)),
+        }
+        if !dir.ring.is_active() && self.flushes.iter().any(could_use_ring) {
+            dir.ring.note_sync(begun.elapsed());
         }
     }
 
@@ -115,6 +159,7 @@ impl FlushPass {
     /// Tells every partition, writes the checkpoints that were due, and queues again the partitions that were written to
     /// meanwhile. Returns the partitions that were in the pass.
     pub(crate) fn end(mut self, flusher: &Flusher) -> Vec<Arc<Partition>> {
+        let mut partitions: Vec<_> = self.ring_write.take().into_iter().flat_map(RingWrite::end).collect();
         self.flushes.sort_by_key(Turn::of);
         for flushes in self.flushes.chunk_by_mut(|a, b| Turn::of(a) == Turn::of(b)) {
             if !self.is_whole {
@@ -131,14 +176,50 @@ impl FlushPass {
                 .iter()
                 .for_each(|(partition, _, _)| partition.check_sound());
         }
-        for (partition, _, _) in &self.flushes {
+        let ignores_failures = Defect::RingFreedAfterFailedSync.is_planted();
+        let succeeded = self
+            .flushes
+            .iter()
+            .filter(|(_, _, result)| result.is_ok() || ignores_failures);
+        if let Some(drain) = self.drain {
+            for (partition, _, _) in &self.flushes {
+                partition.end_segment_sync();
+                if partition.wants_another_flush() {
+                    flusher.queue.push(partition, Urgency::Now);
+                }
+            }
+            drain.end(flusher, succeeded.map(|(partition, _, _)| partition));
+            return self.flushes.into_iter().map(|(partition, _, _)| partition).collect();
+        }
+        let synced = succeeded.filter_map(|(partition, flush, _)| flush.as_ref().map(|_| partition));
+        flusher.dir.ring.unpin(synced);
+        for (partition, _, _) in self.flushes {
+            partition.end_segment_sync();
+            partitions.push(partition);
+        }
+        for partition in &partitions {
             partition.queued.store(false, Ordering::SeqCst);
             if partition.wants_another_flush() {
                 flusher.queue.push_again(partition);
             }
         }
-        self.flushes.into_iter().map(|(partition, _, _)| partition).collect()
+        for partition in &self.deferred {
+            // Before the drain is looked at: its end does these in the other order.
+            partition.queued.store(false, Ordering::SeqCst);
+            if !partition.is_syncing_segments() && partition.wants_another_flush() {
+                flusher.queue.push_again(partition);
+            }
+        }
+        partitions
     }
+}
+
+/// Whether a flush has only batches that wait for their sync.
+fn could_use_ring((partition, flush, _): &Taken) -> bool {
+    let log = flush.as_ref().and_then(|flush| flush.log.as_ref());
+    log.is_some_and(|log| log.bytes > 0 && log.count() == 1)
+        && partition.durability() == Durability::Synced
+        && partition.id.topic_id != crate::METADATA_TOPIC_ID
 }
 
 /// A directory could not be synced.

@@ -129,6 +129,7 @@ impl Metadata {
     pub(crate) fn keep_out_before(&self, format: u32, ground: &Ground) -> Result<(), DataDirError> {
         let mut noted = self.format.lock();
         if *noted < format {
+            let _only_writer = ground.meta_lock.lock();
             raise_format(&*ground.disk, &ground.data_dir, format)?;
             *noted = format;
         }

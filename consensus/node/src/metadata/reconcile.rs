@@ -4,7 +4,7 @@ mod remove;
 
 use std::io;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 use consensus::{FOUNDER, Replica, Role, member_of};
@@ -184,7 +184,7 @@ impl Reconciler {
                 && !replica.has_entry(manifest.index, manifest.term)
         };
         // While the flusher has it, it is not left alone.
-        if partition.queued.load(Ordering::Acquire) || !partition.close_if(may_go) {
+        if partition.is_queued() || !partition.close_if(may_go) {
             return Ok(false);
         }
         self.held.topics.update(|topics| topics.remove_partition(group));
@@ -317,7 +317,7 @@ impl Reconciler {
         };
         let now = self.ground.clock.monotonic_ms();
         // While the flusher has it, it is not left alone.
-        if partition.queued.load(Ordering::Acquire) || !self.tries.lock().may_rebuild(partition.id, &failure, now) {
+        if partition.is_queued() || !self.tries.lock().may_rebuild(partition.id, &failure, now) {
             return false;
         }
         if !partition.is_stand_in() {

@@ -2,12 +2,12 @@
 
 use std::sync::atomic::Ordering;
 
-use consensus::{Replica, ReplicaFlush, Role};
+use consensus::{Durability, Replica, ReplicaError, ReplicaFlush, RingFlush, Role};
 use storage::log::LogError;
 
 use super::{Partition, SETTLED};
-use crate::say;
 use crate::upkeep::TICK_MS;
+use crate::{METADATA_TOPIC_ID, say};
 
 impl Partition {
     /// Whether the flusher has to come by at once: something waits for a sync.
@@ -28,19 +28,63 @@ impl Partition {
     /// At the end of a flush: whether there is to be another one.
     pub(crate) fn wants_another_flush(&self) -> bool {
         let again = self.flush_again.swap(false, Ordering::SeqCst);
-        self.wants_flush() || (again && !self.is_closed() && self.needs_flush())
+        self.wants_flush() || (!self.is_closed() && (self.wants_segment_sync() || (again && self.needs_flush())))
     }
 
     pub(crate) fn needs_flush(&self) -> bool {
         self.lock_replica().needs_flush()
     }
 
-    pub(crate) fn take_flush(&self, checkpoint: bool) -> Option<ReplicaFlush> {
-        self.unflushed.store(0, Ordering::Relaxed);
+    /// Takes the right to sync its segments, which one flush has at a time; `false` if another has it.
+    pub(crate) fn begin_segment_sync(&self) -> bool {
+        !self.is_syncing_segments.swap(true, Ordering::SeqCst)
+    }
+
+    pub(crate) fn end_segment_sync(&self) {
+        self.is_syncing_segments.store(false, Ordering::SeqCst);
+    }
+
+    pub(crate) fn is_syncing_segments(&self) -> bool {
+        self.is_syncing_segments.load(Ordering::SeqCst)
+    }
+
+    /// Its next flush is not to use the write-ahead ring.
+    pub(crate) fn ask_for_segment_sync(&self) {
+        self.wants_segment_sync.store(true, Ordering::SeqCst);
+    }
+
+    pub(crate) fn wants_segment_sync(&self) -> bool {
+        self.wants_segment_sync.load(Ordering::SeqCst)
+    }
+
+    /// What the write-ahead ring can make durable. The metadata never uses it, so that tools find all of it in its segments.
+    pub(crate) fn take_ring_flush(&self) -> Option<RingFlush> {
+        let may_use_ring = self.id.topic_id != METADATA_TOPIC_ID && self.durability() == Durability::Synced;
+        if !may_use_ring || (self.wants_segment_sync() && !self.is_syncing_segments()) {
+            return None;
+        }
         self.flush_again.store(false, Ordering::SeqCst);
+        self.with_replica(|replica| Ok(replica.take_ring_flush()))?
+    }
+
+    /// What a pass has to sync. Segments whose batches are in the ring are left to its drain, unless somebody has asked.
+    pub(crate) fn take_flush(&self, checkpoint: bool) -> Option<ReplicaFlush> {
+        self.flush_again.store(false, Ordering::SeqCst);
+        let is_asked = self.wants_segment_sync.swap(false, Ordering::SeqCst);
+        self.take_segments(checkpoint, checkpoint || is_asked)
+    }
+
+    /// What a drain of the ring has to sync. `None` if everything is synced, or the partition has failed.
+    pub(crate) fn take_drain_flush(&self) -> Option<ReplicaFlush> {
+        self.wants_segment_sync.store(false, Ordering::SeqCst);
+        self.take_segments(false, true)
+    }
+
+    fn take_segments(&self, checkpoint: bool, despite_ring: bool) -> Option<ReplicaFlush> {
+        self.unflushed.store(0, Ordering::Relaxed);
         let mut replica = self.lock_replica();
         // It may write new files.
-        if self.is_closed() {
+        if self.is_closed() || (!despite_ring && replica.is_durable_in_ring()) {
             return None;
         }
         let flush = replica.take_flush(checkpoint);
@@ -53,9 +97,17 @@ impl Partition {
     }
 
     pub(crate) fn flushed(&self, flush: &ReplicaFlush, result: Result<(), &LogError>) {
+        self.report_flush(|replica| replica.flushed(flush, result));
+    }
+
+    pub(crate) fn ring_flushed(&self, flush: &RingFlush) {
+        self.report_flush(|replica| replica.ring_flushed(flush));
+    }
+
+    fn report_flush(&self, report: impl FnOnce(&mut Replica) -> Result<(), ReplicaError>) {
         let result = {
             let mut replica = self.lock_replica();
-            let result = replica.flushed(flush, result);
+            let result = report(&mut replica);
             if self.leader_epoch().is_some() {
                 self.made_at.store(SETTLED, Ordering::Release);
             }
@@ -94,9 +146,9 @@ impl Partition {
         self.with_replica(|replica| replica.with_log(|log| log.note_new_name()));
     }
 
-    /// Whether all below an offset is synced, which with `write.caching` comes after it is committed.
+    /// Whether all below an offset is synced, in the segments or the write-ahead ring, which with `write.caching` comes after it is committed.
     pub fn is_synced_to(&self, offset: i64) -> bool {
-        let end = self.lock_replica().synced_end();
+        let end = self.lock_replica().durable_end();
         end.is_some_and(|end| end.offset >= offset)
     }
 }

@@ -85,7 +85,7 @@ impl Partition {
 
     /// Whether the flusher has it, or is to.
     pub(crate) fn is_queued(&self) -> bool {
-        self.queued.load(Ordering::SeqCst)
+        self.queued.load(Ordering::SeqCst) || self.is_syncing_segments()
     }
 
     /// From now on it takes no batches. `false`: it is closed, or somebody else moves it.

@@ -148,6 +148,10 @@ pub struct Partition {
     pub(crate) queued: AtomicBool,
     /// It was to be flushed while a flush had it.
     pub(crate) flush_again: AtomicBool,
+    /// A pass or a drain of the ring has taken its log's flush.
+    is_syncing_segments: AtomicBool,
+    /// Its next flush is to sync the segments, although the ring could make it durable.
+    wants_segment_sync: AtomicBool,
     /// The watermark that waiters and follower were last told.
     announced: AtomicI64,
     /// In the list of those whose progress the journal is to be told.
@@ -210,6 +214,8 @@ impl Partition {
             gate: Seat::default(),
             queued: AtomicBool::new(false),
             flush_again: AtomicBool::new(false),
+            is_syncing_segments: AtomicBool::new(false),
+            wants_segment_sync: AtomicBool::new(false),
             announced,
             to_mark: AtomicBool::new(false),
             flush_planned: AtomicBool::new(false),

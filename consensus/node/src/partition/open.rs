@@ -7,7 +7,7 @@ use consensus::{OpenReplica, Replica, ReplicaError};
 use parking_lot::Mutex;
 use storage::disk::{is_lost, write_all_at};
 use storage::journal::{GroupId, GroupState, Journal};
-use storage::log::{LogError, LogFiles, PARTITION_METADATA, Recovery, StopKind};
+use storage::log::{LogError, LogFiles, PARTITION_METADATA, Recovered, Recovery, StopKind};
 use storage::planted::{Bug, is_planted};
 use uuid::Uuid;
 
@@ -108,7 +108,7 @@ impl OpenPartition<'_> {
         let unreadable = |reason| self.recovery().unreadable(reason);
         let recovered = match self.is_lost() {
             true => Ok(unreadable("its disk was lost, and is replaced".to_owned())),
-            false => self.take_over_directory().and_then(|()| self.recovery().run()),
+            false => self.take_over_directory().and_then(|()| self.recover()),
         };
         let mut recovered = match recovered {
             Err(LogError::Damaged(damage)) => unreadable(damage.to_string()),
@@ -144,6 +144,19 @@ impl OpenPartition<'_> {
             }
             opened => opened,
         }
+    }
+
+    fn recover(&self) -> Result<Recovered, LogError> {
+        let ring = self.dir.ring_batches(self.id).map_err(|source| LogError::Io {
+            operation: "read the write-ahead ring of",
+            path: self.dir.path.clone(),
+            source,
+        })?;
+        let recovered = self.recovery().run_with(&ring)?;
+        if recovered.damage.is_none() {
+            self.dir.ring.release(self.id);
+        }
+        Ok(recovered)
     }
 
     /// Whether the directory has records of which the journal knows nothing, though this replica did not found the group.

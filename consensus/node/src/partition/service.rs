@@ -42,7 +42,7 @@ impl Partition {
         self.is_stand_in
     }
 
-    pub(super) fn is_failed(&self) -> bool {
+    pub(crate) fn is_failed(&self) -> bool {
         self.closed.load(Ordering::Relaxed) || self.lock_replica().role() == Role::Down
     }
 

@@ -2,7 +2,7 @@
 //!
 //! `weir.meta` is a text of `key=value` lines: `format` (of everything in the directory), `cluster.id`, `node.id`; and of a node
 //! among several `directory.id`, `metadata.first` and `metadata.own` ([`Place`]). It is written before anything else,
-//! but for the keyring of an encrypted directory.
+//! but for the keyring of an encrypted directory. Each write-ahead ring that a start has to read has a line `ring=<directory id> <ring id>`.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -25,6 +25,8 @@ const AMONG_SEVERAL: u32 = 2;
 const ALONE: u32 = 1;
 /// Is added to the format of a directory whose files are encrypted, which earlier releases would take for damage.
 const ENCRYPTED: u32 = 100;
+/// Is added to the format while a write-ahead ring may have records that the segments lack. An orderly stop takes it away.
+const WITH_RING: u32 = 1_000;
 
 /// The file that says whose a directory is.
 pub const META: &str = "weir.meta";
@@ -53,6 +55,41 @@ pub struct Place {
     pub first: u64,
     /// The metadata's replica in this directory.
     pub own: u64,
+}
+
+/// A write-ahead ring that may have records which the segments lack.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct ListedRing {
+    /// The id of its directory; nil for the first.
+    pub(crate) dir: Uuid,
+    pub(crate) id: Uuid,
+}
+
+/// What the number after `format=` says, with the rings that are the reason for [`WITH_RING`].
+#[derive(Debug, Clone, Default)]
+struct Format {
+    version: u32,
+    is_encrypted: bool,
+    rings: Vec<ListedRing>,
+}
+
+impl Format {
+    fn of(number: u32, text: &str) -> Self {
+        let ring = |line: &str| {
+            let (dir, id) = line.strip_prefix("ring=")?.trim().split_once(' ')?;
+            let (dir, id) = (dir.parse().ok()?, id.parse().ok()?);
+            Some(ListedRing { dir, id })
+        };
+        Format {
+            version: number % ENCRYPTED,
+            is_encrypted: number % WITH_RING >= ENCRYPTED,
+            rings: text.lines().filter_map(ring).collect(),
+        }
+    }
+
+    fn number(&self) -> u32 {
+        self.version + u32::from(self.is_encrypted) * ENCRYPTED + u32::from(!self.rings.is_empty()) * WITH_RING
+    }
 }
 
 /// Why a data directory cannot be used.
@@ -136,14 +173,19 @@ pub enum DataDirError {
 
 /// Reads whose data directory this is, and changes nothing; `None` where it is none of Weir's.
 pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Meta>, DataDirError> {
+    Ok(read_with_format(disk, dir)?.map(|(meta, _)| meta))
+}
+
+fn read_with_format(disk: &dyn Disk, dir: &Path) -> Result<Option<(Meta, Format)>, DataDirError> {
     let path = dir.join(META);
     match read_file(disk, &path) {
         Ok(content) => {
             let text = String::from_utf8(content).map_err(|_| DataDirError::Unreadable(path.clone()))?;
-            match (parse(&text, dir, &path)?, disk.is_encrypted()) {
-                ((_, true), false) => Err(DataDirError::Encrypted(dir.to_path_buf())),
-                ((_, false), true) => Err(DataDirError::NotEncrypted(dir.to_path_buf())),
-                ((meta, _), _) => Ok(Some(meta)),
+            let (meta, format) = parse(&text, dir, &path)?;
+            match (format.is_encrypted, disk.is_encrypted()) {
+                (true, false) => Err(DataDirError::Encrypted(dir.to_path_buf())),
+                (false, true) => Err(DataDirError::NotEncrypted(dir.to_path_buf())),
+                _ => Ok(Some((meta, format))),
             }
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -151,8 +193,13 @@ pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Meta>, DataDirError> {
     }
 }
 
-/// Opens the data directory, or makes it one with `new_cluster_id`.
-pub(crate) fn open(disk: &dyn Disk, dir: &Path, node_id: i32, new_cluster_id: &str) -> Result<Meta, DataDirError> {
+/// Opens the data directory, or makes it one with `new_cluster_id`. Also returns the write-ahead rings that have to be read.
+pub(crate) fn open(
+    disk: &dyn Disk,
+    dir: &Path,
+    node_id: i32,
+    new_cluster_id: &str,
+) -> Result<(Meta, Vec<ListedRing>), DataDirError> {
     let io = |path: &Path| {
         let path = path.to_path_buf();
         move |source| DataDirError::Io { path, source }
@@ -170,13 +217,13 @@ pub(crate) fn open(disk: &dyn Disk, dir: &Path, node_id: i32, new_cluster_id: &s
         Err(error) if matches!(error.kind(), PermissionDenied | ReadOnlyFilesystem) => {}
         synced => synced.map_err(io(parent))?,
     }
-    match read(disk, dir)? {
-        Some(meta) if meta.node_id != node_id => Err(DataDirError::OtherNode {
+    match read_with_format(disk, dir)? {
+        Some((meta, _)) if meta.node_id != node_id => Err(DataDirError::OtherNode {
             dir: dir.to_path_buf(),
             found: meta.node_id,
             configured: node_id,
         }),
-        Some(meta) => Ok(meta),
+        Some((meta, format)) => Ok((meta, format.rings)),
         None => {
             let entries = disk.list(dir).map_err(io(dir))?;
             if entries.iter().any(|entry| entry.name == KAFKA_META) {
@@ -195,24 +242,25 @@ pub(crate) fn open(disk: &dyn Disk, dir: &Path, node_id: i32, new_cluster_id: &s
                 place: None,
             };
             write(disk, dir, &meta)?;
-            Ok(meta)
+            Ok((meta, Vec::new()))
         }
     }
 }
 
 /// Writes whose directory this is; on return it is durable. Its format never goes down.
 pub fn write(disk: &dyn Disk, dir: &Path, meta: &Meta) -> Result<(), DataDirError> {
-    let format = if meta.place.is_some() { AMONG_SEVERAL } else { ALONE };
-    write_as(disk, dir, meta, format.max(format_of(disk, dir)?), disk.is_encrypted())
+    let least = if meta.place.is_some() { AMONG_SEVERAL } else { ALONE };
+    let mut format = format_of(disk, dir)?;
+    (format.version, format.is_encrypted) = (format.version.max(least), disk.is_encrypted());
+    write_as(disk, dir, meta, format)
 }
 
 /// Keeps releases out that do not read this format; on return that is durable.
 pub(crate) fn raise_format(disk: &dyn Disk, dir: &Path, format: u32) -> Result<(), DataDirError> {
-    if format_of(disk, dir)? >= format {
+    if format_of(disk, dir)?.version >= format {
         return Ok(());
     }
-    let meta = read(disk, dir)?.ok_or_else(|| DataDirError::Unreadable(dir.join(META)))?;
-    write_as(disk, dir, &meta, format, disk.is_encrypted())?;
+    change_format(disk, dir, |stored| stored.version = format)?;
     crate::say::info!(
         format,
         "the data directory has a newer format now: there is no way back to releases that do not read it"
@@ -220,33 +268,53 @@ pub(crate) fn raise_format(disk: &dyn Disk, dir: &Path, format: u32) -> Result<(
     Ok(())
 }
 
+/// Changes the list of write-ahead rings; on return that is durable.
+pub(crate) fn change_rings(
+    disk: &dyn Disk,
+    dir: &Path,
+    change: impl FnOnce(&mut Vec<ListedRing>),
+) -> Result<(), DataDirError> {
+    change_format(disk, dir, |stored| change(&mut stored.rings))
+}
+
+/// The write-ahead rings that a start has to read.
+pub(crate) fn listed_rings(disk: &dyn Disk, dir: &Path) -> Result<Vec<ListedRing>, DataDirError> {
+    Ok(format_of(disk, dir)?.rings)
+}
+
+fn change_format(disk: &dyn Disk, dir: &Path, change: impl FnOnce(&mut Format)) -> Result<(), DataDirError> {
+    let (meta, mut format) = read_with_format(disk, dir)?.ok_or_else(|| DataDirError::Unreadable(dir.join(META)))?;
+    change(&mut format);
+    write_as(disk, dir, &meta, format)
+}
+
 /// Says that the files of a directory are encrypted, or that they are not, for who converts them; on return that is durable.
 pub fn note_encryption(disk: &dyn Disk, dir: &Path, is_encrypted: bool) -> Result<(), DataDirError> {
     let path = dir.join(META);
-    let (meta, _) = match read_file(disk, &path) {
+    let (meta, format) = match read_file(disk, &path) {
         Ok(content) => parse(&String::from_utf8_lossy(&content), dir, &path)?,
         Err(source) => return Err(DataDirError::Io { path, source }),
     };
-    write_as(disk, dir, &meta, format_of(disk, dir)?, is_encrypted)
+    write_as(disk, dir, &meta, Format { is_encrypted, ..format })
 }
 
-/// The format that the directory says it has, encrypted or not; 0 where it says none.
-fn format_of(disk: &dyn Disk, dir: &Path) -> Result<u32, DataDirError> {
+/// The format that the directory says it has; version 0 where it says none.
+fn format_of(disk: &dyn Disk, dir: &Path) -> Result<Format, DataDirError> {
     let path = dir.join(META);
     let content = match read_file(disk, &path) {
         Ok(content) => content,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Format::default()),
         Err(source) => return Err(DataDirError::Io { path, source }),
     };
     let text = String::from_utf8_lossy(&content);
     let format = text
         .lines()
         .find_map(|line| line.strip_prefix("format=")?.trim().parse().ok());
-    Ok(format.unwrap_or(0) % ENCRYPTED)
+    Ok(Format::of(format.unwrap_or(0), &text))
 }
 
-fn write_as(disk: &dyn Disk, dir: &Path, meta: &Meta, format: u32, is_encrypted: bool) -> Result<(), DataDirError> {
-    let format = format + if is_encrypted { ENCRYPTED } else { 0 };
+fn write_as(disk: &dyn Disk, dir: &Path, meta: &Meta, format: Format) -> Result<(), DataDirError> {
+    let (format, rings) = (format.number(), format.rings);
     let Meta {
         cluster_id,
         node_id,
@@ -256,12 +324,13 @@ fn write_as(disk: &dyn Disk, dir: &Path, meta: &Meta, format: u32, is_encrypted:
     if let Some(Place { directory, first, own }) = place {
         text += &format!("directory.id={directory}\nmetadata.first={first}\nmetadata.own={own}\n");
     }
+    text.extend(rings.iter().map(|it| format!("ring={} {}\n", it.dir, it.id)));
     let path = dir.join(META);
     replace_file(disk, &path, text.as_bytes()).map_err(|source| DataDirError::Io { path, source })
 }
 
-/// Whose it is, and whether it is encrypted.
-fn parse(text: &str, dir: &Path, path: &Path) -> Result<(Meta, bool), DataDirError> {
+/// Whose it is, and its format.
+fn parse(text: &str, dir: &Path, path: &Path) -> Result<(Meta, Format), DataDirError> {
     if text == UNFINISHED {
         return Err(DataDirError::Unfinished(dir.to_path_buf()));
     }
@@ -274,8 +343,8 @@ fn parse(text: &str, dir: &Path, path: &Path) -> Result<(Meta, bool), DataDirErr
     let found: u32 = value("format")
         .and_then(|value| value.parse().ok())
         .ok_or_else(unreadable)?;
-    let is_encrypted = (ENCRYPTED + ALONE..=ENCRYPTED + FORMAT).contains(&found);
-    if found > FORMAT && !is_encrypted {
+    let format = Format::of(found, text);
+    if found > FORMAT && !(format.number() == found && (ALONE..=FORMAT).contains(&format.version)) {
         return Err(DataDirError::Future {
             dir: dir.to_path_buf(),
             found,
@@ -301,5 +370,5 @@ fn parse(text: &str, dir: &Path, path: &Path) -> Result<(Meta, bool), DataDirErr
             }
         },
     };
-    Ok((meta, is_encrypted))
+    Ok((meta, format))
 }

@@ -151,6 +151,7 @@ impl RecoverMetadata {
             clock: Arc::new(SystemClock::default()),
             journal: Arc::new(journal),
             lease: MetadataLease::new(true),
+            meta_lock: Default::default(),
             repeats: Mutex::default(),
         };
         let shared = OpenMetadata::default();

@@ -29,10 +29,11 @@ use crate::metadata::log::{MetadataError, TOPIC};
 use crate::metadata::reconcile::Reconciler;
 use crate::partition::{Held, PartitionSettings};
 use crate::peers::{Changes, Installs, Renewed, Sessions, Strand, TellAll};
+use crate::ring::leftovers::{self, RingLoss};
 use crate::trouble::{Trouble, TroubleKind};
 use crate::upkeep::{Cleaner, Idle, Removals, Retention, Rooms, Schedule, Scrubber, Segments};
 use crate::{Clock, Node, TopicSettings, say};
-use data_dir::{DataDirError, Meta};
+use data_dir::{DataDirError, ListedRing, Meta};
 use metadata::OpenMetadata;
 pub use metadata::RecoverMetadata;
 
@@ -137,6 +138,10 @@ impl StartError {
                 Some(error.to_string())
             }
             StartError::JournalLost(dir) => Some(format!("{} has partitions and no journal", dir.display())),
+            StartError::Io { path, source } => {
+                let RingLoss(reason) = source.get_ref()?.downcast_ref()?;
+                Some(format!("cannot read {}: {reason}", path.display()))
+            }
             _ => None,
         }
     }
@@ -162,16 +167,16 @@ impl OpenNode {
 
     /// The same with further directories. The caller has asked [`check_first`](crate::check_first) before anything was written.
     pub fn run_with(self, further: FurtherDirs) -> Result<Arc<Node>, StartError> {
-        let meta = data_dir::open(&*self.disk, &self.data_dir, self.node_id, &self.new_cluster_id)?;
+        let (meta, rings) = data_dir::open(&*self.disk, &self.data_dir, self.node_id, &self.new_cluster_id)?;
         let (node_id, is_in_cluster) = (meta.node_id, meta.place.is_some());
-        self.start(meta, further)
+        self.start(meta, rings, further)
             .map_err(|error| match error.damage().filter(|_| is_in_cluster) {
                 Some(reason) => StartError::ToBeReplaced { node_id, reason },
                 None => error,
             })
     }
 
-    fn start(self, meta: Meta, further: FurtherDirs) -> Result<Arc<Node>, StartError> {
+    fn start(self, meta: Meta, rings: Vec<ListedRing>, further: FurtherDirs) -> Result<Arc<Node>, StartError> {
         let (journal, recovered) = Journal::open(self.disk.clone(), &self.data_dir)?;
         let boot_id = self.disk.boot_id(&self.data_dir).map_err(|source| StartError::Io {
             path: "the boot id".into(),
@@ -186,7 +191,10 @@ impl OpenNode {
         let dirs = Dirs::open((&self.disk, &self.data_dir), &meta, further, &recovered)?;
         dirs.online().skip(1).for_each(|dir| dir.probe());
         let boot_id = dirs.boot_id(boot_id);
+        let stop = stop_kind(&recovered, &boot_id);
+        leftovers::read_all(&dirs, &rings, stop)?;
         let ground = Arc::new(Ground {
+            meta_lock: Default::default(),
             dirs,
             disk: self.disk.clone(),
             data_dir: self.data_dir.clone(),
@@ -195,7 +203,7 @@ impl OpenNode {
             lease: MetadataLease::new(meta.place.is_none()),
             repeats: Mutex::default(),
         });
-        let node = Arc::new(self.assemble(ground, meta, stop_kind(&recovered, &boot_id))?);
+        let node = Arc::new(self.assemble(ground, meta, stop)?);
         node.ground.dirs.online().for_each(|dir| node.room.at(dir).measure());
         node.moves.recall(&node.ground.dirs, &recovered);
         // Among several it follows, or is elected, once it hears the others; until then its own disk says what it has.
@@ -203,6 +211,10 @@ impl OpenNode {
             node.lead_metadata()?;
         }
         node.load_topics(&recovered, &boot_id)?;
+        node.ground
+            .dirs
+            .online()
+            .for_each(|dir| dir.remove_leftover_rings(&node.ground));
         Ok(node)
     }
 

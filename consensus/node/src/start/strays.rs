@@ -43,7 +43,10 @@ pub(super) fn remove(
     let mut entries = Vec::new();
     for dir in ground.dirs.online() {
         match dir.disk.list(&dir.path) {
-            Ok(found) => entries.extend(found.into_iter().filter(|it| it.is_dir).map(|it| (dir, it))),
+            Ok(found) => {
+                dir.remove_unused_rings(&found);
+                entries.extend(found.into_iter().filter(|it| it.is_dir).map(|it| (dir, it)));
+            }
             Err(error) if !dir.is_first() => dir.fail(&error),
             Err(source) => {
                 let path = dir.path.clone();

@@ -25,7 +25,7 @@ use storage::planted::{Bug, is_planted};
 use super::removals::Removals;
 use super::room::Rooms;
 use super::segments::Segments;
-use crate::flush::{Flusher, Urgency};
+use crate::flush::Flusher;
 use crate::ground::Ground;
 use crate::partition::{Held, Partition, Visible};
 use crate::say;
@@ -337,7 +337,7 @@ impl Cleaner {
             let config = partition.settings().log.clone();
             let has_max_lag = config.compaction.max_lag_ms < i64::MAX;
             if has_max_lag && partition.with_replica(|replica| replica.roll_for_compaction(now_ms)) == Some(true) {
-                self.flusher.push(partition, Urgency::Now);
+                self.flusher.sync_segments(partition);
             }
             match self.choose(partition, now_ms) {
                 Ok(Some(choice)) => {
@@ -418,7 +418,7 @@ impl Cleaner {
         match partition.with_replica(|replica| replica.may_clean_below(choice.first_uncleanable)) {
             Some(Readiness::Ready) => true,
             Some(Readiness::Later) => {
-                self.flusher.push(partition, Urgency::Now);
+                self.flusher.sync_segments(partition);
                 false
             }
             Some(Readiness::Never) | None => false,

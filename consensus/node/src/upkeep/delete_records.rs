@@ -14,7 +14,6 @@ use storage::journal::Record;
 use storage::log::LogError;
 
 use super::retention::Retention;
-use crate::flush::Urgency;
 use crate::partition::Partition;
 use crate::say;
 
@@ -117,7 +116,7 @@ impl Retention {
         });
         let planned = planned.unwrap_or_else(|| Err(out_of_service(partition)));
         if matches!(planned, Err(DeleteRecordsError::NotSynced)) {
-            self.flusher.push(partition, Urgency::Now);
+            self.flusher.sync_segments(partition);
         }
         planned
     }

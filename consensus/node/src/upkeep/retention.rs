@@ -13,7 +13,7 @@ use storage::log::LogConfig;
 use super::removals::Removals;
 use super::segments::Segments;
 use crate::dirs::LogDir;
-use crate::flush::{Flusher, Urgency};
+use crate::flush::Flusher;
 use crate::ground::Ground;
 use crate::partition::{Held, Partition};
 use crate::say;
@@ -75,7 +75,7 @@ impl Retention {
                 Ok(base.map(|base| (base, partition.settings().log.clone())))
             });
             if let Some((base, config)) = decided.flatten() {
-                self.flusher.push(partition, Urgency::Now);
+                self.flusher.sync_segments(partition);
                 let expiry = Expiry {
                     partition: partition.clone(),
                     base,
@@ -113,7 +113,7 @@ impl Retention {
                 Ok(Removal::Undecided) => {}
                 Ok(Removal::Later) if partition.is_closed() || partition.out_of_service().is_some() => {}
                 Ok(Removal::Later) => {
-                    self.flusher.push(&partition, Urgency::Now);
+                    self.flusher.sync_segments(&partition);
                     self.trim_later(&partition, base);
                 }
                 Err(error) => {

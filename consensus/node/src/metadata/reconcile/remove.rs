@@ -153,7 +153,7 @@ impl Reconciler {
                 partition.close();
             }
             // While the flusher has it, it is not left alone.
-            if !partition.queued.load(Ordering::Acquire) {
+            if !partition.is_queued() {
                 if !partition.is_stand_in() {
                     // What was opened in this life is as after a kill.
                     self.tries.lock().note_rebuilt(partition.id);

@@ -1,0 +1,146 @@
+//! The rings that a run without an orderly stop has left.
+//!
+//! Invariant: such a file stays until each partition with batches in it has been opened, or is gone. One that is out of service keeps
+//! it over restarts; the node makes a new ring all the same.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+
+use storage::disk::{Disk, Entry};
+use storage::journal::GroupId;
+use storage::log::StopKind;
+use storage::planted::Defect;
+use storage::ring::{RingBatches, RingContents, RingName};
+use uuid::Uuid;
+
+use crate::dirs::{Dirs, LogDir};
+use crate::ground::Ground;
+use crate::start::data_dir::{ListedRing, change_rings};
+use crate::{StartError, say};
+
+/// One such ring, with the batches of the partitions that have not been opened yet.
+pub(super) struct Leftover {
+    name: RingName,
+    batches: BTreeMap<GroupId, RingBatches>,
+}
+
+impl Leftover {
+    pub(super) fn release(&mut self, group: GroupId) {
+        self.batches.remove(&group);
+    }
+}
+
+/// The name that a ring's file has, or would have if it were not missing.
+pub(super) fn find(disk: &dyn Disk, dir: &Path, id: Uuid) -> io::Result<RingName> {
+    let entries = disk.list(dir)?;
+    let mut names = entries.iter().filter_map(|it| RingName::parse(&it.name));
+    Ok(names
+        .find(|name| name.id == id)
+        .unwrap_or(RingName { id, is_salvaged: false }))
+}
+
+/// Reads the rings that `weir.meta` lists. A directory beyond the first whose ring cannot be read goes offline.
+pub(crate) fn read_all(dirs: &Dirs, listed: &[ListedRing], stop: StopKind) -> Result<(), StartError> {
+    // Those of a directory that was replaced or given up, and those that are missing after a kill.
+    let mut gone = Vec::new();
+    for ring in listed {
+        match dirs.all().iter().find(|dir| dir.id == ring.dir) {
+            None => gone.push(*ring),
+            Some(dir) if dir.is_offline() => {}
+            Some(dir) => match read(dir, ring.id, stop) {
+                Ok(Some(leftover)) => dir.ring.leftovers.lock().push(leftover),
+                Ok(None) => gone.push(*ring),
+                Err(source) if dir.is_first() => {
+                    let path = dir.path.clone();
+                    return Err(StartError::Io { path, source });
+                }
+                Err(error) => dir.fail(&error),
+            },
+        }
+    }
+    if !gone.is_empty() {
+        let first = dirs.first();
+        change_rings(&*first.disk, &first.path, |rings| rings.retain(|it| !gone.contains(it)))?;
+    }
+    Ok(())
+}
+
+/// `None` if it is missing, and not needed.
+fn read(dir: &LogDir, id: Uuid, stop: StopKind) -> io::Result<Option<Leftover>> {
+    let name = find(&*dir.disk, &dir.path, id)?;
+    let file = name.path(&dir.path).display().to_string();
+    let (leftover, problem) = match RingContents::read(&*dir.disk, &dir.path, name) {
+        Ok(RingContents { batches, corrupt_at }) => (
+            Some(Leftover { name, batches }),
+            corrupt_at.map(|at| format!("the write-ahead ring {file} is corrupt at byte {at}")),
+        ),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            (None, Some(format!("the write-ahead ring {file} is missing")))
+        }
+        Err(error) => return Err(io::Error::new(error.kind(), format!("{file}: {error}"))),
+    };
+    match problem {
+        // After a kill the page cache still has the segments.
+        Some(problem) if stop != StopKind::Rebooted || name.is_salvaged => {
+            say::warn!("{problem}: starting without what is lost of it")
+        }
+        Some(problem) => return Err(io::Error::new(io::ErrorKind::InvalidData, RingLoss(problem))),
+        None => {}
+    }
+    Ok(leftover)
+}
+
+/// Acknowledged batches may be lost, and nobody can tell of which partitions.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{0}, so records that were acknowledged just before the machine stopped may be lost: restore the data directory from a copy, or \
+     accept the loss with `weir log repair --accept-loss`"
+)]
+pub(crate) struct RingLoss(pub(crate) String);
+
+impl LogDir {
+    /// What the rings have of a partition that is about to be opened. If it is reopened, that includes the ring in use: the sync with
+    /// which recovery begins may fail.
+    pub(crate) fn ring_batches(&self, group: GroupId) -> io::Result<RingBatches> {
+        let mut batches = RingBatches::default();
+        for leftover in self.ring.leftovers.lock().iter() {
+            batches.merge(leftover.batches.get(&group).cloned().unwrap_or_default());
+        }
+        let state = self.ring.state.lock();
+        let pinned = state
+            .ring()
+            .filter(|_| state.pins.contains(group))
+            .map(|ring| ring.name());
+        drop(state);
+        if let Some(name) = pinned.filter(|_| !Defect::RingSkippedAtReopen.is_planted()) {
+            let mut contents = RingContents::read(&*self.disk, &self.path, name)?;
+            batches.merge(contents.batches.remove(&group).unwrap_or_default());
+        }
+        Ok(batches)
+    }
+
+    /// At the start: removes the rings among these files that `weir.meta` does not list.
+    pub(crate) fn remove_unused_rings(&self, files: &[Entry]) {
+        let leftovers = self.ring.leftovers.lock();
+        let rings = files.iter().filter_map(|file| RingName::parse(&file.name));
+        for name in rings.filter(|name| leftovers.iter().all(|it| it.name != *name)) {
+            self.remove_ring_file(name);
+        }
+    }
+
+    /// Removes the rings of earlier runs that no partition needs any more.
+    pub(crate) fn remove_leftover_rings(&self, ground: &Ground) {
+        let is_here = |group: GroupId| {
+            ground.journal.has_group(group) && ground.dirs.by_id(ground.journal.home(group).dir).place == self.place
+        };
+        let is_done = |leftover: &mut Leftover| {
+            leftover.batches.retain(|group, _| is_here(*group));
+            leftover.batches.is_empty() || Defect::RingRemovedBeforeReplay.is_planted()
+        };
+        let done: Vec<_> = self.ring.leftovers.lock().extract_if(.., is_done).collect();
+        for leftover in done {
+            ground.remove_ring(self, leftover.name);
+        }
+    }
+}

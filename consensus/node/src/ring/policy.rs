@@ -1,0 +1,75 @@
+//! Which passes go into the ring, and how much it takes before it is drained. No I/O.
+//!
+//! The ring saves a sync for each partition, and costs writing the bytes twice. The figures are where the two were equal on ext4 on a
+//! cloud machine's disk.
+
+/// The ring is faster for a pass with up to this many bytes for each partition, and once more for the pass.
+const BYTES_PER_SYNC: u64 = 48 << 10;
+/// The largest frame, in bytes and as a part of the ring.
+const MAX_FRAME_BYTES: u64 = 1 << 20;
+const MAX_FRAME_PART: u64 = 4;
+/// The last pass is this part of the average, and counts as at most so many times the limit.
+const WEIGHT: f64 = 1.0 / 8.0;
+const MAX_RATIO: f64 = 4.0;
+
+/// A drain is due so long after a frame was written.
+pub(super) const DRAIN_AFTER_MS: u64 = 1_000;
+/// Or after so many bytes, in all and for each pinned partition. Writes of the ring wait for the device while it takes a drain's bytes,
+/// so small drains keep the latency low, and large ones need fewer syncs.
+const MIN_DRAIN_BYTES: u64 = 8 << 20;
+const DRAIN_BYTES_PER_PIN: u64 = 256 << 10;
+const MAX_DRAIN_PART: u64 = 4;
+
+/// How large the recent passes were, relative to what the ring is faster for.
+///
+/// Deciding for each pass by itself would be slower than either way: a sync of a segment has to write what the ring has put off, and
+/// waits for a drain that is under way.
+#[derive(Debug, Default)]
+pub(super) struct PassSizes(f64);
+
+impl PassSizes {
+    /// Notes a pass with so many bytes, of so many partitions; whether it goes into a ring of this size.
+    pub(super) fn admits(&mut self, bytes: u64, partitions: usize, ring_bytes: u64) -> bool {
+        let max_frame = MAX_FRAME_BYTES.min(ring_bytes / MAX_FRAME_PART);
+        let limit = max_frame.min((partitions as u64 + 1) * BYTES_PER_SYNC);
+        self.0 += WEIGHT * ((bytes as f64 / limit as f64).min(MAX_RATIO) - self.0);
+        self.0 <= 1.0 && bytes <= max_frame
+    }
+}
+
+/// The bytes after which a ring of this size, with so many pinned partitions, is drained.
+pub(super) fn drain_bytes(pins: usize, ring_bytes: u64) -> u64 {
+    let wanted = MIN_DRAIN_BYTES.max(pins as u64 * DRAIN_BYTES_PER_PIN);
+    wanted.min(ring_bytes / MAX_DRAIN_PART)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const RING: u64 = 64 << 20;
+
+    fn admitted(sizes: &mut PassSizes, passes: &[(u64, usize)]) -> usize {
+        let passes = passes.iter().cycle().take(100);
+        passes
+            .filter(|(bytes, partitions)| sizes.admits(*bytes, *partitions, RING))
+            .count()
+    }
+
+    #[test]
+    fn the_ring_is_used_while_most_bytes_come_in_small_passes() {
+        let (small, large) = ((80 << 10, 5), (2 << 20, 10));
+        let mut sizes = PassSizes::default();
+        assert_eq!(admitted(&mut sizes, &[small]), 100);
+        let one_large = [[small; 9].as_slice(), &[large]].concat();
+        assert_eq!(admitted(&mut sizes, &one_large), 90);
+        assert!(admitted(&mut sizes, &[large, small]) < 5);
+        assert!(admitted(&mut sizes, &[small]) > 90);
+        assert!(admitted(&mut sizes, &[(256 << 10, 1)]) < 5);
+    }
+
+    #[test]
+    fn drains_grow_with_the_files_that_they_sync() {
+        assert_eq!([1, 48, 1_000].map(|pins| drain_bytes(pins, RING) >> 20), [8, 12, 16]);
+    }
+}
