@@ -1,15 +1,11 @@
 //! Waits for a sync that `write.caching` has put off, for what is about to be stored elsewhere and rests on a partition's records.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use consensus::{BatchEnd, Durability};
 use kafka_protocol::ResponseError;
 
 use node::Partition;
-
-/// Between two looks.
-const PAUSE: Duration = Duration::from_millis(1);
 
 /// Waits until what is committed below `end` is synced on this node.
 ///
@@ -18,11 +14,14 @@ const PAUSE: Duration = Duration::from_millis(1);
 pub(super) async fn until_synced(partition: &Arc<Partition>, end: BatchEnd) -> Result<(), ResponseError> {
     let caches = partition.settings().durability != Durability::Synced;
     while caches && !partition.is_synced_to(end.offset) {
+        let flushed = partition.next_flush();
         if partition.leader_epoch() != Some(end.epoch) {
             return Err(ResponseError::NotLeaderOrFollower);
         }
-        partition.sync_soon();
-        tokio::time::sleep(PAUSE).await;
+        if !partition.is_synced_to(end.offset) {
+            partition.sync_soon();
+            _ = flushed.await;
+        }
     }
     Ok(())
 }

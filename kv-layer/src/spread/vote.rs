@@ -20,8 +20,6 @@ use crate::{Outcome, Table, Write};
 
 /// The most bytes of rows that are read at one moment.
 const MOST_BYTES_FOUND: usize = 64 << 20;
-/// So often it is looked whether a log with `write.caching` is synced, in milliseconds.
-const SYNCED_MS: u64 = 1;
 
 impl Spread {
     /// Checks a share, and holds it if all is as it says. It is answered when nothing can be lost that this rests on, and it is known
@@ -148,6 +146,8 @@ impl Spread {
             table.wait_for(end).await.map_err(|_| self.leaderless(partition.id))?;
         }
         loop {
+            // Only if there is something to wait for: a waiter stays until the next flush.
+            let flushed = (!partition.is_synced_to(end.offset)).then(|| partition.next_flush());
             let is_synced = partition.is_synced_to(end.offset);
             // While it leads nobody has put anything else there.
             if partition.leader_epoch() != Some(term.epoch) {
@@ -157,7 +157,9 @@ impl Spread {
                 return table.apply_to(end.offset);
             }
             partition.sync_soon();
-            self.network.pause(SYNCED_MS).await;
+            if let Some(flushed) = flushed {
+                _ = flushed.await;
+            }
         }
     }
 }
