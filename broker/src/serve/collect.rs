@@ -216,6 +216,7 @@ impl Collector for NodeCollector {
         );
         out.sample(&[], out_of_service as f64);
         self.collect_cleaner(out);
+        super::collect_rings::collect(&self.node, out);
         let (flusher, scrub) = (self.node.flusher(), self.node.scrubber().counters());
         let counts = [
             flusher.count(|it| &it.passes),
@@ -226,7 +227,11 @@ impl Collector for NodeCollector {
         let [passes, syncs, filesystem_syncs, failures] = counts.map(std::sync::atomic::AtomicU64::new);
         for (name, help, counter) in [
             ("weir_flush_passes_total", "Passes of the flushers", &passes),
-            ("weir_fsyncs_total", "fdatasync and fsync calls", &syncs),
+            (
+                "weir_fsyncs_total",
+                "fdatasync and fsync calls, and writes of a ring",
+                &syncs,
+            ),
             ("weir_syncfs_total", "syncfs calls", &filesystem_syncs),
             ("weir_sync_failures_total", "Syncs that failed", &failures),
             (

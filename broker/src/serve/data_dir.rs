@@ -160,5 +160,9 @@ pub(super) fn open_node(
     if cluster.is_none() {
         node.check_alone()?;
     }
+    if syncs {
+        let bytes = config.settings().long("weir.log.ring.bytes").unsigned_abs();
+        node.use_rings(node::RingSettings::on_demand(bytes));
+    }
     Ok(node)
 }

@@ -10,6 +10,7 @@ mod cleaner;
 mod collect;
 mod collect_cluster;
 mod collect_dirs;
+mod collect_rings;
 mod data_dir;
 mod doors;
 mod ephemeral;

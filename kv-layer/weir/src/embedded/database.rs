@@ -7,8 +7,8 @@ use model::{Error, Index, Result};
 use node::config::{NodeConfig, Settings, metadata_partition};
 use node::metadata::image::Image;
 use node::{
-    Clock, Node, NodeThreads, OpenNode, Partition, StartError, SystemClock, TopicObserver, host_limits, read_meta,
-    topic_id,
+    Clock, Node, NodeThreads, OpenNode, Partition, RingSettings, StartError, SystemClock, TopicObserver, host_limits,
+    read_meta, topic_id,
 };
 use parking_lot::Mutex;
 use rustix::process::{Resource, getrlimit};
@@ -24,6 +24,8 @@ use crate::given::Given;
 const NODE_ID: i32 = 1;
 /// Kept free on the disk, so that deletions have room when it is full.
 const RESERVE_BYTES: u64 = 64 << 20;
+/// Size of the write-ahead ring. A program's data directory is often small, so it is less than a broker's.
+const RING_BYTES: u64 = 16 << 20;
 /// Files that are open at once where the system does not say how many may be.
 const FEW_DESCRIPTORS: usize = 1024;
 
@@ -76,6 +78,9 @@ impl Database {
         };
         let node = open.run().map_err(|error: StartError| unavailable(error))?;
         node.check_alone().map_err(unavailable)?;
+        if lock.is_some() {
+            node.use_rings(RingSettings::on_demand(RING_BYTES));
+        }
         let mut ending = Ending {
             tables: None,
             upkeep: None,

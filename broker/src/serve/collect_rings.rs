@@ -1,0 +1,46 @@
+//! The metrics of the write-ahead rings, summed over the log directories.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use node::{Node, RingCounters};
+
+use crate::metrics::{Kind, TextWriter};
+
+pub(super) fn collect(node: &Node, out: &mut TextWriter) {
+    let dirs = node.log_dirs();
+    let mut counter = |name: &'static str, help: &str, of: fn(&RingCounters) -> &AtomicU64| {
+        let sum: u64 = dirs
+            .iter()
+            .map(|dir| of(dir.ring_counters()).load(Ordering::Relaxed))
+            .sum();
+        out.single(name, Kind::Counter, help, sum as f64);
+    };
+    counter(
+        "weir_ring_writes_total",
+        "Flushes that were written to a write-ahead ring",
+        |it| &it.writes,
+    );
+    counter("weir_ring_written_bytes_total", "Bytes of those writes", |it| &it.bytes);
+    counter(
+        "weir_ring_bypassed_total",
+        "Flushes that were too large for the ring",
+        |it| &it.bypassed,
+    );
+    counter("weir_ring_full_total", "Flushes that found the ring full", |it| {
+        &it.refused
+    });
+    let usages = dirs.iter().filter_map(|dir| dir.ring_usage());
+    let (used, size) = usages.fold((0, 0), |sum, usage| (sum.0 + usage.0, sum.1 + usage.1));
+    out.single(
+        "weir_ring_used_bytes",
+        Kind::Gauge,
+        "Bytes of the rings that are in use",
+        used as f64,
+    );
+    out.single(
+        "weir_ring_size_bytes",
+        Kind::Gauge,
+        "Size of the rings; 0 if there is none",
+        size as f64,
+    );
+}
