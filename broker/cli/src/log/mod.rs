@@ -7,6 +7,7 @@ mod foreign;
 mod owner;
 mod repair;
 mod replace_dir;
+mod rings;
 mod segment_file;
 mod target;
 mod verify;

@@ -2,15 +2,19 @@
 //!
 //! Order: the files are cut, and that synced, before the journal is told: a repair that was broken off is done again.
 
-use storage::journal::{GroupId, Journal};
-use storage::log::repair::{RepairPlan, plan};
-use storage::log::{LogFiles, StopKind, still_damaged};
+use std::sync::Arc;
+
+use storage::journal::{GroupId, GroupState, Journal};
+use storage::log::repair::{RepairPlan, plan_with};
+use storage::log::{LogError, LogFiles, Recovery, StopKind, still_damaged};
+use storage::ring::RingBatches;
 
 use super::RepairArgs;
 use super::owner::give_to_owner;
+use super::rings::Rings;
 use super::target::Target;
 use super::verify::say;
-use node::METADATA_TOPIC_ID;
+use node::{Clock, METADATA_TOPIC_ID, SystemClock};
 
 pub(super) fn run_repair(args: &RepairArgs) -> Result<(), String> {
     // The command line asks for it; whoever builds the arguments otherwise must, too.
@@ -40,6 +44,8 @@ fn repair_all(target: &Target) -> Result<(), String> {
             "nothing is repaired, for {name} cannot be read: {why}. A disk that is lost is given up with `weir log replace-dir`"
         ));
     }
+    let had_damaged_ring = Rings::read(target, stopped.stop)?.repair(target)?;
+    let rings = Rings::read(target, stopped.stop)?;
     let (journal, _) = Journal::open(target.disk.clone(), &target.data_dir).map_err(|error| error.to_string())?;
     let mut repaired = 0;
     for partition in partitions.iter().filter(|it| !it.is_of_another_topic()) {
@@ -51,8 +57,12 @@ fn repair_all(target: &Target) -> Result<(), String> {
             ));
         };
         let state = journal.group(group).unwrap_or_default();
+        let ring = rings.batches(group);
+        replay(&partition.files, &state, stopped.stop, &ring).map_err(|error| error.to_string())?;
         let noted = still_damaged(&partition.files, &state).map_err(|error| error.to_string())?;
-        let Some(plan) = plan(&partition.files, &state, noted.as_ref()).map_err(|error| error.to_string())? else {
+        let Some(plan) =
+            plan_with(&partition.files, &state, noted.as_ref(), &ring).map_err(|error| error.to_string())?
+        else {
             continue;
         };
         let members = state.checkpoint.as_ref().map_or(&[][..], |it| &it.membership[..]);
@@ -68,11 +78,31 @@ fn repair_all(target: &Target) -> Result<(), String> {
         repaired += 1;
     }
     say(&match repaired {
+        0 if had_damaged_ring => "the write-ahead ring is repaired".to_string(),
         0 => "nothing is damaged".to_string(),
         1 => "1 partition is repaired".to_string(),
         _ => format!("{repaired} partitions are repaired"),
     });
     Ok(())
+}
+
+/// Restores from the write-ahead ring what a start would: a torn tail whose batches the ring has is no damage.
+fn replay(files: &LogFiles, group: &GroupState, stop: StopKind, ring: &RingBatches) -> Result<(), LogError> {
+    if ring.end_offset().is_none() || group.is_installing {
+        return Ok(());
+    }
+    let recovery = Recovery {
+        files: files.clone(),
+        config: Arc::default(),
+        group,
+        stop,
+        now_ms: SystemClock::default().wall_ms(),
+        is_filesystem_synced: false,
+    };
+    match recovery.run_with(ring) {
+        Ok(_) | Err(LogError::Damaged(_)) => Ok(()),
+        Err(error) => Err(error),
+    }
 }
 
 fn repair(files: &LogFiles, group: GroupId, journal: &Journal, plan: &RepairPlan) -> Result<(), String> {

@@ -199,6 +199,12 @@ impl Target {
         Ok((partitions, problem))
     }
 
+    /// The directory beyond the first that has this id, if it is there.
+    pub(super) fn further_dir(&self, id: uuid::Uuid) -> Option<PathBuf> {
+        let listed = self.roster.as_ref()?.listed.iter().find(|it| it.id == id)?;
+        self.dirs().contains(&&*listed.path).then(|| listed.path.clone())
+    }
+
     /// Those of the node's directories that are there.
     pub(super) fn dirs(&self) -> Vec<&Path> {
         let further = self.roster.iter().flat_map(|roster| {

@@ -1,4 +1,4 @@
-//! `weir log verify` and `repair` on the data directory of a node that was stopped in order.
+//! `weir log verify` and `repair` on the data directory of a node that is not running.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -7,10 +7,11 @@ use node::config::{ConfiguredTopics, metadata_partition};
 use node::metadata::Decision;
 use node::metadata::image::Partition;
 use node::metadata::record::{Record, TopicRecord};
-use node::{Node, OpenNode, SystemClock};
+use node::{Node, OpenNode, RingSettings, SystemClock};
 use storage::compression::Codec;
-use storage::disk::simulated::SimulatedDisk;
+use storage::disk::simulated::{CrashOptions, Keep, SimulatedDisk};
 use storage::disk::{DirLock, Disk, read_file};
+use storage::log::StopKind;
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 use uuid::Uuid;
 use weir_config::{BrokerConfig, Settings};
@@ -19,8 +20,15 @@ use super::verify::Report;
 use super::{KeyArgs, RepairArgs, repair as repairing};
 use crate::output::OutputArgs;
 
+const RING_ID: Uuid = Uuid::from_u128(0xabc);
+
 /// Topic `t` with two partitions, three batches in the first, two in the other; `empty`, with one and none.
 fn data_dir() -> tempfile::TempDir {
+    data_dir_after(StopKind::Clean)
+}
+
+/// The same after an orderly stop, or after a power cut that left the batches only in the write-ahead ring.
+fn data_dir_after(stop: StopKind) -> tempfile::TempDir {
     let disk = SimulatedDisk::new(1);
     let config = BrokerConfig::new(Settings::new([]).unwrap(), "test").unwrap();
     let open = OpenNode {
@@ -38,6 +46,12 @@ fn data_dir() -> tempfile::TempDir {
     let node = open.run().unwrap();
     create_topic(&node, "t", 2);
     create_topic(&node, "empty", 1);
+    node.use_rings(RingSettings {
+        bytes: 1 << 16,
+        seed: RING_ID,
+        is_eager: true,
+    });
+    node.flusher().tend_rings();
     for (index, count) in [(0, 3), (1, 2)] {
         let partition = node.topics().partition("t", index).unwrap();
         for value in 0..count {
@@ -49,7 +63,13 @@ fn data_dir() -> tempfile::TempDir {
             while node.go_on() {}
         }
     }
-    node.stop();
+    match stop {
+        StopKind::Clean => node.stop(),
+        _ => disk.crash(CrashOptions {
+            data: Keep::Nothing,
+            names: Keep::Nothing,
+        }),
+    }
     let dir = tempfile::tempdir().unwrap();
     copy(&disk, Path::new("/data"), dir.path());
     dir
@@ -295,4 +315,41 @@ fn a_wrong_derived_file_is_a_note_and_no_damage() {
         "{said}"
     );
     verify(dir.path()).unwrap();
+}
+
+#[test]
+fn a_ring_is_verified_and_its_loss_has_to_be_accepted() {
+    for is_missing in [false, true] {
+        let dir = data_dir_after(StopKind::Rebooted);
+        let (dir, ring) = (dir.path(), dir.path().join(format!("{}.ring", RING_ID.simple())));
+        verify(dir).unwrap();
+        let note = "t-0: note: the write-ahead ring has its records up to offset 2: the next start restores them";
+        assert!(lines(dir).contains(note), "{}", lines(dir));
+        match is_missing {
+            true => std::fs::remove_file(&ring).unwrap(),
+            false => flip(&ring, 4096 + 200),
+        }
+        let verdict = verify(dir).unwrap_err();
+        let reason = if is_missing {
+            "is missing"
+        } else {
+            "is corrupt at byte 4096"
+        };
+        assert!(
+            verdict.contains(reason) && verdict.contains("weir log repair"),
+            "{verdict}"
+        );
+        repair(dir).unwrap();
+        verify(dir).unwrap();
+    }
+}
+
+#[test]
+fn a_repair_restores_a_torn_tail_from_the_ring() {
+    let (whole, dir) = (data_dir(), data_dir_after(StopKind::Rebooted));
+    let batches = std::fs::read(log_of(whole.path(), "t-0")).unwrap();
+    std::fs::write(log_of(dir.path(), "t-0"), &batches).unwrap();
+    flip(&log_of(dir.path(), "t-0"), batches.len() / 2);
+    repair(dir.path()).unwrap();
+    assert_eq!(std::fs::read(log_of(dir.path(), "t-0")).unwrap(), batches);
 }

@@ -9,6 +9,7 @@ use serde::Serialize;
 use storage::log::StopKind;
 
 use super::args::KeyArgs;
+use super::rings::Rings;
 use super::target::{Partition, StoppedJournal, Target};
 use super::{VerifyArgs, foreign};
 use crate::error::ToolError;
@@ -28,6 +29,9 @@ pub(super) struct Report {
     is_journal_damaged: bool,
     /// Why the metadata could not be read to its end.
     metadata_damage: Option<String>,
+    /// What is wrong with the write-ahead rings.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    ring_damage: Vec<String>,
     pub(super) logs: Vec<VerifiedLog>,
     /// What `weir log repair` is to be given: the only partition that is damaged, or the data directory.
     #[serde(skip)]
@@ -62,7 +66,8 @@ impl output::Report for Report {
             false => Cell::plain(text),
         });
         journal.for_each(|cell| page.line(cell));
-        self.metadata_damage.iter().for_each(|text| page.line(Cell::bad(text)));
+        let damage = self.metadata_damage.iter().chain(&self.ring_damage);
+        damage.for_each(|text| page.line(Cell::bad(text)));
         for log in &self.logs {
             let VerifiedLog {
                 name,
@@ -115,11 +120,16 @@ impl Report {
             None => {}
         }
         report.metadata_damage = problem;
-        let logs = partitions.iter().map(|it| verified(target, it, journal.as_ref()));
+        let rings = journal.as_ref().map(|journal| Rings::read(target, journal.stop));
+        let rings = rings.transpose()?.unwrap_or_default();
+        report.ring_damage = rings.damage();
+        let logs = partitions
+            .iter()
+            .map(|it| verified(target, it, journal.as_ref(), &rings));
         report.logs = logs.collect();
         let mut damaged = report.logs.iter().filter(|log| log.damage.is_some());
         report.repair_at = match (damaged.next(), damaged.next()) {
-            (Some(one), None) => target.data_dir.join(&one.name),
+            (Some(one), None) if report.ring_damage.is_empty() => target.data_dir.join(&one.name),
             _ => target.data_dir.clone(),
         };
         Ok(report)
@@ -131,6 +141,13 @@ impl Report {
                 "the journal is damaged, and the broker does not start: restore the data directory from a copy"
                     .to_string(),
             );
+        }
+        if let Some(damage) = self.ring_damage.first() {
+            return Err(format!(
+                "{damage}, and the broker does not start: restore the data directory from a copy, or give up the records of the \
+                 last seconds before the stop with `weir log repair --accept-loss {}`",
+                self.repair_at.display()
+            ));
         }
         let damaged = self.logs.iter().filter(|log| log.damage.is_some()).count();
         let unread = self.logs.iter().filter(|log| log.unread.is_some()).count();
@@ -155,7 +172,7 @@ impl Report {
     }
 }
 
-fn verified(target: &Target, partition: &Partition, journal: Option<&StoppedJournal>) -> VerifiedLog {
+fn verified(target: &Target, partition: &Partition, journal: Option<&StoppedJournal>, rings: &Rings) -> VerifiedLog {
     if partition.offline.is_some() {
         return VerifiedLog {
             name: partition.name.clone(),
@@ -187,6 +204,13 @@ fn verified(target: &Target, partition: &Partition, journal: Option<&StoppedJour
     }
     if let Some(tail) = &verified.torn_tail {
         notes.push(format!("{tail}: it was never synced, and the next start cuts it"));
+    }
+    let in_ring = partition.group().and_then(|group| rings.batches(group).end_offset());
+    if let Some(end) = in_ring.filter(|end| *end > verified.next_offset) {
+        notes.push(format!(
+            "the write-ahead ring has its records up to offset {}: the next start restores them",
+            end - 1
+        ));
     }
     if partition.is_of_another_topic() {
         notes.push("the directory belongs to another topic of that name: the next start moves it aside".to_string());

@@ -20,6 +20,7 @@ use storage::log::parse_name;
 use storage::offset_index::{ENTRY_SIZE as OFFSET_ENTRY, OffsetIndexView};
 use storage::producer_state::ProducerStates;
 use storage::record_batch::{BatchHeader, Records, TimestampType, verify_crc};
+use storage::ring::{RingContents, RingName};
 use storage::time_index::{ENTRY_SIZE as TIME_ENTRY, TimeIndexView};
 
 use super::KeyArgs;
@@ -124,6 +125,9 @@ impl<W: Write> Dump<'_, W> {
 
     fn file(&mut self, path: &Path) -> Result<(), ToolError> {
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        if let Some(ring) = RingName::parse(&name) {
+            return self.ring(path, ring);
+        }
         let suffix = name.split_once('.').map_or("", |(_, suffix)| suffix);
         // A file that was put aside or is being deleted is still what it was.
         let suffix = match suffix.strip_suffix(".deleted") {
@@ -374,6 +378,27 @@ impl<W: Write> Dump<'_, W> {
             Err(_) => self.item(&Item::Line {
                 text: "not text, and of no kind that is known".to_owned(),
             }),
+        }
+    }
+
+    /// The batches that may be missing from their segments. They have no position there yet.
+    fn ring(&mut self, path: &Path, name: RingName) -> Result<(), ToolError> {
+        self.head(path, "write-ahead ring")?;
+        let dir = path.parent().unwrap_or(path);
+        let contents = match RingContents::read(&*self.disk_around(path)?, dir, name) {
+            Ok(contents) => contents,
+            Err(problem) => return self.problem(None, problem.to_string()),
+        };
+        for (group, batches) in &contents.batches {
+            let text = format!("{}-{}:", group.topic_id, group.partition);
+            self.item(&Item::Line { text })?;
+            for (_, header, bytes) in batches.iter() {
+                self.batch(0, header, &bytes::Bytes::copy_from_slice(bytes), None)?;
+            }
+        }
+        match contents.corrupt_at {
+            Some(at) => self.problem(Some(at), "a frame that was durable cannot be read".to_owned()),
+            None => Ok(()),
         }
     }
 

@@ -1,0 +1,87 @@
+//! What `weir log verify` and `repair` make of the write-ahead rings that an unclean stop has left.
+
+use node::{StoppedRing, read_rings};
+use storage::disk::is_lost;
+use storage::journal::GroupId;
+use storage::log::StopKind;
+use storage::ring::RingBatches;
+
+use super::target::Target;
+use super::verify::say;
+
+/// The rings that the next start reads.
+#[derive(Debug, Default)]
+pub(super) struct Rings {
+    found: Vec<StoppedRing>,
+    /// The page cache is gone, so the segments may lack what the rings have.
+    is_rebooted: bool,
+}
+
+impl Rings {
+    pub(super) fn read(target: &Target, stop: StopKind) -> Result<Self, String> {
+        let found = read_rings(&*target.disk, &target.data_dir, |id| target.further_dir(id));
+        Ok(Rings {
+            found: found.map_err(|error| format!("cannot look for write-ahead rings: {error}"))?,
+            is_rebooted: stop == StopKind::Rebooted,
+        })
+    }
+
+    /// A sentence for each ring that a start would refuse.
+    pub(super) fn damage(&self) -> Vec<String> {
+        self.found.iter().filter_map(|ring| self.damage_of(ring)).collect()
+    }
+
+    fn damage_of(&self, ring: &StoppedRing) -> Option<String> {
+        let problem = match &ring.contents {
+            _ if ring.is_missing() => self.is_rebooted.then(|| "is missing".to_owned())?,
+            Err(error) => format!("cannot be read: {error}"),
+            Ok(contents) => {
+                let at = contents
+                    .corrupt_at
+                    .filter(|_| self.is_rebooted && !ring.name.is_salvaged)?;
+                format!("is corrupt at byte {at}")
+            }
+        };
+        Some(format!("the write-ahead ring {} {problem}", ring.path().display()))
+    }
+
+    /// What they have of a partition.
+    pub(super) fn batches(&self, group: GroupId) -> RingBatches {
+        let contents = self.found.iter().filter_map(|ring| ring.contents.as_ref().ok());
+        let mut all = RingBatches::default();
+        contents
+            .filter_map(|it| it.batches.get(&group))
+            .for_each(|it| all.merge(it.clone()));
+        all
+    }
+
+    /// Gives up what the rings have lost, so that the broker starts. Whether there was anything to give up.
+    pub(super) fn repair(&self, target: &Target) -> Result<bool, String> {
+        let damaged: Vec<_> = self
+            .found
+            .iter()
+            .filter_map(|ring| Some((ring, self.damage_of(ring)?)))
+            .collect();
+        for (ring, reason) in &damaged {
+            if target.meta.place.is_some() {
+                return Err(format!(
+                    "{reason}, and other nodes may count on what was lost: use `weir cluster replace {}` and an empty --data-dir, or \
+                     `weir log replace-dir` for a directory beyond the first",
+                    target.meta.node_id
+                ));
+            }
+            // Any other error says nothing about the ring's content.
+            if !ring.is_missing() && ring.contents.as_ref().is_err_and(|error| !is_lost(error)) {
+                return Err(reason.clone());
+            }
+        }
+        for (ring, reason) in &damaged {
+            let salvaged = ring.salvage(&*target.disk, &target.data_dir);
+            salvaged.map_err(|error| format!("cannot repair the write-ahead ring: {error}"))?;
+            say(&format!(
+                "{reason}: any partition may have lost records of the last seconds before the stop"
+            ));
+        }
+        Ok(!damaged.is_empty())
+    }
+}
