@@ -12,11 +12,15 @@ use storage::disk::simulated::{CrashOptions, Fault, Keep};
 use storage::disk::{Disk, SimulatedDisk};
 use uuid::Uuid;
 
-use crate::simulation::{ERRORS, NAME_ERRORS, Random, SimulatedClock, SimulatedSettings, metadata_settings};
+use crate::simulation::{
+    ERRORS, NAME_ERRORS, Random, SimulatedClock, SimulatedSettings, metadata_settings, ring_settings,
+};
 
 pub(super) const DATA: &str = "/data";
 /// Passes of the flusher that are under way at once: as many as it has threads.
 const PASSES_AT_ONCE: usize = 2;
+/// A drain of the ring takes this much longer than a pass.
+const DRAIN_MS: u64 = 10;
 /// How much a clock may be fast or slow, in thousandths.
 const DRIFT: u64 = 50;
 const CLEANER: CleanerSettings = CleanerSettings {
@@ -48,6 +52,9 @@ pub(super) struct Member {
     pub(super) coordinators: Option<Arc<Coordinators>>,
     /// Passes of the flusher that wait for the disk: when each began, and whether the disk has done its part.
     passes: VecDeque<(FlushPass, u64, bool)>,
+    has_ring: bool,
+    /// The same of the ring's drain, which has a thread of its own.
+    drain: Option<(FlushPass, u64, bool)>,
     /// Counts its processes.
     pub(super) life: u64,
     /// Nothing happens on it until then.
@@ -71,7 +78,7 @@ pub(super) struct Member {
 }
 
 impl Member {
-    pub(super) fn new(id: i32, random: &mut Random) -> Self {
+    pub(super) fn new(id: i32, has_ring: bool, random: &mut Random) -> Self {
         Member {
             id,
             disk: new_disk(random),
@@ -81,6 +88,8 @@ impl Member {
             node: None,
             coordinators: None,
             passes: VecDeque::new(),
+            has_ring,
+            drain: None,
             life: 0,
             paused_until: 0,
             sync_ms: 0,
@@ -150,6 +159,9 @@ impl Member {
             max_cached_bytes: 10_000,
         };
         let node = open.run().map_err(|error| error.to_string())?;
+        if self.has_ring {
+            node.use_rings(ring_settings((self.life << 32) + self.life * 7 + self.id as u64));
+        }
         let coordinators = Arc::new(self.coordinators_of(&node));
         node.set_observer(coordinators.clone());
         (self.node, self.coordinators) = (Some(node), Some(coordinators));
@@ -186,6 +198,19 @@ impl Member {
                 flusher.sync(&mut pass);
             }
             flusher.end(pass);
+        }
+        if let Some((mut drain, _, is_synced)) = self.drain.take_if(|(_, begun, _)| is_over(*begun + DRAIN_MS)) {
+            if !is_synced {
+                flusher.sync(&mut drain);
+            }
+            flusher.end(drain);
+        }
+        if let Some(mut drain) = flusher.begin_drain() {
+            let is_synced = random.percent(50);
+            if is_synced {
+                flusher.sync(&mut drain);
+            }
+            self.drain = Some((drain, now, is_synced));
         }
         if sync_ms == 0 {
             return node.go_on() || had_passes;
@@ -254,6 +279,7 @@ impl Member {
 
     fn end_process(&mut self) {
         self.passes.clear();
+        self.drain = None;
         self.cleaning = None;
         (self.coordinators, self.node) = (None, None);
     }
@@ -261,7 +287,7 @@ impl Member {
     /// The process stops in order.
     pub(super) fn stop(&mut self) {
         if let (Some(node), Some(coordinators)) = (&self.node, &self.coordinators) {
-            for (mut pass, _, is_synced) in self.passes.drain(..) {
+            for (mut pass, _, is_synced) in self.passes.drain(..).chain(self.drain.take()) {
                 if !is_synced {
                     node.flusher().sync(&mut pass);
                 }

@@ -45,6 +45,8 @@ pub struct Options {
     pub replicas: usize,
     /// Whether replicas move from node to node all the time.
     pub moves: bool,
+    /// Whether small flushes go into write-ahead rings.
+    pub has_rings: bool,
     /// Who uses the cluster.
     pub clients: Clients,
     /// What goes wrong, where that is not left to chance.
@@ -72,7 +74,9 @@ pub const FIRST_WITH_TRANSACTIONS: u64 = 1_000_000_000;
 pub const FIRST_WITH_PLOT: u64 = 2_000_000_000;
 /// Those from this one on are runs with the members of groups.
 pub const FIRST_WITH_GROUPS: u64 = 3_000_000_000;
-/// So many of them are run where nobody says how many.
+/// Those from this one on have write-ahead rings. Of each seven, one has transactions and one has groups.
+pub const FIRST_WITH_RINGS: u64 = 4_000_000_000;
+/// So many runs with groups are run where nobody says how many.
 pub const SEEDS_WITH_GROUPS: u64 = 10;
 
 impl Options {
@@ -91,7 +95,13 @@ impl Options {
             nodes: if moves { 4 } else { replicas as i32 },
             replicas,
             moves,
+            has_rings: seed >= FIRST_WITH_RINGS,
             clients: match seed {
+                FIRST_WITH_RINGS.. => match seed % 7 {
+                    0 => Clients::Transactions,
+                    1 => Clients::Groups,
+                    _ => Clients::Plain,
+                },
                 ..FIRST_WITH_TRANSACTIONS => Clients::Plain,
                 FIRST_WITH_GROUPS.. => Clients::Groups,
                 _ => Clients::Transactions,
@@ -116,6 +126,7 @@ impl Default for Options {
             nodes: 3,
             replicas: 3,
             moves: false,
+            has_rings: false,
             clients: Clients::Plain,
             plot: None,
             faulty_ms: 8_000,

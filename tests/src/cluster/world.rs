@@ -118,7 +118,9 @@ impl World {
         };
         let mut world = World {
             options,
-            members: (1..=options.nodes).map(|id| Member::new(id, &mut random)).collect(),
+            members: (1..=options.nodes)
+                .map(|id| Member::new(id, options.has_rings, &mut random))
+                .collect(),
             links: BTreeMap::new(),
             unheard: BTreeSet::new(),
             producers,

@@ -124,6 +124,10 @@ impl World {
         self.say(format!("{kind:?}"));
         self.trouble.disk |= self.is_troubled();
         let mid_operation = self.is_stopped();
+        let ring = self.node().and_then(|node| node.log_dirs()[0].ring_usage());
+        if kind == StopKind::PowerCut && ring.is_some_and(|(used, _)| used > storage::ring::BLOCK as u64) {
+            self.report.outcome("power cuts with batches in the ring");
+        }
         self.report.outcome(match (kind, mid_operation) {
             (StopKind::Kill, false) => "killed between steps",
             (StopKind::Kill, true) => "killed in the middle of an operation",

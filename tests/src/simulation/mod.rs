@@ -30,7 +30,7 @@ pub(crate) use faults::{ERRORS, NAME_ERRORS};
 pub(crate) use random::Random;
 pub(crate) use report::Broken;
 pub use report::{Report, Violation};
-pub(crate) use settings::{SimulatedSettings, metadata_settings};
+pub(crate) use settings::{SimulatedSettings, metadata_settings, ring_settings};
 pub(crate) use trace::Trace;
 
 /// What a run is.
@@ -42,6 +42,8 @@ pub struct Options {
     pub is_verbose: bool,
     /// Whether the data directory is encrypted; its key changes at some starts.
     pub is_encrypted: bool,
+    /// Whether small flushes go into a write-ahead ring.
+    pub has_ring: bool,
 }
 
 impl Default for Options {
@@ -50,6 +52,19 @@ impl Default for Options {
             steps: 600,
             is_verbose: false,
             is_encrypted: false,
+            has_ring: false,
+        }
+    }
+}
+
+impl Options {
+    /// Those of a seed with a write-ahead ring; every fifth is encrypted.
+    pub fn with_ring(seed: u64, is_verbose: bool) -> Self {
+        Options {
+            is_verbose,
+            is_encrypted: seed % 5 == 4,
+            has_ring: true,
+            ..Options::default()
         }
     }
 }
@@ -61,6 +76,7 @@ pub fn run(seed: u64, options: Options) -> Result<Report, Violation> {
         Ok(()) => Ok(world.into_report()),
         Err(broken) => Err(Violation {
             replay: match options.is_encrypted {
+                _ if options.has_ring => format!("WEIR_SIM_RING_SEED={seed}"),
                 true => format!("WEIR_SIM_ENCRYPTED_SEED={seed}"),
                 false => format!("WEIR_SIM_SEED={seed}"),
             },

@@ -171,6 +171,12 @@ impl World {
 
     pub(crate) fn begin_flush(&mut self) {
         if let Some(running) = &mut self.running
+            && let Some(drain) = running.node.flusher().begin_drain()
+        {
+            self.report.outcome("drains of the ring beside other steps");
+            return running.passes.push_back((drain, false));
+        }
+        if let Some(running) = &mut self.running
             && let Some(pass) = running.node.flusher().begin()
         {
             running.passes.push_back((pass, false));
@@ -211,6 +217,9 @@ impl World {
         let follows = self.random.percent(60);
         if let Some(running) = &self.running {
             running.node.flusher().pass();
+            if self.has_ring && self.random.percent(30) {
+                running.node.flusher().tend_rings();
+            }
         }
         if follows {
             self.follow();

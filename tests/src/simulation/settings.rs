@@ -10,10 +10,12 @@ use node::config::metadata_partition;
 use node::metadata::decide::{ConfigRules, InternalTopicSettings, Refusal, RefusalKind, Settings};
 use node::metadata::image::{Overrides, ResourceType};
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
-use node::{CatchUpRules, PartitionSettings, TopicSettings};
+use node::{CatchUpRules, PartitionSettings, RingSettings, TopicSettings};
 use storage::compaction::CompactionConfig;
 use storage::log::LogConfig;
 use storage::record_batch::ProduceRules;
+use storage::ring::{BLOCK, MIN_BYTES};
+use uuid::Uuid;
 
 use super::clients::compacted::{DELETE_RETENTION_MS, is_compacted};
 
@@ -87,6 +89,15 @@ pub(crate) fn metadata_settings() -> PartitionSettings {
             ..LogConfig::clone(&settings.log)
         }),
         ..settings
+    }
+}
+
+/// A write-ahead ring of 8 to 23 blocks, which wraps and fills up often.
+pub(crate) fn ring_settings(random: u64) -> RingSettings {
+    RingSettings {
+        bytes: MIN_BYTES + random % 16 * BLOCK as u64,
+        seed: Uuid::from_u64_pair(random, !random),
+        is_eager: true,
     }
 }
 

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use super::faults::StopKind;
 use super::report::{Broken, broken};
-use super::settings::{SimulatedSettings, metadata_settings};
+use super::settings::{SimulatedSettings, metadata_settings, ring_settings};
 use super::world::{Running, World};
 
 /// Starts that may fail in a row for the faults injected into them; then the disk is mended.
@@ -40,6 +40,9 @@ impl World {
             }
             match opened {
                 Ok(node) => {
+                    if self.has_ring {
+                        node.use_rings(ring_settings(self.random.next()));
+                    }
                     let coordinators = Arc::new(self.coordinators(&node));
                     node.set_observer(coordinators.clone());
                     self.running = Some(Running {

@@ -44,6 +44,7 @@ pub(crate) struct World {
     pub(crate) disk: SimulatedDisk,
     /// Where the data directory is encrypted.
     pub(crate) keys: Option<Keys>,
+    pub(crate) has_ring: bool,
     pub(crate) clock: Arc<SimulatedClock>,
     pub(crate) running: Option<Running>,
     pub(crate) planned: Option<PlannedStop>,
@@ -83,6 +84,7 @@ impl World {
             random,
             disk,
             keys: options.is_encrypted.then(|| Keys::new(seed)),
+            has_ring: options.has_ring,
             clock: Arc::new(SimulatedClock::new()),
             running: None,
             planned: None,

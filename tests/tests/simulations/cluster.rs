@@ -1,8 +1,10 @@
 //! Several nodes, from many seeds: `WEIR_CLUSTER_SEEDS`, `WEIR_CLUSTER_SEED` (see `weir_tests::seeds`). The runs with transactions
-//! have `WEIR_TRANSACTIONS_…`, those with the members of groups `WEIR_GROUPS_…`, and those with a plot `WEIR_PLOTS_…`.
+//! have `WEIR_TRANSACTIONS_…`, those with the members of groups `WEIR_GROUPS_…`, those with a plot `WEIR_PLOTS_…`, and those with
+//! write-ahead rings `WEIR_RINGS_…`.
 
 use weir_tests::cluster::{
-    FIRST_WITH_GROUPS, FIRST_WITH_PLOT, FIRST_WITH_TRANSACTIONS, Options, SEEDS_WITH_GROUPS, run, run_from,
+    FIRST_WITH_GROUPS, FIRST_WITH_PLOT, FIRST_WITH_RINGS, FIRST_WITH_TRANSACTIONS, Options, SEEDS_WITH_GROUPS, run,
+    run_from,
 };
 use weir_tests::seeds::keep_invariants;
 
@@ -10,6 +12,7 @@ use weir_tests::seeds::keep_invariants;
 const SEEDS: u64 = 200;
 const SEEDS_WITH_TRANSACTIONS: u64 = 30;
 const SEEDS_WITH_PLOT: u64 = 15;
+const SEEDS_WITH_RINGS: u64 = 20;
 
 #[test]
 fn every_seed_keeps_the_invariants() {
@@ -31,13 +34,24 @@ fn every_seed_with_groups_keeps_the_invariants() {
 }
 
 #[test]
+fn every_seed_with_rings_keeps_the_invariants() {
+    keep_invariants("WEIR_RINGS", SEEDS_WITH_RINGS, run_from(FIRST_WITH_RINGS));
+}
+
+#[test]
 fn every_plot_keeps_the_invariants() {
     keep_invariants("WEIR_PLOTS", SEEDS_WITH_PLOT, run_from(FIRST_WITH_PLOT));
 }
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
-    for seed in [3, 4, FIRST_WITH_TRANSACTIONS + 1, FIRST_WITH_GROUPS + 1] {
+    for seed in [
+        3,
+        4,
+        FIRST_WITH_TRANSACTIONS + 1,
+        FIRST_WITH_GROUPS + 1,
+        FIRST_WITH_RINGS + 1,
+    ] {
         let traces = [(); 2].map(|()| run(seed, Options::of(seed)).expect("a sound run").trace);
         assert_eq!(traces[0], traces[1], "seed {seed}");
     }

@@ -21,6 +21,12 @@ fn in_a_node(bug: Bug, seeds: Range<u64>) {
     });
 }
 
+fn in_a_node_with_a_ring(defect: Defect, seed: u64) {
+    catch(defect, candidates(seed), "WEIR_SIM_RING", |seed, is_verbose| {
+        simulation::run(seed, simulation::Options::with_ring(seed, is_verbose))
+    });
+}
+
 /// Any change to the nodes changes what a seed does. A stale seed fails at once; `./test reseed` searches for a replacement.
 fn candidates(seed: u64) -> impl Iterator<Item = u64> {
     std::iter::once(seed).chain(0..number("WEIR_SEARCH_SEEDS").unwrap_or(0))
@@ -163,4 +169,9 @@ fn deletes_on_unconfirmed_settings() {
 #[test]
 fn compacts_on_unconfirmed_settings() {
     in_a_plot(Defect::DeletesOnUnconfirmedSettings, Plot::StaleCleaner);
+}
+
+#[test]
+fn ring_freed_before_sync() {
+    in_a_node_with_a_ring(Defect::RingFreedBeforeSync, 9);
 }

@@ -15,7 +15,7 @@ fn every_seed_keeps_the_invariants() {
             Options {
                 is_verbose,
                 steps,
-                is_encrypted: false,
+                ..Options::default()
             },
         )
     });
@@ -33,6 +33,14 @@ fn every_seed_keeps_them_on_an_encrypted_disk() {
                 ..Options::default()
             },
         )
+    });
+}
+
+/// `WEIR_SIM_RING_SEEDS`, `WEIR_SIM_RING_SEED`.
+#[test]
+fn every_seed_keeps_them_with_a_write_ahead_ring() {
+    keep_invariants("WEIR_SIM_RING", SEEDS, |seed, is_verbose| {
+        run(seed, Options::with_ring(seed, is_verbose))
     });
 }
 

@@ -101,7 +101,8 @@ fn with_write_caching_all_brokers_agree_on_what_a_power_cut_has_left() {
 #[test]
 fn without_syncs_a_power_cut_of_all_brokers_costs_records() {
     // Nothing reaches the disks by itself while the test lasts.
-    let mut rig = Rig::new("commit=300,noauto_da_alloc", &[]);
+    // The ring's writes are durable without any of the calls that do nothing here.
+    let mut rig = Rig::new("commit=300,noauto_da_alloc", &[("weir.log.ring.bytes", "0".to_owned())]);
     let mut load = Load::for_cluster(rig.random.random(), rig.ledger.clone()).without_creator();
     rig.found(&load);
     rig.cluster.kill_all();
@@ -143,7 +144,8 @@ impl Rig {
         let disk = |_| PowerCutDisk::with_options(DISK_BYTES, &std::env::temp_dir(), mount_options).unwrap();
         let circuit = Arc::new(Circuit::new(NODES.map(disk).into()));
         let mut cluster = Cluster::new(3, |id| {
-            let mut settings = [&hurried(id), more].concat();
+            let (name, bytes) = crate::ring::SMALL_RING;
+            let mut settings = [&hurried(id), &[(name, bytes.to_owned())][..], more].concat();
             settings.push(("offsets.topic.num.partitions", "3".to_owned()));
             // Also while a node is fenced.
             settings.push(("default.replication.factor", "3".to_owned()));

@@ -17,7 +17,7 @@ use rand::{RngExt, SeedableRng};
 /// So many kills share a data directory.
 const KILLS_OF_A_CAMPAIGN: u64 = 25;
 /// Retention is looked at often, so that one topic always expires.
-const SETTINGS: [(&str, &str); 1] = [("log.retention.check.interval.ms", "200")];
+const SETTINGS: [(&str, &str); 2] = [("log.retention.check.interval.ms", "200"), crate::ring::SMALL_RING];
 /// How often a start is killed before it is ready.
 const KILLED_STARTS: f64 = 0.25;
 

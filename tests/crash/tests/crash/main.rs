@@ -11,5 +11,6 @@ mod kills;
 mod no_controller;
 mod power_cuts;
 mod recover;
+mod ring;
 mod tables;
 mod tables_in_cluster;

@@ -23,6 +23,8 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use storage::compression::Codec;
 
+use crate::ring::{RESTORED, SMALL_RING};
+
 const DISK_BYTES: u64 = 1 << 30;
 /// So many images are cut from one recording.
 const IMAGES_OF_A_RECORDING: u64 = 50;
@@ -116,7 +118,9 @@ fn recording(random: &mut StdRng, syncs: Syncs, images: u64, tally: &mut Tally) 
     let clock = Arc::clone(&disk);
     let settings: &[_] = match syncs {
         Syncs::WriteCaching => &[("write.caching", "true")],
-        Syncs::Durable | Syncs::Nothing => &[],
+        Syncs::Durable => &[SMALL_RING],
+        // The ring's writes are durable without any of the calls that do nothing here.
+        Syncs::Nothing => &[("weir.log.ring.bytes", "0")],
     };
     let data_dir = disk.mount_point().join("data");
     let mut scene = Scene::new(Some(&data_dir), settings, Ledger::with_clock(move || clock.now()))?;
@@ -137,6 +141,8 @@ fn recording(random: &mut StdRng, syncs: Syncs, images: u64, tally: &mut Tally) 
             judge_image(&mut scene, &disk, cut, image_seed, syncs, tally)
                 .map_err(|problem| format!("image of {cut:?} with seed {image_seed}: {problem}"))?;
         }
+        let log = std::fs::read_to_string(&scene.options.log).unwrap_or_default();
+        tally.restored_logs += log.matches(RESTORED).count();
         Ok(())
     });
     result.map_err(|problem| format!("{problem}\n{}", scene.keep()))
@@ -263,6 +269,8 @@ struct Tally {
     lost_commits: u64,
     lost_topics: u64,
     repeats: u64,
+    /// Logs that a start has continued from the write-ahead ring.
+    restored_logs: usize,
     restarts: Durations,
 }
 
@@ -291,7 +299,7 @@ impl std::fmt::Display for Tally {
             f,
             "{} images, which lack {} writes and have {} torn ones, {} refused; recorded: {} records acknowledged, {} without \
              an answer, {} commits, {} topics; in the images: {} records that had to be there, {} others; {} commits and \
-             topics that had to be there; lost: {} records, {} commits, {} topics; {} batches repeated; start to ready \
+             topics that had to be there; lost: {} records, {} commits, {} topics; {} batches repeated; {} logs restored from the ring; start to ready \
              min/median/max {}",
             self.images,
             self.lost_writes,
@@ -308,6 +316,7 @@ impl std::fmt::Display for Tally {
             self.lost_commits,
             self.lost_topics,
             self.repeats,
+            self.restored_logs,
             self.restarts
         )
     }
