@@ -204,6 +204,10 @@ GROUPS = (
         # As many in flight as Kafka's producers have at most, so that a sync has something beside it.
         Row("1m", "produce", ALL, SHAPES["1m"] | {"in_flight": 5, "acks": "all"}, 4,
             (at_least("mb_per_s", 0.8, SYNCED),), ("sync",), cpu="cpu_s_per_gb"),
+        # One Java producer with its defaults, and several.
+        *(Row(f"16k-{connections}x{in_flight}", "produce", NO_FLOOR,
+              SHAPES["16k"] | {"connections": connections, "in_flight": in_flight, "acks": "all"}, 6,
+              (at_least("mb_per_s", 2, KAFKA),), ("sync",)) for connections, in_flight in ((1, 5), (4, 8))),
         *(Row(f"16k-over-{count}", "produce", ("kafka", "weir", "weir-caching"),
               SHAPES["16k"] | {"in_flight": 64, "acks": "all"}, count,
               (at_least("mb_per_s", 0.5, Of(row="disk-produce/16k-over-10")),) if count == 1000 else (), ("sync",),
