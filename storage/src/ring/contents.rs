@@ -36,6 +36,18 @@ impl RingBatches {
         self.0.values().map(|(header, _)| header.next_offset()).max()
     }
 
+    /// How far they continue a log that ends at `offset`, without a gap.
+    pub fn continuation_of(&self, offset: i64) -> i64 {
+        let next = |end, header: &BatchHeader| {
+            if header.base_offset == end {
+                header.next_offset()
+            } else {
+                end
+            }
+        };
+        self.0.values().map(|(header, _)| header).fold(offset, next)
+    }
+
     /// Adds those of another ring.
     pub fn merge(&mut self, mut other: RingBatches) {
         self.0.append(&mut other.0);
@@ -73,11 +85,16 @@ impl RingContents {
         let file = read_whole(&*disk.open(&name.path(dir))?, name.is_salvaged)?;
         let mut frames: Vec<_> = frames(&file, name).collect();
         let tail = frames.iter().map(|frame| frame.at.tail).max().unwrap_or(0);
+        let size = frames.first().map(|frame| frame.at.ring_size);
         frames.retain(|frame| frame.at.previous >= tail);
         frames.sort_by_key(|frame| frame.at.start);
         let mut contents = RingContents {
             batches: BTreeMap::new(),
-            corrupt_at: first_gap(&frames, tail).map(|position| position % file.len() as u64),
+            corrupt_at: match size {
+                None => Some(0),
+                Some(size) if size != file.len() as u64 => Some(size.min(file.len() as u64)),
+                Some(size) => first_gap(&frames, tail).map(|position| position % size),
+            },
         };
         for frame in &frames {
             for (entry, batches) in frame::entries(&frame.plain_entries(disk, name.id)?) {
@@ -95,7 +112,7 @@ pub(crate) fn recode(from: &dyn Disk, to: &dyn Disk, dir: &Path, name: RingName)
     let cipher = to.stream_cipher(None, name.id.as_bytes())?;
     let mut recoded = vec![0; file.len()];
     for frame in frames(&file, name) {
-        let place = (frame.at.start % file.len() as u64) as usize;
+        let place = (frame.at.start % frame.at.ring_size) as usize;
         let Some(blocks) = recoded.get_mut(place..place + frame.at.bytes() as usize) else {
             continue;
         };

@@ -14,7 +14,7 @@ use crate::journal::GroupId;
 pub const BLOCK: usize = 4096;
 /// Bytes of an entry before its batches.
 pub const ENTRY_HEADER_LEN: usize = 40;
-const HEADER_LEN: usize = 64;
+const HEADER_LEN: usize = 72;
 /// Bytes of the id and the checksum.
 const UNCHECKED_LEN: usize = 20;
 const PLAIN: [u8; 8] = [0; 8];
@@ -91,7 +91,7 @@ impl<'a> Frame<'a> {
         }
         let mut out = &mut blocks[UNCHECKED_LEN..HEADER_LEN];
         out.put_u32((end - HEADER_LEN) as u32);
-        for position in [at.start, at.previous, at.tail, at.durable] {
+        for position in [at.start, at.previous, at.tail, at.durable, at.ring_size] {
             out.put_u64(position);
         }
         out.put_slice(&cipher.map_or(PLAIN, StreamCipher::key_id));
@@ -116,9 +116,9 @@ impl<'a> StoredFrame<'a> {
         let mut header = file.get(place..place + HEADER_LEN)?.strip_prefix(id.as_bytes())?;
         let (crc, len) = (header.get_u32(), header.get_u32() as usize);
         let checked = file.get(place + UNCHECKED_LEN..place + HEADER_LEN + len)?;
-        let [start, previous, tail, durable] = [(); 4].map(|()| header.get_u64());
+        let [start, previous, tail, durable, ring_size] = [(); 5].map(|()| header.get_u64());
         let is_ordered = tail <= durable && durable <= previous && previous <= start;
-        if !is_ordered || start % file.len() as u64 != place as u64 || crc32c(checked) != crc {
+        if !is_ordered || start.checked_rem(ring_size) != Some(place as u64) || crc32c(checked) != crc {
             return None;
         }
         Some(StoredFrame {
@@ -128,6 +128,7 @@ impl<'a> StoredFrame<'a> {
                 end: start.checked_add(padded_len(len) as u64)?,
                 tail,
                 durable,
+                ring_size,
             },
             key_id: *header.first_chunk()?,
             stored: &checked[HEADER_LEN - UNCHECKED_LEN..],

@@ -16,10 +16,10 @@
 //! made: position ÷ file size is the lap, and the remainder is the place in the file. A frame never wraps. Big-endian:
 //!
 //! ```text
-//!  0     16     20        24       32          40      48         56       64
-//!  +-----+------+---------+--------+-----------+-------+----------+--------+-----------+---------------------+
-//!  | id  | crc  | length  | start  | previous  | tail  | durable  | key id | entries … | zeroes to 4,096 × n |
-//!  +-----+------+---------+--------+-----------+-------+----------+--------+-----------+---------------------+
+//!  0     16     20        24       32          40      48         56      64       72
+//!  +-----+------+---------+--------+-----------+-------+----------+-------+--------+-----------+---------------------+
+//!  | id  | crc  | length  | start  | previous  | tail  | durable  | size  | key id | entries … | zeroes to 4,096 × n |
+//!  +-----+------+---------+--------+-----------+-------+----------+-------+--------+-----------+---------------------+
 //!
 //!  id        of the ring. It is random and no client sees it, so a record cannot imitate a frame
 //!  crc       CRC32C of the rest of the header and of the entries as stored
@@ -28,13 +28,15 @@
 //!  previous  end of the frame before; less than start if the rest of a lap was skipped
 //!  tail      everything below this position is synced in the segments
 //!  durable   all frames below this position were durable when this one was begun
+//!  size      of the file
 //!  key id    the data key that encrypts the entries (AES-256-CTR, with start as the nonce); zeroes if they are plain
 //!
 //!  entry     topic id 16, partition i32, first Raft index u64, term u64, length u32, batches as they are in the segment
 //! ```
 //!
 //! A frame that is missing between the highest `tail` and the highest `durable` is corruption. One that is missing above is a torn
-//! write, which nobody was told about.
+//! write, which nobody was told about. A new ring gets an empty frame and the newest frame is never overwritten, so a file without
+//! frames is corrupt too, as is one of another size.
 
 mod buffer;
 mod contents;
@@ -117,18 +119,19 @@ impl Ring {
         let name = RingName { id, is_salvaged: false };
         let cipher = disk.stream_cipher(None, id.as_bytes())?;
         let file = disk.create(&name.path(dir))?;
-        if let Err(error) = fill(&*file, size, is_cancelled).and_then(|()| disk.sync_dir(dir)) {
-            let _ = disk.remove_file(&name.path(dir));
-            return Err(error);
-        }
-        Ok(Ring {
+        let ring = Ring {
             name,
             size,
             file,
             cipher,
             space: Mutex::new(Space::new(size)),
             buffers: Mutex::default(),
-        })
+        };
+        let made = fill(&*ring.file, size, is_cancelled)
+            .and_then(|()| ring.write(ring.reserve(0).expect("a new ring has room"), |_| {}))
+            .and_then(|()| disk.sync_dir(dir));
+        made.map(|()| ring)
+            .inspect_err(|_| _ = disk.remove_file(&name.path(dir)))
     }
 
     /// The name of its file.

@@ -17,6 +17,7 @@ pub struct Reservation {
     pub(super) end: u64,
     pub(super) tail: u64,
     pub(super) durable: u64,
+    pub(super) ring_size: u64,
 }
 
 impl Reservation {
@@ -109,6 +110,7 @@ impl Space {
             end: start + len,
             tail: self.tail,
             durable: self.durable(),
+            ring_size: self.size,
         };
         self.in_flight.insert(self.head);
         self.head = reservation.end;

@@ -128,18 +128,19 @@ fn a_corrupt_frame_is_reported_only_if_it_is_needed_and_known_to_be_durable() {
         let disk = new_disk(1);
         let ring = create(&disk, 8);
         (1..=3).for_each(|index| append(&ring, index, b"value"));
-        ring.free_below(freed * BLOCK as u64).unwrap();
-        disk.flip_bit(&ring.name().path(DIR.as_ref()), frame * BLOCK as u64 + 100, 3)
+        ring.free_below(if freed == 0 { 0 } else { (1 + freed) * BLOCK as u64 })
+            .unwrap();
+        disk.flip_bit(&ring.name().path(DIR.as_ref()), (1 + frame) * BLOCK as u64 + 100, 3)
             .unwrap();
         read(&disk, &ring)
     };
-    assert_eq!(flipped(1, 0), (vec![1, 3], Some(BLOCK as u64)));
+    assert_eq!(flipped(1, 0), (vec![1, 3], Some(2 * BLOCK as u64)));
     assert_eq!(
         flipped(2, 0),
         (vec![1, 2], None),
         "nothing says that the last one was durable"
     );
-    assert_eq!(flipped(2, 1), (vec![2], Some(2 * BLOCK as u64)));
+    assert_eq!(flipped(2, 1), (vec![2], Some(3 * BLOCK as u64)));
     assert_eq!(flipped(1, 2), (vec![3], None));
     #[cfg(feature = "planted-bugs")]
     {
@@ -149,10 +150,30 @@ fn a_corrupt_frame_is_reported_only_if_it_is_needed_and_known_to_be_durable() {
 }
 
 #[test]
+fn a_truncated_or_zeroed_file_is_corrupt() {
+    for (kept, len, corrupt_at) in [
+        (8, 8, None),
+        (0, 0, Some(0)),
+        (0, 8, Some(0)),
+        (2, 2, Some(2)),
+        (8, 9, Some(8)),
+    ] {
+        let disk = new_disk(1);
+        let ring = create(&disk, 8);
+        (1..=3).for_each(|index| append(&ring, index, b"value"));
+        let file = disk.open(&ring.name().path(DIR.as_ref())).unwrap();
+        for blocks in [kept, len] {
+            file.set_len(blocks * BLOCK as u64).unwrap();
+        }
+        assert_eq!(read(&disk, &ring).1, corrupt_at.map(|blocks| blocks * BLOCK as u64));
+    }
+}
+
+#[test]
 fn a_full_ring_refuses_frames_until_it_is_freed() {
     let disk = new_disk(1);
     let ring = create(&disk, 8);
-    (1..=7).for_each(|index| append(&ring, index, b"value"));
+    (1..=6).for_each(|index| append(&ring, index, b"value"));
     assert_eq!(ring.reserve(1), None);
     ring.free_below(ring.head()).unwrap();
     append(&ring, 8, b"value");
@@ -238,8 +259,8 @@ fn a_ring_is_encrypted_and_follows_its_directory_when_that_is_converted() {
     let is_plain = || stored().windows(SECRET.len()).any(|bytes| bytes == SECRET);
     assert!(!is_plain());
     assert_ne!(
-        stored()[110..200],
-        stored()[BLOCK + 110..BLOCK + 200],
+        stored()[2 * BLOCK + 120..2 * BLOCK + 200],
+        stored()[BLOCK + 120..BLOCK + 200],
         "equal batches look alike"
     );
     assert_eq!(read(&open(), &ring), (vec![1, 2], None));

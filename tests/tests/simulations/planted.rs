@@ -21,8 +21,8 @@ fn in_a_node(bug: Bug, seeds: Range<u64>) {
     });
 }
 
-fn in_a_node_with_a_ring(defect: Defect, seed: u64) {
-    catch(defect, candidates(seed), "WEIR_SIM_RING", |seed, is_verbose| {
+fn in_a_node_with_a_ring(defect: Defect, seeds: Range<u64>) {
+    catch(defect, seeds, "WEIR_SIM_RING", |seed, is_verbose| {
         simulation::run(seed, simulation::Options::with_ring(seed, is_verbose))
     });
 }
@@ -173,5 +173,5 @@ fn compacts_on_unconfirmed_settings() {
 
 #[test]
 fn ring_freed_before_sync() {
-    in_a_node_with_a_ring(Defect::RingFreedBeforeSync, 9);
+    in_a_node_with_a_ring(Defect::RingFreedBeforeSync, 0..100);
 }

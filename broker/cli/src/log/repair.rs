@@ -70,7 +70,7 @@ fn repair_all(target: &Target) -> Result<(), String> {
             return Err(shared(&partition.name));
         }
         repair(&partition.files, group, &journal, &plan)?;
-        say(&line(&partition.name, &plan));
+        say(&line(&partition.name, &plan, had_damaged_ring));
         let is_end_certain = plan.is_end_certain || stopped.stop == StopKind::Clean;
         if !is_end_certain && group.topic_id != METADATA_TOPIC_ID {
             say(&in_doubt(&partition.name, plan.end.offset));
@@ -121,7 +121,7 @@ fn shared(name: &str) -> String {
     )
 }
 
-fn line(name: &str, plan: &RepairPlan) -> String {
+fn line(name: &str, plan: &RepairPlan, had_damaged_ring: bool) -> String {
     let RepairPlan {
         from,
         end,
@@ -133,6 +133,7 @@ fn line(name: &str, plan: &RepairPlan) -> String {
         return format!("{name}: {reason}; the log now begins at offset {first}");
     }
     let lost = match end.offset - from.offset {
+        0 if had_damaged_ring => "no records are lost but those of the write-ahead ring".to_string(),
         0 => "no records are lost".to_string(),
         1 => format!("offset {} is lost ({lost_bytes} bytes)", from.offset),
         _ => format!(

@@ -55,6 +55,26 @@ impl Rings {
         all
     }
 
+    /// What they mean for a partition whose segments end at `end`.
+    pub(super) fn notes(&self, group: GroupId, end: i64) -> Vec<String> {
+        let batches = self.batches(group);
+        let restored = batches.continuation_of(end);
+        let is_corrupt = |ring: &StoppedRing| ring.contents.as_ref().is_ok_and(|it| it.corrupt_at.is_some());
+        let mut notes = Vec::new();
+        if restored > end {
+            let last = restored - 1;
+            notes.push(format!(
+                "the write-ahead ring has its records up to offset {last}: the next start restores them"
+            ));
+        }
+        if batches.end_offset() > Some(restored) && self.found.iter().any(is_corrupt) {
+            notes.push(format!(
+                "its records from offset {restored} on are lost with a corrupt part of the write-ahead ring"
+            ));
+        }
+        notes
+    }
+
     /// Gives up what the rings have lost, so that the broker starts. Whether there was anything to give up.
     pub(super) fn repair(&self, target: &Target) -> Result<bool, String> {
         let damaged: Vec<_> = self
@@ -64,11 +84,7 @@ impl Rings {
             .collect();
         for (ring, reason) in &damaged {
             if target.meta.place.is_some() {
-                return Err(format!(
-                    "{reason}, and other nodes may count on what was lost: use `weir cluster replace {}` and an empty --data-dir, or \
-                     `weir log replace-dir` for a directory beyond the first",
-                    target.meta.node_id
-                ));
+                return Err(format!("{reason}: {}", remedy(target)));
             }
             // Any other error says nothing about the ring's content.
             if !ring.is_missing() && ring.contents.as_ref().is_err_and(|error| !is_lost(error)) {
@@ -83,5 +99,21 @@ impl Rings {
             ));
         }
         Ok(!damaged.is_empty())
+    }
+}
+
+/// What to do about a ring that a start refuses.
+pub(super) fn remedy(target: &Target) -> String {
+    match target.meta.place {
+        Some(_) => format!(
+            "other nodes may count on what was lost, so use `weir cluster replace {}` and an empty --data-dir, or `weir log \
+             replace-dir` for a directory beyond the first",
+            target.meta.node_id
+        ),
+        None => format!(
+            "restore the data directory from a copy, or give up the records of the last seconds before the stop with `weir log \
+             repair --accept-loss {}`",
+            target.data_dir.display()
+        ),
     }
 }

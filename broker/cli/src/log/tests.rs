@@ -327,13 +327,19 @@ fn a_ring_is_verified_and_its_loss_has_to_be_accepted() {
         assert!(lines(dir).contains(note), "{}", lines(dir));
         match is_missing {
             true => std::fs::remove_file(&ring).unwrap(),
-            false => flip(&ring, 4096 + 200),
+            false => flip(&ring, 8192 + 200),
         }
+        let gap = "t-0: note: the write-ahead ring has its records up to offset 0:";
+        assert_eq!(lines(dir).contains(gap), !is_missing);
+        assert_eq!(
+            lines(dir).contains("t-0: note: its records from offset 1 on are lost"),
+            !is_missing
+        );
         let verdict = verify(dir).unwrap_err();
         let reason = if is_missing {
             "is missing"
         } else {
-            "is corrupt at byte 4096"
+            "is corrupt at byte 8192"
         };
         assert!(
             verdict.contains(reason) && verdict.contains("weir log repair"),

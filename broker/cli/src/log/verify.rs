@@ -9,7 +9,7 @@ use serde::Serialize;
 use storage::log::StopKind;
 
 use super::args::KeyArgs;
-use super::rings::Rings;
+use super::rings::{Rings, remedy};
 use super::target::{Partition, StoppedJournal, Target};
 use super::{VerifyArgs, foreign};
 use crate::error::ToolError;
@@ -32,6 +32,8 @@ pub(super) struct Report {
     /// What is wrong with the write-ahead rings.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     ring_damage: Vec<String>,
+    #[serde(skip)]
+    ring_remedy: String,
     pub(super) logs: Vec<VerifiedLog>,
     /// What `weir log repair` is to be given: the only partition that is damaged, or the data directory.
     #[serde(skip)]
@@ -122,14 +124,14 @@ impl Report {
         report.metadata_damage = problem;
         let rings = journal.as_ref().map(|journal| Rings::read(target, journal.stop));
         let rings = rings.transpose()?.unwrap_or_default();
-        report.ring_damage = rings.damage();
+        (report.ring_damage, report.ring_remedy) = (rings.damage(), remedy(target));
         let logs = partitions
             .iter()
             .map(|it| verified(target, it, journal.as_ref(), &rings));
         report.logs = logs.collect();
         let mut damaged = report.logs.iter().filter(|log| log.damage.is_some());
         report.repair_at = match (damaged.next(), damaged.next()) {
-            (Some(one), None) if report.ring_damage.is_empty() => target.data_dir.join(&one.name),
+            (Some(one), None) => target.data_dir.join(&one.name),
             _ => target.data_dir.clone(),
         };
         Ok(report)
@@ -144,9 +146,8 @@ impl Report {
         }
         if let Some(damage) = self.ring_damage.first() {
             return Err(format!(
-                "{damage}, and the broker does not start: restore the data directory from a copy, or give up the records of the \
-                 last seconds before the stop with `weir log repair --accept-loss {}`",
-                self.repair_at.display()
+                "{damage}, and no broker serves its directory: {}",
+                self.ring_remedy
             ));
         }
         let damaged = self.logs.iter().filter(|log| log.damage.is_some()).count();
@@ -205,13 +206,12 @@ fn verified(target: &Target, partition: &Partition, journal: Option<&StoppedJour
     if let Some(tail) = &verified.torn_tail {
         notes.push(format!("{tail}: it was never synced, and the next start cuts it"));
     }
-    let in_ring = partition.group().and_then(|group| rings.batches(group).end_offset());
-    if let Some(end) = in_ring.filter(|end| *end > verified.next_offset) {
-        notes.push(format!(
-            "the write-ahead ring has its records up to offset {}: the next start restores them",
-            end - 1
-        ));
-    }
+    notes.extend(
+        partition
+            .group()
+            .into_iter()
+            .flat_map(|group| rings.notes(group, verified.next_offset)),
+    );
     if partition.is_of_another_topic() {
         notes.push("the directory belongs to another topic of that name: the next start moves it aside".to_string());
     } else if partition.expected.is_none() {

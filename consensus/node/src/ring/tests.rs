@@ -197,10 +197,10 @@ fn large_flushes_and_a_full_ring_sync_the_segments() {
     scene.produce(0, 5 * BLOCK);
     assert_eq!(scene.ring_writes(), 0);
     (0..20).for_each(|_| scene.produce(0, 100));
-    assert_eq!(scene.ring_writes(), 15);
+    assert_eq!(scene.ring_writes(), 14);
     scene.drain();
     scene.produce(0, 100);
-    assert_eq!(scene.ring_writes(), 16);
+    assert_eq!(scene.ring_writes(), 15);
     assert_eq!(scene.after_power_cut().ends(), [22, 0]);
 }
 
@@ -289,7 +289,7 @@ fn a_corrupt_or_missing_ring_stops_the_start_until_the_loss_is_accepted() {
         let file = ring_files(&disk).remove(0);
         match is_missing {
             true => disk.remove_file(&file).unwrap(),
-            false => disk.flip_bit(&file, 100, 0).unwrap(),
+            false => disk.flip_bit(&file, BLOCK as u64 + 100, 0).unwrap(),
         }
         let refusal = Scene::open(disk.clone()).err().unwrap().to_string();
         assert!(refusal.contains("weir log repair --accept-loss"), "{refusal}");
