@@ -3,7 +3,7 @@
 //! Order: files are listed, then backups, then who is at work, then backups again. So a backup that begins meanwhile builds on one that
 //! stays, and none of its own files is in the list; one that ends meanwhile is in the second list. Manifests go before their files.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::fs;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
@@ -48,16 +48,12 @@ pub async fn prune(store: &Store, keep: NonZeroUsize) -> Result<Pruned, Error> {
     }
     let mut kept = store.ids().await?;
     kept.retain(|id| old.binary_search(id).is_err());
-    for (place, id) in kept.iter().rev().enumerate() {
-        let (manifest, mut seems_whole) = (store.manifest(id).await?, true);
-        for (path, piece) in manifest.files() {
-            seems_whole &= unnamed.remove(&path) == Some(piece.bytes);
+    match exclude_kept(store, &kept, !old.is_empty(), &mut unnamed).await {
+        // Another prune has removed one of them in favour of a newer backup, whose files are not known here: start again.
+        Err(Error::Missing(_)) if store.remaining(&kept).await?.len() < kept.len() => {
+            return Box::pin(prune(store, keep)).await;
         }
-        // The newest may have ended after the files were listed.
-        if place == 0 && !seems_whole && !old.is_empty() {
-            let sizes = store.sizes().await?;
-            (manifest.files()).try_for_each(|(path, piece)| store.check_size(&path, piece, sizes.of(&path)))?;
-        }
+        excluded => excluded?,
     }
     for id in &old {
         store.delete(&manifest_path(id)).await?;
@@ -73,6 +69,27 @@ pub async fn prune(store: &Store, keep: NonZeroUsize) -> Result<Pruned, Error> {
         bytes: unnamed.values().sum(),
         waits_for: None,
     })
+}
+
+/// Takes the files of the `kept` backups out of `unnamed`. With `check_newest`, fails if the newest lacks a file.
+async fn exclude_kept(
+    store: &Store,
+    kept: &[String],
+    check_newest: bool,
+    unnamed: &mut HashMap<String, u64>,
+) -> Result<(), Error> {
+    for (place, id) in kept.iter().rev().enumerate() {
+        let (manifest, mut seems_whole) = (store.manifest(id).await?, true);
+        for (path, piece) in manifest.files() {
+            seems_whole &= unnamed.remove(&path) == Some(piece.bytes);
+        }
+        // The newest may have ended after the files were listed.
+        if place == 0 && !seems_whole && check_newest {
+            let sizes = store.sizes().await?;
+            (manifest.files()).try_for_each(|(path, piece)| store.check_size(&path, piece, sizes.of(&path)))?;
+        }
+    }
+    Ok(())
 }
 
 /// A backup that is being taken. Those that were killed lose their sign: one that was only held up learns by that to give up.

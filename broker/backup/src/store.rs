@@ -44,6 +44,13 @@ impl Store {
         Ok(ids)
     }
 
+    /// Those of `ids` that have not been pruned.
+    pub(crate) async fn remaining(&self, ids: &[String]) -> Result<Vec<String>, Error> {
+        let mut listed = self.ids().await?;
+        listed.retain(|id| ids.contains(id));
+        Ok(listed)
+    }
+
     /// The backup of this id; without one, the newest.
     pub async fn choose(&self, id: Option<&str>) -> Result<String, Error> {
         let mut ids = self.ids().await?;

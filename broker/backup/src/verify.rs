@@ -20,7 +20,7 @@ pub struct Verified {
     pub problems: Vec<String>,
 }
 
-/// Reads every file that these backups name, once.
+/// Reads every file that these backups name, once. Backups that are pruned meanwhile are left out, unless none remains.
 pub async fn verify(store: &Store, ids: Vec<String>, progress: Progress<'_>) -> Result<Verified, Error> {
     let (mut verified, mut seen) = (Verified::default(), HashSet::new());
     for id in &ids {
@@ -36,6 +36,12 @@ pub async fn verify(store: &Store, ids: Vec<String>, progress: Progress<'_>) -> 
             verified.files += 1;
             verified.bytes += piece.bytes;
             progress(piece.records, piece.bytes);
+        }
+    }
+    if !verified.problems.is_empty() {
+        let remaining = store.remaining(&ids).await?;
+        if (1..ids.len()).contains(&remaining.len()) {
+            return Box::pin(verify(store, remaining, progress)).await;
         }
     }
     verified.backups = ids;

@@ -1,8 +1,13 @@
 //! What can happen to a source, a place and a directory.
 
 use std::num::NonZeroUsize;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
 
+use futures_util::FutureExt;
 use object_store::ObjectStoreExt;
+use object_store::throttle::{ThrottleConfig, ThrottledStore};
 use objects::Place;
 
 use super::rig::{Rig, committed, record, rows};
@@ -217,6 +222,46 @@ fn nothing_is_pruned_beside_a_backup_that_runs() {
     rig.run(rig.store.delete(&running_path(&other))).unwrap();
     assert_eq!(rig.run(prune(&rig.store, NonZeroUsize::MIN)).unwrap().backups.len(), 1);
     assert_eq!(rig.files(), Vec::<String>::new());
+}
+
+#[test]
+fn a_prune_that_another_overtakes_succeeds_and_keeps_the_newest_backup() {
+    let rig = Rig::new();
+    rig.write(0, 0..10);
+    rig.take().unwrap();
+    let mut place = rig.store.place.clone();
+    let slow_reads = ThrottleConfig {
+        wait_get_per_call: Duration::from_millis(100),
+        ..ThrottleConfig::default()
+    };
+    place.store = Arc::new(ThrottledStore::new(place.store, slow_reads));
+    let slow = Store::at(place);
+    // Polled once: it has listed the first backup and waits to read its manifest.
+    let mut overtaken = pin!(prune(&slow, NonZeroUsize::MIN));
+    assert!(rig.run(async { overtaken.as_mut().now_or_never() }).is_none());
+
+    rig.write(0, 10..20);
+    rig.take().unwrap();
+    assert_eq!(rig.run(prune(&rig.store, NonZeroUsize::MIN)).unwrap().backups.len(), 1);
+    assert_eq!(rig.run(overtaken).unwrap().files, 0);
+    assert_eq!(rig.values(Wanted::default()), Vec::from_iter(0..20));
+}
+
+#[test]
+fn a_backup_that_is_pruned_during_verification_is_not_reported_as_corrupt() {
+    let rig = Rig::new();
+    rig.write(0, 0..10);
+    rig.take().unwrap();
+    rig.take().unwrap();
+    let ids = rig.run(rig.store.ids()).unwrap();
+    rig.run(prune(&rig.store, NonZeroUsize::MIN)).unwrap();
+    let check = |ids: &[String]| rig.run(verify(&rig.store, ids.to_vec(), &|_, _| ())).unwrap();
+    let verified = check(&ids);
+    assert_eq!((&verified.backups[..], verified.problems.len()), (&ids[1..], 0));
+    assert_eq!(check(&ids[..1]).problems.len(), 1, "nothing was left to verify");
+
+    rig.run(rig.store.delete(&rig.files()[0])).unwrap();
+    assert_eq!(check(&ids).problems.len(), 1, "the remaining backup lacks a file");
 }
 
 #[test]

@@ -113,6 +113,8 @@ async fn list(at: &PlaceArgs) -> Result<(), ToolError> {
     for id in store.ids().await? {
         match store.manifest(&id).await {
             Ok(manifest) => listed.push(manifest.summary()),
+            // Pruned since it was listed.
+            Err(Error::Missing(_)) => {}
             Err(error) => unread.push(error.to_string()),
         }
     }
