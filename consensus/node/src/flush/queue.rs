@@ -19,13 +19,16 @@ use crate::partition::Partition;
 /// tool in default batches took 13 and 15 % more CPU than with `write.caching`, with four 4 and 7 % (1 KB, 100 B; tmpfs).
 const LINGER: Duration = Duration::from_millis(4);
 
-/// A pass that takes longer is slow: while it is under way another begins beside it. With a millisecond in its place,
-/// 4 × 32 produces of one record in flight were 72,000 a second on a disk, not 86,000.
-const PATIENCE: Duration = Duration::from_micros(200);
+/// While a pass takes longer than this, another begins beside it. It is above a usual write of the write-ahead ring: overlapping
+/// those only makes them smaller. With 200 µs, 8 connections with one record in flight each got a fifth less through.
+const PATIENCE: Duration = Duration::from_millis(1);
+
+/// A pass that takes less is fast.
+const FAST: Duration = Duration::from_micros(200);
 
 /// So many fast passes, and who waits for one does it himself, on a thread that connections live on. End to end, on
 /// tmpfs, 1,000 records a second: 0.14 ms in place of 0.19, and 45 µs of CPU a record in place of 67. A slow pass takes a
-/// quarter of that back for each [`PATIENCE`] that it lasts, more than there were if it is long: those threads have other
+/// quarter of that back for each [`FAST`] that it lasts, more than there were if it is long: those threads have other
 /// things to do than to wait for disks.
 const FAST_PASSES: i64 = 16;
 
@@ -310,7 +313,7 @@ impl<T> State<T> {
             self.fast_passes = self.fast_passes.min(0);
             return;
         };
-        let times_too_slow = ((now - begun).as_micros() / PATIENCE.as_micros()) as i64;
+        let times_too_slow = ((now - begun).as_micros() / FAST.as_micros()) as i64;
         if times_too_slow > 0 {
             self.fast_passes -= FAST_PASSES / 4 * times_too_slow;
         } else if has_synced {

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use proptest::prelude::*;
 
-use super::{FAST_PASSES, IDLE, LINGER, PATIENCE, State, Turn, Urgency};
+use super::{FAST, FAST_PASSES, IDLE, LINGER, PATIENCE, State, Turn, Urgency};
 
 const MICROSECOND: Duration = Duration::from_micros(1);
 /// The longest time between two events of the model.
@@ -118,7 +118,7 @@ fn after_a_long_stall_nobody_flushes_himself_for_long() {
     let (mut state, mut now) = after_fast_passes(4 * FAST_PASSES);
     state.push(1, Urgency::Now, now);
     assert_eq!(state.turn(now), Turn::Pass(vec![1]));
-    now += 100 * PATIENCE;
+    now += 100 * FAST;
     state.done(true, now);
     let mut passes = 0;
     loop {
@@ -287,7 +287,7 @@ proptest! {
     /// Whatever comes, in whatever order, is taken in time: no wake is lost.
     #[test]
     fn nothing_is_left_in_the_queue(
-        slow in prop_oneof![0u64..100, 100u64..2_000],
+        slow in prop_oneof![0u64..100, 100u64..4_000],
         events in prop::collection::vec((0..PAUSE.as_micros() as u64, 0usize..4, 0usize..2), 1..200),
     ) {
         let now = Instant::now();
