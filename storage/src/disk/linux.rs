@@ -8,6 +8,8 @@ use std::path::Path;
 use rustix::fs::{Advice, AtFlags, CWD, OFlags, StatxAttributes, StatxFlags};
 use rustix::io::{Errno, ReadWriteFlags, retry_on_intr};
 
+pub(super) use super::writeback::start_writeback;
+
 /// Opens a file for reads past the page cache.
 pub(super) const DIRECT: Option<OFlags> = Some(OFlags::DIRECT);
 /// What says that bytes are lost, not just out of reach.

@@ -35,6 +35,8 @@ mod names;
 mod no_room;
 #[cfg(test)]
 mod tests;
+#[cfg(all(target_os = "linux", not(weir_portable)))]
+mod writeback;
 
 use std::fmt;
 use std::io::{self, IoSlice};
@@ -132,6 +134,9 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     /// Makes the file's bytes and length durable (`fdatasync`). After an error the file's unsynced bytes are in doubt for
     /// ever: a later success proves nothing about them.
     fn sync_data(&self) -> io::Result<()>;
+    /// Starts writing the dirty pages below `end` to the device, so that the next sync has less to do. It makes nothing durable, and
+    /// leaves errors for that sync to report.
+    fn start_writeback(&self, _end: u64) {}
     /// The file is written to as long as the process lives, whatever else wants descriptors: it stays open.
     fn keep_open(&self) {}
     /// Whether reading these bytes needs no device I/O.

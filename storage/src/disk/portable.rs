@@ -43,6 +43,9 @@ pub(super) fn forget(_: BorrowedFd<'_>, _: u64, _: u64) -> io::Result<()> {
     Ok(())
 }
 
+/// Leaves the writeback to the system.
+pub(super) fn start_writeback(_: BorrowedFd<'_>, _: u64) {}
+
 /// Nobody can tell whether a read would wait.
 pub(super) fn read_now(_: BorrowedFd<'_>, _: &mut [IoSliceMut<'_>], _: u64) -> Result<usize, Errno> {
     Err(Errno::NOSYS)

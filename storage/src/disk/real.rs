@@ -508,6 +508,13 @@ impl DiskFile for RealFile {
         }
     }
 
+    fn start_writeback(&self, end: u64) {
+        // A file that is not open is not dirty.
+        if let Some(guard) = self.slot.get() {
+            system::start_writeback(borrow(&guard), end);
+        }
+    }
+
     fn keep_open(&self) {
         self.slot.keep_open();
     }

@@ -8,6 +8,9 @@ use super::reader::LogPosition;
 use super::shared::Shared;
 use crate::disk::{DiskFile, read_exact_at};
 
+/// The last pages of a segment are left out of an early writeback: the next append changes them, and on some devices would wait for it.
+const WRITEBACK_UNIT: u64 = 64 << 10;
+
 /// Whole batches in one segment. It outlives its log.
 #[derive(Debug, Clone)]
 pub struct AppendedRange {
@@ -26,6 +29,12 @@ impl AppendedRange {
     /// Copies the batches into `out`, which has [`Self::bytes`]. If the log is truncated meanwhile, that may fail or copy others.
     pub fn read(&self, out: &mut [u8]) -> io::Result<()> {
         read_exact_at(&*self.file, out, self.position)
+    }
+
+    /// Starts writing the segment to the device, up to these batches. See [`DiskFile::start_writeback`].
+    pub fn start_writeback(&self) {
+        let end = self.position + self.bytes;
+        self.file.start_writeback(end - end % WRITEBACK_UNIT);
     }
 
     /// Syncs the segment of a log that gets no more flushes; whether the batches are durable there now. They never are after any

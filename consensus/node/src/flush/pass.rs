@@ -141,7 +141,7 @@ impl FlushPass {
             Ok(()) if self.is_whole => {
                 self.set_results(|flush| flush.log.as_ref().map_or(Ok(()), LogFlush::check_sound))
             }
-            Ok(()) => dir.watched(|| sync_logs(&mut self.flushes, flusher)),
+            Ok(()) => dir.watched(|| sync_logs(&mut self.flushes, flusher, self.drain.is_some())),
         }
         if !dir.ring.is_active() && self.flushes.iter().any(could_use_ring) {
             dir.ring.note_sync(begun.elapsed());
@@ -160,6 +160,9 @@ impl FlushPass {
     /// meanwhile. Returns the partitions that were in the pass.
     pub(crate) fn end(mut self, flusher: &Flusher) -> Vec<Arc<Partition>> {
         let mut partitions: Vec<_> = self.ring_write.take().into_iter().flat_map(RingWrite::end).collect();
+        if !partitions.is_empty() {
+            flusher.dir.watched(|| flusher.dir.ring.start_writeback());
+        }
         self.flushes.sort_by_key(Turn::of);
         for flushes in self.flushes.chunk_by_mut(|a, b| Turn::of(a) == Turn::of(b)) {
             if !self.is_whole {
@@ -324,11 +327,13 @@ fn sync_filesystem(flushes: &[Taken], flusher: &Flusher) -> bool {
     durable * 2 >= files && flusher.sync_whole()
 }
 
-/// Syncs each log for itself; several side by side, where the node has threads for that.
-fn sync_logs(flushes: &mut Vec<Taken>, flusher: &Flusher) {
+/// Syncs each log for itself; several side by side, where the node has threads for that. A drain of a few logs takes one after the
+/// other: nobody waits for it, and writes of the ring get the device in between.
+fn sync_logs(flushes: &mut Vec<Taken>, flusher: &Flusher, is_drain: bool) {
     let has_log = |taken: &Taken| taken.1.as_ref().is_some_and(|flush| flush.log.is_some());
+    let parallel_from = if is_drain { SYNC_FILESYSTEM_FROM } else { 2 };
     match flusher.syncing.get() {
-        Some(syncing) if flushes.iter().filter(|taken| has_log(taken)).nth(1).is_some() => {
+        Some(syncing) if flushes.iter().filter(|taken| has_log(taken)).count() >= parallel_from => {
             let (logs, others) = std::mem::take(flushes).into_iter().partition(has_log);
             *flushes = syncing.run(logs);
             flushes.extend::<Vec<Taken>>(others);

@@ -15,6 +15,7 @@ use storage::ring::Ring;
 use super::Phase;
 use super::pins::Pin;
 use super::policy::DRAIN_AFTER_MS;
+use super::writeback::Backlog;
 use crate::flush::{FlushPass, Flusher, Taken, or_abort};
 use crate::partition::Partition;
 use crate::say;
@@ -120,6 +121,7 @@ impl Flusher {
         let ring = state.ring()?.clone();
         let (head, pins) = (ring.head(), state.pins.all());
         (state.is_draining, state.drained_at) = (true, head);
+        state.backlog = Backlog::default();
         drop(state);
         if Defect::RingFreedBeforeSync.is_planted() {
             _ = ring.free_below(head);

@@ -1,8 +1,8 @@
 //! The write-ahead ring of a log directory: when it is made, which flushes go into it, and when it is freed.
 //!
 //! [`storage::ring`] has the file. A flush pass writes small appends there ([`write`]), which pins their partitions. A *drain* syncs the
-//! segments of the pinned partitions in the background, and frees the ring up to the oldest pin that is left ([`drain`]). What an earlier
-//! run has left is read at the start ([`leftovers`]).
+//! segments of the pinned partitions in the background, and frees the ring up to the oldest pin that is left ([`drain`]). Most of
+//! their bytes were sent to the device before ([`writeback`]). What an earlier run has left is read at the start ([`leftovers`]).
 //!
 //! Which sync orders what:
 //! - the file and its name, then its line in `weir.meta`, which keeps older releases out, then the first frame;
@@ -19,6 +19,7 @@ mod policy;
 #[cfg(test)]
 mod tests;
 mod write;
+mod writeback;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -37,6 +38,7 @@ use crate::dirs::LogDir;
 use leftovers::Leftover;
 use pins::Pins;
 use policy::PassSizes;
+use writeback::Backlog;
 
 /// A pass whose syncs take longer than this would be faster with a ring.
 const SLOW_SYNC: Duration = Duration::from_micros(50);
@@ -77,6 +79,8 @@ pub struct RingCounters {
     pub bypassed: AtomicU64,
     /// Passes that synced segments because the ring was full.
     pub refused: AtomicU64,
+    /// Writebacks of a segment that were started before its drain.
+    pub writebacks: AtomicU64,
 }
 
 /// The ring of one directory, whether it has one at the moment or not.
@@ -96,6 +100,7 @@ struct State {
     phase: Phase,
     pins: Pins,
     pass_sizes: PassSizes,
+    backlog: Backlog,
     /// When the next drain is due, on the monotonic clock; `None` if there is nothing to free.
     drain_at_ms: Option<u64>,
     /// The ring's head when the last drain began.

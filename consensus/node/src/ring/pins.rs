@@ -31,6 +31,10 @@ impl Pins {
         self.0.contains_key(&group)
     }
 
+    pub(super) fn batches_of(&self, group: GroupId) -> Option<AppendedRange> {
+        self.0.get(&group).map(|pin| pin.batches.clone())
+    }
+
     pub(super) fn all(&self) -> Vec<(GroupId, Pin)> {
         self.0.iter().map(|(group, pin)| (*group, pin.clone())).collect()
     }

@@ -14,11 +14,8 @@ const MAX_RATIO: f64 = 4.0;
 
 /// A drain is due so long after a frame was written.
 pub(super) const DRAIN_AFTER_MS: u64 = 1_000;
-/// Or after so many bytes, in all and for each pinned partition. Writes of the ring wait for the device while it takes a drain's bytes,
-/// so small drains keep the latency low, and large ones need fewer syncs.
-const MIN_DRAIN_BYTES: u64 = 8 << 20;
-const DRAIN_BYTES_PER_PIN: u64 = 256 << 10;
-const MAX_DRAIN_PART: u64 = 4;
+/// Or when this part of the ring was written.
+pub(super) const DRAIN_AFTER_PART: u64 = 4;
 
 /// How large the recent passes were, relative to what the ring is faster for.
 ///
@@ -35,12 +32,6 @@ impl PassSizes {
         self.0 += WEIGHT * ((bytes as f64 / limit as f64).min(MAX_RATIO) - self.0);
         self.0 <= 1.0 && bytes <= max_frame
     }
-}
-
-/// The bytes after which a ring of this size, with so many pinned partitions, is drained.
-pub(super) fn drain_bytes(pins: usize, ring_bytes: u64) -> u64 {
-    let wanted = MIN_DRAIN_BYTES.max(pins as u64 * DRAIN_BYTES_PER_PIN);
-    wanted.min(ring_bytes / MAX_DRAIN_PART)
 }
 
 #[cfg(test)]
@@ -66,10 +57,5 @@ mod tests {
         assert!(admitted(&mut sizes, &[large, small]) < 5);
         assert!(admitted(&mut sizes, &[small]) > 90);
         assert!(admitted(&mut sizes, &[(256 << 10, 1)]) < 5);
-    }
-
-    #[test]
-    fn drains_grow_with_the_files_that_they_sync() {
-        assert_eq!([1, 48, 1_000].map(|pins| drain_bytes(pins, RING) >> 20), [8, 12, 16]);
     }
 }

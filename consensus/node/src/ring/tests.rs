@@ -50,10 +50,14 @@ impl Scene {
     }
 
     fn open(disk: SimulatedDisk) -> Result<Self, StartError> {
+        Scene::open_with(disk, 2 * MIN_BYTES)
+    }
+
+    fn open_with(disk: SimulatedDisk, bytes: u64) -> Result<Self, StartError> {
         let clock = Arc::<StepClock>::default();
         let node = TestNode::opening(&disk, 0, clock.clone()).run()?;
         node.use_rings(RingSettings {
-            bytes: 2 * MIN_BYTES,
+            bytes,
             seed: Uuid::new_v4(),
             is_eager: true,
         });
@@ -319,4 +323,15 @@ fn what_a_failed_sync_has_lost_is_restored_although_the_page_cache_has_dropped_i
     scene.disk.kill(false);
     let scene = Scene::open(scene.disk).unwrap();
     assert_eq!((scene.partition(0).out_of_service(), scene.ends()), (None, [3, 0]));
+}
+
+#[test]
+fn an_early_writeback_frees_nothing() {
+    let scene = Scene::open_with(SimulatedDisk::new(1), 6 << 20).unwrap();
+    scene.create_topic();
+    (0..22).for_each(|_| scene.produce(0, 64 << 10));
+    let dir = &scene.node.log_dirs()[0];
+    assert_eq!(dir.ring_counters().writebacks.load(Ordering::Relaxed), 1);
+    assert!(dir.ring_usage().unwrap().0 > 22 * (64 << 10));
+    assert_eq!(scene.after_power_cut().ends(), [22, 0]);
 }

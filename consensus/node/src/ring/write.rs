@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use consensus::RingFlush;
+use storage::log::AppendedRange;
 use storage::ring::{ENTRY_HEADER_LEN, Reservation, Ring};
 
 use super::DirRing;
-use super::policy::{DRAIN_AFTER_MS, drain_bytes};
+use super::policy::{DRAIN_AFTER_MS, DRAIN_AFTER_PART};
 use crate::dirs::LogDir;
 use crate::flush::FlushCounters;
 use crate::partition::Partition;
@@ -106,10 +107,9 @@ impl DirRing {
         if let Some(reservation) = &reservation {
             for (partition, flush) in entries {
                 state.pins.add(partition, &flush.batches, reservation.position());
+                state.backlog.add(partition.id, flush.batches.bytes());
             }
-            if reservation.position() + reservation.bytes() - state.drained_at
-                >= drain_bytes(state.pins.len(), ring.size())
-            {
+            if reservation.position() + reservation.bytes() - state.drained_at >= ring.size() / DRAIN_AFTER_PART {
                 drain_at_ms = now_ms;
             }
         } else {
@@ -120,6 +120,16 @@ impl DirRing {
             self.changed.notify_one();
         }
         Some((ring, reservation?))
+    }
+
+    /// Starts the writeback of the segments that lag too far behind the ring. Called after a frame's batches are acknowledged.
+    pub(crate) fn start_writeback(&self) {
+        let mut state = self.state.lock();
+        let due = state.backlog.take_due();
+        let due: Vec<_> = due.into_iter().filter_map(|it| state.pins.batches_of(it)).collect();
+        drop(state);
+        self.counters.writebacks.fetch_add(due.len() as u64, Ordering::Relaxed);
+        due.iter().for_each(AppendedRange::start_writeback);
     }
 
     /// A pass that was not a drain has synced the segments of these partitions. None of them can have a newer frame.

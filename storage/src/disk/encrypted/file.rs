@@ -240,6 +240,10 @@ impl DiskFile for EncryptedFile {
         self.below.copy_resident(&mut chain[span.unread..], span.from) && cipher.decrypt(&chain, buf).is_ok()
     }
 
+    fn start_writeback(&self, end: u64) {
+        self.below.start_writeback(end);
+    }
+
     fn prefetch(&self, position: u64, len: usize) {
         let span = Span::before(position);
         self.below.prefetch(span.from, span.lead - span.unread + len);
