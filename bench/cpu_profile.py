@@ -6,11 +6,13 @@ import argparse
 import os
 import sys
 import time
+from pathlib import Path
 
 from runner import cpu_profile, install, machine, media, paths, rows
 from runner.arena import Arena
 from runner.ballast import Ballast
 from runner.row import Group, Row
+from runner.servers import Weir
 from harness.process import Failure
 
 ROWS = ("native-produce/one-4x32-acks-1", "native-produce/one-4x32-acks-all", "native-produce/one-64x1-acks-all",
@@ -26,13 +28,20 @@ def main() -> int:
                         help=f"rows of native loads in memory (default {', '.join(ROWS)})")
     parser.add_argument("--seconds", type=float, default=SECONDS, help=f"of each (default {SECONDS:g})")
     parser.add_argument("--no-build", dest="build", action="store_false", help="run the binaries that are there")
+    parser.add_argument("--binaries", type=Path, nargs=2, metavar=("WEIR", "WEIR_BENCH"), help="run these, and build nothing")
+    parser.add_argument("--commit", default="", help="the commit that --binaries were built from")
     options = parser.parse_args()
+    if bool(options.binaries) != bool(options.commit):
+        parser.error("--binaries and --commit go together")
+    if options.binaries:
+        Weir.binary, paths.LOAD = (binary.resolve() for binary in options.binaries)
+        options.build = False
     try:
         cpu_profile.check_perf()
         # What was inlined is told by line tables.
         os.environ.setdefault("CARGO_PROFILE_RELEASE_DEBUG", "line-tables-only")
         chosen = [_row(name) for name in options.only.split(",")]
-        install.prepare(options.build, set(SERVERS), {row.kind for _, row in chosen})
+        install.prepare(options.build, set(SERVERS), {row.kind for _, row in chosen}, {"tmpfs"})
         tables = []
         with Ballast() as ballast, Arena(media.medium("tmpfs", ballast), False, options.seconds) as arena:
             for group, row in chosen:
@@ -44,7 +53,7 @@ def main() -> int:
                     arena.settle(name)
                 tables.append(cpu_profile.table(group.id(row), found))
                 print(f"\n{tables[-1]}", flush=True)
-        paths.PROFILE.write_text(cpu_profile.page(machine.describe(), machine.commit(), time.gmtime(), tables))
+        paths.PROFILE.write_text(cpu_profile.page(machine.describe(), options.commit or machine.commit(), time.gmtime(), tables))
         print(f"\nwrote {paths.PROFILE}")
     except Failure as problem:
         print(f"error: {problem}", file=sys.stderr)

@@ -7,8 +7,8 @@ import signal
 import sys
 from pathlib import Path
 
-from runner import beside, cluster_rows, install, machine, paths, publish, published, reached, reference, rows, table
-from runner.choice import Choice, groups
+from runner import beside, cluster_rows, headlines, install, machine, paths, publish, published, reached, reference, rows, table
+from runner.choice import MEDIA, Choice, groups
 from runner.results import Results
 from runner.row import EVERY, OTHER, Group
 from runner.servers import Weir, WeirOther
@@ -28,7 +28,7 @@ def main() -> int:
         if options.list:
             for group in _groups(options) if options.published else options.groups:
                 for row in group.rows:
-                    print(f"{group.id(row):34} {group.medium:6} {', '.join(row.servers)}")
+                    print(f"{group.id(row):34} {group.medium:9} {', '.join(name for name in row.servers if name in options.servers)}")
             return 0
         if options.report and options.for_cluster:
             publish.publish_cluster(options.out, options.is_trial or options.quick)
@@ -46,14 +46,15 @@ def main() -> int:
 
 def _run(options: argparse.Namespace) -> int:
     choice = Choice(_groups(options), options.servers, options.rounds, options.seconds, options.quick, options.cluster,
-                    options.minutes * 60)
+                    options.minutes * 60, options.has_extra_rounds)
     chosen = {name for group in choice.groups for row, name in choice.pairs(group, 0)}
     if not chosen:
         raise Failure("no row has these servers")
-    will_report = not (options.only or options.quick or options.is_trial or options.for_cluster)
+    will_report = not (options.only or options.headline or options.quick or options.is_trial or options.for_cluster)
     if will_report:
         publish.warn_of_changes()
-    install.prepare(options.build, chosen, {row.kind for group in choice.groups for row, _ in choice.pairs(group, 0)})
+    install.prepare(options.build, chosen, {row.kind for group in choice.groups for row, _ in choice.pairs(group, 0)},
+                    set(filter(choice.on, MEDIA)))
     results = Results(options.out)
     results.machine = results.machine | machine.describe() | ({OTHER: options.other.name} if options.other else {})
     session = Session(choice, results, options.commit)
@@ -63,6 +64,11 @@ def _run(options: argparse.Namespace) -> int:
         # It says what is missing, so a run that broke off has one too.
         if options.for_cluster and results.all:
             publish.publish_cluster(options.out, options.is_trial or options.quick)
+    of_this_run = Summary([result for result in results.all if result.run == session.run_id])
+    if options.headline:
+        print(headlines.figures(of_this_run, {}))
+    if options.other:
+        print(beside.regressions(choice.groups, of_this_run))
     print(f"saved in {options.out}")
     if will_report:
         publish.publish(options.out)
@@ -83,22 +89,26 @@ def _shown(group: Group, summary: Summary, run: str) -> str:
 
 def _groups(options: argparse.Namespace) -> list[Group]:
     """Groups by name, or rows by GROUP/ROW; a quick look and the published rows have their own."""
-    wanted = list(published.ROWS) if options.published else [word for word in options.only.split(",") if word]
+    wanted = [word for word in options.only.split(",") if word]
+    if options.published or options.headline:
+        wanted = list(headlines.ROWS if options.headline else published.CLUSTER_ROWS if options.cluster else published.ROWS)
     names = {group.name for group in options.groups} | {group.id(row) for group in options.groups for row in group.rows}
     unknown = [word for word in wanted if word not in names]
     if unknown:
         raise Failure(f"there is no group or row {', '.join(unknown)}; --list names them")
-    return groups(lambda group, row: group.name in wanted or group.id(row) in wanted if wanted
-                  else row.is_quick or not options.quick, options.groups)
+    chosen = groups(lambda group, row: group.name in wanted or group.id(row) in wanted if wanted
+                    else row.is_quick or not options.quick, options.groups)
+    return list(map(published.without_spare_floor, chosen)) if options.published else chosen
 
 
 def _options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--quick", action="store_true", help="a look in less than two minutes: few rows, one round")
+    parser.add_argument("--headline", action="store_true",
+                        help="Kafka's perf tool with its defaults on the disk: what RESULTS.md begins with")
     parser.add_argument("--published", action="store_true",
-                        help="the rows that RESULTS.md is published with, in about an hour")
-    parser.add_argument("--cluster", action="store_true",
-                        help="three brokers of each kind, in about 20 minutes; writes CLUSTER.md, and not RESULTS.md")
+                        help="the rows that RESULTS.md is published with, or with --cluster those of CLUSTER.md")
+    parser.add_argument("--cluster", action="store_true", help="three brokers of each kind; writes CLUSTER.md, and not RESULTS.md")
     parser.add_argument("--alone", type=Path, metavar="BINARY",
                         help="one broker beside this earlier build, in about two minutes; adds that to CLUSTER.md")
     parser.add_argument("--binaries", type=Path, nargs=2, metavar=("WEIR", "WEIR_BENCH"),
@@ -112,7 +122,7 @@ def _options() -> argparse.Namespace:
     parser.add_argument("--other", type=Path, metavar="BINARY",
                         help="another build of Weir, measured beside this one wherever Weir is: what did a change cost? "
                              "(a trial, as with --rounds)")
-    parser.add_argument("--rounds", type=int, help=f"rounds (default {ROUNDS})")
+    parser.add_argument("--rounds", type=int, help=f"rounds (default {ROUNDS}, and 5 for the headline)")
     parser.add_argument("--seconds", type=float,
                         help=f"how long each native load is measured (default {SECONDS:g})")
     parser.add_argument("--out", type=Path,
@@ -125,8 +135,10 @@ def _options() -> argparse.Namespace:
     options = parser.parse_args()
     if options.published and (options.only or options.quick or options.report):
         parser.error("--published names rows by itself: leave out --only, --quick and --report")
-    if sum(map(bool, (options.cluster, options.alone, options.published or options.other))) > 1:
-        parser.error("--cluster and --alone go neither together, nor with --published or --other")
+    if options.headline and (options.published or options.only or options.report or options.cluster or options.alone):
+        parser.error("--headline names rows by itself: leave out --published, --only, --report, --cluster and --alone")
+    if options.alone and (options.cluster or options.published or options.other):
+        parser.error("--alone does not go with --cluster, --published or --other")
     if options.commit and not options.binaries:
         parser.error("--commit says what --binaries were built from: name them")
     if options.binaries:
@@ -141,12 +153,13 @@ def _options() -> argparse.Namespace:
     options.other = options.other or options.alone
     usual = paths.QUICK if options.quick else paths.TRIALS if options.is_trial else paths.RESULTS
     options.out = options.out or (usual / paths.CLUSTER if options.for_cluster else usual)
+    options.has_extra_rounds = options.rounds is None and not options.quick
     options.rounds = options.rounds or (1 if options.quick else ROUNDS)
     options.seconds = options.seconds or (1.0 if options.quick else ALONE_SECONDS if options.alone else SECONDS)
     servers = tuple(name for name in options.servers.split(",") if name)
     if unknown := [name for name in servers if name not in EVERY]:
         parser.error(f"there is no server {', '.join(unknown)}; there are {', '.join(EVERY)}")
-    default = rows.QUICK_SERVERS if options.quick else published.SERVERS if options.published else EVERY
+    default = rows.QUICK_SERVERS if options.quick else published.SERVERS if options.published or options.headline else EVERY
     options.servers = servers or default
     if options.other:
         if not options.other.is_file():

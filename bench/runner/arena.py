@@ -2,6 +2,7 @@
 
 import shutil
 import time
+from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -19,7 +20,7 @@ KEPT = 500 * 10**6
 ROOM_SECONDS = 30
 # Less is no measurement.
 LEAST = 200 * 10**6
-# Clusters are quiet when together they use less than so many cores; that is waited for so long.
+# Servers are quiet when together they use less than so many cores; that is waited for so long.
 QUIET_CORES = 0.25
 QUIET_SECONDS = 2
 
@@ -42,16 +43,17 @@ class Arena:
     count: int = 0
     _empty: dict[str, int] = field(default_factory=dict)
     rehearsed: set[tuple[str, str]] = field(default_factory=set)
+    _exit: ExitStack = field(default_factory=ExitStack)
 
     def __enter__(self):
-        self.medium.open()
+        self._exit.enter_context(self.medium.opened())
         self.probes = Probes(self.medium, 0.5 if self.is_quick else 1)
         return self
 
     def __exit__(self, *_) -> None:
         for server in self.servers.values():
             server.kill()
-        self.medium.close()
+        self._exit.close()
 
     def server(self, name: str, say=print) -> Broker | Cluster:
         """A running server; the first time it is started and warmed."""
@@ -59,7 +61,7 @@ class Arena:
             server = Cluster(name, self.directory(name)) if self.is_cluster else servers.make(name, self.directory(name), self.has_tls)
             server.start()
             self.servers[name] = server
-            say(f"{self.medium.name}: {warm(server, self.is_quick)}")
+            say(f"{self.medium.name}: {warm(server, self.is_quick, self.medium.room())}")
             self.settle(name)
         return self.servers[name]
 
@@ -80,10 +82,10 @@ class Arena:
         return ""
 
     def await_quiet(self) -> None:
-        """Three JVMs go on compiling after their load, on the cores that the next one needs."""
+        """A JVM goes on compiling after its load, on the cores that the next one needs."""
         running = [pid for server in self.servers.values() if is_running(server) for pid in pids(server)]
         end = time.monotonic() + QUIET_SECONDS
-        while self.is_cluster and time.monotonic() < end:
+        while running and time.monotonic() < end:
             if sum(sampler.cores(running, 0.2)) < QUIET_CORES:
                 return
 

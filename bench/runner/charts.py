@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from pathlib import Path
 
-from . import published, rows
+from . import headlines, published, rows
 from .metrics import METRICS
 from .row import Group
 from .summary import Summary
@@ -18,7 +18,7 @@ PERCENTILES = {"p50": "p50", "p90": "p90", "p99": "p99", "p999": "p99.9", "max":
 
 @dataclass(frozen=True)
 class Drawing:
-    """A chart that belongs below a group's table."""
+    """A chart that belongs below a group's table, or without a group to the headline."""
 
     group: str
     file: str
@@ -26,9 +26,10 @@ class Drawing:
     svg: str
 
 
-def draw(summary: Summary) -> list[Drawing]:
+def draw(summary: Summary, machine: dict[str, str]) -> list[Drawing]:
     """Those that there are figures for."""
-    drawn = [_growth(summary, group, GROWTH[group.name]) for group in rows.GROUPS if group.name in GROWTH]
+    drawn = [Drawing("", headlines.CHART, headlines.TITLE, headlines.chart(summary, machine))]
+    drawn += [_growth(summary, group, GROWTH[group.name]) for group in rows.GROUPS if group.name in GROWTH]
     drawn += [_latency(summary, row) for row in LATENCY]
     return [drawing for drawing in drawn if drawing.svg]
 

@@ -5,12 +5,16 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from . import kinds, rows
-from .row import ENCRYPTED, OTHER, Group, Row
+from .disks import SLOW, XFS
+from .row import ENCRYPTED, OTHER, REDIS, Group, Row
 
-MEDIA = ("tmpfs", "disk")
+MEDIA = ("disk", XFS, SLOW, "tmpfs")
 BALLAST_SECONDS = 35
-START_SECONDS = {"kafka": 35, "weir": 4, OTHER: 4, "weir-caching": 4, ENCRYPTED: 4, "floor": 4}
-PROBE_SECONDS = {"tmpfs": 2.2, "disk": 4.4}
+TEST_DISK_SECONDS = 15
+START_SECONDS = {"kafka": 80, "weir": 6, OTHER: 6, "weir-caching": 6, ENCRYPTED: 6, "floor": 6, REDIS: 2}
+KAFKA_CLUSTER_SECONDS = 275
+QUICK_KAFKA_SECONDS = 20
+PROBE_SECONDS = 2.2
 
 
 def groups(is_wanted: Callable[[Group, Row], bool], among: tuple[Group, ...] = rows.GROUPS) -> list[Group]:
@@ -32,13 +36,23 @@ class Choice:
     is_cluster: bool = False
     # Rounds after the first are left out where the run would take longer.
     most_seconds: float = math.inf
+    # Whether rows get their `extra_rounds`.
+    has_extra_rounds: bool = False
+
+    def rounds_of(self, row: Row) -> int:
+        """How many rounds a row has."""
+        return min(row.max_rounds, self.rounds + (row.extra_rounds if self.has_extra_rounds else 0))
+
+    def group_rounds(self, group: Group) -> range:
+        """The rounds in which any of a group's rows is measured."""
+        return range(max(map(self.rounds_of, group.rows)))
 
     def pairs(self, group: Group, round_: int) -> list[tuple[Row, str]]:
         """The measurements of a round; every other one has the servers in reverse."""
         found = []
         for row in group.rows:
             chosen = [name for name in row.measured() if name in self.servers]
-            if round_ < row.max_rounds:
+            if round_ < self.rounds_of(row):
                 found += [(row, name) for name in (chosen if round_ % 2 == 0 else reversed(chosen))]
         return found
 
@@ -61,27 +75,30 @@ class Choice:
 
     def start(self, name: str) -> float:
         """Starting and warming a server."""
-        return START_SECONDS[name] * (3 if self.is_cluster else 1)
+        if name == "kafka" and self.is_quick:
+            return QUICK_KAFKA_SECONDS * (3 if self.is_cluster else 1)
+        return KAFKA_CLUSTER_SECONDS if self.is_cluster and name == "kafka" else START_SECONDS[name]
 
     def has_time(self, group: Group, spent: float) -> bool:
         """Whether each group behind this one gets its first round in time, once so many seconds are spent."""
         later = self.groups[self.groups.index(group) + 1:]
-        return spent + sum(map(replace(self, rounds=1).group, later)) <= self.most_seconds
+        once = replace(self, groups=later, rounds=1, has_extra_rounds=False)
+        setups = sum(once.setup(medium) for medium in MEDIA if medium != group.medium and once.on(medium))
+        return spent + setups + sum(once.group(each) for each in later if once.pairs(each, 0)) <= self.most_seconds
 
     def warming(self, medium: str) -> float:
-        """Warming the memory."""
-        return BALLAST_SECONDS if self.warms(medium) else 0
+        """Warming the memory, or making a test disk."""
+        return BALLAST_SECONDS if self.warms(medium) else TEST_DISK_SECONDS if medium in (XFS, SLOW) else 0
+
+    def setup(self, medium: str) -> float:
+        """Preparing a medium and its servers."""
+        return self.warming(medium) + sum(map(self.start, self.running(self.on(medium))))
 
     def group(self, group: Group) -> float:
         """All rounds of a group, and the probes before them."""
-        measured = sum(self.cost(row) for round_ in range(self.rounds) for row, _ in self.pairs(group, round_))
-        return PROBE_SECONDS[group.medium] + measured
+        measured = sum(self.cost(row) for round_ in self.group_rounds(group) for row, _ in self.pairs(group, round_))
+        return PROBE_SECONDS + measured
 
     def whole(self) -> float:
         """The run."""
-        total = 0.0
-        for medium in MEDIA:
-            if groups := self.on(medium):
-                total += self.warming(medium) + sum(self.start(name) for name in self.running(groups))
-                total += sum(map(self.group, groups))
-        return total
+        return sum(self.setup(medium) + sum(map(self.group, groups)) for medium in MEDIA if (groups := self.on(medium)))

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from .row import LOAD, NO_FLOOR, OTHER, Group, Row
+from .row import LOAD, LOAD_ON_DISK, NO_FLOOR, OTHER, Group, Row
 from .rows import CACHING, SHAPES
 from .targets import KAFKA, Of, Target, at_least, at_most
 
@@ -22,10 +22,10 @@ def _produce(name: str, load: dict, factor: float, rate: str = "mb_per_s") -> Ro
                 at_most("cpu_us", 1 / factor, KAFKA), rate=rate)
 
 
-def _perf(name: str, size: int, expected: int) -> Row:
-    return _row(name, "perf_produce", {"record_bytes": size, "acks": "all", "properties": (), "expected": expected},
-                at_least("records_per_s", 1.5, KAFKA), rate="records_per_s", cpu="cpu_s_per_gb", times=2, extra_seconds=4,
-                max_rounds=2)
+def _perf(*targets: Target) -> tuple[Row, ...]:
+    return tuple(_row(name, "perf_produce", {"record_bytes": size, "acks": "all", "properties": (), "expected": expected}, *targets,
+                      rate="records_per_s", cpu="cpu_s_per_gb", times=2, extra_seconds=8)
+                 for name, size, expected in (("100b", 100, 200_000), ("1k", 1000, 35_000)))
 
 
 def _alone(shape: str, rate: str) -> Row:
@@ -35,6 +35,8 @@ def _alone(shape: str, rate: str) -> Row:
 
 
 GROUPS = (
+    Group("disk-perf", "Kafka's ProducerPerformance, on the disk", "disk",
+          _perf(at_least("records_per_s", 2, KAFKA), at_most("cpu_s_per_gb", 0.3, KAFKA)), LOAD_ON_DISK),
     Group("produce", "Produce, native load", "tmpfs", (
         _produce("16k", BATCHES, 5),
         _produce("1m", SHAPES["1m"] | {"connections": PARTITIONS}, 3),
@@ -42,16 +44,16 @@ GROUPS = (
     Group("tenth", "Latency at a tenth of the load", "tmpfs", (
         _row("16k", "tenth", BATCHES | {"of": "produce/16k", "expected": 2000}, at_most("p99_ms", 1 / 3, KAFKA),
              rate="requests_per_s", times=1.5, extra_seconds=0.5),), ("rate", "p50_ms", "p99_ms", "max_ms", "cpu")),
-    Group("perf", "Kafka's ProducerPerformance", "tmpfs", (_perf("100b", 100, 200_000), _perf("1k", 1000, 35_000))),
+    Group("perf", "Kafka's ProducerPerformance, in memory", "tmpfs", _perf(at_least("records_per_s", 1.5, KAFKA))),
     Group("catch-up", "An empty replica catches up", "tmpfs", (
         _row("1.3gb", "catch_up", BATCHES | {"batch_bytes": 0, "rate": 500, "bytes": 13 * 10**8},
              at_least("copied_mb_per_s", plus=300), at_most("p99_over_alone", plus=2), extra_seconds=8, max_rounds=2),),
           ("copied_mb_per_s", "alone_p99_ms", "p99_ms", "p99_over_alone")),
     Group("failover", "A leader is killed", "tmpfs", (
-        _row("kill", "failover", {"kills": {"kafka": 3, "weir": 100, CACHING: 20}}, at_most("p99_ms", plus=500),
+        _row("kill", "failover", {"kills": {"kafka": 3, "weir": 100, OTHER: 100, CACHING: 20}}, at_most("p99_ms", plus=500),
              times=0, extra_seconds=70, max_rounds=1),), ("kills", "p50_ms", "p99_ms", "max_ms")),
     Group("idle", "Idle partitions", "tmpfs", (
-        _row("3000", "idle_partitions", {}, at_most("idle_cpu_percent", plus=10), at_most("memory_mb", plus=200),
+        _row("3000", "idle_partitions", {}, at_most("idle_cpu_percent", plus=3), at_most("memory_mb", plus=200),
              partitions=3000, times=1.5, extra_seconds=20, max_rounds=1),), ("idle_cpu_percent", "memory_mb")),
 )
 

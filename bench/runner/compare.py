@@ -4,6 +4,7 @@ from dataclasses import dataclass
 
 from . import table
 from .metrics import METRICS, show
+from .row import REDIS
 from .summary import Summary
 
 # The metrics that say who is ahead: what each is where a rate does not go without saying, and its unit. Memory for each
@@ -49,8 +50,9 @@ class Comparison:
 
 def compare(summary: Summary, row: str, metric: str, load: str, server: str = "weir",
             mark: str = "") -> Comparison | None:
-    """None where either figure is missing."""
-    kafka, weir = summary.median(row, "kafka", metric), summary.median(row, server, metric)
+    """None where either figure is missing. In rows of its protocol, Redis takes Kafka's place."""
+    peer, mark = (REDIS, " (Redis)") if summary.has(row, REDIS) else ("kafka", mark)
+    kafka, weir = summary.median(row, peer, metric), summary.median(row, server, metric)
     return Comparison(load, metric, kafka, weir, mark) if kafka and weir else None
 
 

@@ -5,14 +5,18 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from . import paths
+from . import disks, paths
 from harness import go, install, java
 from harness.process import Failure, run
 
 
-def prepare(must_build: bool, servers: set[str], kinds: set[str]) -> None:
-    """Everything for these servers and kinds of rows; with `must_build` false the binaries are taken as they are."""
+def prepare(must_build: bool, servers: set[str], kinds: set[str], media: set[str]) -> None:
+    """Everything for these servers, kinds of rows and media; with `must_build` false the binaries are taken as they are."""
     paths.LOGS.mkdir(parents=True, exist_ok=True)
+    for name in sorted(media & disks.MKFS.keys()):
+        disks.check(name)
+    if "redis_set" in kinds and not (shutil.which("redis-server") and shutil.which("redis-benchmark")):
+        raise Failure("the group disk-redis needs redis-server and redis-benchmark: install the Debian package redis-server")
     if must_build:
         packages = ["-p", "weir-bench"]
         if any(name.startswith("weir") for name in servers) or "compaction" in kinds:

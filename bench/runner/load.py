@@ -5,9 +5,10 @@ import os
 import select
 import subprocess
 import time
+from contextlib import AbstractContextManager
 from pathlib import Path
 
-from . import paths
+from . import device, paths
 from .cluster import is_running, members, pids
 from harness import keys
 from harness.process import Failure, start, stop
@@ -115,6 +116,10 @@ class Topic:
         # A server that was ended meanwhile has nothing to delete.
         if is_running(self._server):
             call("delete-topic", "--server", self._server.listens, "--topic", self.name)
+
+    def device_writes(self) -> AbstractContextManager[dict[str, int]]:
+        """Counts the bytes that a load on this topic has written to the device."""
+        return device.writes([broker.data for broker in members(self._server)], self.name)
 
     def options(self) -> list[object]:
         return ["--topic", self.name, "--partitions", self.partitions]

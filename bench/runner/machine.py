@@ -24,10 +24,11 @@ def describe() -> dict[str, str]:
         "cores": str(os.cpu_count()),
         "memory": f"{memory('MemTotal') / 1e9:.0f} GB",
         "kernel": f"{platform.system()} {platform.release().split('-')[0]}",
-        "disk": filesystem(paths.PROJECT),
+        "disk": filesystem(paths.TARGET.resolve()) + _journal(paths.TARGET),
         "Weir": tomllib.loads((paths.PROJECT / "Cargo.toml").read_text())["workspace"]["package"]["version"],
         "Apache Kafka": install.kafka_version(),
-        "Java": _java(),
+        "Java": _version(["java", "-version"], r'version "([^"]+)"'),
+        "Redis": _version(["redis-server", "--version"], r"v=(\S+)"),
     }
 
 
@@ -57,10 +58,18 @@ def commit(project: Path = paths.PROJECT) -> str:
     return (found.stdout.strip() or "unknown") + (CHANGES if changed.stdout.strip() else "")
 
 
-def _java() -> str:
+def _journal(path: Path) -> str:
+    """ext4 syncs faster without a journal, which some cloud images leave out."""
+    number = path.stat().st_dev
+    device = Path(f"/sys/dev/block/{os.major(number)}:{os.minor(number)}").resolve().name
+    task = Path("/sys/fs/ext4", device, "journal_task")
+    return " without a journal" if task.exists() and task.read_text().strip() == "<none>" else ""
+
+
+def _version(command: list[str], pattern: str) -> str:
     try:
-        found = subprocess.run(["java", "-version"], capture_output=True, text=True).stderr
+        found = subprocess.run(command, capture_output=True, text=True)
     except FileNotFoundError:
         return "none"
-    version = re.search(r'version "([^"]+)"', found)
+    version = re.search(pattern, found.stdout + found.stderr)
     return version[1] if version else "unknown"

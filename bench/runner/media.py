@@ -1,11 +1,13 @@
-"""Where the servers' data lies: on the disk, or in memory, where the disk's noise is out of the way."""
+"""Where the servers' data lies: on the disk, on a test disk, or in memory, where the disk's noise is out of the way."""
 
 import os
 import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
 
-from . import machine, paths
+from . import disks, machine, paths
 from .ballast import Ballast, NoBallast
 from harness.process import Failure
 
@@ -23,21 +25,24 @@ class Medium:
     directory: Path
     ballast: Ballast | NoBallast
 
-    def open(self) -> None:
-        """Makes its directory, after removing what runs that were killed have left."""
+    @contextmanager
+    def opened(self) -> Iterator[None]:
+        """Makes its directory, after removing what runs that were killed have left; removes it at the end."""
         for left in self.directory.parent.glob("weir-bench-*"):
             owner = left.name.rpartition("-")[2]
             if owner.isdigit() and not Path("/proc", owner).exists():
                 shutil.rmtree(left, ignore_errors=True)
         self.directory.mkdir(parents=True)
-
-    def close(self) -> None:
-        shutil.rmtree(self.directory, ignore_errors=True)
+        try:
+            with disks.mounted(self.name, self.directory) if self.name in disks.MKFS else nullcontext():
+                yield
+        finally:
+            shutil.rmtree(self.directory, ignore_errors=True)
 
     def room(self) -> int:
         """How many bytes of data may be written to it."""
         free = shutil.disk_usage(self.directory).free
-        if self.name == "disk":
+        if self.name != "tmpfs":
             return free
         return min(free, machine.memory("MemAvailable") + self.ballast.held() - SPARE_MEMORY)
 

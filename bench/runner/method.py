@@ -1,19 +1,24 @@
 """The end of the report: how it was measured, on what, and what its marks mean."""
 
-from . import cluster_rows, rows, table
+from . import rows, table
 from .results import Result
+from .row import Group
 from .summary import Summary
 
 METHOD = """\
 ## How it was measured
 
 Servers take turns under the same load, round by round, and the order changes with each. Kafka runs from its published
-jars with the flags of its start script and its defaults, warmed until its rate is steady. Data in memory is on a tmpfs,
-out of the way of the disk's noise. [README.md](README.md) says how to repeat it; `--only GROUP/ROW` names a single row.
+jars with the flags of its start script and its defaults, warmed until its rate is steady, for at most a minute. Data in
+memory is on a tmpfs. [README.md](README.md) says how to repeat it; `--only GROUP/ROW` names a single row.
 
 Figures are medians over the rounds, with the lowest and the highest beside the rate. CPU is the server's (user and
 system), per request or per 10⁹ bytes of values; MB are 10⁶ bytes; memory is RssAnon. Where client and broker together
-use all cores, the rate says how they share them, and the CPU says what the broker costs."""
+use all cores, the rate says how they share them, and the CPU says what the broker costs.
+
+*Written/received* is the bytes written to the block device for each byte of record batches received. The filesystem is
+synced before and after each load, so it includes what a broker left in the page cache. That last sync is not part of the
+rate, and the CPU of the kernel's writeback threads is not counted for any server."""
 
 SERVERS = {
     "weir": "*Weir* is as it is by default: it answers acks=all after the sync.",
@@ -21,19 +26,20 @@ SERVERS = {
                     "cache.",
     "weir-encrypted": "*Weir, encrypted* has `weir.encryption.key.file`: its files are encrypted, and a fetch cannot use `sendfile`.",
     "floor": "The *floor* is a bare server that checks, writes and answers and does nothing else: what this machine "
-             "charges any broker.",
+             "charges any broker. It never syncs.",
+    "redis": "*Redis* has `appendonly yes` and `appendfsync always`: like Weir, it replies after the sync.",
 }
-MACHINE = ("processor", "cores", "memory", "kernel", "disk", "Java")
+MACHINE = ("processor", "cores", "memory", "kernel", "disk", "Java", "Redis")
 
 
 def text(results: list[Result], summary: Summary, machine: dict[str, str], doubts: dict[tuple[str, str], str]) -> str:
     """All of it; what there is nothing to say about is left out."""
-    return "\n\n".join(filter(None, [METHOD, _marks(results, doubts), circumstances(results, summary, machine)]))
+    return "\n\n".join(filter(None, [METHOD, _marks(results, doubts), circumstances(results, summary, machine, rows.GROUPS)]))
 
 
-def circumstances(results: list[Result], summary: Summary, machine: dict[str, str]) -> str:
+def circumstances(results: list[Result], summary: Summary, machine: dict[str, str], groups: tuple[Group, ...]) -> str:
     """The machine, what it does without a broker, and the measurements that failed."""
-    return "\n\n".join(filter(None, [_machine(results, machine), _probes(results), _errors(summary)]))
+    return "\n\n".join(filter(None, [_machine(results, machine), _probes(results, groups), _errors(summary)]))
 
 
 def _marks(results: list[Result], doubts: dict[tuple[str, str], str]) -> str:
@@ -53,10 +59,10 @@ def _machine(results: list[Result], machine: dict[str, str]) -> str:
     return "\n".join(["## The machine", "", table.render(["", ""], lines)])
 
 
-def _probes(results: list[Result]) -> str:
+def _probes(results: list[Result], groups: tuple[Group, ...]) -> str:
     """What the machine could do without a broker, lowest to highest."""
     seen: dict[tuple[str, str, str], list[float]] = {}
-    media = {group.name: group.medium for group in (*rows.GROUPS, *cluster_rows.GROUPS, cluster_rows.ALONE)}
+    media = {group.name: group.medium for group in groups}
     for result in results:
         medium = media.get(result.row.partition("/")[0])
         for kind, found in result.probes.items():

@@ -103,7 +103,8 @@ def _resources(load: dict) -> dict:
         if load.get("payload_bytes"):
             found["cpu_s_per_gb"] = cpu / load["payload_bytes"] * 1e9
             found["mb_per_core_s"] = load["payload_bytes"] / cpu / 1e6 if cpu else None
-            found["written_ratio"] = broker["written"] / load["payload_bytes"]
+    if load.get("received_bytes"):
+        found["written_ratio"] = load["device_bytes"] / load["received_bytes"]
     if client and seconds:
         found["client_cores"] = (client["user"] + client["system"]) / seconds
     return found

@@ -2,11 +2,12 @@
 
 import time
 
+from .disks import SLOW, XFS
 from .load import call
 from .media import Medium
 
 # On a tmpfs there is nothing to sync to.
-OF_MEDIUM = {"tmpfs": ("loopback", "write"), "disk": ("loopback", "write", "sync", "fsync")}
+OF_MEDIUM = {"tmpfs": ("loopback", "write"), "disk": ("sync", "fsync"), XFS: ("sync", "fsync"), SLOW: ("sync", "fsync")}
 
 
 class Probes:

@@ -19,7 +19,7 @@ def publish(directory: Path) -> None:
     commit = taken[0].commit
     _say_what_is_left_out(results.all, taken, directory)
     summary = Summary(taken)
-    drawn = charts.draw(summary)
+    drawn = charts.draw(summary, results.machine)
     text = report.text(taken, results.machine, drawn)
     if commit.endswith(machine.CHANGES):
         print(text)

@@ -2,9 +2,8 @@
 
 import textwrap
 
-from . import behind, compare, method, paths, published, reference, rows, table
+from . import behind, compare, disks, headlines, kinds, method, paths, published, reference, rows, table
 from .charts import Drawing
-from .headlines import HEADLINES
 from .results import Result
 from .row import Group
 from .summary import Summary
@@ -16,7 +15,9 @@ def text(results: list[Result], machine: dict[str, str], drawn: list[Drawing]) -
     doubts = reference.doubts(summary)
     marks = dict.fromkeys(doubts, " †")
     groups = [group for group in rows.GROUPS if any(group.id(row) in summary.rows() for row in group.rows)]
-    parts = ["# Weir beside Apache Kafka", _compared(results[0].commit, machine), _headlines(summary, marks),
+    # Starts and memory are measured first, and are of the least interest.
+    groups.sort(key=lambda group: group.rows[0].kind in kinds.OWN_SERVERS)
+    parts = ["# Weir beside Apache Kafka", _compared(results[0].commit, machine), _headline(summary, marks), _others(summary, marks),
              _behind(groups, summary, marks), *(_group(group, summary, marks, drawn) for group in groups),
              method.text(results, summary, machine, doubts)]
     return "\n\n".join(part for part in parts if part) + "\n"
@@ -26,17 +27,24 @@ def _compared(commit: str, machine: dict[str, str]) -> str:
     """What was compared, in a sentence, and the difference that a reader must know of."""
     kafka, weir = machine.get("Apache Kafka", ""), machine.get("Weir", "")
     cores, memory = machine.get("cores", "?"), machine.get("memory", "?")
-    return textwrap.fill(
+    return filled(
         f"Apache Kafka {kafka} and Weir {weir} (commit `{commit}`), one node each, under the same loads on one machine "
         f"with {cores} cores and {memory} of memory. Weir answers acks=all when the data is on the disk, Kafka when it "
-        "is in the page cache. The ratio says how many times better Weir is; below 1, it is behind.", 120)
+        "is in the page cache. The ratio says how many times better Weir is; below 1, it is behind.")
 
 
-def _headlines(summary: Summary, marks: dict[tuple[str, str], str]) -> str:
+def _headline(summary: Summary, marks: dict[tuple[str, str], str]) -> str:
+    if not (figures := headlines.figures(summary, marks)):
+        return ""
+    return "\n\n".join([f"## {headlines.TITLE}", f"![{headlines.TITLE}]({paths.CHARTS.name}/{headlines.CHART})", figures,
+                        f"To repeat it:\n\n```\n{headlines.COMMAND}\n```"])
+
+
+def _others(summary: Summary, marks: dict[tuple[str, str], str]) -> str:
     found = [compare.compare(summary, row, metric, published.ROWS[row], mark=marks.get((row, "kafka"), ""))
-             for row, metric in HEADLINES]
+             for row, metric in headlines.OTHERS]
     known = [each for each in found if each]
-    return compare.render(known) if known else ""
+    return f"## Other loads\n\n{compare.render(known)}" if known else ""
 
 
 def _behind(groups: list[Group], summary: Summary, marks: dict[tuple[str, str], str]) -> str:
@@ -48,8 +56,14 @@ def _behind(groups: list[Group], summary: Summary, marks: dict[tuple[str, str], 
 
 def _group(group: Group, summary: Summary, marks: dict[tuple[str, str], str], drawn: list[Drawing]) -> str:
     charts = [f"![{each.title}]({paths.CHARTS.name}/{each.file})" for each in drawn if each.group == group.name]
-    return "\n\n".join([f"## {group.title}", f"`bench/run.py --only {group.name}`, {rounds(group, summary)}:",
-                        table.group(group, summary, marks), *charts])
+    return "\n\n".join(filter(None, [f"## {group.title}", filled(disks.DESCRIPTIONS.get(group.medium, "")),
+                                     f"`bench/run.py --only {group.name}`, {rounds(group, summary)}:",
+                                     table.group(group, summary, marks), *charts]))
+
+
+def filled(paragraph: str) -> str:
+    """A paragraph, wrapped."""
+    return textwrap.fill(" ".join(paragraph.split()), 120, break_on_hyphens=False)
 
 
 def rounds(group: Group, summary: Summary) -> str:
@@ -58,4 +72,4 @@ def rounds(group: Group, summary: Summary) -> str:
     if not counts:
         return "no rounds"
     least, most = min(counts), max(counts)
-    return f"{least} round{'' if least == 1 else 's'}" if least == most else f"{least} to {most} rounds"
+    return table.count(least, "round") if least == most else f"{least} to {most} rounds"

@@ -9,7 +9,9 @@ BROKERS = ("kafka", "weir")
 OTHER = "weir-other"
 # Weir with its files encrypted; only rows about that have it.
 ENCRYPTED = "weir-encrypted"
-EVERY = (*ALL, ENCRYPTED)
+# Redis with a sync before each reply; only rows of its protocol have it.
+REDIS = "redis"
+EVERY = (*ALL, ENCRYPTED, REDIS)
 
 
 @dataclass(frozen=True)
@@ -22,7 +24,7 @@ class Row:
     load: dict = field(default_factory=dict)
     partitions: int = 1
     targets: tuple = ()
-    # Probes taken right before each measurement: a durable figure means something only beside the disk's own.
+    # Probes taken right before each measurement, for a target that is relative to them.
     probes: tuple[str, ...] = ()
     rate: str = "mb_per_s"
     cpu: str = "cpu_us"
@@ -30,6 +32,8 @@ class Row:
     is_quick: bool = False
     # At most so many rounds, where one takes minutes.
     max_rounds: int = 99
+    # Rounds in addition to the default number, for a noisy figure that matters.
+    extra_rounds: int = 0
     # Whether a first measurement is thrown away: something that warming does not reach.
     has_rehearsal: bool = False
     # What a measurement takes beside the measured time, and how often it takes that.

@@ -1,7 +1,10 @@
 """All rows, in the order in which they run: one medium after the other."""
 
-from .row import ALL, BROKERS, ENCRYPTED, LOAD_ON_DISK, NO_FLOOR, PER_CORE, Group, Row
-from .targets import BETTER_OF_BOTH, FLOOR, FSYNC_P50, FSYNC_P99, KAFKA, SYNCED, Of, Target, at_least, at_most
+from dataclasses import replace
+
+from .disks import SLOW, XFS
+from .row import ALL, BROKERS, ENCRYPTED, LOAD_ON_DISK, NO_FLOOR, PER_CORE, REDIS, Group, Row
+from .targets import BETTER_OF_BOTH, FLOOR, KAFKA, SYNCED, Of, Target, at_least, at_most
 
 MB = 1 << 20
 CACHING = "weir-caching"
@@ -62,7 +65,7 @@ def _with_cipher(servers: tuple[str, ...], **fields) -> tuple[Row, ...]:
               for size, bytes_ in (("16k", 16384), ("4m", 4 * MB))))
 
 
-def _perf(servers: tuple[str, ...], target, is_half: bool = False, probes: tuple[str, ...] = ()) -> tuple[Row, ...]:
+def _perf(target, is_half: bool = False) -> tuple[Row, ...]:
     """Kafka's ProducerPerformance: record sizes, batches, acks."""
     rows = []
     for (size, batches), expected in PERF_RATES.items():
@@ -70,8 +73,8 @@ def _perf(servers: tuple[str, ...], target, is_half: bool = False, probes: tuple
             name = f"{size}-{batches}-acks-{acks}"
             load = {"record_bytes": PERF_SIZES[size], "acks": acks, "properties": PERF_PROPERTIES[batches],
                     "expected": expected} | ({"half_of": f"perf-produce/{name}"} if is_half else {})
-            rows.append(Row(name, "perf_produce", servers, load, targets=target(size), probes=probes,
-                            rate="records_per_s", cpu="cpu_s_per_gb", extra_seconds=5 if is_half else 3, times=2))
+            rows.append(Row(name, "perf_produce", ALL, load, targets=target(size),
+                            rate="records_per_s", cpu="cpu_s_per_gb", extra_seconds=5 if is_half else 4, times=2))
     return tuple(rows)
 
 
@@ -132,44 +135,102 @@ def _half_rate(_: str) -> tuple[Target, ...]:
     return (at_most("p99_ms", 1 / 2, KAFKA),)
 
 
-def _full_rate_on_disk(_: str) -> tuple[Target, ...]:
-    at_the_limit = at_least("mb_per_s", 0.8, SYNCED)
-    return (at_least("records_per_s", 1.0, KAFKA, server=CACHING),
-            at_least("records_per_s", 0.9, KAFKA, unless=at_the_limit))
+def _defaults_on_disk(size: str) -> tuple[Target, ...]:
+    """On few cores the client is the limit, and the bare server shows where that is."""
+    latencies = (at_most("p50_ms", 1, KAFKA), at_most("p99_ms", 1, KAFKA)) if size == "100b" else ()
+    return (at_least("records_per_s", 1.1, KAFKA), at_least("records_per_s", 0.9, FLOOR), at_most("cpu_s_per_gb", 0.6, KAFKA),
+            *latencies)
 
 
-def _transactions(servers: tuple[str, ...], probes: tuple[str, ...] = ()) -> tuple[Row, ...]:
+def _perf_on_disk() -> tuple[Row, ...]:
+    """Only the tool's defaults have targets."""
+    return tuple(replace(row, extra_rounds=2) if row.name.endswith("default-acks-all") else replace(row, targets=())
+                 for row in _perf(_defaults_on_disk))
+
+
+def _transactions(servers: tuple[str, ...], *latencies: str) -> tuple[Row, ...]:
     """Copy loops, and from begin to commit as a consumer sees it; a tail needs more samples than a mean."""
-    common = {"rate": "transactions_per_s", "cpu": "cpu_us_per_transaction", "probes": probes}
+    common = {"rate": "transactions_per_s", "cpu": "cpu_us_per_transaction"}
     return (*(Row(f"copy-{loops}", "copy", servers, partitions=loops, targets=(at_least("transactions_per_s", 2, KAFKA),),
                   extra_seconds=4, **common) for loops in (1, 8)),
-            Row("begin-to-commit", "commit_latency", servers, times=4,
-                targets=(at_most("p50_ms", 1 / 2, KAFKA), at_most("p99_ms", 1 / 2, KAFKA)), **common))
+            Row("begin-to-commit", "commit_latency", servers, times=3,
+                targets=tuple(at_most(latency, 1 / 2, KAFKA) for latency in latencies), **common))
 
 
-def _share_group(servers: tuple[str, ...], probes: tuple[str, ...] = ()) -> tuple[Row, ...]:
+def _share_group(servers: tuple[str, ...]) -> tuple[Row, ...]:
     """Eight consumers on one partition, and on one each."""
-    return tuple(Row(f"8-on-{count}", "share_group", servers, {"members": 8}, count, (at_least("records_per_s", 2, KAFKA),), probes,
+    return tuple(Row(f"8-on-{count}", "share_group", servers, {"members": 8}, count, (at_least("records_per_s", 2, KAFKA),),
                      rate="records_per_s", extra_seconds=5) for count in (1, 8))
+
+
+def _in_flight(connections: int, in_flight: int) -> Row:
+    """A Java producer with its defaults has five requests of 16 KB in flight on one connection."""
+    return Row(f"16k-{connections}x{in_flight}", "produce", NO_FLOOR,
+               SHAPES["16k"] | {"connections": connections, "in_flight": in_flight, "acks": "all"}, 6,
+               (at_least("mb_per_s", 2, KAFKA),), extra_seconds=2)
+
+
+def _end_to_end(name: str, *targets: Target, **more) -> Row:
+    return Row(name, "end_to_end", load={"record_bytes": 1000, "rate": 1000, "acks": "all"}, rate="records_per_s", times=2,
+               targets=targets, extra_seconds=0.5, **more)
+
+
+def _on_test_disk(medium: str, title: str) -> Group:
+    """The main rows of the disk again, without targets."""
+    perf = next(row for row in _perf(lambda _: ()) if row.name == "1k-default-acks-all")
+    return Group(medium, title, medium, (replace(_in_flight(1, 5), targets=()), _end_to_end("end-to-end"),
+                                         replace(perf, name="perf-1k")), LOAD_ON_DISK)
 
 
 GROUP_TARGETS = tuple(at_most(f"{what}_{metric}", factor, KAFKA) for what in ("join", "leave")
                       for metric, factor in (("ms", 1 / 2), ("cpu_ms", 1 / 3)))
 
-END_TO_END = {"record_bytes": 1000, "rate": 1000, "acks": "all"}
-
 GROUPS = (
+    Group("start", "From exec to the first answers to acks=all on 100 random partitions", "disk", _start(),
+          ("ready_ms", "first_ms", "memory_mb")),
+    Group("memory", "Memory with nothing to do", "disk", _memory(), ("memory_mb",)),
+    Group("recovery", "Ready after SIGKILL under load", "disk", (
+        Row("10gb", "recovery", BROKERS, {"bytes": 10 * 10**9}, max_rounds=2, extra_seconds=90, times=0,
+            targets=(at_most("ready_ms", plus=500),)),), ("ready_ms", "log_gb")),
+    Group("consumer-group", "A group of KIP-848: 1,000 members over 10,000 partitions", "disk", (
+        Row("1000", "large_group", BROKERS, {"members": 1000}, 10_000, GROUP_TARGETS, max_rounds=2, extra_seconds=80, times=0),),
+          tuple(target.metric for target in GROUP_TARGETS)),
+    Group("disk-perf", "Kafka's ProducerPerformance at full rate, on the disk", "disk", _perf_on_disk(), LOAD_ON_DISK),
+    Group("disk-produce", "Produce, native load, on the disk, acks=all", "disk", (
+        # As many in flight as Kafka's producers have at most, so that a sync has something beside it.
+        Row("1m", "produce", ALL, SHAPES["1m"] | {"in_flight": 5, "acks": "all"}, 4,
+            (at_least("mb_per_s", 0.8, SYNCED),), ("sync",), cpu="cpu_s_per_gb"),
+        _in_flight(1, 5), _in_flight(4, 8),
+        *(Row(f"16k-over-{count}", "produce", ("kafka", "weir", "weir-caching"),
+              SHAPES["16k"] | {"in_flight": 64, "acks": "all"}, count,
+              (at_least("mb_per_s", 0.5, Of(row="disk-produce/16k-over-10")),) if count == 1000 else (),
+              extra_seconds=2 + count / 200) for count in (10, 1000))), LOAD_ON_DISK),
+    Group("disk-end-to-end", "End to end, 1,000 records of 1 KB a second, on the disk", "disk", (
+        _end_to_end("1k", at_most("p50_ms", 1, KAFKA)),), LOAD_ON_DISK),
+    Group("disk-transactions", "Transactions, on the disk", "disk", _transactions(NO_FLOOR, "p50_ms")),
+    Group("disk-share-group", "A share group, acknowledged one by one, on the disk", "disk", _share_group(NO_FLOOR)),
+    Group("disk-redis", "Redis SET of 100 B, synced before the reply, on the disk", "disk", tuple(
+        Row(f"set-{connections}", "redis_set", (REDIS, "weir"), {"connections": connections, "expected": expected},
+            targets=(at_least("requests_per_s", 1.3, Of((REDIS,))),), rate="requests_per_s", extra_seconds=0)
+        for connections, expected in ((1, 3000), (50, 40_000)))),
+    Group("cold", "A producer and a consumer beside a reader of 10 GB from the disk", "disk", (
+        Row("10gb", "cold", ("kafka", CACHING), {"bytes": 10 * 10**9}, max_rounds=2, extra_seconds=80, times=5,
+            targets=(at_most("p99_over_alone", plus=1.5, server=CACHING),)),),
+          ("p50_ms", "p99_ms", "alone_p99_ms", "p99_over_alone", "cold_mb_per_s")),
+
+    _on_test_disk(XFS, "On XFS"),
+    _on_test_disk(SLOW, "On a test disk with 1 ms per sync"),
+
     Group("native-produce", "Produce, native load, in memory", "tmpfs", _native_produce("1") + _native_produce("all")),
     Group("native-fetch", "Fetch, native load, in memory", "tmpfs", _native_fetch()),
     Group("tls", "Produce and fetch over TLS, native load, in memory", "tmpfs",
           _with_cipher(BROKERS, has_tls=True, targets=(at_least("mb_per_core_s", 2, KAFKA),)), PER_CORE),
     Group("at-rest", "Produce and fetch with encrypted files, native load, in memory", "tmpfs", _with_cipher(("weir", ENCRYPTED)), PER_CORE),
     Group("end-to-end", "End to end, 1,000 records of 1 KB a second, in memory", "tmpfs", (
-        Row("1k", "end_to_end", load=END_TO_END, rate="records_per_s", is_quick=True, times=2,
-            targets=(at_most("p50_ms", 2 / 3, KAFKA), at_most("p99_ms", 1 / 2, KAFKA))),)),
-    Group("perf-produce", "Kafka's ProducerPerformance at full rate, in memory", "tmpfs", _perf(ALL, _full_rate)),
+        _end_to_end("1k", at_most("p50_ms", 2 / 3, KAFKA), at_most("p99_ms", 1 / 2, KAFKA), is_quick=True),)),
+    Group("perf-produce", "Kafka's ProducerPerformance at full rate, in memory", "tmpfs", _perf(_full_rate)),
     Group("perf-half", "Kafka's ProducerPerformance at half of Kafka's rate, in memory", "tmpfs",
-          _perf(ALL, _half_rate, is_half=True)),
+          _perf(_half_rate, is_half=True)),
     Group("perf-consume", "Kafka's ConsumerPerformance, in memory", "tmpfs", _perf_consume()),
     Group("rdkafka", "librdkafka's rdkafka_performance, in memory", "tmpfs", _rdkafka()),
     Group("noise", "A good client beside floods of connections and of malformed frames", "tmpfs", tuple(
@@ -186,42 +247,8 @@ GROUPS = (
     Group("connections", "More and more connections, one request of one record of 1 KB in flight on each", "tmpfs",
           _growth_connections()),
     Group("partitions", "More and more partitions, batches of 16 KB", "tmpfs", _growth_partitions()),
-    Group("transactions", "Transactions, in memory", "tmpfs", _transactions(BROKERS)),
+    Group("transactions", "Transactions, in memory", "tmpfs", _transactions(BROKERS, "p50_ms", "p99_ms")),
     Group("share-group", "A share group, acknowledged one by one, in memory", "tmpfs", _share_group(BROKERS)),
-
-    Group("start", "From exec to the first answers to acks=all on 100 random partitions", "disk", _start(),
-          ("ready_ms", "first_ms", "memory_mb")),
-    Group("memory", "Memory with nothing to do", "disk", _memory(), ("memory_mb",)),
-    Group("recovery", "Ready after SIGKILL under load", "disk", (
-        Row("10gb", "recovery", BROKERS, {"bytes": 10 * 10**9}, max_rounds=2, extra_seconds=90, times=0,
-            targets=(at_most("ready_ms", plus=500),)),), ("ready_ms", "log_gb")),
-    Group("consumer-group", "A group of KIP-848: 1,000 members over 10,000 partitions", "disk", (
-        Row("1000", "large_group", BROKERS, {"members": 1000}, 10_000, GROUP_TARGETS, max_rounds=2, extra_seconds=80, times=0),),
-          tuple(target.metric for target in GROUP_TARGETS)),
-    Group("disk-transactions", "Transactions, on the disk", "disk", _transactions(NO_FLOOR, ("fsync",))),
-    Group("disk-share-group", "A share group, acknowledged one by one, on the disk", "disk", _share_group(NO_FLOOR, ("fsync",))),
-    Group("disk-produce", "Produce, native load, on the disk, acks=all", "disk", (
-        # As many in flight as Kafka's producers have at most, so that a sync has something beside it.
-        Row("1m", "produce", ALL, SHAPES["1m"] | {"in_flight": 5, "acks": "all"}, 4,
-            (at_least("mb_per_s", 0.8, SYNCED),), ("sync",), cpu="cpu_s_per_gb"),
-        # One Java producer with its defaults, and several.
-        *(Row(f"16k-{connections}x{in_flight}", "produce", NO_FLOOR,
-              SHAPES["16k"] | {"connections": connections, "in_flight": in_flight, "acks": "all"}, 6,
-              (at_least("mb_per_s", 2, KAFKA),), ("sync",)) for connections, in_flight in ((1, 5), (4, 8))),
-        *(Row(f"16k-over-{count}", "produce", ("kafka", "weir", "weir-caching"),
-              SHAPES["16k"] | {"in_flight": 64, "acks": "all"}, count,
-              (at_least("mb_per_s", 0.5, Of(row="disk-produce/16k-over-10")),) if count == 1000 else (), ("sync",),
-              extra_seconds=2 + count / 200) for count in (10, 1000))), LOAD_ON_DISK),
-    Group("disk-end-to-end", "End to end, 1,000 records of 1 KB a second, on the disk", "disk", (
-        Row("1k", "end_to_end", load=END_TO_END, rate="records_per_s", times=2, probes=("fsync",),
-            targets=(at_most("p50_ms", 1.6, FSYNC_P50, plus=0.2), at_most("p99_ms", 2, FSYNC_P99, plus=1))),),
-          LOAD_ON_DISK),
-    Group("disk-perf", "Kafka's ProducerPerformance at full rate, on the disk", "disk",
-          _perf(NO_FLOOR, _full_rate_on_disk, probes=("sync",)), LOAD_ON_DISK),
-    Group("cold", "A producer and a consumer beside a reader of 10 GB from the disk", "disk", (
-        Row("10gb", "cold", ("kafka", CACHING), {"bytes": 10 * 10**9}, max_rounds=2, extra_seconds=80, times=5,
-            targets=(at_most("p99_over_alone", plus=1.5, server=CACHING),)),),
-          ("p50_ms", "p99_ms", "alone_p99_ms", "p99_over_alone", "cold_mb_per_s")),
 )
 
 # What a quick look compares.

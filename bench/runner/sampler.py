@@ -31,14 +31,6 @@ def rss_anon(pid: int) -> int:
     return 0
 
 
-def written(pid: int) -> int:
-    """Bytes that it caused to be written to a disk, so far."""
-    for line in Path(f"/proc/{pid}/io").read_text().splitlines():
-        if line.startswith("write_bytes:"):
-            return int(line.split()[1])
-    return 0
-
-
 class Sampler:
     """Over a `with` block: what the brokers used together, and what the children did that ended in it (the clients)."""
 
@@ -49,7 +41,7 @@ class Sampler:
         self._thread = threading.Thread(target=self._watch, daemon=True)
 
     def __enter__(self):
-        self._cpu, self._written = self._used(), self._sum(written)
+        self._cpu = self._used()
         self._children = resource.getrusage(resource.RUSAGE_CHILDREN)
         self._thread.start()
         return self
@@ -62,7 +54,7 @@ class Sampler:
         user, system = self._used()
         children = resource.getrusage(resource.RUSAGE_CHILDREN)
         self.broker = {"user": user - self._cpu[0], "system": system - self._cpu[1], "rss_anon_peak": self._peak,
-                       "rss_anon": self._sum(rss_anon), "written": self._sum(written) - self._written}
+                       "rss_anon": self._sum(rss_anon)}
         self.client = {"user": children.ru_utime - self._children.ru_utime,
                        "system": children.ru_stime - self._children.ru_stime}
 

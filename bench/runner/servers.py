@@ -11,7 +11,7 @@ import resource
 from pathlib import Path
 
 from . import paths
-from .row import BROKERS, ENCRYPTED, OTHER
+from .row import BROKERS, ENCRYPTED, OTHER, REDIS
 from harness import brokers, java, keys
 from harness.process import Failure, await_line, free_ports, run, start, tail
 
@@ -130,11 +130,28 @@ class Floor(brokers.Broker):
         self.listens = line.rpartition("kafka=")[2]
 
 
+class Redis(brokers.Broker):
+    """Redis with Weir's guarantee: it syncs its append-only file before it replies."""
+
+    name = REDIS
+    good_exits = (0,)
+    stop_seconds = 10
+
+    def start(self) -> None:
+        self.data.mkdir(exist_ok=True)
+        self.log.unlink(missing_ok=True)
+        port = free_ports(1)[0]
+        self.process = start(["redis-server", "--bind", "127.0.0.1", "--port", str(port), "--dir", str(self.data),
+                              "--appendonly", "yes", "--appendfsync", "always", "--save", ""], self.log)
+        await_line(self.process, self.log, "Ready to accept connections", 30)
+        self.listens = f"127.0.0.1:{port}"
+
+
 def make(name: str, directory: Path, has_tls: bool = False) -> brokers.Broker:
     """A server, not started yet, with its data, logs and settings in a directory of its own."""
     settings = SETTINGS | ({"write.caching": "true"} if name == "weir-caching" else {})
     server = {"kafka": Kafka, "weir": Weir, OTHER: WeirOther, "weir-caching": WeirCaching, ENCRYPTED: WeirEncrypted,
-              "floor": Floor}[name](directory, settings)
+              "floor": Floor, REDIS: Redis}[name](directory, settings)
     if has_tls and name in BROKERS:
         keys.prepare()
         server.tls = f"127.0.0.1:{free_ports(1)[0]}"

@@ -59,7 +59,7 @@ class Session:
 
     def _rounds(self, arena: Arena, group: Group) -> None:
         last = 0.0
-        for round_ in range(self._choice.rounds):
+        for round_ in self._choice.group_rounds(group):
             begin, pairs = time.monotonic(), self._choice.pairs(group, round_)
             if round_ and pairs and not self._choice.has_time(group, begin - self._begin + last):
                 self._progress.say(f"{group.name}: there is no time for round {round_ + 1}")

@@ -3,11 +3,11 @@
 from . import metrics
 from .metrics import METRICS
 from .results import Result
-from .row import ENCRYPTED, OTHER, Group, Row
+from .row import ENCRYPTED, OTHER, REDIS, Group, Row
 from .summary import Summary
 
 SERVERS = {"kafka": "Kafka", "weir": "Weir", OTHER: "Weir, other", "weir-caching": "Weir, caching", ENCRYPTED: "Weir, encrypted",
-           "floor": "floor"}
+           "floor": "floor", REDIS: "Redis"}
 
 
 def render(header: list[str], rows: list[list[str]], left: int = 2) -> str:
@@ -49,6 +49,11 @@ def line(row: Row, result: Result) -> str:
     if found.get("errors"):
         shown.append(f"{found['errors']:.0f} ERRORS")
     return f"{start} {', '.join(shown)}"
+
+
+def count(number: int, noun: str) -> str:
+    """The number and the noun, in the singular or plural."""
+    return f"{number} {noun}{'' if number == 1 else 's'}"
 
 
 def title(column: str) -> str:

@@ -30,7 +30,7 @@ class Of:
 
     def __str__(self) -> str:
         if self.probe:
-            return {"sync": "synced bandwidth", "fsync": f"fsync {self.probe[1].removesuffix('_ms')}"}[self.probe[0]]
+            return {"sync": "synced bandwidth"}[self.probe[0]]
         return self.row.rpartition("/")[2] if self.row else "/".join(self.servers)
 
 
@@ -38,8 +38,6 @@ KAFKA = Of(("kafka",))
 FLOOR = Of(("floor",))
 BETTER_OF_BOTH = Of(("kafka", "floor"))
 SYNCED = Of(probe=("sync", "gb_per_s"), scale=1000)
-FSYNC_P50 = Of(probe=("fsync", "p50_ms"))
-FSYNC_P99 = Of(probe=("fsync", "p99_ms"))
 
 
 @dataclass(frozen=True)
@@ -50,8 +48,6 @@ class Target:
     of: Of | None = None
     plus: float = 0
     server: str = "weir"
-    # Reached as well where this is: the machine is the limit.
-    unless: "Target | None" = None
 
     def check(self, summary: Summary, row: str) -> "Verdict":
         value = summary.median(row, self.server, self.metric)
@@ -61,10 +57,6 @@ class Target:
         limit = self.factor * base + self.plus
         reached = value <= limit if self.is_most else value >= limit
         ratio = value / base if base else None
-        if not reached and self.unless is not None:
-            excuse = self.unless.check(summary, row)
-            if excuse.reached:
-                return excuse
         return Verdict(self, reached, ratio if self.of and not self.plus else value)
 
     def __str__(self) -> str:

@@ -13,7 +13,7 @@ def load(requests: int, p99_ms: float = 1, cpu_seconds: float = 1) -> dict[str, 
     """A second of requests of one record of 1 KB each."""
     return {"seconds": 1, "requests": requests, "records": requests, "payload_bytes": requests * 1000,
             "latency_ms": {"p50": p99_ms / 2, "p99": p99_ms, "max": p99_ms * 2},
-            "broker": {"user": cpu_seconds, "system": 0, "rss_anon_peak": 10**7, "written": 0}}
+            "broker": {"user": cpu_seconds, "system": 0, "rss_anon_peak": 10**7}}
 
 
 def result(row: str, server: str, load: dict[str, Any], commit: str = "aaaaaaa", run: str = NEW) -> dict[str, Any]:

@@ -41,11 +41,15 @@ class Cluster(unittest.TestCase):
 
     def test_no_ratio_is_of_two_runs(self) -> None:
         lines = self.report(result("produce/16k", "kafka", load(1000), run=OLD), result("produce/16k", "weir", load(9000)))
-        self.assertIn(["produce/16k", "MB/s ≥ 5 × kafka", "", "not known", "not known"], lines)
+        self.assertIn(["produce/16k", "MB/s ≥ 5 × kafka", "", "not known"], lines)
+
+    def test_rows_of_other_commits_are_left_out(self) -> None:
+        self.report(result("produce/16k", "weir", load(1000), "bbbbbbb", OLD), result("produce/1m", "weir", load(9000)))
+        self.assertNotRegex(paths.CLUSTER_REPORT.read_text(), r"bbbbbbb|\| 16k ")
 
     def test_there_is_no_ratio_to_nothing(self) -> None:
         lines = self.report(result("produce/16k", "kafka", load(0)), result("produce/16k", "weir", load(9000)))
-        self.assertIn(["produce/16k", "MB/s ≥ 5 × kafka", "0", "not known", "not known"], lines)
+        self.assertIn(["produce/16k", "MB/s ≥ 5 × kafka", "0", "not known"], lines)
 
     def test_refused_requests_are_named(self) -> None:
         self.report(result("produce/1m", "weir", load(9000) | {"errors": 3, "error_code": 6}))
@@ -64,7 +68,8 @@ class Cluster(unittest.TestCase):
         self.assertEqual(list(cluster_report.METHODS), [group.name for group in (*GROUPS, ALONE)])
 
     def test_time_is_kept_for_the_groups_to_come(self) -> None:
-        choice = Choice(list(GROUPS), NO_FLOOR, 3, 3, False, True, 900)
-        self.assertTrue(choice.has_time(GROUPS[0], 300))
-        self.assertFalse(choice.has_time(GROUPS[0], 800))
-        self.assertTrue(choice.has_time(GROUPS[-1], 800))
+        choice = Choice(list(GROUPS), NO_FLOOR, 3, 3, False, True, 1200)
+        self.assertTrue(choice.has_time(GROUPS[1], 600))
+        # The groups in memory need Kafka to be warmed again.
+        self.assertFalse(choice.has_time(GROUPS[0], 600))
+        self.assertTrue(choice.has_time(GROUPS[-1], 1100))

@@ -7,6 +7,7 @@ from contextlib import redirect_stderr, redirect_stdout
 from pathlib import Path
 from typing import Any
 from unittest import mock
+from xml.etree import ElementTree
 
 import run
 from runner import paths
@@ -14,6 +15,7 @@ from runner import paths
 from .made_up import OLD, load, result, save
 
 PRODUCE, OTHER = "native-produce/one-4x32-acks-1", "native-produce/16k-acks-1"
+PERF = "disk-perf/1k-default-acks-all"
 
 
 class Report(unittest.TestCase):
@@ -36,15 +38,20 @@ class Report(unittest.TestCase):
             code = run.main()
         return code, output.getvalue(), problems.getvalue()
 
-    def test_begins_with_headlines(self) -> None:
-        code, _, problems = self.report(result(PRODUCE, "kafka", load(50_000)), result(PRODUCE, "weir", load(125_000)))
+    def test_begins_with_the_perf_tool_on_the_disk(self) -> None:
+        code, _, problems = self.report(result(PRODUCE, "kafka", load(1)), result(PRODUCE, "weir", load(2)),
+                                        result(PERF, "kafka", load(100_000, cpu_seconds=0.5)), result(PERF, "weir", load(250_000)))
         self.assertEqual((code, problems), (0, ""))
         lines = self.written.read_text().splitlines()
         self.assertIn("Apache Kafka 4.3.0 and Weir 0.1.0 (commit `aaaaaaa`)", lines[2])
         table = [[cell.strip() for cell in line.split("|")[1:-1]] for line in lines if line.startswith("|")]
         self.assertEqual(table[0], ["load", "Kafka", "Weir", "ratio"])
-        self.assertEqual(table[2], ["Produce, one record a request, acks=1, in memory", "50,000 requests/s",
-                                    "125,000 requests/s", "2.5 ×"])
+        self.assertEqual(table[2], ["Records of 1 KB", "100,000 records/s", "250,000 records/s", "2.5 ×"])
+        first = self.written.read_text().split("\n## ")[1]
+        self.assertIn("(charts/headline.svg)", first)
+        self.assertIn("bench/run.py --headline", first)
+        bars = ElementTree.parse(self.charts / "headline.svg").findall("{*}rect")[1:3]
+        self.assertEqual([bar.get("width") for bar in bars], ["200.0", "80.0"])
         self.assertNotIn("to reach", self.written.read_text())
 
     def test_says_where_weir_is_behind_worst_first(self) -> None:
@@ -53,6 +60,16 @@ class Report(unittest.TestCase):
         behind = self.written.read_text().partition("## Where Weir is behind")[2].partition("\n## ")[0]
         ratios = [line.split("|")[-2].strip() for line in behind.splitlines() if line.startswith("| Produce")]
         self.assertEqual(ratios, ["0.50 ×", "0.50 ×", "0.90 ×"])
+
+    def test_redis_is_the_peer_in_its_rows(self) -> None:
+        self.report(result("disk-redis/set-1", "redis", load(4000)), result("disk-redis/set-1", "weir", load(3000)))
+        behind = self.written.read_text().partition("## Where Weir is behind")[2]
+        self.assertRegex(behind, r"4,000 requests/s \(Redis\) \| +3,000 requests/s \| 0.75 ×")
+
+    def test_a_test_disk_is_described(self) -> None:
+        self.report(result("slow-sync/16k-1x5", "weir", load(1000) | {"device_bytes": 210, "received_bytes": 100}))
+        self.assertIn("Each cache flush takes 1 ms", self.written.read_text())
+        self.assertRegex(self.written.read_text(), r"\| 16k-1x5 .* 2.10 \|\n")
 
     def test_nothing_is_said_of_kafka_where_it_was_not_measured(self) -> None:
         self.report(result(PRODUCE, "weir", load(1000)))

@@ -3,7 +3,7 @@
 the JSON of `weir-bench`'s loads where it is a load, else other figures under names that `metrics.py` knows.
 """
 
-from . import cold, compaction, coordinators, native, noise, rdkafka, recovery, replicated, start, tools
+from . import cold, compaction, coordinators, native, noise, rdkafka, recovery, redis, replicated, start, tools
 
 KINDS = {
     "produce": native.produce,
@@ -13,6 +13,7 @@ KINDS = {
     "perf_produce": tools.produce,
     "perf_consume": tools.consume,
     "rdkafka": rdkafka.produce,
+    "redis_set": redis.set_keys,
     "start": start.ready,
     "memory": start.memory,
     "recovery": recovery.recovery,

@@ -10,11 +10,12 @@ MAX_FIRST_SECONDS = 4
 
 def produce(arena, name: str, row) -> dict:
     server = arena.server(name)
-    with Topic(server, row.partitions) as topic:
+    with Topic(server, row.partitions) as topic, topic.device_writes() as writes:
         # The first batches of a partition make its files: that is not what is measured.
         first = min(MAX_FIRST_SECONDS, row.partitions / FIRSTS_PER_SECOND)
-        return call("produce", *on(server), *topic.options(), *row.arguments(), *times(arena, first=first),
+        load = call("produce", *on(server), *topic.options(), *row.arguments(), *times(arena, first=first),
                     "--max-bytes", arena.max_bytes(), *(over_tls(server) if row.has_tls else ()))
+    return load | writes
 
 
 def fetch(arena, name: str, row) -> dict:
@@ -26,9 +27,10 @@ def fetch(arena, name: str, row) -> dict:
 
 def end_to_end(arena, name: str, row) -> dict:
     server = arena.server(name)
-    with Topic(server, 1) as topic:
+    with Topic(server, 1) as topic, topic.device_writes() as writes:
         # A tail needs more samples than a mean.
-        return call("end-to-end", *on(server), "--topic", topic.name, *row.arguments(), *times(arena, 2))
+        load = call("end-to-end", *on(server), "--topic", topic.name, *row.arguments(), *times(arena, 2))
+    return load | writes
 
 
 def idle(arena, name: str, row) -> dict:

@@ -23,8 +23,13 @@ PATIENCE_SECONDS = 300
 
 def produce(arena, name: str, row) -> dict:
     """ProducerPerformance; `half_of` names the row of whose rate, with Kafka, this sends half."""
-    server = arena.server(name)
+    # The native load that warms Kafka is no idempotent producer, and uses older versions of the protocol.
     size = row.load["record_bytes"]
+    if name == "kafka" and not arena.is_quick and (f"perf-{size}", name) not in arena.rehearsed:
+        arena.rehearsed.add((f"perf-{size}", name))
+        produce(arena, name, row)
+        arena.await_quiet()
+    server = arena.server(name)
     rate, throughput, more = row.load["expected"], -1, []
     if "half_of" in row.load:
         rate = throughput = int((arena.median(row.load["half_of"], "kafka", "records_per_s") or rate) / 2)
@@ -34,7 +39,7 @@ def produce(arena, name: str, row) -> dict:
     records = min(records, arena.max_bytes() // size)
     output = paths.LOGS / "perf-produce.log"
     output.unlink(missing_ok=True)
-    with Topic(server, PARTITIONS) as topic, Sampler(*pids(server)) as sampler:
+    with Topic(server, PARTITIONS) as topic, topic.device_writes() as writes, Sampler(*pids(server)) as sampler:
         run(kafka_java("org.apache.kafka.tools.ProducerPerformance", "--bootstrap-server", server.listens, "--topic",
                        topic.name, "--num-records", str(records), "--record-size", str(size), "--throughput",
                        str(throughput), *more, "--command-property", f"acks={row.load['acks']}",
@@ -46,7 +51,7 @@ def produce(arena, name: str, row) -> dict:
     per_second = float(found[-1][1])
     mean, highest, *percentiles = (float(value) for value in found[-1][2:])
     latency = dict(zip(("p50", "p95", "p99", "p999"), percentiles)) | {"mean": mean, "max": highest}
-    return _load(sampler, records, size, records / float(found[0][1]), latency) | {"records_per_s": per_second}
+    return _load(sampler, records, size, records / float(found[0][1]), latency) | {"records_per_s": per_second} | writes
 
 
 def consume(arena, name: str, row) -> dict:
