@@ -28,6 +28,14 @@ impl Histogram {
         self.sum_micros.fetch_add(micros, Relaxed);
     }
 
+    /// Adds all durations of another histogram.
+    pub(super) fn add(&self, other: &Histogram) {
+        for (bucket, added) in self.buckets.iter().zip(&other.buckets) {
+            bucket.fetch_add(added.load(Relaxed), Relaxed);
+        }
+        self.sum_micros.fetch_add(other.sum_micros.load(Relaxed), Relaxed);
+    }
+
     /// Durations in each bucket (not cumulative, the last one without a bound), and their sum in microseconds.
     pub(super) fn snapshot(&self) -> ([u64; BOUNDS_MICROS.len() + 1], u64) {
         (

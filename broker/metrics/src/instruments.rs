@@ -7,8 +7,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use metrics::{Counter, Gauge, Key, KeyName, Level, Metadata, Recorder};
+use metrics::{Counter, CounterFn, Gauge, Key, KeyName, Level, Metadata, Recorder};
 use metrics_exporter_prometheus::PrometheusBuilder;
+
+use super::sharded::Sharded;
 
 /// Recorders ask for it; the exporter's looks at nothing in it.
 const METADATA: Metadata<'static> = Metadata::new(module_path!(), Level::INFO, None);
@@ -32,8 +34,28 @@ struct Series {
 #[derive(Debug)]
 enum Number {
     Counter(Arc<AtomicU64>),
+    Sharded(Arc<ShardedCounter>),
     /// The bits of an `f64`.
     Gauge(Arc<AtomicU64>),
+}
+
+#[derive(Debug, Default)]
+struct ShardedCounter(Sharded<AtomicU64>);
+
+impl ShardedCounter {
+    fn sum(&self) -> u64 {
+        self.0.iter().map(|shard| shard.load(Relaxed)).sum()
+    }
+}
+
+impl CounterFn for ShardedCounter {
+    fn increment(&self, value: u64) {
+        self.0.local().fetch_add(value, Relaxed);
+    }
+
+    fn absolute(&self, value: u64) {
+        self.increment(value.saturating_sub(self.sum()));
+    }
 }
 
 impl Instruments {
@@ -41,6 +63,13 @@ impl Instruments {
     pub(super) fn counter(&mut self, name: &'static str, help: &'static str, label: Option<Label>) -> Counter {
         let number = Arc::new(AtomicU64::new(0));
         self.add(name, help, label, Number::Counter(number.clone()));
+        Counter::from_arc(number)
+    }
+
+    /// A counter that every request adds to.
+    pub(super) fn sharded_counter(&mut self, name: &'static str, help: &'static str) -> Counter {
+        let number = Arc::<ShardedCounter>::default();
+        self.add(name, help, None, Number::Sharded(number.clone()));
         Counter::from_arc(number)
     }
 
@@ -66,6 +95,7 @@ impl Instruments {
         let is_meant = |series: &&Series| series.name == name && series.label == label;
         match self.0.iter().find(is_meant).map(|series| &series.number) {
             Some(Number::Counter(number)) => number.load(Relaxed),
+            Some(Number::Sharded(number)) => number.sum(),
             other => panic!("{name} {label:?} is {other:?}"),
         }
     }
@@ -82,6 +112,10 @@ impl Series {
                 recorder
                     .register_counter(&key, &METADATA)
                     .absolute(number.load(Relaxed));
+            }
+            Number::Sharded(number) => {
+                recorder.describe_counter(name, None, help);
+                recorder.register_counter(&key, &METADATA).absolute(number.sum());
             }
             Number::Gauge(number) => {
                 recorder.describe_gauge(name, None, help);

@@ -1,6 +1,6 @@
 //! What Weir counts and measures, as Prometheus text.
 //!
-//! Invariant: a request costs a few atomic additions at places known beforehand; sums and text are made when somebody
+//! Invariant: a request costs a few atomic additions, each in a [shard](Sharded) of its thread; sums and text are made when somebody
 //! scrapes. What is counted as it happens has a handle of the crate `metrics` (`instruments`); whoever knows its figures
 //! anyway (logs, groups) is a [`Collector`] and is asked then.
 //!
@@ -14,6 +14,7 @@ mod limits;
 mod network;
 mod process;
 mod requests;
+mod sharded;
 mod text;
 
 use std::sync::Arc;
@@ -24,6 +25,7 @@ pub use histogram::Histogram;
 pub use limits::{Limit, LimitCounters};
 pub use network::NetworkMetrics;
 pub use requests::RequestMetrics;
+pub use sharded::Sharded;
 pub use text::{Kind, TextWriter};
 
 /// Contributes metrics when somebody scrapes.

@@ -34,10 +34,12 @@ impl Default for NetworkMetrics {
     fn default() -> Self {
         let mut instruments = Instruments::default();
         let connections = instruments.gauge("weir_connections", "Open connections.");
+        let bytes_in = instruments.sharded_counter("weir_network_received_bytes_total", "Bytes read from clients.");
+        let bytes_out = instruments.sharded_counter("weir_network_sent_bytes_total", "Bytes written to clients.");
         let mut counter = |name, help| instruments.counter(name, help, None);
         NetworkMetrics {
-            bytes_in: counter("weir_network_received_bytes_total", "Bytes read from clients."),
-            bytes_out: counter("weir_network_sent_bytes_total", "Bytes written to clients."),
+            bytes_in,
+            bytes_out,
             connections,
             accepted: counter("weir_connections_accepted_total", "Connections accepted."),
             refused_per_ip: counter(

@@ -6,36 +6,32 @@ use metrics::Counter;
 
 use super::histogram::Histogram;
 use super::instruments::Instruments;
+use super::sharded::Sharded;
 use super::text::{Kind, TextWriter};
 use weir_wire::versions::{API_COUNT, APIS, ApiSpec};
-
-#[derive(Debug)]
-struct ApiMetrics {
-    latency: Histogram,
-    errors: Counter,
-}
 
 /// Of all APIs that are served.
 #[derive(Debug)]
 pub struct RequestMetrics {
-    /// By position in [`APIS`].
-    apis: [ApiMetrics; API_COUNT],
+    /// By position in [`APIS`], as are the errors.
+    latencies: Sharded<[Histogram; API_COUNT]>,
+    errors: [Counter; API_COUNT],
     pub(super) instruments: Instruments,
 }
 
 impl Default for RequestMetrics {
     fn default() -> Self {
         let mut instruments = Instruments::default();
-        let mut of_api = |api: &ApiSpec| ApiMetrics {
-            latency: Histogram::default(),
-            errors: instruments.counter(
+        let mut errors_of = |api: &ApiSpec| {
+            instruments.counter(
                 "weir_request_errors_total",
                 "Requests answered with an error code at some level.",
                 Some(("api", api.name)),
-            ),
+            )
         };
         RequestMetrics {
-            apis: std::array::from_fn(|i| of_api(&APIS[i])),
+            latencies: Sharded::per_thread(|| std::array::from_fn(|_| Histogram::default())),
+            errors: std::array::from_fn(|i| errors_of(&APIS[i])),
             instruments,
         }
     }
@@ -44,18 +40,25 @@ impl Default for RequestMetrics {
 impl RequestMetrics {
     /// Counts one answered request of the API at this position of [`APIS`].
     pub fn answered(&self, api: usize, failed: bool, took: Duration) {
-        let Some(metrics) = self.apis.get(api) else { return };
-        metrics.latency.observe(took);
+        let Some(latency) = self.latencies.local().get(api) else {
+            return;
+        };
+        latency.observe(took);
         if failed {
-            metrics.errors.increment(1);
+            self.errors[api].increment(1);
         }
     }
 
     pub(super) fn collect(&self, out: &mut TextWriter) {
-        let named = || APIS.iter().zip(&self.apis).map(|(api, metrics)| (api.name, metrics));
+        let latencies: [Histogram; API_COUNT] = std::array::from_fn(|api| {
+            let sum = Histogram::default();
+            self.latencies.iter().for_each(|shard| sum.add(&shard[api]));
+            sum
+        });
+        let named = || APIS.iter().map(|api| api.name).zip(&latencies);
         out.family("weir_requests_total", Kind::Counter, "Requests answered.");
-        for (name, metrics) in named() {
-            out.sample(&[("api", name)], metrics.latency.count());
+        for (name, latency) in named() {
+            out.sample(&[("api", name)], latency.count());
         }
         out.family(
             "weir_request_duration_seconds",
@@ -63,8 +66,8 @@ impl RequestMetrics {
             "From a request's last byte to its answer.",
         );
         // An API that nobody has called yet would add eighteen lines of zeroes.
-        for (name, metrics) in named().filter(|(_, metrics)| metrics.latency.count() > 0) {
-            out.histogram(&[("api", name)], &metrics.latency);
+        for (name, latency) in named().filter(|(_, latency)| latency.count() > 0) {
+            out.histogram(&[("api", name)], latency);
         }
     }
 }

@@ -60,3 +60,24 @@ fn renders_requests_collectors_and_memory() {
     families.dedup();
     assert_eq!(families.len(), before, "a family is written twice");
 }
+
+#[test]
+fn a_scrape_sums_the_shards_of_all_threads() {
+    let metrics = Metrics::default();
+    let produce = versions::position(0).unwrap();
+    for _ in 0..10 {
+        let count = || {
+            metrics.network.bytes_in.increment(7);
+            metrics.requests.answered(produce, false, Duration::from_millis(100));
+        };
+        std::thread::scope(|scope| _ = scope.spawn(count));
+    }
+    let text = metrics.render();
+    for line in [
+        "weir_network_received_bytes_total 70",
+        "weir_requests_total{api=\"Produce\"} 10",
+        "weir_request_duration_seconds_sum{api=\"Produce\"} 1",
+    ] {
+        assert!(text.lines().any(|it| it == line), "{line} is not in {text}");
+    }
+}

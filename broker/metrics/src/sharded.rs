@@ -1,0 +1,79 @@
+//! One value in several copies, so that threads on different cores do not write the same cache line.
+
+use std::hash::{BuildHasher, Hash, RandomState};
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+/// The most shards of one value.
+const MAX_SHARDS: usize = 64;
+/// The fewest shards of a per-thread value: a broker has at least that many connection threads.
+const MIN_SHARDS: usize = 4;
+
+static PER_THREAD: LazyLock<usize> = LazyLock::new(|| {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    cores.clamp(MIN_SHARDS, MAX_SHARDS)
+});
+static NEXT_THREAD: AtomicUsize = AtomicUsize::new(0);
+
+thread_local! {
+    static THREAD: usize = NEXT_THREAD.fetch_add(1, Relaxed);
+}
+
+/// Shards that are chosen by the calling thread or by a key. Several threads or keys can have the same shard.
+#[derive(Debug)]
+pub struct Sharded<T> {
+    shards: Box<[Padded<T>]>,
+    hasher: RandomState,
+}
+
+/// Two cache lines, because processors prefetch them in pairs.
+#[derive(Debug)]
+#[repr(align(128))]
+struct Padded<T>(T);
+
+impl<T> Sharded<T> {
+    /// About one shard for each core, for [`Sharded::local`].
+    pub fn per_thread(make: impl FnMut() -> T) -> Self {
+        Self::with_count(*PER_THREAD, make)
+    }
+
+    /// The same with at most `max` shards, and at least one. `make` is given their number.
+    pub fn per_thread_up_to(max: usize, mut make: impl FnMut(usize) -> T) -> Self {
+        let count = max.clamp(1, *PER_THREAD);
+        Self::with_count(count, || make(count))
+    }
+
+    /// Shards for [`Sharded::of`].
+    pub fn per_key(make: impl FnMut() -> T) -> Self {
+        Self::with_count(MAX_SHARDS, make)
+    }
+
+    fn with_count(count: usize, mut make: impl FnMut() -> T) -> Self {
+        Sharded {
+            shards: (0..count).map(|_| Padded(make())).collect(),
+            hasher: RandomState::new(),
+        }
+    }
+
+    /// The calling thread's shard.
+    pub fn local(&self) -> &T {
+        &self.shards[THREAD.with(|thread| *thread) % self.shards.len()].0
+    }
+
+    /// The shard of a key.
+    pub fn of(&self, key: impl Hash) -> &T {
+        &self.shards[self.hasher.hash_one(key) as usize % self.shards.len()].0
+    }
+
+    /// All shards, always in the same order.
+    pub fn iter(&self) -> impl Iterator<Item = &T> {
+        self.shards.iter().map(|shard| &shard.0)
+    }
+}
+
+/// [Per thread](Sharded::per_thread).
+impl<T: Default> Default for Sharded<T> {
+    fn default() -> Self {
+        Self::per_thread(T::default)
+    }
+}
