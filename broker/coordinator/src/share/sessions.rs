@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use kafka_protocol::ResponseError;
 use uuid::Uuid;
@@ -17,7 +18,7 @@ pub const CLOSE: i32 = -1;
 pub type Place = (Uuid, i32);
 
 /// Whose a session is.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Member {
     /// The share group.
     pub group: Arc<str>,
@@ -25,13 +26,19 @@ pub struct Member {
     pub id: Arc<str>,
 }
 
-/// All sessions of a broker; `C` names a connection.
+/// The sessions of a broker, or one [shard](Sessions::new_shard) of them; `C` names a connection.
 #[derive(Debug)]
 pub struct Sessions<C> {
     all: BTreeMap<Member, Session<C>>,
-    max_sessions: usize,
+    limits: Arc<Limits>,
+}
+
+/// Shared by all shards. Written only if a session opens, closes or changes its number of partitions.
+#[derive(Debug)]
+struct Limits {
+    sessions_left: AtomicUsize,
     /// How many more partitions they may have.
-    places_left: usize,
+    places_left: AtomicUsize,
     /// And how many one may have: half of all.
     most_places: usize,
 }
@@ -47,11 +54,23 @@ struct Session<C> {
 impl<C> Sessions<C> {
     /// None yet, and at most so many with so many partitions in all.
     pub fn new(max_sessions: usize, max_places: usize) -> Self {
+        let limits = Limits {
+            sessions_left: max_sessions.into(),
+            places_left: max_places.into(),
+            most_places: max_places.div_ceil(2),
+        };
         Sessions {
             all: BTreeMap::new(),
-            max_sessions,
-            places_left: max_places,
-            most_places: max_places.div_ceil(2),
+            limits: Arc::new(limits),
+        }
+    }
+
+    /// An empty set of sessions that counts against the same limits. A member must always use the same shard.
+    #[must_use]
+    pub fn new_shard(&self) -> Self {
+        Sessions {
+            all: BTreeMap::new(),
+            limits: self.limits.clone(),
         }
     }
 
@@ -60,9 +79,11 @@ impl<C> Sessions<C> {
     /// # Errors
     /// SHARE_SESSION_LIMIT_REACHED.
     pub fn open(&mut self, member: &Member, connection: C) -> Result<(), ResponseError> {
-        self.close(member);
-        if self.all.len() >= self.max_sessions {
-            return Err(ResponseError::ShareSessionLimitReached);
+        match self.all.get(member) {
+            // The member keeps its slot, so that another shard cannot take it in between.
+            Some(replaced) => _ = self.limits.places_left.fetch_add(replaced.places.len(), Relaxed),
+            None if take(&self.limits.sessions_left, 1) => {}
+            None => return Err(ResponseError::ShareSessionLimitReached),
         }
         let session = Session {
             connection,
@@ -101,16 +122,18 @@ impl<C> Sessions<C> {
         let Some(session) = self.all.get_mut(member) else {
             return Ok(Vec::new());
         };
-        let room = self.places_left + session.places.len();
+        let before = session.places.len();
         added.for_each(|place| _ = session.places.entry(place).or_insert(true));
         forgotten.iter().for_each(|place| _ = session.places.remove(place));
         let count = session.places.len();
-        let Some(left) = room.checked_sub(count).filter(|_| count <= self.most_places) else {
+        if count < before {
+            self.limits.places_left.fetch_add(before - count, Relaxed);
+        }
+        if count > before && (count > self.limits.most_places || !take(&self.limits.places_left, count - before)) {
             self.all.remove(member);
-            self.places_left = room;
+            self.limits.give_back(before);
             return Err(ResponseError::ShareSessionLimitReached);
-        };
-        self.places_left = left;
+        }
         let mut places: Vec<Place> = session.places.keys().copied().collect();
         // Not by the epoch itself: acknowledgements count too, and might skip the same ones each time.
         let turn = (session.next_epoch.unsigned_abs() - 1).wrapping_mul(0x9e37_79b9) >> 8;
@@ -146,6 +169,11 @@ impl<C> Sessions<C> {
         next.is_some_and(|(member, _)| member.group == first.group)
     }
 
+    /// The group of each session.
+    pub fn groups(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.all.keys().map(|member| &member.group)
+    }
+
     /// Closes the sessions whose connections are gone, and says whose they were.
     pub fn close_where(&mut self, is_gone: impl Fn(&C) -> bool) -> Vec<Member> {
         let gone = self.all.iter().filter(|(_, session)| is_gone(&session.connection));
@@ -160,6 +188,22 @@ impl<C> Sessions<C> {
     }
 
     fn close(&mut self, member: &Member) {
-        self.places_left += self.all.remove(member).map_or(0, |session| session.places.len());
+        if let Some(session) = self.all.remove(member) {
+            self.limits.give_back(session.places.len());
+        }
     }
+}
+
+impl Limits {
+    /// A session with this many partitions has ended.
+    fn give_back(&self, places: usize) {
+        self.sessions_left.fetch_add(1, Relaxed);
+        self.places_left.fetch_add(places, Relaxed);
+    }
+}
+
+/// Subtracts `count` if that much is left.
+fn take(left: &AtomicUsize, count: usize) -> bool {
+    left.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(count))
+        .is_ok()
 }

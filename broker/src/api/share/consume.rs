@@ -168,7 +168,7 @@ fn enter(
     if opens {
         queues::release_if_gone(context, &member);
     }
-    let places = queues::with_sessions(context, |sessions| {
+    let places = queues::with_sessions(context, &member, |sessions| {
         if context.access.is_on() {
             // Whose a session is, is known while its connection lasts.
             let opener = sessions.connection_of(&member).and_then(Weak::upgrade);
@@ -285,7 +285,9 @@ impl Exchange {
     fn prepare(&mut self, places: &[Place], limits: Limits) -> Fetch {
         let mut found = Vec::with_capacity(places.len());
         for &place in places {
-            let is_new_member = queues::with_sessions(&self.context, |sessions| sessions.is_due(&self.member, place));
+            let is_new_member = queues::with_sessions(&self.context, &self.member, |sessions| {
+                sessions.is_due(&self.member, place)
+            });
             match self
                 .check(place)
                 .and_then(|()| queues::find_or_begin(&self.context, &self.key(place), is_new_member))
@@ -313,7 +315,7 @@ impl Exchange {
     /// Takes what a partition has fetched into the answer, if it is news.
     fn tell(&mut self, place: Place, mut fetched: Answered) {
         let has_failed = fetched.not_fetched.is_some();
-        let is_due = queues::with_sessions(&self.context, |sessions| {
+        let is_due = queues::with_sessions(&self.context, &self.member, |sessions| {
             sessions.tells(&self.member, place, has_failed)
         });
         if is_due || !fetched.acquired.is_empty() {

@@ -1,6 +1,10 @@
 //! The share sessions and the queues of this broker, and the task that keeps them while there are any.
+//!
+//! There is no broker-wide lock: sessions are sharded by member, and queues by share-partition. No thread holds two shards. A queue's own
+//! lock can be taken inside its shard's, which a request does only as a session or a queue begins or ends.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -15,6 +19,7 @@ use crate::api::epochs::is_beginning;
 use crate::api::located::here;
 use crate::config::BrokerConfig;
 use crate::connection::ConnectionInfo;
+use crate::metrics::Sharded;
 use crate::share::sessions::{Member, Sessions};
 use crate::share::{Key, Queue};
 use node::{Partition, TopicKey};
@@ -23,21 +28,35 @@ use node::{Partition, TopicKey};
 const KEPT_EACH: Duration = Duration::from_millis(50);
 
 /// See the [module](self).
-pub(in crate::api) struct Queues(Mutex<Inner>);
-
-struct Inner {
-    sessions: Sessions<Weak<ConnectionInfo>>,
-    served: BTreeMap<Key, Arc<Served>>,
-    is_kept: bool,
+pub(in crate::api) struct Queues {
+    sessions: Sharded<Mutex<Sessions<Weak<ConnectionInfo>>>>,
+    served: Sharded<Mutex<BTreeMap<Key, Arc<Served>>>>,
+    /// Whether the task runs that calls [`keep`].
+    is_kept: AtomicBool,
 }
 
 impl Queues {
     pub(in crate::api) fn new(config: &BrokerConfig) -> Self {
-        Queues(Mutex::new(Inner {
-            sessions: Sessions::new(config.shares.max_sessions, config.network.max_fetch_session_partitions),
-            served: BTreeMap::new(),
-            is_kept: false,
-        }))
+        let sessions = Sessions::new(config.shares.max_sessions, config.network.max_fetch_session_partitions);
+        Queues {
+            sessions: Sharded::per_key(|| Mutex::new(sessions.new_shard())),
+            served: Sharded::per_key(Mutex::default),
+            is_kept: AtomicBool::new(false),
+        }
+    }
+
+    fn shard_of(&self, key: &Key) -> &Mutex<BTreeMap<Key, Arc<Served>>> {
+        self.served.of((&key.group, key.topic_id, key.partition))
+    }
+
+    fn lasting(&self, key: &Key) -> Option<Arc<Served>> {
+        let served = self.shard_of(key).lock().get(key).cloned();
+        served.filter(|served| served.lasts())
+    }
+
+    fn is_empty(&self) -> bool {
+        self.sessions.iter().all(|shard| shard.lock().is_empty())
+            && self.served.iter().all(|shard| shard.lock().is_empty())
     }
 }
 
@@ -47,14 +66,15 @@ impl std::fmt::Debug for Queues {
     }
 }
 
-/// Looks at the sessions, or changes them.
+/// Locks the shard of the sessions that has this member's.
 pub(super) fn with_sessions<T>(
     context: &Arc<Context>,
+    member: &Member,
     act: impl FnOnce(&mut Sessions<Weak<ConnectionInfo>>) -> T,
 ) -> T {
-    let mut inner = context.queues.0.lock();
-    inner.have_kept(context);
-    act(&mut inner.sessions)
+    let result = act(&mut context.queues.sessions.of(member).lock());
+    have_kept(context);
+    result
 }
 
 /// The queue of a key, if there is one.
@@ -63,8 +83,7 @@ pub(super) fn with_sessions<T>(
 /// This node does not lead the partition.
 pub(super) fn find(context: &Context, key: &Key) -> Result<Option<Arc<Served>>, ResponseError> {
     led(context, key)?;
-    let served = context.queues.0.lock().served.get(key).cloned();
-    Ok(served.filter(|served| served.lasts()))
+    Ok(context.queues.lasting(key))
 }
 
 /// The same; one is begun where there is none. The group's offsets may have been reset before a new member came: for that one
@@ -75,17 +94,20 @@ pub(super) fn find_or_begin(
     is_new_member: bool,
 ) -> Result<Arc<Served>, ResponseError> {
     let (partition, epoch) = led(context, key)?;
-    let mut inner = context.queues.0.lock();
+    if !is_new_member && let Some(served) = context.queues.lasting(key) {
+        return Ok(served);
+    }
+    let mut shard = context.queues.shard_of(key).lock();
     let is_good = |served: &&Arc<Served>| served.lasts() && !(is_new_member && served.close_if_idle());
-    if let Some(served) = inner.served.get(key).filter(is_good) {
+    if let Some(served) = shard.get(key).filter(is_good) {
         if is_new_member {
             _ = served.change(Queue::touch);
         }
         return Ok(served.clone());
     }
     let served = Served::new(context, key.clone(), partition, epoch);
-    inner.served.insert(key.clone(), served.clone());
-    inner.have_kept(context);
+    shard.insert(key.clone(), served.clone());
+    have_kept(context);
     Ok(served)
 }
 
@@ -98,21 +120,18 @@ pub(super) fn release(context: &Context, member: &Member) {
     };
     let keys = key(Uuid::nil(), i32::MIN)..=key(Uuid::max(), i32::MAX);
     let rules = rules_of(context, &member.group);
-    for (_, served) in context.queues.0.lock().served.range(keys) {
-        // One that is over has no locks.
-        _ = served.change(|queue| queue.release_all(&member.id, &rules));
+    for shard in context.queues.served.iter() {
+        for (_, served) in shard.lock().range(keys.clone()) {
+            // One that is over has no locks.
+            _ = served.change(|queue| queue.release_all(&member.id, &rules));
+        }
     }
 }
 
 /// The same if the connection of its session is gone: it may be back before that is noticed, and knows nothing of the last answer.
 pub(super) fn release_if_gone(context: &Context, member: &Member) {
-    let was_gone = context
-        .queues
-        .0
-        .lock()
-        .sessions
-        .connection_of(member)
-        .is_some_and(is_gone);
+    let sessions = context.queues.sessions.of(member);
+    let was_gone = sessions.lock().connection_of(member).is_some_and(is_gone);
     if was_gone {
         release(context, member);
     }
@@ -130,37 +149,50 @@ fn led(context: &Context, key: &Key) -> Result<(Arc<Partition>, i32), ResponseEr
     Ok((partition.clone(), epoch.ok_or(ResponseError::NotLeaderOrFollower)?))
 }
 
-impl Inner {
-    fn have_kept(&mut self, context: &Arc<Context>) {
-        if !std::mem::replace(&mut self.is_kept, true) {
-            let context = Arc::downgrade(context);
-            tokio::spawn(async move {
+/// Starts the task unless it runs. Call it after a session or a queue is added.
+fn have_kept(context: &Arc<Context>) {
+    let is_kept = &context.queues.is_kept;
+    // The load keeps requests from writing a shared cache line.
+    if !is_kept.load(SeqCst) && !is_kept.swap(true, SeqCst) {
+        let context = Arc::downgrade(context);
+        tokio::spawn(async move {
+            tokio::time::sleep(KEPT_EACH).await;
+            while context.upgrade().is_some_and(|context| keep(&context)) {
                 tokio::time::sleep(KEPT_EACH).await;
-                while context.upgrade().is_some_and(|context| keep(&context)) {
-                    tokio::time::sleep(KEPT_EACH).await;
-                }
-            });
-        }
+            }
+        });
     }
 }
 
-/// Ends what is over. Whether anything is left.
+/// Ends what is over. Returns whether the task goes on.
 fn keep(context: &Context) -> bool {
-    let gone = context.queues.0.lock().sessions.close_where(is_gone);
-    gone.iter().for_each(|member| release(context, member));
+    let queues = &context.queues;
+    let mut groups = HashSet::new();
+    for shard in queues.sessions.iter() {
+        let mut sessions = shard.lock();
+        let gone = sessions.close_where(is_gone);
+        groups.extend(sessions.groups().cloned());
+        drop(sessions);
+        gone.iter().for_each(|member| release(context, member));
+    }
     let now_ms = context.node.clock().monotonic_ms();
-    let Inner {
-        sessions,
-        served,
-        is_kept,
-    } = &mut *context.queues.0.lock();
-    served.retain(|key, served| {
-        if served.look(|queue| queue.next_expiry_ms() <= now_ms) == Ok(Some(true)) {
-            let rules = rules_of(context, &key.group);
-            _ = served.change(|queue| queue.expire(&rules, now_ms));
-        }
-        served.lasts() && (sessions.has_group(&key.group) || !served.close_if_idle())
-    });
-    *is_kept = !sessions.is_empty() || !served.is_empty();
-    *is_kept
+    for shard in queues.served.iter() {
+        shard.lock().retain(|key, served| {
+            if served.look(|queue| queue.next_expiry_ms() <= now_ms) == Ok(Some(true)) {
+                let rules = rules_of(context, &key.group);
+                _ = served.change(|queue| queue.expire(&rules, now_ms));
+            }
+            // A session that has opened since `groups` was collected loses nothing: an idle queue is loaded again.
+            served.lasts() && (groups.contains(&key.group) || !served.close_if_idle())
+        });
+    }
+    if !queues.is_empty() {
+        return true;
+    }
+    // A request that added something before this store has started no task, so look again after it.
+    queues.is_kept.store(false, SeqCst);
+    !queues.is_empty() && !queues.is_kept.swap(true, SeqCst)
 }
+
+#[cfg(test)]
+mod tests;
