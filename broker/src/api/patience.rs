@@ -5,9 +5,15 @@
 
 use tokio::sync::watch;
 
+use crate::metrics::Sharded;
+
 /// Told by the server, listened to by fetches.
 #[derive(Debug, Default)]
-pub(crate) struct Patience {
+pub(crate) struct Patience(Sharded<Signals>);
+
+/// Sharded by thread, because each fetch that subscribes writes to them.
+#[derive(Debug, Default)]
+struct Signals {
     draining: watch::Sender<bool>,
     /// Grows when requests wait for memory.
     pressure: watch::Sender<u64>,
@@ -23,19 +29,24 @@ pub(super) struct Waiting {
 impl Patience {
     /// The server stops: all are answered.
     pub(super) fn drain(&self) {
-        self.draining.send_replace(true);
+        for signals in self.0.iter() {
+            signals.draining.send_replace(true);
+        }
     }
 
     /// Memory for requests is short: large ones are answered.
     pub(super) fn press(&self) {
-        self.pressure.send_modify(|times| *times += 1);
+        for signals in self.0.iter() {
+            signals.pressure.send_modify(|times| *times += 1);
+        }
     }
 
     /// From now on; `large`: the request holds memory that others may need.
     pub(super) fn wait(&self, large: bool) -> Waiting {
+        let signals = self.0.local();
         Waiting {
-            draining: self.draining.subscribe(),
-            pressure: large.then(|| self.pressure.subscribe()),
+            draining: signals.draining.subscribe(),
+            pressure: large.then(|| signals.pressure.subscribe()),
         }
     }
 }
