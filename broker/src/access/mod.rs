@@ -8,11 +8,12 @@ mod records;
 
 use std::sync::Arc;
 
-use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+use parking_lot::{MappedRwLockReadGuard, RwLock, RwLockReadGuard};
 use security::acl::{Authorizer, Caller, Policy};
 
 use crate::audit::Audit;
 use crate::connection::ConnectionInfo;
+use crate::metrics::Sharded;
 use node::Node;
 use node::metadata::image::Acls;
 
@@ -26,10 +27,14 @@ pub(crate) const STALE_ACLS: &str =
 /// Says who may do what.
 pub struct Access {
     /// `None` without an authorizer.
-    in_force: Option<RwLock<InForce>>,
+    in_force: Option<Shards>,
     node: Arc<Node>,
     audit: Arc<Audit>,
 }
+
+/// A read lock for each thread, all over the same rules, so that readers write no common cache line. A change takes every lock, in
+/// order, and empties them meanwhile.
+type Shards = Sharded<RwLock<Option<Arc<InForce>>>>;
 
 struct InForce {
     authorizer: Authorizer,
@@ -46,7 +51,8 @@ impl Access {
                 source: Arc::default(),
             };
             in_force.follow(node.image().acls());
-            RwLock::new(in_force)
+            let in_force = Arc::new(in_force);
+            Sharded::per_thread(|| RwLock::new(Some(in_force.clone())))
         });
         Access { in_force, node, audit }
     }
@@ -130,16 +136,30 @@ impl Access {
         identity.is_node() || (!self.node.is_metadata_stale() && question(&self.newest(in_force).authorizer, caller))
     }
 
-    fn newest<'a>(&self, lock: &'a RwLock<InForce>) -> RwLockReadGuard<'a, InForce> {
-        let in_force = lock.read();
+    fn newest<'a>(&self, shards: &'a Shards) -> MappedRwLockReadGuard<'a, InForce> {
+        let read = || {
+            RwLockReadGuard::map(shards.local().read(), |it| {
+                it.as_deref().expect("a change refills each shard")
+            })
+        };
+        let in_force = read();
         if Arc::ptr_eq(&in_force.source, self.node.image().acls()) {
             return in_force;
         }
         drop(in_force);
-        let mut in_force = lock.write();
-        // Read under the lock, so that older rules never replace newer ones.
-        in_force.follow(self.node.image().acls());
-        RwLockWriteGuard::downgrade(in_force)
+        self.follow(shards);
+        read()
+    }
+
+    #[cold]
+    fn follow(&self, shards: &Shards) {
+        let mut locked: Vec<_> = shards.iter().map(RwLock::write).collect();
+        let taken = locked.iter_mut().filter_map(|shard| shard.take());
+        let mut in_force = taken.reduce(|first, _| first).expect("there is a shard");
+        let unshared = Arc::get_mut(&mut in_force).expect("only the shards refer to the rules");
+        // Read under the locks, so that older rules never replace newer ones.
+        unshared.follow(self.node.image().acls());
+        locked.iter_mut().for_each(|shard| **shard = Some(in_force.clone()));
     }
 }
 
