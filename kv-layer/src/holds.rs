@@ -10,7 +10,7 @@ use consensus::AppendError;
 use model::{Error, Result};
 use parking_lot::Mutex;
 use storage::planted::{Bug, is_planted};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::keydir::KeyHash;
 use crate::unique::Encoded;
@@ -65,6 +65,8 @@ pub(crate) struct Holds {
     of_rows: Mutex<HashMap<KeyHash, Held>>,
     /// Taken inside the lock of `of_rows`.
     read: Mutex<Read>,
+    /// See [`crate::Tables::releases`].
+    pub(crate) released: Arc<Notify>,
 }
 
 /// What commits have read.
@@ -184,6 +186,7 @@ impl Table {
     pub(crate) fn release(&self, hold: &Arc<Hold>) {
         self.uniques.release(hold);
         self.holds.release(hold);
+        self.holds.released.notify_waiters();
     }
 
     /// Waits until no commit is about to write this row: some of its other rows may be seen already.

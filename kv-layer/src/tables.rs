@@ -20,7 +20,7 @@ use node::metadata::decide::is_table;
 use node::metadata::image::{Image, Overrides, ResourceType, Topic};
 use node::metadata::topic_name::{TABLE_COMMITS_TOPIC, is_internal_topic};
 use node::{Node, Partition, TopicObserver};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use storage::journal::GroupId;
 use tokio::sync::{Notify, watch};
 use uuid::Uuid;
@@ -61,7 +61,7 @@ pub struct Tables {
     pub(crate) node: Arc<Node>,
     definer: Definer,
     memory: Arc<Memory>,
-    pub(crate) opened: Arc<Mutex<HashMap<GroupId, Opened>>>,
+    pub(crate) opened: Arc<RwLock<HashMap<GroupId, Opened>>>,
     failures: Arc<closed::Failures>,
     secret: Arc<OnceLock<[u8; SECRET_LEN]>>,
     /// Those over several partitions, from the first one on.
@@ -286,9 +286,16 @@ impl Tables {
     }
 
     fn open_tables(&self) -> Vec<Arc<Table>> {
-        let opened = self.opened.lock();
+        let opened = self.opened.read();
         let tables = opened.values().filter_map(|known| known.table.borrow().clone()?.ok());
         tables.filter(|table| table.serves()).collect()
+    }
+
+    /// Notifies its waiters if a batch that the partition's table has refused with [`consensus::AppendError::Held`] may pass now.
+    /// `None` if the table is not open.
+    pub fn releases(&self, partition: &Partition) -> Option<Arc<Notify>> {
+        let table = self.opened.read().get(&partition.id)?.table.borrow().clone()?.ok()?;
+        Some(table.holds.released.clone())
     }
 
     /// The wall clock, in milliseconds since 1970.
@@ -339,7 +346,7 @@ impl Tables {
     }
 
     pub(crate) fn open(&self, partition: &Arc<Partition>, image: &Image) -> Result<Opening> {
-        let mut opened = self.opened.lock();
+        let mut opened = self.opened.write();
         if let Some(known) = opened.get(&partition.id)
             && Arc::ptr_eq(&known.partition, partition)
             && known.serves()
@@ -445,7 +452,7 @@ impl TopicObserver for Tables {
     }
 
     fn removed(&self, topic: &str, _: Uuid) {
-        let mut opened = self.opened.lock();
+        let mut opened = self.opened.write();
         opened.retain(|_, known| known.stays(*known.partition.topic != *topic));
     }
 
@@ -458,7 +465,7 @@ impl TopicObserver for Tables {
             of_tables.for_each(|partition| _ = self.post_of(partition));
         }
         self.failures.retain(|topic| is_table(image, topic));
-        let mut opened = self.opened.lock();
+        let mut opened = self.opened.write();
         let mut to_build = Vec::new();
         opened.retain(|_, known| {
             let topic = &known.partition.topic;

@@ -189,7 +189,7 @@ impl Tables {
     }
 
     fn was_just_tried(&self, partition: &Partition) -> bool {
-        let opened = self.opened.lock();
+        let opened = self.opened.read();
         opened
             .get(&partition.id)
             .is_some_and(|known| known.begun.elapsed() < PAUSE)

@@ -55,7 +55,7 @@ impl Tables {
         let kept = std::mem::take(&mut *self.kept.lock());
         for partition in kept {
             // Nobody opens it meanwhile.
-            let opened = self.opened.lock();
+            let opened = self.opened.write();
             let open = self.open_commits.lock();
             partition.keep_uncleaned(open.looked_at_from(partition.id));
             match opened.get(&partition.id).map(|known| known.table.borrow().clone()) {

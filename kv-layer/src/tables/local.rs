@@ -150,6 +150,14 @@ impl Tables {
         };
         self.check_sure()?;
         let layout = Layout::of(&image, topic);
+        if let Some(tables) = self.all_serving(topic_id, layout.partitions) {
+            return Ok(Some(Local {
+                name: topic.into(),
+                layout,
+                topic_id,
+                tables,
+            }));
+        }
         let of_keys = match needed {
             Needed::All | Needed::Available => Vec::new(),
             Needed::Key(key) => partitions_of(&layout, [key]),
@@ -210,9 +218,24 @@ impl Tables {
         }
     }
 
+    /// The tables of all partitions of a topic, if each is open and serves. Every HTTP request comes here, so the broker-wide lock is
+    /// taken once, for reading, and not once for each partition.
+    fn all_serving(&self, topic_id: Uuid, partitions: i32) -> Option<Vec<Result<Arc<Table>>>> {
+        let (held, opened) = (self.node.topics(), self.opened.read());
+        let serving = |index| {
+            let partition = held.partition_by_id(topic_id, index)?;
+            let known = opened
+                .get(&partition.id)
+                .filter(|known| Arc::ptr_eq(&known.partition, &partition))?;
+            let table = known.table.borrow().clone()?.ok()?;
+            (table.serves() && table.is_open()).then_some(Ok(table))
+        };
+        (0..partitions).map(serving).collect()
+    }
+
     /// A partition that has failed to open is tried again only for a request that needs it.
     fn start_opening(&self, partition: &Arc<Partition>, image: &Image, is_needed: bool) -> Result<Opening> {
-        if let Some(known) = self.opened.lock().get(&partition.id)
+        if let Some(known) = self.opened.read().get(&partition.id)
             && Arc::ptr_eq(&known.partition, partition)
             && (!is_needed || known.serves())
         {

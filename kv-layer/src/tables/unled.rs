@@ -22,7 +22,7 @@ impl Tables {
                 continue;
             }
             self.open(partition, &image)?;
-            if let Some(known) = self.opened.lock().get(&partition.id) {
+            if let Some(known) = self.opened.read().get(&partition.id) {
                 known.needs_no_leader.notify_one();
             }
         }

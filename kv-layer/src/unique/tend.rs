@@ -41,7 +41,7 @@ impl Tables {
     pub(crate) fn tend_unique(&self) {
         let image = self.node.image().clone();
         let (mut tables, mut closed) = (Vec::new(), Vec::new());
-        let opened = self.opened.lock();
+        let opened = self.opened.read();
         // One that could not even be begun with, or was forgotten when others were opened.
         let is_closed = |partition: &Arc<Partition>| serves(partition) && !opened.contains_key(&partition.id);
         closed.extend(self.checking(&image).into_iter().filter(is_closed));
@@ -99,7 +99,7 @@ impl Tables {
         }
         self.tend_unique();
         let tables: Vec<_> = {
-            let opened = self.opened.lock();
+            let opened = self.opened.read();
             let of_topic = opened.values().filter(|known| *known.partition.topic == *topic);
             let tables = of_topic.filter_map(|known| known.table.borrow().clone()?.ok());
             // Elsewhere nothing comes of waiting.

@@ -21,7 +21,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
 use model::{Error, Result};
-use parking_lot::Mutex;
+use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 use storage::journal::GroupId;
 
@@ -59,14 +59,14 @@ pub(crate) enum Seen {
 /// What a table has of its node, to reach the other partitions.
 pub(super) struct Kin {
     own: Weak<Table>,
-    opened: Weak<Mutex<HashMap<GroupId, Opened>>>,
+    opened: Weak<RwLock<HashMap<GroupId, Opened>>>,
     worker: Arc<Worker>,
     batches: Batches,
 }
 
 impl Table {
     /// Tells it where the other tables of its node are.
-    pub(crate) fn meet(self: &Arc<Self>, opened: Weak<Mutex<HashMap<GroupId, Opened>>>, worker: Arc<Worker>) {
+    pub(crate) fn meet(self: &Arc<Self>, opened: Weak<RwLock<HashMap<GroupId, Opened>>>, worker: Arc<Worker>) {
         self.uniques.1.get_or_init(|| Kin {
             own: Arc::downgrade(self),
             opened,
@@ -105,7 +105,7 @@ impl Table {
 
     fn opening(&self, id: GroupId) -> Option<(Opening, Arc<node::Partition>)> {
         let opened = self.uniques.1.get()?.opened.upgrade()?;
-        let opened = opened.lock();
+        let opened = opened.read();
         let known = opened.get(&id)?;
         Some((known.table.clone(), known.partition.clone()))
     }

@@ -83,6 +83,7 @@ impl Table {
             if let Some(kin) = table.uniques.1.get() {
                 kin.batches.0.lock().insert(name, Asking { since_ms, answer });
             }
+            table.holds.released.notify_waiters();
         });
         let begun = match &self.post {
             Some(post) => post.spread().map(|spread| spread.network.spawn(ask)),
