@@ -9,6 +9,7 @@
 
 mod at_end;
 mod heavy;
+mod held;
 mod refusal;
 mod rows;
 mod transactional;
@@ -500,7 +501,7 @@ impl Work {
         };
         let appended = match append() {
             Err(AppendError::Held) if place == Place::Connection => return Err(Stop::TooHeavy(records.len())),
-            Err(AppendError::Held) => heavy::when_released(append),
+            Err(AppendError::Held) => held::when_released(&self.context, partition, append),
             appended => appended,
         };
         let appended = match appended {

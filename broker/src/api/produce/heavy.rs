@@ -7,11 +7,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::thread;
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use consensus::{Append, AppendError};
 use parking_lot::{Mutex, RwLock};
 use storage::compression::{Codec, CompressionError};
 use storage::record_batch::{
@@ -21,16 +18,12 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinError;
 
 use super::{Place, Stop};
+use crate::metrics::Sharded;
 
 /// Most bytes to which a batch decompresses on its connection's task.
 const INLINE_BYTES: usize = 1 << 20;
 /// Most bytes of records that are compressed anew there.
 const INLINE_RECOMPRESSED_BYTES: usize = 64 << 10;
-
-/// So long a batch waits for a transaction that writes the same rows; then its producer is told to try again.
-const HELD_FOR: Duration = Duration::from_secs(5);
-/// Between two looks.
-const HELD_PAUSE: Duration = Duration::from_millis(1);
 
 /// What the batches in the pool may take together, about.
 const POOL_BYTES: usize = 128 << 20;
@@ -86,18 +79,6 @@ pub(super) fn validate(
     }
 }
 
-/// Tries again until no transaction is about to write a row of the batch: some milliseconds, while its disk syncs. To be called
-/// in the pool, where a thread may wait.
-pub(super) fn when_released(mut append: impl FnMut() -> Result<Append, AppendError>) -> Result<Append, AppendError> {
-    let begun = Instant::now();
-    loop {
-        match append() {
-            Err(AppendError::Held) if begun.elapsed() < HELD_FOR => thread::sleep(HELD_PAUSE),
-            appended => return appended,
-        }
-    }
-}
-
 /// The same as [`weight`], of a batch that was checked.
 pub(super) fn weight_of(batch: &ProducedBatch, most: usize) -> usize {
     weight(
@@ -130,9 +111,8 @@ pub(in crate::api) struct HeavyBatches {
     /// Held by who appends in his turn, and beside the pool.
     beside: RwLock<()>,
     queued_bytes: AtomicUsize,
-    tails: Mutex<Tails>,
-    /// How many connections there are in it, so that others need not look.
-    connections: AtomicUsize,
+    /// By connection. Every Produce looks here, and the first batch of each transaction changes it.
+    tails: Sharded<Mutex<Tails>>,
 }
 
 #[derive(Debug, Default)]
@@ -159,8 +139,7 @@ impl Default for HeavyBatches {
             is_closed: AtomicBool::new(false),
             beside: RwLock::default(),
             queued_bytes: AtomicUsize::new(0),
-            tails: Mutex::default(),
-            connections: AtomicUsize::new(0),
+            tails: Sharded::per_key(Mutex::default),
         }
     }
 }
@@ -169,7 +148,7 @@ impl HeavyBatches {
     /// Whether requests of this connection are in the pool, or wait for it.
     pub(super) fn is_busy(&self, connection: u64) -> bool {
         // Only the connection's own task adds to its requests, so it does not miss one of them here.
-        self.connections.load(Ordering::Acquire) > 0 && self.tails.lock().last.contains_key(&connection)
+        self.queued_bytes.load(Ordering::Acquire) > 0 && self.tails.of(connection).lock().last.contains_key(&connection)
     }
 
     /// Whether a batch has to wait for others, however light it is.
@@ -288,7 +267,7 @@ impl HeavyBatches {
     }
 
     fn queue(&self, connection: u64, done: oneshot::Receiver<()>) -> (Option<oneshot::Receiver<()>>, u64) {
-        let mut tails = self.tails.lock();
+        let mut tails = self.tails.of(connection).lock();
         tails.next += 1;
         let number = tails.next;
         let tail = Tail {
@@ -299,17 +278,15 @@ impl HeavyBatches {
             .last
             .insert(connection, tail)
             .and_then(|mut tail| tail.done.take());
-        self.connections.store(tails.last.len(), Ordering::Release);
         (before, number)
     }
 
     fn leave(&self, connection: u64, number: u64, bytes: usize) {
-        self.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
-        let mut tails = self.tails.lock();
+        self.queued_bytes.fetch_sub(bytes, Ordering::Release);
+        let mut tails = self.tails.of(connection).lock();
         if tails.last.get(&connection).is_some_and(|tail| tail.number == number) {
             tails.last.remove(&connection);
         }
-        self.connections.store(tails.last.len(), Ordering::Release);
     }
 }
 
