@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::RwLock;
 use storage::journal::GroupId;
+use tokio::sync::Notify;
 use uuid::Uuid;
 
 use super::frame::Led;
@@ -27,6 +28,7 @@ pub struct KnownLeader {
 pub struct Leaders {
     known: RwLock<BTreeMap<GroupId, KnownLeader>>,
     elections: AtomicU64,
+    reported: Notify,
 }
 
 impl Leaders {
@@ -53,6 +55,13 @@ impl Leaders {
                 self.elections.fetch_add(1, Ordering::Relaxed);
             }
         }
+        drop(known);
+        self.reported.notify_waiters();
+    }
+
+    /// Resolves when a node next reports what it leads. Call it before reading the leaders, so that no report is missed.
+    pub fn next_report(&self) -> impl Future<Output = ()> + Send + '_ {
+        self.reported.notified()
     }
 
     /// How often a partition that had had a leader has elected one, as far as this node has heard.
