@@ -158,8 +158,13 @@ fn is_elsewhere(node: &Node, id: GroupId) -> bool {
 
 /// Waits until another node has said that it leads a partition.
 async fn led(node: &Node, id: GroupId) {
-    while node.peers().leaders().of(id).is_none() {
-        tokio::time::sleep(Duration::from_millis(5)).await;
+    let leaders = node.peers().leaders();
+    loop {
+        let reported = leaders.next_report();
+        if leaders.of(id).is_some() {
+            return;
+        }
+        reported.await;
     }
 }
 

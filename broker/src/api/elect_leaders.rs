@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, timeout_at};
 
 use super::answer_budget::check_names;
 use super::{Context, answer, view};
@@ -20,8 +20,6 @@ use crate::controller::describe::{Election, Elections, elect_leaders};
 const ERROR_CODE_FROM: i16 = 1;
 /// A leader is asked again after this time: it may have changed, or the hand-over failed.
 const ASKED_EACH: Duration = Duration::from_millis(500);
-/// Between two looks at who leads.
-const LOOK: Duration = Duration::from_millis(20);
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: ElectLeadersRequest = match request.decode() {
@@ -53,6 +51,7 @@ async fn hand_over(context: &Context, mut wanted: Vec<Election>, until: Instant)
     let leaders = context.node.peers().leaders();
     let mut ask_at = Instant::now();
     loop {
+        let reported = leaders.next_report();
         wanted.retain(|it| leaders.of(it.group).is_none_or(|leader| leader.node_id != it.preferred));
         let now = Instant::now();
         if wanted.is_empty() || now >= until {
@@ -64,7 +63,7 @@ async fn hand_over(context: &Context, mut wanted: Vec<Election>, until: Instant)
                 context.node.ask_hand_over(election.group, election.preferred);
             }
         }
-        sleep(LOOK).await;
+        _ = timeout_at(until.min(ask_at), reported).await;
     }
 }
 
