@@ -12,8 +12,10 @@ use crate::dirs::tend::DirThreads;
 
 /// Threads that sync: while one waits for the disk, the other takes what came meanwhile.
 const FLUSHERS: usize = 2;
-/// Threads that follow: while one opens the partitions of new topics, the other serves groups.
-const FOLLOWERS: usize = 2;
+/// The fewest threads that follow: while one opens the partitions of new topics, the other serves groups.
+const MIN_FOLLOWERS: usize = 2;
+/// The most: they share one queue.
+const MAX_FOLLOWERS: usize = 16;
 /// Between two looks whether Raft's clock is to tick.
 const LOOK: Duration = Duration::from_millis(20);
 
@@ -56,7 +58,7 @@ impl NodeThreads {
             let (node, thread) = (node.clone(), Builder::new().name("weir-ring".to_owned()));
             threads.flushers.push(thread.spawn(move || node.flusher().run_ring())?);
         }
-        for number in 0..FOLLOWERS {
+        for number in 0..follower_count(node) {
             let (node, thread) = (node.clone(), Builder::new().name(format!("weir-follow-{number}")));
             threads.followers.push(thread.spawn(move || node.errands().run())?);
         }
@@ -88,6 +90,14 @@ impl Drop for NodeThreads {
         self.node.errands().stop();
         self.followers.drain(..).for_each(join);
     }
+}
+
+/// These threads complete the coordinators' writes and apply records to tables. In a cluster they also append what leaders send, which is
+/// about a sixth of the CPU time of small produce requests.
+fn follower_count(node: &Node) -> usize {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let cores_each = if node.meta().place.is_some() { 4 } else { 8 };
+    (cores / cores_each).clamp(MIN_FOLLOWERS, MAX_FOLLOWERS)
 }
 
 fn join(thread: JoinHandle<()>) {
