@@ -16,22 +16,27 @@ mod hold;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::task::{Context, Poll, Waker};
 
 use parking_lot::Mutex;
 
 use super::limits::FRAME_STEP;
-use crate::metrics::{Collector, Kind, TextWriter};
+use crate::metrics::{Collector, Kind, Sharded, TextWriter};
 
 pub use hold::Held;
+
+/// The smallest shard of the pool for Produce requests.
+const MIN_SHARD_BYTES: usize = 512 << 10;
 
 /// The budget, by what it is for.
 #[derive(Debug)]
 pub struct Budget {
     /// Small frames of which a part has arrived: an eighth.
     pub(super) arriving: Arc<Pool>,
-    /// Small Produce requests that wait for their answers: an eighth.
-    pub(super) produce: Arc<Pool>,
+    /// Small Produce requests that wait for their answers: an eighth, divided among the threads. If its shard is full, a request
+    /// takes from `large`.
+    pub(super) produce: Sharded<Arc<Pool>>,
     /// Large frames, until they are answered: the rest.
     pub(super) large: Arc<Pool>,
 }
@@ -43,17 +48,17 @@ impl Budget {
         let large = total - 2 * part;
         Arc::new(Self {
             arriving: Pool::new(part, part / 2),
-            produce: Pool::new(part, part),
+            produce: Sharded::per_thread_up_to(part / MIN_SHARD_BYTES, |shards| {
+                Pool::new(part / shards, part / shards)
+            }),
             large: Pool::new(large, large / 2),
         })
     }
 
     /// Bytes taken at the moment.
     pub fn in_use(&self) -> usize {
-        [&self.arriving, &self.produce, &self.large]
-            .map(|pool| pool.in_use())
-            .into_iter()
-            .sum()
+        let pools = self.produce.iter().chain([&self.arriving, &self.large]);
+        pools.map(|pool| pool.in_use()).sum()
     }
 }
 
@@ -66,11 +71,14 @@ impl Collector for Budget {
 
 /// A part of the budget.
 #[derive(Debug)]
+#[repr(align(128))]
 pub(super) struct Pool {
     total: usize,
     /// Of one address, at most. As much as the total where addresses are not told apart.
     share: usize,
     state: Mutex<State>,
+    /// Set if the pool [is low](Pool::is_low), so that a read from a socket usually takes no lock. Written under `state`.
+    may_be_low: AtomicBool,
 }
 
 /// Turns are taken at bytes and at the overdraft apart.
@@ -116,6 +124,7 @@ impl Pool {
             total,
             share,
             state: Mutex::default(),
+            may_be_low: AtomicBool::new(false),
         })
     }
 
@@ -145,8 +154,14 @@ impl Pool {
 
     /// Whether little is left, so that nothing is to be read ahead.
     pub(super) fn is_low(&self) -> bool {
-        let state = self.state.lock();
-        !state.waiters.is_empty() || state.used > self.total - self.total / 4
+        self.may_be_low.load(Relaxed) && self.note_level(&self.state.lock())
+    }
+
+    /// Call it after bytes are taken or a waiter is added. Returns whether the pool is low.
+    fn note_level(&self, state: &State) -> bool {
+        let is_low = !state.waiters.is_empty() || state.used > self.total - self.total / 4;
+        self.may_be_low.store(is_low, Relaxed);
+        is_low
     }
 
     fn has_shares(&self) -> bool {
@@ -312,6 +327,7 @@ impl Charge {
         if self.shares {
             *state.of_address.entry(self.address).or_default() += bytes;
         }
+        self.pool.note_level(&state);
         self.bytes += bytes;
         true
     }
@@ -330,6 +346,7 @@ impl Charge {
             waker: None,
             granted: None,
         });
+        pool.note_level(&state);
         pool.grant(&mut state);
         if let Some(grant) = state.waiters.pop_back_if(|waiter| waiter.granted.is_some()) {
             self.receive(grant.granted?);
@@ -371,6 +388,7 @@ impl Charge {
             state.overdrawn = false;
         }
         (self.bytes, self.shares, self.overdrawn) = (len, shares, false);
+        self.pool.note_level(&state);
         self.pool.grant(&mut state);
     }
 }

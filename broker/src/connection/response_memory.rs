@@ -23,6 +23,11 @@ use crate::metrics::{Collector, Kind, TextWriter};
 /// How often it is looked whether there is memory for a large answer again: nobody tells.
 pub(super) const POLL: Duration = Duration::from_millis(20);
 
+/// A share is counted in whole steps, so that small answers write no shared cache line. A step is this part of the limit, and at most
+/// [`MAX_STEP`] bytes.
+const STEPS: u64 = 1 << 16;
+const MAX_STEP: u64 = 1024;
+
 /// The sum of all connections.
 #[derive(Debug)]
 pub struct ResponseMemory {
@@ -73,9 +78,7 @@ impl Collector for ResponseMemory {
 /// One connection's part; given back when it is dropped.
 #[derive(Debug)]
 pub(crate) struct ResponseShare {
-    all: Arc<ResponseMemory>,
-    address: IpAddr,
-    of_address: Arc<OfAddress>,
+    room: Room,
     bytes: u64,
 }
 
@@ -88,21 +91,24 @@ impl ResponseShare {
             })
         };
         let of_address = all.addresses.lock().entry(address).or_insert_with(new).clone();
-        Self {
+        Room(Arc::new(Handles {
             all,
             address,
             of_address,
-            bytes: 0,
-        }
+        }))
+        .new_share()
     }
 
     /// The connection now holds so many bytes.
     pub(crate) fn set(&mut self, bytes: u64) {
-        for sum in [&self.all.bytes, &self.of_address.bytes] {
-            if bytes > self.bytes {
-                sum.fetch_add(bytes - self.bytes, Relaxed);
-            } else if bytes < self.bytes {
-                sum.fetch_sub(self.bytes - bytes, Relaxed);
+        let Handles { all, of_address, .. } = &*self.room.0;
+        let step = (all.limit / STEPS).clamp(1, MAX_STEP);
+        let [before, now] = [self.bytes, bytes].map(|bytes| bytes - bytes % step);
+        for sum in [&all.bytes, &of_address.bytes] {
+            if now > before {
+                sum.fetch_add(now - before, Relaxed);
+            } else if now < before {
+                sum.fetch_sub(before - now, Relaxed);
             }
         }
         self.bytes = bytes;
@@ -110,21 +116,23 @@ impl ResponseShare {
 
     /// Whether this connection has to send something before it gets more.
     pub(super) fn must_drain(&self) -> bool {
-        self.bytes > 0 && self.all.is_full()
+        self.bytes > 0 && self.room.0.all.is_full()
     }
 
     /// What its address has left for an answer that may be large.
     pub(crate) fn room(&self) -> Room {
-        Room {
-            all: self.all.clone(),
-            of_address: self.of_address.clone(),
-        }
+        self.room.clone()
     }
 }
 
 impl Drop for ResponseShare {
     fn drop(&mut self) {
         self.set(0);
+    }
+}
+
+impl Drop for Handles {
+    fn drop(&mut self) {
         let mut addresses = self.all.addresses.lock();
         // The map's own, and ours: no other connection of the address is left, and none comes while we hold the lock.
         if Arc::strong_count(&self.of_address) == 2 {
@@ -133,17 +141,30 @@ impl Drop for ResponseShare {
     }
 }
 
-/// What an address has left for an answer that may be large. A connection drops it before its [`ResponseShare`].
+/// What an address has left for an answer that may be large.
+#[derive(Debug, Clone)]
+pub(crate) struct Room(Arc<Handles>);
+
+/// One for each connection, so that its requests change no shared reference count.
 #[derive(Debug)]
-pub(crate) struct Room {
+struct Handles {
     all: Arc<ResponseMemory>,
+    address: IpAddr,
     of_address: Arc<OfAddress>,
 }
 
 impl Room {
+    /// A further share of the same connection.
+    pub(crate) fn new_share(&self) -> ResponseShare {
+        ResponseShare {
+            room: self.clone(),
+            bytes: 0,
+        }
+    }
+
     /// Whether the address need not send something first.
     pub(super) fn is_there(&self) -> bool {
-        !self.all.is_full() || self.of_address.bytes.load(Relaxed) == 0
+        !self.0.all.is_full() || self.0.of_address.bytes.load(Relaxed) == 0
     }
 
     /// Waits until there is.
@@ -155,10 +176,10 @@ impl Room {
 
     /// Builds a large answer on a thread of its own, when there is room for it and its turn has come.
     pub(super) async fn build(self, build: Build) -> Outcome {
-        let of_address = self.of_address.turn.clone().acquire_owned().await;
+        let of_address = self.0.of_address.turn.clone().acquire_owned().await;
         let turn = loop {
             self.free().await;
-            let turn = self.all.turn.clone().acquire_owned().await;
+            let turn = self.0.all.turn.clone().acquire_owned().await;
             if self.is_there() {
                 break turn;
             }
@@ -221,5 +242,20 @@ mod tests {
         assert!(beside.room().is_there());
         drop((beside, good));
         assert!(all.addresses.lock().is_empty());
+    }
+
+    #[test]
+    fn a_share_is_counted_in_whole_steps_and_keeps_its_address() {
+        let all = ResponseMemory::new(64 << 20);
+        let mut share = ResponseShare::new(all.clone(), IpAddr::from([127, 0, 0, 1]))
+            .room()
+            .new_share();
+        for (bytes, counted) in [(1_023, 0), (1_024, 1_024), (5_000, 4_096), (100, 0), (3_000, 2_048)] {
+            share.set(bytes);
+            assert_eq!(all.bytes.load(Relaxed), counted);
+        }
+        assert_eq!(all.addresses.lock().len(), 1);
+        drop(share);
+        assert_eq!((all.bytes.load(Relaxed), all.addresses.lock().len()), (0, 0));
     }
 }

@@ -128,3 +128,34 @@ fn addresses_take_turns() {
     assert_eq!(pool.in_use(), 0);
     assert!(pool.state.lock().last_turn.is_empty());
 }
+
+#[test]
+fn a_pool_is_low_after_each_way_of_taking_from_it() {
+    let pool = Pool::new(100, 100);
+    let ways: [fn(&mut Charge); 3] = [
+        |charge| assert!(charge.try_take(80)),
+        |charge| assert!(charge.wait(Some(80)).is_none()),
+        |charge| charge.settle(80, false),
+    ];
+    for take in ways {
+        let mut charge = Charge::new(&pool, HERE);
+        take(&mut charge);
+        assert!(pool.is_low());
+        drop(charge);
+        assert!(!pool.is_low());
+    }
+}
+
+#[test]
+fn the_shards_for_produce_requests_share_an_eighth_of_the_budget() {
+    for (total, is_sharded) in [(1 << 20, false), (64 << 20, true)] {
+        let budget = super::Budget::new(total);
+        let shards = budget.produce.iter().count();
+        assert_eq!(shards > 1, is_sharded);
+        let mut charges: Vec<_> = budget.produce.iter().map(|pool| Charge::new(pool, HERE)).collect();
+        for charge in &mut charges {
+            assert!(charge.try_take(total / 8 / shards) && !charge.try_take(1));
+        }
+        assert_eq!(budget.in_use(), total / 8 / shards * shards);
+    }
+}

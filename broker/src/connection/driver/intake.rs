@@ -157,7 +157,7 @@ impl<S: Service> Connection<S> {
             self.charge = None;
             return true;
         }
-        let pool = &budget.produce;
+        let pool = budget.produce.local();
         if self
             .charge
             .as_ref()
