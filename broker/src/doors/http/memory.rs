@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use tokio::time::Instant;
 use super::answer::Refusal;
 use crate::connection::budget::Held;
 use crate::connection::handover::{HandedOver, SharedMemory};
-use crate::connection::response_memory::ResponseShare;
+use crate::connection::response_memory::{self, ResponseShare};
 
 /// Bytes of a body that are not counted.
 const SMALL: usize = 64 << 10;
@@ -38,7 +39,9 @@ impl Sent for Body {}
 #[derive(Clone)]
 pub(super) struct Client {
     address: IpAddr,
-    memory: SharedMemory,
+    /// Each request clones the client, which must not change the reference counts inside.
+    memory: Arc<SharedMemory>,
+    answers: response_memory::Room,
     /// Whether the server stops.
     ending: watch::Receiver<bool>,
     /// For each piece of a body; and for the whole, with a second more for each 256 KiB that it may have.
@@ -52,7 +55,8 @@ impl Client {
         Client {
             ending,
             address: stream.address,
-            memory: stream.memory.clone(),
+            memory: Arc::new(stream.memory.clone()),
+            answers: ResponseShare::new(stream.memory.answers.clone(), stream.address).room(),
             body_timeout: stream.limits.frame_timeout,
             is_counted: false,
         }
@@ -131,14 +135,13 @@ impl Client {
 
     /// Waits until there is room for an answer that may be large.
     pub(super) async fn room(&self) -> Room {
-        let share = ResponseShare::new(self.memory.answers.clone(), self.address);
-        share.room().free().await;
-        Room(share)
+        self.answers.free().await;
+        self.room_at_once()
     }
 
     /// Room for a piece that is in memory already. To wait would be for ever where the pieces behind it take the room.
     pub(super) fn room_at_once(&self) -> Room {
-        Room(ResponseShare::new(self.memory.answers.clone(), self.address))
+        Room(self.answers.new_share())
     }
 }
 
