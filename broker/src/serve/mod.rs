@@ -60,8 +60,6 @@ const STOP_LIMIT: Duration = Duration::from_millis(9_500);
 const HANDED_OVER_WITHIN: Duration = Duration::from_secs(2);
 /// How much of a stop's time requests in flight may take. The rest is for the logs.
 const REQUESTS_LIMIT: Duration = Duration::from_secs(6);
-/// Threads for all that is not a connection: accepting, timers, housekeeping, the admin listener.
-const BACKGROUND_THREADS: usize = 2;
 
 /// Runs the broker until it is told to stop.
 pub fn run(args: &ServeArgs) -> Result<(), ServeError> {
@@ -96,7 +94,7 @@ pub fn run(args: &ServeArgs) -> Result<(), ServeError> {
     process::refuse_huge_pages();
     let workers = process::start_workers()?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(BACKGROUND_THREADS)
+        .worker_threads(process::background_threads())
         .enable_all()
         .thread_name("weir")
         .build()

@@ -13,6 +13,13 @@ pub(super) fn start_workers() -> Result<Workers, ServeError> {
     Workers::start(count.max(MIN_WORKERS)).map_err(ServeError::Threads)
 }
 
+/// The number of threads for all that is not a connection: accepting, timers, housekeeping, the admin listener, and the markers of
+/// transactions, which take about a sixth of a small transaction's CPU time.
+pub(super) fn background_threads() -> usize {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    (cores / 4).clamp(2, 16)
+}
+
 /// Ends the process after this time, whatever it is doing then.
 pub(super) fn end_within(limit: Duration) {
     let end = move || {
