@@ -6,11 +6,11 @@
 //! than [`PATIENCE`] another begins. Where passes are so fast that the threads' switches cost more (tmpfs, a disk whose
 //! cache outlives a power cut), who waits for one of a few does it himself.
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use crate::partition::Partition;
 
@@ -52,6 +52,10 @@ pub(crate) enum Urgency {
 pub(crate) struct FlushQueue {
     state: Mutex<State<Arc<Partition>>>,
     filled: Condvar,
+    /// Copies of [`State::is_awaited`] and [`State::is_fast`], written under the lock. Every request asks for both, and usually
+    /// learns that there is nothing to do.
+    is_awaited: AtomicBool,
+    is_fast: AtomicBool,
     /// Those of all directories, where there are several.
     all: OnceLock<Vec<Weak<FlushQueue>>>,
 }
@@ -83,8 +87,7 @@ impl FlushQueue {
             other => other,
         };
         let wakes = state.push(partition.clone(), urgency, Instant::now());
-        drop(state);
-        self.wake_if(wakes);
+        self.unlock(state, wakes);
     }
 
     /// As [`FlushQueue::push`], at the end of a pass: who did that looks into the queue next, and wakes nobody before.
@@ -93,6 +96,7 @@ impl FlushQueue {
             let mut state = self.state.lock();
             state.add(partition.clone(), Instant::now());
             state.is_awaited |= partition.is_awaited();
+            self.unlock(state, false);
         }
     }
 
@@ -101,8 +105,7 @@ impl FlushQueue {
     pub(crate) fn look_after(&self) {
         let mut state = self.state.lock();
         let wakes = state.is_left_alone(Instant::now()) && state.wake();
-        drop(state);
-        self.wake_if(wakes);
+        self.unlock(state, wakes);
     }
 
     /// Somebody waits for what is queued, if anything is.
@@ -114,10 +117,12 @@ impl FlushQueue {
     }
 
     fn hurry_own(&self) {
+        if self.is_awaited.load(Ordering::SeqCst) {
+            return;
+        }
         let mut state = self.state.lock();
-        let wakes = !state.queued.is_empty() && state.await_it();
-        drop(state);
-        self.wake_if(wakes);
+        let wakes = state.hurry();
+        self.unlock(state, wakes);
     }
 
     /// Asks for a pass because the journal wants one, though no partition may.
@@ -125,13 +130,15 @@ impl FlushQueue {
         let mut state = self.state.lock();
         state.journal = true;
         let wakes = state.await_it();
-        drop(state);
-        self.wake_if(wakes);
+        self.unlock(state, wakes);
     }
 
     /// What is queued; `None` if nothing is.
     pub(crate) fn take(&self) -> Option<Vec<Arc<Partition>>> {
-        self.state.lock().drain()
+        let mut state = self.state.lock();
+        let partitions = state.drain();
+        self.unlock(state, false);
+        partitions
     }
 
     /// What is queued, waiting until something is and its time has come; `None` once the queue is stopped and empty. Say
@@ -140,7 +147,10 @@ impl FlushQueue {
         let mut state = self.state.lock();
         loop {
             match state.turn(Instant::now()) {
-                Turn::Pass(partitions) => return Some(partitions),
+                Turn::Pass(partitions) => {
+                    self.unlock(state, false);
+                    return Some(partitions);
+                }
                 Turn::End => return None,
                 Turn::Sleep => self.filled.wait(&mut state),
                 Turn::Watch(until) => {
@@ -155,25 +165,31 @@ impl FlushQueue {
     /// there are many, and where there is more to do than to sync one partition. Say when it is
     /// flushed ([`FlushQueue::done`]).
     pub(crate) fn take_if_fast(&self) -> Option<Vec<Arc<Partition>>> {
+        if !self.is_fast.load(Ordering::Relaxed) || self.is_awaited.load(Ordering::Relaxed) {
+            return None;
+        }
         let mut state = self.state.lock();
         let now = Instant::now();
         if !state.is_for_waiter(now) {
             return None;
         }
-        state.begin(now)
+        let partitions = state.begin(now);
+        self.unlock(state, false);
+        partitions
     }
 
     /// A pass that [`FlushQueue::wait`] gave is over, whose thread waits again next.
     pub(crate) fn done(&self, has_synced: bool) {
-        self.state.lock().done(has_synced, Instant::now());
+        let mut state = self.state.lock();
+        state.done(has_synced, Instant::now());
+        self.unlock(state, false);
     }
 
     /// A pass that [`FlushQueue::take_if_fast`] gave is over, after which nobody looks into the queue.
     pub(crate) fn done_here(&self, has_synced: bool) {
         let mut state = self.state.lock();
         let wakes = state.done_here(has_synced, Instant::now());
-        drop(state);
-        self.wake_if(wakes);
+        self.unlock(state, wakes);
     }
 
     /// Lets the flusher threads end once all is flushed.
@@ -182,7 +198,14 @@ impl FlushQueue {
         self.filled.notify_all();
     }
 
-    fn wake_if(&self, wakes: bool) {
+    /// Ends every change of the state.
+    fn unlock(&self, state: MutexGuard<'_, State<Arc<Partition>>>, wakes: bool) {
+        for (copy, value) in [(&self.is_awaited, state.is_awaited), (&self.is_fast, state.is_fast())] {
+            if copy.load(Ordering::Relaxed) != value {
+                copy.store(value, Ordering::SeqCst);
+            }
+        }
+        drop(state);
         if wakes {
             self.filled.notify_one();
         }
@@ -241,6 +264,11 @@ impl<T> State<T> {
         self.due.get_or_insert(now + LINGER);
     }
 
+    /// As [`State::await_it`], if something is queued and nobody waits for it yet.
+    fn hurry(&mut self) -> bool {
+        !self.is_awaited && !self.queued.is_empty() && self.await_it()
+    }
+
     /// Somebody waits for what is queued. Whether a thread has to be woken for it: not where one looks again before a pass
     /// that is under way has taken too long.
     fn await_it(&mut self) -> bool {
@@ -294,7 +322,11 @@ impl<T> State<T> {
     fn is_for_waiter(&self, now: Instant) -> bool {
         let is_quiet = self.under_way == 0 && self.ended.is_none_or(|ended| ended + IDLE <= now);
         let is_alone = self.queued.len() == 1 && !self.is_awaited && !self.journal;
-        is_quiet && is_alone && self.fast_passes >= FAST_PASSES && !self.stopped
+        is_quiet && is_alone && self.is_fast() && !self.stopped
+    }
+
+    fn is_fast(&self) -> bool {
+        self.fast_passes >= FAST_PASSES
     }
 
     /// Takes what is queued for a pass that begins now.

@@ -234,7 +234,7 @@ impl Model {
             return;
         }
         self.awaited.get_or_insert(self.now);
-        if self.state.await_it() {
+        if self.state.hurry() {
             self.wake(first);
         }
     }
