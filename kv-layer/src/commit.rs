@@ -7,6 +7,7 @@
 mod condition;
 mod ended;
 mod gate;
+mod queue;
 mod skip;
 
 use std::future::Future;
@@ -24,8 +25,9 @@ use crate::ends::{EXPIRED, EXPIRES};
 use crate::sought::Searches;
 use crate::table::unavailable;
 use crate::{Once, Table};
-use gate::fitting;
-pub(crate) use gate::{Put, Queue};
+pub(crate) use gate::Put;
+use gate::{Queued, fitting};
+pub(crate) use queue::{Batching, Queue};
 pub use skip::skip_reused_offsets;
 
 /// The longest key.
@@ -182,8 +184,14 @@ impl Table {
             let rest = writes.split_off(fitting(writes.iter().map(Write::size)));
             loop {
                 let ids = ids.iter().skip(decided.len()).take(writes.len()).copied().collect();
-                let cleared = self.clear(&writes).await.map_err(Put::Aside);
-                match cleared.and_then(|cleared| self.submit_with(writes.clone(), None, ids, cleared)) {
+                let submitted = match self.clear(&writes).await {
+                    Ok(cleared) => {
+                        let queued = Queued::new(self, writes.clone(), None).with(ids, cleared);
+                        self.submit_batched(queued, Batching::Shared).await
+                    }
+                    Err(error) => Err(Put::Aside(error)),
+                };
+                match submitted {
                     Ok(more) => break decided.extend(more),
                     Err(put) => {
                         let waited = match self.wait_out(put).await {
@@ -215,7 +223,7 @@ impl Table {
                 limit: MOST_BYTES_TOGETHER as u64,
             });
         }
-        self.decide_in_turn(rests_on.into(), writes).await
+        self.decide_in_turn(rests_on.into(), writes, Batching::Immediate).await
     }
 
     /// The same for writes of which one can follow another of the same row. They rest on the rows as they were before the first.
@@ -223,13 +231,15 @@ impl Table {
         self: &Arc<Self>,
         rests_on: RestsOn,
         writes: Vec<Write>,
+        batching: Batching,
     ) -> Result<Vec<Decided>> {
         self.can_check(&writes).await?;
         self.recall(&rests_on.ids).await?;
         loop {
             self.look_ahead(&rests_on.searches).await?;
             let cleared = self.clear(&writes).await?;
-            match self.submit_with(writes.clone(), Some(rests_on.clone()), rests_on.ids.clone(), cleared) {
+            let queued = Queued::new(self, writes.clone(), Some(rests_on.clone())).with(rests_on.ids.clone(), cleared);
+            match self.submit_batched(queued, batching).await {
                 Ok(decided) => return Ok(decided),
                 Err(put) => self.wait_out(put).await?,
             }

@@ -1,6 +1,5 @@
 //! Under a table's gate: writes are checked in their order, in memory alone, and all that may be written become one batch.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -22,6 +21,9 @@ use crate::unique::{Encoded, Taken};
 use crate::window::{Before, Pending};
 use crate::{Once, Table};
 
+/// More writes than this make an efficient batch by themselves.
+const MAX_WAITING_WRITES: usize = 16;
+
 /// Why a write was not decided on.
 #[derive(Debug, Clone)]
 pub(crate) enum Put {
@@ -38,10 +40,6 @@ pub(crate) enum Put {
     Changed(Error),
     Aside(Error),
 }
-
-/// Writes that wait for the gate: whoever gets there first takes all.
-#[derive(Default)]
-pub(crate) struct Queue(Mutex<VecDeque<Arc<Queued>>>);
 
 /// Writes that are decided on in one go, each for itself unless it is said otherwise.
 pub(super) struct Queued {
@@ -63,6 +61,28 @@ impl Queued {
             together,
             decided: Mutex::new(None),
         }
+    }
+
+    /// Adds the id of each write, if they have any, and what the other partitions have said of their unique values.
+    pub(super) fn with(mut self, ids: Vec<Once>, cleared: Option<Arc<Cleared>>) -> Self {
+        (self.ids, self.unique.cleared) = (ids, cleared);
+        self
+    }
+
+    /// Bytes of its records, at most.
+    pub(super) fn size(&self) -> usize {
+        self.writes.iter().map(Write::size).sum()
+    }
+
+    /// Whether it gains from a shared batch and loses nothing by waiting for one. A write that depends on the row that it changes does
+    /// not wait: of several such writes to a hot row, all but one would be refused.
+    pub(super) fn may_wait(&self) -> bool {
+        let reads = self.together.as_ref().map_or(&[][..], |rests_on| &rests_on.reads);
+        let is_blind =
+            |write: &Write| write.only_if == OnlyIf::Always && reads.iter().all(|(key, _)| *key != write.key);
+        (1..=MAX_WAITING_WRITES).contains(&self.writes.len())
+            && self.unique.cleared.is_none()
+            && self.writes.iter().all(is_blind)
     }
 
     /// Of all rows that it is about.
@@ -143,54 +163,6 @@ impl Entering<'_> {
 }
 
 impl Table {
-    pub(super) fn submit(&self, writes: Vec<Write>, together: Option<RestsOn>) -> Result<Vec<Decided>, Put> {
-        let ids = together.as_ref().map(|rests_on| rests_on.ids.clone());
-        self.submit_with(writes, together, ids.unwrap_or_default(), None)
-    }
-
-    /// The same with the id of each write, if they have any, and what the other partitions have said of their unique values.
-    pub(super) fn submit_with(
-        &self,
-        writes: Vec<Write>,
-        together: Option<RestsOn>,
-        ids: Vec<Once>,
-        cleared: Option<Arc<Cleared>>,
-    ) -> Result<Vec<Decided>, Put> {
-        let mut queued = Queued::new(self, writes, together);
-        (queued.ids, queued.unique.cleared) = (ids, cleared);
-        let queued = Arc::new(queued);
-        self.queue.0.lock().push_back(queued.clone());
-        let _gate = self.gate.lock();
-        if self.is_retired() {
-            // Each is told so when he gets here, and nobody is to wait for his unique values.
-            self.queue.0.lock().clear();
-            let reason = format!(
-                "{} has become another table just now, or none: try again",
-                self.partition
-            );
-            return Err(Put::Aside(Error::Unavailable(reason)));
-        }
-        loop {
-            // Whoever had the gate before may have taken it along.
-            if let Some(decided) = queued.take_decided() {
-                return decided;
-            }
-            let batch = self.next_batch();
-            if batch.is_empty() {
-                let reason = "a write that was under way with this one has failed".to_owned();
-                return Err(Put::Aside(Error::Unavailable(reason)));
-            }
-            self.decide_all(&batch);
-        }
-    }
-
-    fn next_batch(&self) -> Vec<Arc<Queued>> {
-        let mut queue = self.queue.0.lock();
-        let sizes = queue.iter().map(|queued| queued.writes.iter().map(Write::size).sum());
-        let count = fitting(sizes).min(queue.len());
-        queue.drain(..count).collect()
-    }
-
     /// Checks writes in their order, and appends those that may be. Only under the gate.
     pub(super) fn decide_all(&self, queued: &[Arc<Queued>]) {
         let prepared = self.take_office_to_check().and_then(|led| {

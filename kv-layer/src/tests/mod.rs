@@ -6,6 +6,7 @@
 //! `WEIR_SEEDS=10000` runs more seeds, `WEIR_SEED=7` one, with its events printed.
 
 mod across;
+mod batching;
 mod by_schema;
 mod cluster;
 mod diary;

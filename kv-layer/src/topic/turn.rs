@@ -18,7 +18,7 @@ use storage::planted::{Bug, is_planted};
 use super::write::taken;
 use super::{Moment, Topic};
 use crate::across::Part;
-use crate::commit::{Decided, MOST_BYTES_TOGETHER, MOST_TOGETHER};
+use crate::commit::{Batching, Decided, MOST_BYTES_TOGETHER, MOST_TOGETHER};
 use crate::spread::{Blob, Share, Transaction, Written};
 use crate::tables::{Local, Needed, has_leader, partitions_of};
 use crate::{OnlyIf, Outcome, Row, Table, Tables, Values, Write};
@@ -66,6 +66,7 @@ pub struct Turn {
     /// The partition that its rows lie in.
     partition: Option<i32>,
     is_wide: bool,
+    batching: Batching,
     /// The rows that it sees, where they lie in several partitions of a cluster.
     moment: Option<Moment>,
     /// Only a leader knows which rows can be read, for transactions may hold some.
@@ -185,6 +186,7 @@ impl Topic {
             of_node: self.tables.clone(),
             partition: None,
             is_wide: false,
+            batching: Batching::Immediate,
             moment: None,
             needs_leader: false,
             sees_all,
@@ -238,6 +240,12 @@ impl Turn {
     pub fn wide(mut self) -> Self {
         self.is_wide = true;
         self
+    }
+
+    /// Lets [`Turn::decide`] yield once, so that the turn shares a batch with other tasks of its thread. Do not use it for a retry:
+    /// the rows that the turn has read are more likely to change meanwhile.
+    pub fn share_batch(&mut self) {
+        self.batching = Batching::Shared;
     }
 
     /// The row of a key, for who is only told of it.
@@ -418,7 +426,7 @@ impl Turn {
             }
         }
         if self.is_wide {
-            return self.decide_all().await;
+            return Box::pin(self.decide_all()).await;
         }
         let table = self.table(self.partition.unwrap_or_default())?.clone();
         let rests_on = match is_planted(Bug::TurnRestsOnNothing) {
@@ -431,7 +439,9 @@ impl Turn {
             true => self.writes.iter().map(|write| write.key.clone()).collect(),
             false => Vec::new(),
         };
-        let mut decided = table.decide_in_turn(rests_on.into(), self.writes).await?;
+        let mut decided = table
+            .decide_in_turn(rests_on.into(), self.writes, self.batching)
+            .await?;
         if decided.iter().any(|one| matches!(one.outcome, Outcome::Refused(_))) {
             return Ok(None);
         }
