@@ -16,6 +16,7 @@ mod run;
 mod serve;
 mod session;
 mod sweep;
+mod timer;
 mod turn;
 mod typed;
 mod waiting;

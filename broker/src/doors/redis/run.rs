@@ -4,6 +4,7 @@
 //! What follows each other is one turn: it is done as if nobody else did anything meanwhile. If somebody did, it is taken again.
 
 use std::ops::Range;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -23,6 +24,7 @@ use super::route::PAUSE;
 use super::rows::{Halt, told};
 use super::session::{Queue, Session};
 use super::talk::Client;
+use super::timer::Timer;
 use super::waiting::Waiting;
 use super::watched::{State, Watched};
 use super::{Inner, number, others, whole};
@@ -59,6 +61,7 @@ pub(super) struct Runner {
     /// Who has logged in last, and what they have used: for a table that is made.
     pub(super) visitor: Option<Visitor>,
     pub(super) toll: Arc<Toll>,
+    pub(super) timer: Timer,
 }
 
 /// The answers to a turn.
@@ -103,6 +106,7 @@ impl Runner {
             waiting: None,
             published: Published::default(),
             swept: String::new(),
+            timer: Timer::new(TIME_ALLOWED),
         }
     }
 
@@ -132,14 +136,14 @@ impl Runner {
         }
     }
 
-    /// Answers some commands; how many.
+    /// Answers some commands; how many. The rarer futures are boxed, because this one is copied for every command.
     async fn go_on(&mut self, commands: &Commands, first: usize, out: &mut Replies) -> usize {
         let words = commands.get(first);
         if self.others.is_some() {
             if let [name, key] = words
                 && name == others::OFFSET
             {
-                self.tell_offset(key, out).await;
+                Box::pin(self.tell_offset(key, out)).await;
                 return 1;
             }
             if self.is_of_nodes(words, out) {
@@ -170,7 +174,7 @@ impl Runner {
                 return 1;
             }
             (Does::Rows(_), None) if self.others.is_some() => {
-                return self.turn_in_cluster(commands, first, out).await;
+                return Box::pin(self.turn_in_cluster(commands, first, out)).await;
             }
             (Does::Rows(_) | Does::Talk(_), None) => {
                 return self.turn(&Asked::Commands(commands, first), usize::MAX, out).await;
@@ -187,12 +191,12 @@ impl Runner {
                 if self.session.quits {
                     return 1;
                 }
-                if self.others.is_some() && self.whole_in_cluster(words, out).await {
+                if self.others.is_some() && Box::pin(self.whole_in_cluster(words, out)).await {
                     return 1;
                 }
-                whole::run(kind, words, &self.session.topic, out).await
+                Box::pin(whole::run(kind, words, &self.session.topic, out)).await
             }
-            (Does::Flow(flow), _) => self.flow(flow, words, out).await,
+            (Does::Flow(flow), _) => Box::pin(self.flow(flow, words, out)).await,
         };
         if done.is_err() && !matches!(command.does, Does::Flow(_)) {
             self.spoil();
@@ -256,7 +260,7 @@ impl Runner {
     pub(super) async fn settle(&mut self, out: &mut Replies) {
         // The last one's wait is that of all.
         while let Some(part) = self.settling.pop() {
-            if let Err(error) = in_time(part.settling.done()).await {
+            if let Err(error) = self.timer.limit(pin!(part.settling.done())).await {
                 let told = match error {
                     // Another leader has overruled it: it says that it was not done.
                     Error::Elsewhere(_) => told(&error),

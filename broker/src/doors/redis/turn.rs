@@ -1,5 +1,6 @@
 //! One turn: commands are put into it, and it is taken again until nobody else has changed what they have seen.
 
+use std::pin::pin;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -47,14 +48,15 @@ impl Runner {
                 };
                 Ok((led, topic.turn(sees_all, may_wait).await?))
             };
-            let (led, turn) = match in_time(beginning).await {
+            let beginning = self.timer.limit(pin!(beginning)).await;
+            let (led, turn) = match beginning {
                 Ok((led, turn)) if is_wide => (led, turn.wide()),
                 Ok(begun) => begun,
                 Err(Error::Elsewhere(_)) => break (0, None),
                 Err(Error::Timeout) => break (1, Some(LOADING.to_owned())),
                 Err(error) => break (1, Some(told(&error))),
             };
-            let (turn, (done, pause, effects)) = self.fill(turn, asked, most, out).await;
+            let (mut turn, (done, pause, effects)) = self.fill(turn, asked, most, out).await;
             self.saw_all |= sees_all && done > 0;
             if let Some(led) = led.filter(|_| done > 0 && turn.has_told()) {
                 self.led.get_or_insert_default().add(led);
@@ -75,7 +77,7 @@ impl Runner {
                     Some(TurnPause::Cold) => told(&Error::Timeout),
                     Some(TurnPause::Refused(Error::Elsewhere(_))) => break (0, None),
                     Some(TurnPause::Refused(error)) => told(&error),
-                    Some(TurnPause::NoTopic) => match self.make().await {
+                    Some(TurnPause::NoTopic) => match Box::pin(self.make()).await {
                         Ok(()) => continue,
                         Err(refusal) => refusal,
                     },
@@ -92,7 +94,11 @@ impl Runner {
                 self.announce(effects, begin);
                 break (done, None);
             }
-            match in_time(turn.decide()).await {
+            if begun.is_none() {
+                turn.share_batch();
+            }
+            let decided = self.timer.limit(pin!(turn.decide())).await;
+            match decided {
                 Ok(Some(settling)) => {
                     self.announce(effects, begin);
                     self.settling.push(Part {
