@@ -19,6 +19,17 @@ const LOG_TARGET: &str = "broker::coordinator::append";
 /// The offset of a batch's first record, and its end.
 type Appended = Result<(i64, BatchEnd), ResponseError>;
 
+/// When an append is flushed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Flush {
+    /// At once.
+    Now,
+    /// When the flusher decides to.
+    Soon,
+    /// With the node's next flush, or by its next housekeeping.
+    Deferred,
+}
+
 /// Where a coordinator appends.
 pub(super) struct Appender<'a> {
     pub(super) node: &'a Node,
@@ -29,9 +40,9 @@ pub(super) struct Appender<'a> {
 
 impl Appender<'_> {
     /// Appends the records as one batch.
-    pub(super) fn records(&self, records: &[(Bytes, Option<Bytes>)], is_urgent: bool) -> Appended {
+    pub(super) fn records(&self, records: &[(Bytes, Option<Bytes>)], flush: Flush) -> Appended {
         let batch = self.build(BatchBuilder::new(Codec::None), records)?;
-        self.append(&batch, is_urgent)
+        self.append(&batch, flush)
     }
 
     /// The same in a producer's transaction. They have no sequence: the producer does not number them.
@@ -39,7 +50,7 @@ impl Appender<'_> {
         let builder = BatchBuilder::new(Codec::None).producer(producer.id, producer.epoch, -1);
         let mut batch = self.build(builder.transactional(), records)?;
         batch.admitted = producer.admitted;
-        self.append(&batch, true)
+        self.append(&batch, Flush::Now)
     }
 
     /// Appends the end of a transaction.
@@ -48,7 +59,7 @@ impl Appender<'_> {
         if bumps_epoch {
             batch.admitted = Admitted::InLaterEpoch;
         }
-        self.append(&batch, true)
+        self.append(&batch, Flush::Now)
     }
 
     fn build(
@@ -83,13 +94,17 @@ impl Appender<'_> {
         Ok(ProducedBatch::new(header, bytes))
     }
 
-    fn append(&self, batch: &ProducedBatch, is_urgent: bool) -> Appended {
+    fn append(&self, batch: &ProducedBatch, flush: Flush) -> Appended {
         if self.partition.lacks_replicas() {
             return Err(ResponseError::NotEnoughReplicas);
         }
-        let appended = self.node.append_in_lead(self.partition, batch, self.led);
+        // In a replicated partition a late record would be lost in most leader changes, and its work repeated.
+        let appended = match flush == Flush::Deferred && !self.partition.has_company() {
+            true => self.node.append_past_gate(self.partition, batch, self.led),
+            false => self.node.append_in_lead(self.partition, batch, self.led),
+        };
         let end = appended.map_err(|error| self.refused(&error))?.end();
-        if is_urgent {
+        if flush == Flush::Now {
             // It hurries the flush as it goes.
             drop(Commit::new(self.partition.clone(), end));
         }

@@ -9,7 +9,7 @@ use kafka_protocol::ResponseError;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
-use super::append::Appender;
+use super::append::{Appender, Flush};
 use super::checkpoint::Written;
 use super::load::Loading;
 use super::shards::Kind;
@@ -409,8 +409,12 @@ impl<M: Machine> Coordinator<M> {
                 None => break,
                 Some(Effect::Respond { token, response }) => state.respond(token, response),
                 Some(Effect::Append { id, records }) => {
-                    let is_urgent = shard.is_urgent(id);
-                    self.append(&mut state, id, |appender| appender.records(&records, is_urgent));
+                    let flush = match (shard.is_urgent(id), shard.is_deferrable(id)) {
+                        (true, _) => Flush::Now,
+                        (false, false) => Flush::Soon,
+                        (false, true) => Flush::Deferred,
+                    };
+                    self.append(&mut state, id, |appender| appender.records(&records, flush));
                 }
                 Some(Effect::AppendInTransaction { id, records, producer }) => {
                     self.append(&mut state, id, |appender| appender.in_transaction(&records, producer));

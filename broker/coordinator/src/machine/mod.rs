@@ -120,6 +120,11 @@ pub trait Machine: Send + 'static {
     /// Whether the flush of an append is to begin at once. Others wait some milliseconds for company.
     fn is_urgent(&self, id: AppendId) -> bool;
 
+    /// Whether nothing waits for an append and a load repairs its loss, so that it needs no flush of its own.
+    fn is_deferrable(&self, _id: AppendId) -> bool {
+        false
+    }
+
     /// How much it holds, in the unit of the limit that the node has for its kind.
     fn weight(&self) -> usize;
 

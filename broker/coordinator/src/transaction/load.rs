@@ -58,6 +58,11 @@ impl Machine for Shard {
         matches!(self.runtime.appends.get(&id), Some(Some(_)))
     }
 
+    /// A Complete record: see the invariants of the [module](super).
+    fn is_deferrable(&self, id: AppendId) -> bool {
+        matches!(self.runtime.appends.get(&id), Some(None))
+    }
+
     fn weight(&self) -> usize {
         self.bytes
     }

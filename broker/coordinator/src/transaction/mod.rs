@@ -12,6 +12,7 @@
 //! - A partition is in the committed record before it takes a batch of the transaction: so whoever decides knows it.
 //! - An id has one change under way. What is asked meanwhile waits for it, in its order, where Kafka has the client ask again.
 //! - Nobody waits for a Complete record: the next record of the id lies behind it, and if it is lost the markers are written again.
+//!   The sync that opens the next transaction covers it, so those repeated markers cannot end a later transaction.
 //! - Every token gets exactly one reply.
 //!
 //! `state` is what is known of an id, and `record` how it is stored. `decide` says what a request makes of it; `shard` carries that

@@ -124,10 +124,13 @@ impl Scene {
         }
     }
 
-    async fn completed(&self) {
+    fn status(&self) -> Result<Status, ResponseError> {
         let coordinator = self.0.context.coordinators.transactions.find(ID).unwrap();
-        let status = || coordinator.read(|shard| shard.get(ID).unwrap().status);
-        while !matches!(status(), Ok(Status::CompleteCommit | Status::CompleteAbort)) {
+        coordinator.read(|shard| shard.get(ID).unwrap().status)
+    }
+
+    async fn completed(&self) {
+        while !matches!(self.status(), Ok(Status::CompleteCommit | Status::CompleteAbort)) {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     }
@@ -190,6 +193,34 @@ async fn the_next_transaction_may_overtake_the_markers_of_the_last() {
     };
     assert_eq!(tokio::join!(produced, markers).0, (0, 2));
     assert_eq!(scene.visible(), (2, 3));
+}
+
+/// The Complete record gets no sync of its own. If a power cut takes it, the markers are written again.
+#[tokio::test]
+async fn a_lost_complete_record_repeats_the_markers_but_never_ends_the_next_transaction() {
+    let mut scene = Scene::on(SimulatedDisk::new(1), &[]).await;
+    scene.0.create_topic(TOPIC, 1, &[]).await;
+    let first = scene.init(ID).await.unwrap();
+    scene.produce(12, first, 0).await;
+    let second = scene.end(first, true).await;
+    scene.0.stop_flusher();
+    scene.let_markers_go();
+    while scene.status() != Ok(Status::CompleteCommit) {
+        scene.0.context.node.flusher().pass();
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    let scene = scene.after_power_cut().await;
+    assert_eq!((scene.status(), scene.visible()), (Ok(Status::PrepareCommit), (2, 2)));
+    scene.let_markers_go();
+    scene.completed().await;
+    // The sync that opens this transaction covers the Complete record.
+    let (code, offset) = scene.produce(12, second, 0).await;
+    assert_eq!(code, 0);
+    let scene = scene.after_power_cut().await;
+    assert_eq!(
+        (scene.status(), scene.visible()),
+        (Ok(Status::Ongoing), (offset, offset + 1))
+    );
 }
 
 #[tokio::test]
