@@ -198,10 +198,11 @@ async fn the_next_transaction_may_overtake_the_markers_of_the_last() {
 /// The Complete record gets no sync of its own. If a power cut takes it, the markers are written again.
 #[tokio::test]
 async fn a_lost_complete_record_repeats_the_markers_but_never_ends_the_next_transaction() {
-    let mut scene = Scene::on(SimulatedDisk::new(1), &[]).await;
-    scene.0.create_topic(TOPIC, 1, &[]).await;
+    let scene = Scene::new(&[], &[]).await;
     let first = scene.init(ID).await.unwrap();
     scene.produce(12, first, 0).await;
+    // The restart holds the markers back, so that the test decides which flushes run.
+    let mut scene = scene.after_power_cut().await;
     let second = scene.end(first, true).await;
     scene.0.stop_flusher();
     scene.let_markers_go();
