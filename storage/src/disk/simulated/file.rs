@@ -102,7 +102,7 @@ impl DiskFile for SimulatedFile {
     }
 
     fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
-        let bytes: Vec<u8> = parts.iter().flat_map(|part| part.iter().copied()).collect();
+        let bytes = Vec::from_iter(parts.iter().map(|part| &**part)).concat();
         let operation = Operation::Write {
             position,
             len: bytes.len(),
