@@ -282,6 +282,36 @@ pub enum Defect {
     RingSkippedAtReopen,
     /// A corrupt frame of the write-ahead ring is taken for a torn write.
     RingCorruptionTakenForTornWrite,
+    /// A torn write at the end of the write-ahead ring is taken for corruption.
+    RingTornWriteTakenForCorruption,
+    /// The checksums of the write-ahead ring's frames are not verified.
+    RingChecksumIgnored,
+    /// Frames of the write-ahead ring that were freed, in this lap or an earlier one, are read back.
+    RingFreedFramesRead,
+    /// Recovery gives a partition the batches of another topic: one that was deleted.
+    RingReplayIgnoresTopicId,
+    /// Recovery appends batches from below the log's end: ones that were deleted, compacted, moved or replaced by an install.
+    RingReplayIgnoresLogEnd,
+    /// A log is set aside without the batches that only the write-ahead ring has.
+    RingSkippedForStray,
+    /// A start after a power cut, or from a volume snapshot, goes on without a write-ahead ring that is missing or corrupt.
+    RingLossIgnored,
+    /// The write-ahead ring is written in plain text on an encrypted disk.
+    RingNotEncrypted,
+    /// Encrypting or decrypting a directory leaves its write-ahead ring as it is.
+    RingNotConverted,
+    /// Offline tools do not see the write-ahead rings.
+    RingIgnoredByTools,
+    /// A repair gives out offsets again that only the write-ahead ring knows of.
+    RingOffsetsReusedByRepair,
+    /// The metadata uses the write-ahead ring, where `weir cluster recover` does not look.
+    RingTakesMetadata,
+    /// The format of a directory with a write-ahead ring does not keep older releases out.
+    RingFormatNotRaised,
+    /// A write-ahead ring that is not needed any more stays, and keeps older releases out after an orderly stop.
+    RingNeverRemoved,
+    /// The file of a write-ahead ring is removed while `weir.meta` still lists it.
+    RingRemovedBeforeUnlisted,
 }
 
 #[cfg(feature = "planted-bugs")]

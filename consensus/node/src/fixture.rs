@@ -1,5 +1,6 @@
 //! A node in memory for this crate's tests: a simulated disk, and a flusher on a thread of its own.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use consensus::Durability;
@@ -7,6 +8,7 @@ use storage::compaction::CompactionConfig;
 use storage::compression::Codec;
 use storage::disk::simulated::SimulatedDisk;
 use storage::log::LogConfig;
+use storage::planted::Defect;
 use storage::record_batch::{BatchBuilder, BatchHeader, ProduceRules, ProducedBatch};
 use uuid::Uuid;
 
@@ -176,6 +178,15 @@ fn settings(log: LogConfig) -> PartitionSettings {
         catch_up: crate::CatchUpRules::BY_ENTRIES,
         followers_serve: false,
     }
+}
+
+/// Runs a scenario that returns whether all is well: without the defect it is, and with it the scenario says no, or panics.
+pub(crate) fn catches(defect: Defect, scenario: impl Fn() -> bool) {
+    assert!(scenario());
+    Defect::plant(Some(defect));
+    let is_well = catch_unwind(AssertUnwindSafe(scenario)).unwrap_or(false);
+    Defect::plant(None);
+    assert!(!is_well, "{defect:?} is not caught");
 }
 
 /// A batch of one record without a key.

@@ -29,6 +29,7 @@ use super::walk::{HeaderWalk, Step};
 use crate::disk::{read_exact_at, read_file, write_all_at};
 use crate::journal::{Anchor, CleanedSegment, GroupState, Record};
 use crate::leader_epochs::LeaderEpochs;
+use crate::planted::Defect;
 use crate::record_batch::without_records;
 use crate::ring::RingBatches;
 use records::{LastEntry, records, records_anew};
@@ -88,7 +89,9 @@ pub fn plan_with(
         return Ok(lost_beginning(&segments, group, end));
     };
     let mut given = given::read(files, &segments, group, end)?;
-    given.next_offset = given.next_offset.max(ring.end_offset().unwrap_or(0));
+    if !Defect::RingOffsetsReusedByRepair.is_planted() {
+        given.next_offset = given.next_offset.max(ring.end_offset().unwrap_or(0));
+    }
     let (from, cut) = cut_cleaned(files, group, end)?;
     if let Some(damage) = found.filter(|damage| damage.offset <= from.offset) {
         reason.clone_from(&damage.reason);

@@ -13,7 +13,15 @@ use crate::record_batch::{BatchHeader, verify_crc};
 
 /// The batches that rings have of one partition, by Raft index and term.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct RingBatches(BTreeMap<(u64, u64), (BatchHeader, Vec<u8>)>);
+pub struct RingBatches(BTreeMap<(u64, u64), StoredBatch>);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct StoredBatch {
+    /// Its first byte in the ring's file.
+    position: u64,
+    header: BatchHeader,
+    bytes: Vec<u8>,
+}
 
 impl RingBatches {
     /// The batch that is this Raft entry.
@@ -22,18 +30,18 @@ impl RingBatches {
             true => self.0.range((index, 0)..(index + 1, 0)).next().map(|(_, batch)| batch),
             false => self.0.get(&(index, term)),
         };
-        found.map(|(header, bytes)| (header, &bytes[..]))
+        found.map(|it| (&it.header, &it.bytes[..]))
     }
 
-    /// All of them with their Raft indexes, in that order.
-    pub fn iter(&self) -> impl Iterator<Item = (u64, &BatchHeader, &[u8])> {
+    /// All of them in Raft's order: the index, the position in the ring's file, and the batch.
+    pub fn iter(&self) -> impl Iterator<Item = (u64, u64, &BatchHeader, &[u8])> {
         let batches = self.0.iter();
-        batches.map(|((index, _), (header, bytes))| (*index, header, &bytes[..]))
+        batches.map(|((index, _), it)| (*index, it.position, &it.header, &it.bytes[..]))
     }
 
     /// The offset behind the last of their records; `None` if there are none.
     pub fn end_offset(&self) -> Option<i64> {
-        self.0.values().map(|(header, _)| header.next_offset()).max()
+        self.0.values().map(|it| it.header.next_offset()).max()
     }
 
     /// How far they continue a log that ends at `offset`, without a gap.
@@ -45,7 +53,7 @@ impl RingBatches {
                 end
             }
         };
-        self.0.values().map(|(header, _)| header).fold(offset, next)
+        self.0.values().map(|it| &it.header).fold(offset, next)
     }
 
     /// Adds those of another ring.
@@ -54,7 +62,7 @@ impl RingBatches {
     }
 
     /// An entry is copied from the segment without a lock. If the log was truncated meanwhile, the copy may go on with other bytes.
-    fn add(&mut self, entry: EntryHeader, mut bytes: &[u8]) {
+    fn add(&mut self, entry: EntryHeader, mut position: u64, mut bytes: &[u8]) {
         for index in entry.first_index..u64::MAX {
             let Ok(header) = BatchHeader::parse(bytes) else { return };
             let Some((batch, rest)) = bytes.split_at_checked(header.size()) else {
@@ -63,7 +71,13 @@ impl RingBatches {
             if u64::try_from(header.leader_epoch) != Ok(entry.term) || verify_crc(batch, &header).is_err() {
                 return;
             }
-            self.0.insert((index, entry.term), (header, batch.to_vec()));
+            let stored = StoredBatch {
+                position,
+                header,
+                bytes: batch.to_vec(),
+            };
+            self.0.insert((index, entry.term), stored);
+            position += batch.len() as u64;
             bytes = rest;
         }
     }
@@ -86,19 +100,23 @@ impl RingContents {
         let mut frames: Vec<_> = frames(&file, name).collect();
         let tail = frames.iter().map(|frame| frame.at.tail).max().unwrap_or(0);
         let size = frames.first().map(|frame| frame.at.ring_size);
-        frames.retain(|frame| frame.at.previous >= tail);
+        frames.retain(|frame| frame.at.previous >= tail || Defect::RingFreedFramesRead.is_planted());
         frames.sort_by_key(|frame| frame.at.start);
         let mut contents = RingContents {
             batches: BTreeMap::new(),
             corrupt_at: match size {
+                // It was emptied to make room, after its replay.
+                None if name.is_salvaged && file.is_empty() => None,
                 None => Some(0),
                 Some(size) if size != file.len() as u64 => Some(size.min(file.len() as u64)),
                 Some(size) => first_gap(&frames, tail).map(|position| position % size),
             },
         };
         for frame in &frames {
-            for (entry, batches) in frame::entries(&frame.plain_entries(disk, name.id)?) {
-                contents.batches.entry(entry.group).or_default().add(entry, batches);
+            let place = frame.at.start % frame.at.ring_size;
+            for (entry, position, batches) in frame::entries(&frame.plain_entries(disk, name.id)?) {
+                let of_group = contents.batches.entry(entry.group).or_default();
+                of_group.add(entry, place + position, batches);
             }
         }
         Ok(contents)
@@ -109,6 +127,9 @@ impl RingContents {
 #[cfg(feature = "encryption")]
 pub(crate) fn recode(from: &dyn Disk, to: &dyn Disk, dir: &Path, name: RingName) -> io::Result<Vec<u8>> {
     let file = read_whole(&*from.open(&name.path(dir))?, name.is_salvaged)?;
+    if Defect::RingNotConverted.is_planted() {
+        return Ok(file);
+    }
     let cipher = to.stream_cipher(None, name.id.as_bytes())?;
     let mut recoded = vec![0; file.len()];
     for frame in frames(&file, name) {
@@ -130,7 +151,11 @@ fn frames(file: &[u8], name: RingName) -> impl Iterator<Item = StoredFrame<'_>> 
 
 /// The first position from `tail` on that has no frame, although a later frame says that it was durable.
 fn first_gap(frames: &[StoredFrame<'_>], tail: u64) -> Option<u64> {
-    let durable = frames.iter().map(|frame| frame.at.durable).max()?;
+    let vouches_for = |frame: &StoredFrame<'_>| match Defect::RingTornWriteTakenForCorruption.is_planted() {
+        true => frame.at.previous,
+        false => frame.at.durable,
+    };
+    let durable = frames.iter().map(vouches_for).max()?;
     let mut end = tail;
     for frame in frames {
         if frame.at.previous == end {

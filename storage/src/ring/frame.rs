@@ -9,6 +9,7 @@ use uuid::Uuid;
 use super::space::Reservation;
 use crate::disk::{Disk, StreamCipher};
 use crate::journal::GroupId;
+use crate::planted::Defect;
 
 /// Frames begin and end at multiples of this, in the file and in memory. It is a multiple of every usual sector size.
 pub const BLOCK: usize = 4096;
@@ -86,6 +87,7 @@ impl<'a> Frame<'a> {
         blocks[end..].fill(0);
         // The length has to reach the last block, even if an entry could not be read: it tells where the next frame begins.
         let end = end.max(blocks.len() - BLOCK + 1);
+        let cipher = cipher.filter(|_| !Defect::RingNotEncrypted.is_planted());
         if let Some(cipher) = cipher {
             cipher.apply(at.start, &mut blocks[HEADER_LEN..end])?;
         }
@@ -118,7 +120,8 @@ impl<'a> StoredFrame<'a> {
         let checked = file.get(place + UNCHECKED_LEN..place + HEADER_LEN + len)?;
         let [start, previous, tail, durable, ring_size] = [(); 5].map(|()| header.get_u64());
         let is_ordered = tail <= durable && durable <= previous && previous <= start;
-        if !is_ordered || start.checked_rem(ring_size) != Some(place as u64) || crc32c(checked) != crc {
+        let is_intact = || crc32c(checked) == crc || Defect::RingChecksumIgnored.is_planted();
+        if !is_ordered || start.checked_rem(ring_size) != Some(place as u64) || !is_intact() {
             return None;
         }
         Some(StoredFrame {
@@ -147,8 +150,9 @@ impl<'a> StoredFrame<'a> {
     }
 }
 
-/// The entries of a frame, each with its batches.
-pub(super) fn entries(mut bytes: &[u8]) -> impl Iterator<Item = (EntryHeader, &[u8])> {
+/// The entries of a frame, each with the byte of the frame at which its batches begin, and the batches.
+pub(super) fn entries(mut bytes: &[u8]) -> impl Iterator<Item = (EntryHeader, u64, &[u8])> {
+    let frame_len = HEADER_LEN + bytes.len();
     std::iter::from_fn(move || {
         let (mut fields, rest) = bytes.split_at_checked(ENTRY_HEADER_LEN)?;
         let header = EntryHeader {
@@ -159,8 +163,9 @@ pub(super) fn entries(mut bytes: &[u8]) -> impl Iterator<Item = (EntryHeader, &[
             first_index: fields.get_u64(),
             term: fields.get_u64(),
         };
+        let position = (frame_len - rest.len()) as u64;
         let (batches, rest) = rest.split_at_checked(fields.get_u32() as usize)?;
         bytes = rest;
-        (!batches.is_empty()).then_some((header, batches))
+        (!batches.is_empty()).then_some((header, position, batches))
     })
 }

@@ -73,6 +73,17 @@ fn read(disk: &dyn Disk, ring: &Ring) -> (Vec<u64>, Option<u64>) {
     (batches.map(|(index, ..)| index).collect(), contents.corrupt_at)
 }
 
+/// Runs a test, and shows that it fails with each of these defects.
+fn catches(defects: &[Defect], test: fn()) {
+    test();
+    #[cfg(feature = "planted-bugs")]
+    for &defect in defects {
+        Defect::plant(Some(defect));
+        assert!(std::panic::catch_unwind(test).is_err(), "{defect:?} is not caught");
+    }
+    _ = defects;
+}
+
 /// Frames of any size are reserved, written in any order and freed, until the power is cut in the middle of a write.
 fn run_until_power_cut(seed: u64) -> Result<(), String> {
     let (disk, mut random) = (new_disk(seed), StdRng::seed_from_u64(seed));
@@ -112,41 +123,40 @@ fn run_until_power_cut(seed: u64) -> Result<(), String> {
 
 #[test]
 fn a_power_cut_loses_no_durable_frame_and_is_not_taken_for_corruption() {
-    assert_eq!((0..2_000).try_for_each(run_until_power_cut), Ok(()));
-}
-
-#[cfg(feature = "planted-bugs")]
-#[test]
-fn reusing_blocks_before_the_tail_is_durable_is_caught() {
-    Defect::plant(Some(Defect::RingReusedBeforeTailIsDurable));
-    assert!((0..2_000).try_for_each(run_until_power_cut).is_err());
+    let defects = [
+        Defect::RingReusedBeforeTailIsDurable,
+        Defect::RingTornWriteTakenForCorruption,
+    ];
+    catches(&defects, || {
+        assert_eq!((0..2_000).try_for_each(run_until_power_cut), Ok(()))
+    });
 }
 
 #[test]
 fn a_corrupt_frame_is_reported_only_if_it_is_needed_and_known_to_be_durable() {
-    let flipped = |frame: u64, freed: u64| {
-        let disk = new_disk(1);
-        let ring = create(&disk, 8);
-        (1..=3).for_each(|index| append(&ring, index, b"value"));
-        ring.free_below(if freed == 0 { 0 } else { (1 + freed) * BLOCK as u64 })
-            .unwrap();
-        disk.flip_bit(&ring.name().path(DIR.as_ref()), (1 + frame) * BLOCK as u64 + 100, 3)
-            .unwrap();
-        read(&disk, &ring)
-    };
-    assert_eq!(flipped(1, 0), (vec![1, 3], Some(2 * BLOCK as u64)));
-    assert_eq!(
-        flipped(2, 0),
-        (vec![1, 2], None),
-        "nothing says that the last one was durable"
+    catches(
+        &[Defect::RingCorruptionTakenForTornWrite, Defect::RingChecksumIgnored],
+        || {
+            let flipped = |frame: u64, freed: u64| {
+                let disk = new_disk(1);
+                let ring = create(&disk, 8);
+                (1..=3).for_each(|index| append(&ring, index, b"value"));
+                ring.free_below(if freed == 0 { 0 } else { (1 + freed) * BLOCK as u64 })
+                    .unwrap();
+                disk.flip_bit(&ring.name().path(DIR.as_ref()), (1 + frame) * BLOCK as u64 + 100, 3)
+                    .unwrap();
+                read(&disk, &ring)
+            };
+            assert_eq!(flipped(1, 0), (vec![1, 3], Some(2 * BLOCK as u64)));
+            assert_eq!(
+                flipped(2, 0),
+                (vec![1, 2], None),
+                "nothing says that the last one was durable"
+            );
+            assert_eq!(flipped(2, 1), (vec![2], Some(3 * BLOCK as u64)));
+            assert_eq!(flipped(1, 2), (vec![3], None));
+        },
     );
-    assert_eq!(flipped(2, 1), (vec![2], Some(3 * BLOCK as u64)));
-    assert_eq!(flipped(1, 2), (vec![3], None));
-    #[cfg(feature = "planted-bugs")]
-    {
-        Defect::plant(Some(Defect::RingCorruptionTakenForTornWrite));
-        assert_eq!(flipped(1, 0).1, None);
-    }
 }
 
 #[test]
@@ -170,14 +180,35 @@ fn a_truncated_or_zeroed_file_is_corrupt() {
 }
 
 #[test]
-fn a_full_ring_refuses_frames_until_it_is_freed() {
+fn a_batch_is_read_with_its_position_in_the_file() {
     let disk = new_disk(1);
     let ring = create(&disk, 8);
     (1..=6).for_each(|index| append(&ring, index, b"value"));
-    assert_eq!(ring.reserve(1), None);
     ring.free_below(ring.head()).unwrap();
-    append(&ring, 8, b"value");
-    assert_eq!(read(&disk, &ring), (vec![8], None));
+    let batches = [batch(b"first", TERM), batch(b"second", TERM)].concat();
+    for index in [7, 9] {
+        write(&ring, ring.reserve(1_000).unwrap(), index, &batches).unwrap();
+    }
+    let file = disk.look_at_device(&ring.name().path(DIR.as_ref())).unwrap();
+    let contents = RingContents::read(&disk, DIR.as_ref(), ring.name()).unwrap();
+    let positions = contents.batches[&GROUP].iter().map(|(_, position, _, bytes)| {
+        assert!(file[position as usize..].starts_with(bytes));
+        position as usize / BLOCK
+    });
+    assert_eq!(Vec::from_iter(positions), [0, 0, 1, 1]);
+}
+
+#[test]
+fn a_full_ring_refuses_frames_until_it_is_freed() {
+    catches(&[Defect::RingFreedFramesRead], || {
+        let disk = new_disk(1);
+        let ring = create(&disk, 8);
+        (1..=6).for_each(|index| append(&ring, index, b"value"));
+        assert_eq!(ring.reserve(1), None);
+        ring.free_below(ring.head()).unwrap();
+        append(&ring, 8, b"value");
+        assert_eq!(read(&disk, &ring), (vec![8], None));
+    });
 }
 
 #[test]
@@ -250,35 +281,37 @@ fn only_names_of_rings_are_parsed() {
 fn a_ring_is_encrypted_and_follows_its_directory_when_that_is_converted() {
     use crate::disk::encrypted::{Conversion, EncryptedDisk, Entropy, KEY_LEN, MasterKey};
 
-    let (disk, masters) = (new_disk(1), [MasterKey::new(&[1; KEY_LEN])]);
-    let below: Arc<dyn Disk> = Arc::new(disk.clone());
-    let open = || EncryptedDisk::open(below.clone(), DIR.as_ref(), &masters, Entropy::of_a_seed(1)).unwrap();
-    let ring = create(&open(), 8);
-    (1..=2).for_each(|index| append(&ring, index, SECRET));
-    let stored = || disk.look_at_device(&ring.name().path(DIR.as_ref())).unwrap();
-    let is_plain = || stored().windows(SECRET.len()).any(|bytes| bytes == SECRET);
-    assert!(!is_plain());
-    assert_ne!(
-        stored()[2 * BLOCK + 120..2 * BLOCK + 200],
-        stored()[BLOCK + 120..BLOCK + 200],
-        "equal batches look alike"
-    );
-    assert_eq!(read(&open(), &ring), (vec![1, 2], None));
-    RingContents::read(&disk, DIR.as_ref(), ring.name()).unwrap_err();
+    catches(&[Defect::RingNotEncrypted, Defect::RingNotConverted], || {
+        let (disk, masters) = (new_disk(1), [MasterKey::new(&[1; KEY_LEN])]);
+        let below: Arc<dyn Disk> = Arc::new(disk.clone());
+        let open = || EncryptedDisk::open(below.clone(), DIR.as_ref(), &masters, Entropy::of_a_seed(1)).unwrap();
+        let ring = create(&open(), 8);
+        (1..=2).for_each(|index| append(&ring, index, SECRET));
+        let stored = || disk.look_at_device(&ring.name().path(DIR.as_ref())).unwrap();
+        let is_plain = || stored().windows(SECRET.len()).any(|bytes| bytes == SECRET);
+        assert!(!is_plain());
+        assert_ne!(
+            stored()[2 * BLOCK + 120..2 * BLOCK + 200],
+            stored()[BLOCK + 120..BLOCK + 200],
+            "equal batches look alike"
+        );
+        assert_eq!(read(&open(), &ring), (vec![1, 2], None));
+        RingContents::read(&disk, DIR.as_ref(), ring.name()).unwrap_err();
 
-    let conversion = |is_marked| Conversion {
-        disk: below.clone(),
-        dir: DIR.as_ref(),
-        further: &[],
-        masters: &masters,
-        entropy: Entropy::of_a_seed(2),
-        is_marked,
-        mark: &|_| Ok(()),
-    };
-    conversion(true).decrypt().unwrap();
-    assert!(is_plain());
-    assert_eq!(read(&disk, &ring), (vec![1, 2], None));
-    conversion(false).encrypt().unwrap();
-    assert!(!is_plain());
-    assert_eq!(read(&open(), &ring), (vec![1, 2], None));
+        let conversion = |is_marked| Conversion {
+            disk: below.clone(),
+            dir: DIR.as_ref(),
+            further: &[],
+            masters: &masters,
+            entropy: Entropy::of_a_seed(2),
+            is_marked,
+            mark: &|_| Ok(()),
+        };
+        conversion(true).decrypt().unwrap();
+        assert!(is_plain());
+        assert_eq!(read(&disk, &ring), (vec![1, 2], None));
+        conversion(false).encrypt().unwrap();
+        assert!(!is_plain());
+        assert_eq!(read(&open(), &ring), (vec![1, 2], None));
+    });
 }

@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock};
 
 use consensus::{FOUNDER, Replica, Role, member_of};
 use parking_lot::Mutex;
+use storage::disk::is_full;
 use storage::journal::{CleanedSegment, GroupId, JournalError};
 use storage::log::{LogError, LogFiles, StopKind, install_dir};
 use storage::planted::{Bug, is_planted};
@@ -272,8 +273,13 @@ impl Reconciler {
     /// for that. Unless it is still to be found, in a partition that could not be read.
     pub(crate) fn begin_boot(&self, is_verified: bool, boot_id: &str, last_boot_id: &str) -> Result<(), JournalError> {
         let known = if is_verified { boot_id } else { last_boot_id };
-        self.ground.journal.started(known)?;
-        *self.boot_to_note.lock() = (!is_verified).then(|| boot_id.to_string());
+        let is_noted = match self.ground.journal.started(known) {
+            Ok(_) => is_verified,
+            // The replay of a write-ahead ring may have taken the last room. The journal has no orderly stop to take back.
+            Err(JournalError::Io { source, .. }) if is_full(&source) && self.stop != StopKind::Clean => false,
+            Err(error) => return Err(error),
+        };
+        *self.boot_to_note.lock() = (!is_noted).then(|| boot_id.to_string());
         Ok(())
     }
 

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use consensus::{Durability, Replica, ReplicaError, ReplicaFlush, RingFlush, Role};
 use storage::log::LogError;
+use storage::planted::Defect;
 
 use super::{Partition, SETTLED};
 use crate::upkeep::TICK_MS;
@@ -59,7 +60,8 @@ impl Partition {
 
     /// What the write-ahead ring can make durable. The metadata never uses it, so that tools find all of it in its segments.
     pub(crate) fn take_ring_flush(&self) -> Option<RingFlush> {
-        let may_use_ring = self.id.topic_id != METADATA_TOPIC_ID && self.durability() == Durability::Synced;
+        let is_metadata = self.id.topic_id == METADATA_TOPIC_ID && !Defect::RingTakesMetadata.is_planted();
+        let may_use_ring = !is_metadata && self.durability() == Durability::Synced;
         if !may_use_ring || (self.wants_segment_sync() && !self.is_syncing_segments()) {
             return None;
         }

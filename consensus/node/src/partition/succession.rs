@@ -79,6 +79,10 @@ impl OpenPartition<'_> {
 
     fn put_aside(&self, is_left_out: bool) -> io::Result<()> {
         let (disk, dir, damaged) = (&*self.files.disk, &self.files.dir, self.damaged_dir());
+        if is_left_out {
+            self.dir
+                .complete_stray(self.journal, (self.id, dir), self.stop, self.now_ms)?;
+        }
         match has_no_records(disk, dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Ok(true) => disk.remove_dir_all(dir)?,

@@ -1,22 +1,24 @@
 //! The rings that a run without an orderly stop has left.
 //!
-//! Invariant: such a file stays until each partition with batches in it has been opened, or is gone. One that is out of service keeps
-//! it over restarts; the node makes a new ring all the same.
+//! Invariant: such a file stays until each partition with batches in it has been opened, set aside with them, or deleted. One that is
+//! out of service keeps it over restarts; the node makes a new ring all the same.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
-use storage::disk::{Disk, Entry};
-use storage::journal::GroupId;
-use storage::log::StopKind;
+use storage::disk::{Disk, Entry, is_lost};
+use storage::journal::{GroupId, Journal};
+use storage::log::{LogError, LogFiles, Recovery, StopKind};
 use storage::planted::Defect;
 use storage::ring::{RingBatches, RingContents, RingName};
 use uuid::Uuid;
 
 use crate::dirs::{Dirs, LogDir};
 use crate::ground::Ground;
-use crate::start::data_dir::{ListedRing, change_rings};
+use crate::partition::directory::topic_id_of;
+use crate::start::data_dir::ListedRing;
 use crate::{StartError, say};
 
 /// One such ring, with the batches of the partitions that have not been opened yet.
@@ -26,6 +28,12 @@ pub(super) struct Leftover {
 }
 
 impl Leftover {
+    /// One that only waits for its removal. Its file may be missing.
+    pub(super) fn empty(name: RingName) -> Self {
+        let batches = BTreeMap::new();
+        Leftover { name, batches }
+    }
+
     pub(super) fn release(&mut self, group: GroupId) {
         self.batches.remove(&group);
     }
@@ -40,17 +48,19 @@ pub(super) fn find(disk: &dyn Disk, dir: &Path, id: Uuid) -> io::Result<RingName
         .unwrap_or(RingName { id, is_salvaged: false }))
 }
 
-/// Reads the rings that `weir.meta` lists. A directory beyond the first whose ring cannot be read goes offline.
+/// Reads the rings that `weir.meta` lists. A directory beyond the first whose ring cannot be read goes offline. Writes nothing,
+/// because the disk may be full.
 pub(crate) fn read_all(dirs: &Dirs, listed: &[ListedRing], stop: StopKind) -> Result<(), StartError> {
-    // Those of a directory that was replaced or given up, and those that are missing after a kill.
-    let mut gone = Vec::new();
     for ring in listed {
         match dirs.all().iter().find(|dir| dir.id == ring.dir) {
-            None => gone.push(*ring),
+            // Its directory was replaced or given up.
+            None => dirs.first().ring.leftovers.lock().push(Leftover::empty(RingName {
+                id: ring.id,
+                is_salvaged: false,
+            })),
             Some(dir) if dir.is_offline() => {}
             Some(dir) => match read(dir, ring.id, stop) {
-                Ok(Some(leftover)) => dir.ring.leftovers.lock().push(leftover),
-                Ok(None) => gone.push(*ring),
+                Ok(leftover) => dir.ring.leftovers.lock().push(leftover),
                 Err(source) if dir.is_first() => {
                     let path = dir.path.clone();
                     return Err(StartError::Io { path, source });
@@ -59,30 +69,30 @@ pub(crate) fn read_all(dirs: &Dirs, listed: &[ListedRing], stop: StopKind) -> Re
             },
         }
     }
-    if !gone.is_empty() {
-        let first = dirs.first();
-        change_rings(&*first.disk, &first.path, |rings| rings.retain(|it| !gone.contains(it)))?;
-    }
     Ok(())
 }
 
-/// `None` if it is missing, and not needed.
-fn read(dir: &LogDir, id: Uuid, stop: StopKind) -> io::Result<Option<Leftover>> {
+fn read(dir: &LogDir, id: Uuid, stop: StopKind) -> io::Result<Leftover> {
     let name = find(&*dir.disk, &dir.path, id)?;
     let file = name.path(&dir.path).display().to_string();
     let (leftover, problem) = match RingContents::read(&*dir.disk, &dir.path, name) {
         Ok(RingContents { batches, corrupt_at }) => (
-            Some(Leftover { name, batches }),
+            Leftover { name, batches },
             corrupt_at.map(|at| format!("the write-ahead ring {file} is corrupt at byte {at}")),
         ),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            (None, Some(format!("the write-ahead ring {file} is missing")))
+        Err(error) if error.kind() == io::ErrorKind::NotFound => (
+            Leftover::empty(name),
+            Some(format!("the write-ahead ring {file} is missing")),
+        ),
+        Err(error) if is_lost(&error) => {
+            let problem = format!("the write-ahead ring {file} cannot be read ({error})");
+            return Err(io::Error::new(error.kind(), RingLoss(problem)));
         }
         Err(error) => return Err(io::Error::new(error.kind(), format!("{file}: {error}"))),
     };
     match problem {
         // After a kill the page cache still has the segments.
-        Some(problem) if stop != StopKind::Rebooted || name.is_salvaged => {
+        Some(problem) if stop != StopKind::Rebooted || name.is_salvaged || Defect::RingLossIgnored.is_planted() => {
             say::warn!("{problem}: starting without what is lost of it")
         }
         Some(problem) => return Err(io::Error::new(io::ErrorKind::InvalidData, RingLoss(problem))),
@@ -105,7 +115,11 @@ impl LogDir {
     pub(crate) fn ring_batches(&self, group: GroupId) -> io::Result<RingBatches> {
         let mut batches = RingBatches::default();
         for leftover in self.ring.leftovers.lock().iter() {
-            batches.merge(leftover.batches.get(&group).cloned().unwrap_or_default());
+            let found = match Defect::RingReplayIgnoresTopicId.is_planted() {
+                true => leftover.batches.values().next(),
+                false => leftover.batches.get(&group),
+            };
+            batches.merge(found.cloned().unwrap_or_default());
         }
         let state = self.ring.state.lock();
         let pinned = state
@@ -118,6 +132,49 @@ impl LogDir {
             batches.merge(contents.batches.remove(&group).unwrap_or_default());
         }
         Ok(batches)
+    }
+
+    /// The partitions for which the rings of earlier runs have batches.
+    pub(crate) fn leftover_groups(&self) -> Vec<GroupId> {
+        let leftovers = self.ring.leftovers.lock();
+        leftovers.iter().flat_map(|it| it.batches.keys().copied()).collect()
+    }
+
+    /// Makes what the rings have of `group` durable in the log at `path`, if that is its log. To be called before a log that is not
+    /// open is set aside for the operator, and before the journal forgets it. A corrupt log stays as it is.
+    pub(crate) fn complete_stray(
+        &self,
+        journal: &Journal,
+        (group, path): (GroupId, &Path),
+        stop: StopKind,
+        now_ms: i64,
+    ) -> io::Result<()> {
+        let batches = self.ring_batches(group)?;
+        if batches.end_offset().is_none() || Defect::RingSkippedForStray.is_planted() {
+            return Ok(());
+        }
+        // During an install the journal describes another log.
+        let state = journal
+            .group(group)
+            .filter(|it| it.home.dir == self.id && !it.is_installing);
+        let Some(state) = state else { return Ok(()) };
+        if topic_id_of(&*self.disk, path)? != Some(group.topic_id) {
+            return Ok(());
+        }
+        // Recovery acts on what the journal says.
+        journal.sync().map_err(io::Error::other)?;
+        let recovery = Recovery {
+            files: LogFiles::new(self.disk.clone(), path.to_owned()),
+            config: Arc::default(),
+            group: &state,
+            stop,
+            now_ms,
+            is_filesystem_synced: false,
+        };
+        match recovery.run_with(&batches) {
+            Ok(_) | Err(LogError::Damaged(_)) => Ok(()),
+            Err(error) => Err(io::Error::other(error)),
+        }
     }
 
     /// At the start: removes the rings among these files that `weir.meta` does not list.

@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use storage::disk::Disk;
+use storage::planted::Defect;
 use storage::ring::{RingContents, RingName};
 use uuid::Uuid;
 
@@ -28,7 +29,8 @@ pub fn read_rings(
     dir_of: impl Fn(Uuid) -> Option<PathBuf>,
 ) -> io::Result<Vec<StoppedRing>> {
     let mut rings = Vec::new();
-    for listed in listed_rings(disk, data_dir).map_err(io::Error::other)? {
+    let listed = listed_rings(disk, data_dir).map_err(io::Error::other)?;
+    for listed in listed.iter().filter(|_| !Defect::RingIgnoredByTools.is_planted()) {
         let first = listed.dir.is_nil().then(|| data_dir.to_owned());
         if let Some(dir) = first.or_else(|| dir_of(listed.dir)) {
             let name = find(disk, &dir, listed.id)?;

@@ -1,25 +1,35 @@
 //! A node without threads, whose batches are durable only in its ring.
 
+mod full_disk;
+mod stale;
+mod strays;
+
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 
 use consensus::Fate;
 use parking_lot::Mutex;
+use storage::compression::Codec;
 use storage::disk::simulated::{CrashOptions, Fault, Keep, SimulatedDisk};
 use storage::disk::{Disk, read_file};
 use storage::planted::Defect;
+use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 use storage::ring::{BLOCK, MIN_BYTES, RingName};
 use uuid::Uuid;
 
 use super::RingSettings;
-use crate::fixture::{NODE_ID, TestNode, batch};
+use crate::fixture::{NODE_ID, TestNode, catches};
 use crate::metadata::Decision;
-use crate::metadata::image::Partition as Assigned;
-use crate::metadata::record::{Record, RemoveTopicRecord, TopicRecord};
+use crate::metadata::image::{Partition as Assigned, ResourceType};
+use crate::metadata::record::{ConfigRecord, Record, RemoveTopicRecord, TopicRecord};
 use crate::{Clock, Node, Partition, StartError, read_rings};
 
 const DATA: &str = "/data";
+const LOSE_ALL: CrashOptions = CrashOptions {
+    data: Keep::Nothing,
+    names: Keep::Nothing,
+};
 static SEGMENT: LazyLock<PathBuf> = LazyLock::new(|| "/data/t-0/00000000000000000000.log".into());
 
 #[derive(Debug, Default)]
@@ -65,9 +75,31 @@ impl Scene {
         Ok(Scene { node, disk, clock })
     }
 
+    fn settle(&self) {
+        while self.node.go_on() {}
+    }
+
+    /// Retries what the disk has refused.
+    fn housekeep(&self) {
+        for _ in 0..3 {
+            self.pass_seconds(10);
+            self.node.housekeep();
+            self.settle();
+        }
+    }
+
+    fn configure(&self, name: &str, value: &str) {
+        self.change(vec![Record::Config(ConfigRecord {
+            resource_type: ResourceType::Topic.code(),
+            resource_name: "t".to_owned(),
+            name: name.to_owned(),
+            value: Some(value.to_owned()),
+        })]);
+    }
+
     fn change(&self, records: Vec<Record>) {
         self.node.propose(|_| Decision { records, response: () }).unwrap();
-        while self.node.go_on() {}
+        self.settle();
     }
 
     fn create_topic(&self) {
@@ -86,11 +118,15 @@ impl Scene {
         self.node.topics().partition("t", index).unwrap()
     }
 
-    /// Appends a batch, which is then acknowledged.
+    /// Appends a batch, which is then acknowledged. All have the same key.
     fn produce(&self, index: i32, bytes: usize) {
         let partition = self.partition(index);
-        let appended = self.node.append(&partition, &batch(&vec![7; bytes])).unwrap();
-        while self.node.go_on() {}
+        let mut batch = BatchBuilder::new(Codec::None);
+        batch.push(self.clock.wall_ms(), Some(b"k"), Some(&vec![7; bytes]), &[]);
+        let bytes = batch.build();
+        let batch = ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes);
+        let appended = self.node.append(&partition, &batch).unwrap();
+        self.settle();
         assert_eq!(partition.fate(appended.end()), Fate::Committed);
     }
 
@@ -113,10 +149,7 @@ impl Scene {
 
     /// Nothing that was not synced survives.
     fn cut_power(self) -> SimulatedDisk {
-        self.disk.crash(CrashOptions {
-            data: Keep::Nothing,
-            names: Keep::Nothing,
-        });
+        self.disk.crash(LOSE_ALL);
         self.disk
     }
 
@@ -134,14 +167,6 @@ fn ring_files(disk: &SimulatedDisk) -> Vec<PathBuf> {
     let files = disk.list(DATA.as_ref()).unwrap();
     let names = files.iter().filter_map(|file| RingName::parse(&file.name));
     names.map(|name| name.path(DATA.as_ref())).collect()
-}
-
-/// Runs a scenario that returns whether all is well, without the defect and with it.
-fn catches(defect: Defect, scenario: impl Fn() -> bool) {
-    assert!(scenario());
-    Defect::plant(Some(defect));
-    assert!(!scenario(), "{defect:?} is not caught");
-    Defect::plant(None);
 }
 
 #[test]
@@ -174,25 +199,6 @@ fn acknowledged_batches_that_no_segment_has_survive_power_cuts() {
         let scene = Scene::open(disk).unwrap().after_power_cut();
         is_synced && scene.ends() == [2, 1]
     });
-}
-
-#[test]
-fn older_releases_are_kept_out_until_an_orderly_stop() {
-    let scene = Scene::new();
-    scene.produce(0, 100);
-    assert_eq!(format_of(&scene.disk), "format=1001");
-    scene.node.stop();
-    assert_eq!(
-        (format_of(&scene.disk), ring_files(&scene.disk)),
-        ("format=1".to_owned(), Vec::new())
-    );
-    let scene = scene.after_power_cut();
-    assert_eq!(scene.ends(), [1, 0]);
-    assert_eq!(
-        ring_files(&scene.disk).len(),
-        1,
-        "the file whose removal was lost is removed again"
-    );
 }
 
 #[test]
@@ -274,36 +280,6 @@ fn a_partition_that_is_reopened_gets_from_the_ring_what_its_sync_has_lost() {
 }
 
 #[test]
-fn the_batches_of_a_deleted_topic_do_not_go_to_its_successor() {
-    let scene = Scene::new();
-    scene.produce(0, 100);
-    let topic_id = scene.partition(0).id.topic_id;
-    scene.change(vec![Record::RemoveTopic(RemoveTopicRecord { topic_id })]);
-    scene.create_topic();
-    let scene = scene.after_power_cut();
-    assert_eq!((scene.ends(), ring_files(&scene.disk).len()), ([0, 0], 1));
-}
-
-#[test]
-fn a_corrupt_or_missing_ring_stops_the_start_until_the_loss_is_accepted() {
-    for is_missing in [false, true] {
-        let scene = Scene::new();
-        [0, 1].into_iter().for_each(|index| scene.produce(index, 100));
-        let disk = scene.cut_power();
-        let file = ring_files(&disk).remove(0);
-        match is_missing {
-            true => disk.remove_file(&file).unwrap(),
-            false => disk.flip_bit(&file, BLOCK as u64 + 100, 0).unwrap(),
-        }
-        let refusal = Scene::open(disk.clone()).err().unwrap().to_string();
-        assert!(refusal.contains("weir log repair --accept-loss"), "{refusal}");
-        let rings = read_rings(&disk, DATA.as_ref(), |_| None).unwrap();
-        rings[0].salvage(&disk, DATA.as_ref()).unwrap();
-        assert_eq!(Scene::open(disk).unwrap().ends(), [0, i64::from(!is_missing)]);
-    }
-}
-
-#[test]
 fn a_ring_that_is_deleted_after_a_kill_is_not_missed_later() {
     let scene = Scene::new();
     scene.produce(0, 100);
@@ -334,4 +310,143 @@ fn an_early_writeback_frees_nothing() {
     assert_eq!(dir.ring_counters().writebacks.load(Ordering::Relaxed), 1);
     assert!(dir.ring_usage().unwrap().0 > 22 * (64 << 10));
     assert_eq!(scene.after_power_cut().ends(), [22, 0]);
+}
+
+#[test]
+fn older_releases_are_kept_out_until_an_orderly_stop() {
+    let scenario = || {
+        let scene = Scene::new();
+        scene.produce(0, 100);
+        let while_running = format_of(&scene.disk);
+        scene.node.stop();
+        let is_gone = format_of(&scene.disk) == "format=1" && ring_files(&scene.disk).is_empty();
+        let is_complete = !scene.disk.look_at_device(&SEGMENT).unwrap().is_empty();
+        let scene = scene.after_power_cut();
+        // The file whose removal was lost is removed again, and a new one is made.
+        let is_restarted = scene.ends() == [1, 0] && ring_files(&scene.disk).len() == 1;
+        while_running == "format=1001" && is_gone && is_complete && is_restarted
+    };
+    catches(Defect::RingFormatNotRaised, scenario);
+    catches(Defect::RingNeverRemoved, scenario);
+}
+
+/// Whether a node has all its batches after a power cut at each disk operation of `interrupted`.
+fn survives_a_cut_at_each_step(prepare: impl Fn(Scene) -> Scene, interrupted: impl Fn(&Scene)) -> bool {
+    for step in 1.. {
+        let scene = Scene::new();
+        [0, 1, 0].into_iter().for_each(|index| scene.produce(index, 100));
+        let scene = prepare(scene);
+        let halt_at = scene.disk.operations() + step;
+        scene.disk.halt_at(halt_at);
+        interrupted(&scene);
+        let is_finished = scene.disk.operations() < halt_at;
+        scene.disk.crash(CrashOptions {
+            data: Keep::Nothing,
+            names: Keep::Everything,
+        });
+        if !Scene::open(scene.disk).is_ok_and(|scene| scene.ends() == [2, 1]) {
+            return false;
+        }
+        if is_finished {
+            break;
+        }
+    }
+    true
+}
+
+#[test]
+fn a_power_cut_during_an_orderly_stop_loses_nothing() {
+    catches(Defect::RingRemovedBeforeUnlisted, || {
+        survives_a_cut_at_each_step(|scene| scene, |scene| scene.node.stop())
+    });
+}
+
+#[test]
+fn a_power_cut_during_the_replay_loses_nothing() {
+    let cut_power = |scene: Scene| {
+        scene.disk.crash(LOSE_ALL);
+        scene
+    };
+    catches(Defect::RingReplayUnsynced, || {
+        survives_a_cut_at_each_step(cut_power, |scene| drop(Scene::open(scene.disk.clone())))
+    });
+}
+
+/// A volume snapshot that lacks the ring's file is the same.
+#[test]
+fn a_corrupt_or_missing_ring_stops_the_start_until_the_loss_is_accepted() {
+    for is_missing in [false, true] {
+        let scenario = || {
+            let scene = Scene::new();
+            [0, 1].into_iter().for_each(|index| scene.produce(index, 100));
+            let disk = scene.cut_power();
+            let file = ring_files(&disk).remove(0);
+            match is_missing {
+                true => disk.remove_file(&file).unwrap(),
+                false => disk.flip_bit(&file, BLOCK as u64 + 100, 0).unwrap(),
+            }
+            let is_refused = || {
+                let refusal = Scene::open(disk.clone()).err();
+                refusal.is_some_and(|it| it.to_string().contains("weir log repair --accept-loss"))
+            };
+            if !is_refused() {
+                return false;
+            }
+            for ring in read_rings(&disk, DATA.as_ref(), |_| None).unwrap() {
+                ring.salvage(&disk, DATA.as_ref()).unwrap();
+            }
+            Scene::open(disk).is_ok_and(|scene| scene.ends() == [0, i64::from(!is_missing)])
+        };
+        catches(Defect::RingLossIgnored, scenario);
+        catches(Defect::RingIgnoredByTools, scenario);
+    }
+}
+
+#[test]
+fn a_ring_that_the_device_cannot_read_stops_the_start_with_the_remedy() {
+    let disk = Scene::new().cut_power();
+    disk.fail_next(Fault::ReadError, &ring_files(&disk)[0], u32::MAX);
+    let refusal = Scene::open(disk).err().unwrap().to_string();
+    assert!(refusal.contains("weir log repair --accept-loss"), "{refusal}");
+}
+
+#[test]
+fn a_repair_does_not_reuse_the_offsets_that_only_the_ring_knows() {
+    catches(Defect::RingOffsetsReusedByRepair, || {
+        let scene = Scene::new();
+        scene.produce(0, 100);
+        scene.drain();
+        scene.node.flusher().write_marks();
+        scene.node.journal().sync().unwrap();
+        (0..2).for_each(|_| scene.produce(0, 100));
+        let group = scene.partition(0).id;
+        let state = scene.node.journal().group(group).unwrap();
+        let disk = scene.cut_power();
+        disk.flip_bit(&SEGMENT, 100, 0).unwrap();
+        disk.drop_cache();
+        let ring = read_rings(&disk, DATA.as_ref(), |_| None).unwrap().remove(0);
+        let files = storage::log::LogFiles::new(Arc::new(disk), PathBuf::from("/data/t-0"));
+        let plan = storage::log::repair::plan_with(&files, &state, None, &ring.contents.unwrap().batches[&group]);
+        plan.unwrap().unwrap().end.offset == 3
+    });
+}
+
+#[test]
+fn the_recovery_of_a_cluster_finds_all_metadata_and_leaves_the_ring_to_the_next_start() {
+    catches(Defect::RingTakesMetadata, || {
+        let scene = strays::in_a_cluster();
+        scene.produce(0, 100);
+        scene.configure("retention.ms", "-1");
+        let offset = scene.node.image().offset();
+        let meta = scene.node.meta().clone();
+        let disk = scene.cut_power();
+        let recover = crate::RecoverMetadata {
+            disk: Arc::new(disk.clone()),
+            data_dir: DATA.into(),
+            meta,
+        };
+        recover.run(true).unwrap();
+        let scene = Scene::open(disk).unwrap();
+        scene.node.image().offset() == offset && scene.ends() == [1, 0]
+    });
 }

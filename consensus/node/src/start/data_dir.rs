@@ -8,6 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use storage::disk::{Disk, read_file, replace_file};
+use storage::planted::Defect;
 use uuid::Uuid;
 
 /// The newest format that this release reads.
@@ -88,7 +89,8 @@ impl Format {
     }
 
     fn number(&self) -> u32 {
-        self.version + u32::from(self.is_encrypted) * ENCRYPTED + u32::from(!self.rings.is_empty()) * WITH_RING
+        let has_ring = !self.rings.is_empty() && !Defect::RingFormatNotRaised.is_planted();
+        self.version + u32::from(self.is_encrypted) * ENCRYPTED + u32::from(has_ring) * WITH_RING
     }
 }
 

@@ -211,10 +211,6 @@ impl OpenNode {
             node.lead_metadata()?;
         }
         node.load_topics(&recovered, &boot_id)?;
-        node.ground
-            .dirs
-            .online()
-            .for_each(|dir| dir.remove_leftover_rings(&node.ground));
         Ok(node)
     }
 
@@ -341,10 +337,20 @@ impl Node {
         let (clock, topics) = (&self.ground.clock, &self.reconciler);
         let image = self.metadata.load()?;
         let deleted = self.metadata.deleted.lock().clone();
-        strays::remove(&self.ground, &deleted, (&image, self.meta.node_id), recovered)?;
+        strays::remove(
+            &self.ground,
+            &deleted,
+            (&image, self.meta.node_id),
+            recovered,
+            topics.stop,
+        )?;
         let began = clock.monotonic_ms();
         let is_filesystem_synced = topics.sync_at_start(&image).map_err(StartError::Sync)?;
         let is_verified = topics.open_topics(&image, is_filesystem_synced, None);
+        // Before the partitions' first flush: on a full disk this makes room for it.
+        for dir in self.ground.dirs.online() {
+            dir.remove_leftover_rings(&self.ground);
+        }
         say::info!(
             partitions = self.held.topics.load().partitions().count(),
             out_of_service = self.out_of_service().len(),

@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::sync::Arc;
 
+use storage::disk::Entry;
 use storage::journal::{GroupId, Moving, Record, RecoveredJournal};
-use storage::log::{INSTALL, install_dir};
+use storage::log::{INSTALL, StopKind, install_dir};
 use uuid::Uuid;
 
 use super::StartError;
@@ -22,9 +24,10 @@ pub(super) fn remove(
     deleted: &BTreeSet<Uuid>,
     (image, node_id): (&Image, i32),
     recovered: &RecoveredJournal,
+    stop: StopKind,
 ) -> Result<(), StartError> {
     let partitions = || {
-        let of_topic = |topic: &'_ std::sync::Arc<Topic>| {
+        let of_topic = |topic: &'_ Arc<Topic>| {
             let topic = topic.clone();
             (0..topic.partitions.len()).map(move |index| (topic.clone(), index))
         };
@@ -54,6 +57,16 @@ pub(super) fn remove(
             }
         }
     }
+    let is_left_out = |group: GroupId| {
+        let member = recovered.groups.get(&group).and_then(|state| state.member);
+        let refounded = image.partition(group).and_then(|known| known.refounded());
+        refounded.zip(member).is_some_and(|(it, member)| it.leaves_out(member))
+    };
+    let is_stray = |group: GroupId| match image.partition(group) {
+        Some(known) => !known.replicas.contains(&node_id) && is_left_out(group),
+        None => !deleted.contains(&group.topic_id),
+    };
+    let incomplete = complete_strays(ground, &mut entries, is_stray, stop);
     for (within, entry) in entries {
         if let Some(group) = expected.get(&entry.name) {
             clear_up_elsewhere(ground, (within, &entry.name), *group, deleted);
@@ -80,26 +93,15 @@ pub(super) fn remove(
             continue;
         }
         let left = partitions().find(|(topic, index)| format!("{}-{index}", topic.name) == entry.name);
-        let is_left_out = |topic: &Topic, index: usize| {
-            let group = GroupId {
-                topic_id: topic.id,
-                partition: index as i32,
-            };
-            let member = recovered.groups.get(&group).and_then(|state| state.member);
-            topic.partitions[index]
-                .refounded()
-                .zip(member)
-                .is_some_and(|(it, member)| it.leaves_out(member))
-        };
         let left = left
-            .filter(|(topic, index)| !is_left_out(topic, *index))
+            .filter(|(topic, index)| !is_left_out(group_of(topic.id, *index)))
             .map(|(topic, _)| topic.id);
         clear_up(within, &entry.name, &|id| deleted.contains(&id) || left == Some(id));
     }
     let gone: Vec<_> = recovered
         .groups
         .keys()
-        .filter(|group| group.topic_id != TOPIC_ID)
+        .filter(|group| group.topic_id != TOPIC_ID && !incomplete.contains(*group))
         .filter(|group| {
             let topic = image.topic_by_id(group.topic_id);
             let known = topic.and_then(|topic| topic.partition(group.partition));
@@ -111,6 +113,39 @@ pub(super) fn remove(
         ground.journal.append_lazily(&gone, ground.clock.monotonic_ms())?;
     }
     Ok(())
+}
+
+/// Replays the write-ahead rings into the logs that are about to be set aside. If the disk refuses, a log is taken out of `entries`
+/// and its group is returned: both wait for the next start, with the ring.
+fn complete_strays(
+    ground: &Ground,
+    entries: &mut Vec<(&Arc<LogDir>, Entry)>,
+    is_stray: impl Fn(GroupId) -> bool,
+    stop: StopKind,
+) -> BTreeSet<GroupId> {
+    let mut incomplete = BTreeSet::new();
+    for dir in ground.dirs.online() {
+        for group in dir.leftover_groups().into_iter().filter(|group| is_stray(*group)) {
+            // The metadata may have lost the topic's name.
+            let suffix = format!("-{}", group.partition);
+            entries.retain(|(within, entry)| {
+                if within.id != dir.id || !entry.name.ends_with(&suffix) {
+                    return true;
+                }
+                let path = dir.path.join(&entry.name);
+                let Err(error) = dir.complete_stray(&ground.journal, (group, &path), stop, ground.clock.wall_ms()) else {
+                    return true;
+                };
+                say::warn!(dir = %path.display(), %error, "cannot replay the write-ahead ring into this log: the next start sets it aside");
+                incomplete.insert(group);
+                false
+            });
+            if !incomplete.contains(&group) {
+                dir.ring.release(group);
+            }
+        }
+    }
+    incomplete
 }
 
 /// A directory with the name of a partition, which may lie in another one of the node's directories.

@@ -25,15 +25,18 @@ impl Recovery<'_> {
         let (segment, from) = (log.active.segment.clone(), log.end());
         let path = || self.files.path(segment.base_offset(), LOG);
         let mut end = from;
+        let mut stale = ring.iter().filter(|_| Defect::RingReplayIgnoresLogEnd.is_planted());
         loop {
             terms.consume_at(end.offset);
             let next = ring.get(terms.index + 1, terms.term);
-            let Some((header, bytes)) = next.filter(|(header, _)| header.base_offset == end.offset) else {
+            let next = next.filter(|(header, _)| header.base_offset == end.offset);
+            let Some((header, bytes)) = next.or_else(|| stale.next().map(|(.., header, bytes)| (header, bytes))) else {
                 break;
             };
             if let Err(error) = write_all_at(&**segment.file(), &[bytes], end.position) {
-                // The next attempt in this boot would take a part of a batch for corruption.
-                let _ = segment.file().set_len(end.position);
+                // The next attempt in this boot would take a part of a batch for corruption. Whole batches go too: on a full disk
+                // the journal and the metadata need that room, so that the operator can delete something.
+                let _ = segment.file().set_len(from.position);
                 return Err(LogError::io("write", path(), error));
             }
             log.note(

@@ -54,6 +54,13 @@ pub(super) enum Item {
     Line {
         text: String,
     },
+    /// The batches that follow, in a write-ahead ring, are of this partition.
+    RingPartition {
+        /// `None` if the topic has no directory beside the ring.
+        topic: Option<String>,
+        topic_id: String,
+        partition: i32,
+    },
     JournalGroup {
         topic_id: String,
         partition: i32,
@@ -152,6 +159,14 @@ impl Item {
             }
             Item::LeaderEpoch { epoch, start_offset } => format!("  epoch {epoch} from offset {start_offset}"),
             Item::Line { text } => format!("  {text}"),
+            Item::RingPartition {
+                topic,
+                topic_id,
+                partition,
+            } => match topic {
+                Some(topic) => format!("  {topic}-{partition}, topic id {topic_id}:"),
+                None => format!("  {topic_id}-{partition}, which has no directory here:"),
+            },
             Item::JournalGroup {
                 topic_id,
                 partition,

@@ -6,12 +6,14 @@ mod decode;
 mod item;
 mod secrets;
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::{Args, ValueEnum};
+use node::{is_partition_name, topic_id_of};
 use storage::disk::encrypted::is_encrypted_name;
 use storage::disk::{Disk, RealDisk, read_exact_at};
 use storage::journal::Journal;
@@ -22,6 +24,7 @@ use storage::producer_state::ProducerStates;
 use storage::record_batch::{BatchHeader, Records, TimestampType, verify_crc};
 use storage::ring::{RingContents, RingName};
 use storage::time_index::{ENTRY_SIZE as TIME_ENTRY, TimeIndexView};
+use uuid::Uuid;
 
 use super::KeyArgs;
 use super::segment_file::{Entry, SegmentFile, without_reserve};
@@ -381,19 +384,28 @@ impl<W: Write> Dump<'_, W> {
         }
     }
 
-    /// The batches that may be missing from their segments. They have no position there yet.
+    /// The batches that may be missing from their segments, by partition, with their positions in the ring's file.
     fn ring(&mut self, path: &Path, name: RingName) -> Result<(), ToolError> {
         self.head(path, "write-ahead ring")?;
-        let dir = path.parent().unwrap_or(path);
-        let contents = match RingContents::read(&*self.disk_around(path)?, dir, name) {
+        let disk = self.disk_around(path)?;
+        let path = std::path::absolute(path).unwrap_or_default();
+        let dir = path.parent().unwrap_or(&path);
+        let contents = match RingContents::read(&*disk, dir, name) {
             Ok(contents) => contents,
             Err(problem) => return self.problem(None, problem.to_string()),
         };
+        let topics = topic_names(&*disk, dir);
         for (group, batches) in &contents.batches {
-            let text = format!("{}-{}:", group.topic_id, group.partition);
-            self.item(&Item::Line { text })?;
-            for (_, header, bytes) in batches.iter() {
-                self.batch(0, header, &bytes::Bytes::copy_from_slice(bytes), None)?;
+            let topic = topics.get(&group.topic_id);
+            let schema = topic.and_then(|topic| Schema::of(&format!("{topic}-{}", group.partition)));
+            let schema = schema.filter(|_| self.args.decode);
+            self.item(&Item::RingPartition {
+                topic: topic.cloned(),
+                topic_id: group.topic_id.to_string(),
+                partition: group.partition,
+            })?;
+            for (_, position, header, bytes) in batches.iter() {
+                self.batch(position, header, &bytes::Bytes::copy_from_slice(bytes), schema)?;
             }
         }
         match contents.corrupt_at {
@@ -513,6 +525,17 @@ impl<W: Write> Dump<'_, W> {
         };
         written.map_err(ToolError::from_output)
     }
+}
+
+/// The names of the topics that have a partition in a log directory, as far as they can be read.
+fn topic_names(disk: &dyn Disk, dir: &Path) -> BTreeMap<Uuid, String> {
+    let entries = disk.list(dir).unwrap_or_default();
+    let partitions = entries.iter().filter(|it| it.is_dir && is_partition_name(&it.name));
+    let named = partitions.filter_map(|it| {
+        let id = topic_id_of(disk, &dir.join(&it.name)).ok()??;
+        Some((id, it.name.rsplit_once('-')?.0.to_owned()))
+    });
+    named.collect()
 }
 
 /// `bootstrap.checkpoint`, or `<offset>-<epoch>.checkpoint`.

@@ -3,6 +3,7 @@
 mod crashes;
 mod finding;
 mod meanwhile;
+mod ring;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,11 +1,13 @@
 //! Replicas that go: their topic was deleted, other nodes hold them, or another member takes their place here.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use storage::journal::Record;
+use storage::log::StopKind;
 
 use super::Reconciler;
 use crate::dirs::LogDir;
@@ -89,7 +91,7 @@ impl Reconciler {
         let is_left_out = refounded.is_some_and(|it| it.leaves_out(partition.member));
         if is_left_out
             && is_there
-            && let Err(error) = directory::keep_left_out(disk, &dir, &dir, partition.id.topic_id)
+            && let Err(error) = self.keep_left_out(partition, &dir)
         {
             say::warn!(%partition, %error, "a log is put aside at the next start");
             return;
@@ -120,6 +122,17 @@ impl Reconciler {
         {
             say::warn!(%partition, %error, "cannot note that a partition is gone");
         }
+    }
+
+    /// Sets the log of a closed partition aside for the operator, with what only the write-ahead ring has of it.
+    fn keep_left_out(&self, partition: &Partition, path: &Path) -> io::Result<()> {
+        let stop = match partition.is_stand_in() {
+            true => self.stop_of(partition.id),
+            false => StopKind::Killed,
+        };
+        let (dir, ground) = (partition.dir(), &self.ground);
+        dir.complete_stray(&ground.journal, (partition.id, path), stop, ground.clock.wall_ms())?;
+        directory::keep_left_out(&*dir.disk, path, path, partition.id.topic_id)
     }
 
     /// Whether the directory of a partition's name is its own, and not one that was there before and kept it from being made.

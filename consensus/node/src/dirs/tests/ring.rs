@@ -1,0 +1,48 @@
+//! Moves of a partition whose batches are in write-ahead rings.
+
+use std::path::Path;
+
+use storage::disk::read_file;
+use storage::disk::simulated::{CrashOptions, Keep};
+use storage::planted::Defect;
+
+use super::*;
+use crate::RingSettings;
+use crate::fixture::catches;
+
+#[test]
+fn the_ring_of_a_directory_that_a_partition_has_left_brings_nothing_back() {
+    let after_moves = |places: &[usize]| {
+        let disks = disks(1);
+        let node = start(&disks).unwrap();
+        create(&node, "t", 1, &[]);
+        node.use_rings(RingSettings {
+            bytes: 1 << 16,
+            seed: Uuid::from_u128(1 << 64),
+            is_eager: true,
+        });
+        node.flusher().tend_rings();
+        let partition = |node: &Node| node.topics().partition("t", 0).unwrap();
+        let mut written = BTreeMap::new();
+        for &place in places {
+            wish(&node, &partition(&node), place).unwrap();
+            move_all(&node);
+            written.extend([write(&node, &partition(&node), "key", "value").unwrap()]);
+        }
+        for disk in &disks {
+            disk.crash(CrashOptions {
+                data: Keep::Nothing,
+                names: Keep::Nothing,
+            });
+        }
+        let node = start(&disks).unwrap();
+        let (partition, meta) = (partition(&node), Path::new("/data/weir.meta"));
+        let has_ring = String::from_utf8(read_file(&disks[0], meta).unwrap())
+            .unwrap()
+            .contains("ring=");
+        let size = written.values().map(|it| CHECKED_FROM + it.len()).sum::<usize>();
+        read(&partition) == written && partition.reader().size() == size as u64 && !has_ring
+    };
+    assert!(after_moves(&[1, 2]));
+    catches(Defect::RingReplayIgnoresLogEnd, || after_moves(&[1, 2, 1]));
+}
