@@ -100,12 +100,43 @@ part_portability() {
     fi
 }
 
-# In batches, because the process keeps some memory for each seed.
-part_simulate() {
-    local all=${WEIR_CLUSTER_SEEDS:-5000} batch=2500 from
+part_simulate() { simulate_seeds 0 "${WEIR_CLUSTER_SEEDS:-5000}"; }
+
+# `simulate_seeds FIRST COUNT`. In batches, because the process keeps some memory for each seed.
+simulate_seeds() {
+    local first=$(($1 + ${WEIR_CLUSTER_FIRST:-0})) all=$2 batch=2500 from
     for ((from = 0; from < all; from += batch)); do
-        cargo run --locked --release --quiet -p weir-tests --bin simulate -- \
-            --from "$from" --seeds $((all - from < batch ? all - from : batch))
+        nice -n 19 cargo run --locked --release --quiet -p weir-tests --bin simulate -- \
+            --from $((first + from)) --seeds $((all - from < batch ? all - from : batch))
+    done
+}
+
+# All campaigns run at once. The crashes wait much of the time, and the simulation, at the lowest priority, takes the CPU that they leave.
+part_durability() {
+    local job status=0 first_with_rings=4000000000 jobs=()
+    cargo_test --quiet --no-run --test crash
+    start_crashes WEIR_POWER_CUTS 2000 power_cuts::a_power_cut_leaves_what_was_acknowledged
+    start_crashes WEIR_CLUSTER_POWER_CUTS 200 cluster_power_cuts::a_power_cut_of_all_brokers_leaves_what_was_acknowledged
+    start_crashes WEIR_KILLS 500 kills::a_killed_broker_keeps_what_it_acknowledged
+    check simulate_seeds "$first_with_rings" "${WEIR_CLUSTER_SEEDS:-20000}"
+    for job in "${jobs[@]}"; do wait "$job" || status=1; done
+    return "$status"
+}
+
+# `start_crashes VARIABLE DEFAULT TEST` splits a campaign between two processes, and adds them to `jobs`. Each draws and prints a seed.
+start_crashes() {
+    local all=${!1:-$2} count
+    for count in $((all / 2)) $((all - all / 2)); do
+        [ "$count" -gt 0 ] || continue
+        (
+            unset WEIR_CRASH_SEED
+            export "$1=$count"
+            # Fails also if there is no such test.
+            WEIR_BIN=$optimized_weir cargo_test --quiet --test crash -- --nocapture --exact "$3" | grep -F 'ok. 1 passed' && exit
+            echo "test: FAILED: $3" >&2
+            exit 1
+        ) &
+        jobs+=($!)
     done
 }
 

@@ -177,11 +177,15 @@ impl PowerCutDisk {
         let (writes, log) = self.log.lock().before(cut)?;
         let mut data = Vec::new();
         let loss = image::choose(&writes, seed, |write, part| {
-            data.resize(part.len(), 0);
-            log.read_exact_at(&mut data, write.in_log + part.start as u64)
+            // `resize` fills byte by byte in a build without optimization.
+            if data.len() < part.len() {
+                data = vec![0; part.len()];
+            }
+            let data = &mut data[..part.len()];
+            log.read_exact_at(data, write.in_log + part.start as u64)
                 .during("reading the log of writes")?;
             image
-                .write_all_at(&data, write.position + part.start as u64)
+                .write_all_at(data, write.position + part.start as u64)
                 .during("writing an image")
         })?;
         drop(image);

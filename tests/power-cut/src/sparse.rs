@@ -18,7 +18,7 @@ pub(crate) fn copy(from: &Path, to: &Path) -> Result<(), PowerCutError> {
     let to = File::create_new(to).during(during)?;
     let size = from.metadata().during(during)?.len();
     to.set_len(size).during(during)?;
-    let mut buffer = Vec::new();
+    let mut chunk = vec![0; CHUNK as usize];
     let mut position = 0;
     loop {
         let start = match seek(&from, SeekFrom::Data(position)) {
@@ -29,9 +29,9 @@ pub(crate) fn copy(from: &Path, to: &Path) -> Result<(), PowerCutError> {
         let end = seek(&from, SeekFrom::Hole(start)).map_err(Into::into).during(during)?;
         position = start;
         while position < end {
-            buffer.resize((end - position).min(CHUNK) as usize, 0);
-            from.read_exact_at(&mut buffer, position).during(during)?;
-            to.write_all_at(&buffer, position).during(during)?;
+            let buffer = &mut chunk[..(end - position).min(CHUNK) as usize];
+            from.read_exact_at(buffer, position).during(during)?;
+            to.write_all_at(buffer, position).during(during)?;
             position += buffer.len() as u64;
         }
     }

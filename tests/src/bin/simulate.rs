@@ -11,6 +11,10 @@ use weir_tests::seeds::{cores, print_events, run_all};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// Selects the one event that says that a log was restored from a write-ahead ring.
+const RESTORED_EVENTS: &str = "storage::log::recovery::from_ring=info";
+static RESTORED_LOGS: AtomicU64 = AtomicU64::new(0);
+
 /// Whole clusters in one thread each, with everything that can go wrong, replayed from a seed.
 #[derive(Debug, Parser)]
 #[command(name = "simulate")]
@@ -18,7 +22,7 @@ struct Args {
     /// How many seeds to run
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: u64,
-    /// The first of them
+    /// The first of them; those from 4000000000 on have write-ahead rings
     #[arg(long, value_name = "N", default_value_t = 0)]
     from: u64,
     /// Run this seed alone
@@ -36,6 +40,8 @@ fn main() -> io::Result<ExitCode> {
     let args = Args::parse();
     if args.trace {
         print_events();
+    } else {
+        count_restored_logs();
     }
     let (first, count) = match args.one {
         Some(seed) => (seed, 1),
@@ -55,6 +61,10 @@ fn main() -> io::Result<ExitCode> {
         result.ok()
     });
     write!(io::stdout(), "{report}")?;
+    if !args.trace {
+        let restored = RESTORED_LOGS.load(Ordering::Relaxed);
+        writeln!(io::stdout(), "{restored} logs were restored from write-ahead rings")?;
+    }
     match violations.into_inner() {
         0 => Ok(ExitCode::SUCCESS),
         violations => {
@@ -62,4 +72,14 @@ fn main() -> io::Result<ExitCode> {
             Ok(ExitCode::FAILURE)
         }
     }
+}
+
+/// The subscriber asks for a writer once per event.
+fn count_restored_logs() {
+    let count = || {
+        RESTORED_LOGS.fetch_add(1, Ordering::Relaxed);
+        io::sink()
+    };
+    let subscriber = tracing_subscriber::fmt().with_env_filter(RESTORED_EVENTS);
+    subscriber.with_writer(count).init();
 }

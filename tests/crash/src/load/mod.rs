@@ -226,6 +226,11 @@ impl Load {
         self.run_at(Target::Broker(address), || std::thread::sleep(lasting), end)
     }
 
+    /// The same, for as long as `meanwhile` takes.
+    pub fn run_during(&mut self, address: SocketAddr, meanwhile: impl FnOnce(), end: impl FnOnce()) -> Vec<String> {
+        self.run_at(Target::Broker(address), meanwhile, end)
+    }
+
     /// Runs all clients while something is done to a cluster. Returns what they met that no change of leaders explains.
     pub fn run_in_cluster(&mut self, addresses: Addresses, meanwhile: impl FnOnce()) -> Vec<String> {
         self.run_at(Target::Cluster(addresses), meanwhile, || ())

@@ -5,6 +5,7 @@
 //! `WEIR_CLUSTER_POWER_CUTS` says how many cuts (4), `WEIR_CRASH_SEED` repeats what can be repeated. Needs root, /dev/fuse and
 //! strace.
 
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::thread::sleep;
@@ -12,38 +13,65 @@ use std::time::Duration;
 
 use crash_tests::check::{Keeps, ReadBack, Report, check_brokers};
 use crash_tests::client::Acks;
-use crash_tests::cluster::{Cluster, Setting, hurried};
+use crash_tests::cluster::{Cluster, PATIENCE, Setting, hurried};
 use crash_tests::ledger::Ledger;
 use crash_tests::load::{Load, now_ms};
 use crash_tests::payload;
 use crash_tests::summary::{from_env, say};
 use power_cut::{Circuit, CutPoint, MountedImage, PowerCutDisk};
 use rand::rngs::StdRng;
-use rand::seq::{IndexedRandom, SliceRandom};
+use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use storage::compression::Codec;
 
+use crate::ring::{RingUse, SMALL_RING, await_ring, choose_cut};
+
 const NODES: [i32; 3] = [1, 2, 3];
 const DISK_BYTES: u64 = 1 << 30;
+/// So many cuts are made in one recording.
+const CUTS_OF_A_RECORDING: u32 = 25;
 /// The writer of what is written to show that the cluster serves after the cut.
 const PROBE: payload::WriterId = u32::MAX;
 
 #[test]
 fn a_power_cut_of_all_brokers_leaves_what_was_acknowledged() {
-    let mut rig = Rig::new("", &[]);
-    let points = rig.record();
-    let cuts = cuts();
-    let (mut records, mut others, mut lost_writes) = (0, 0, 0);
+    let (cuts, seed, mut tally) = (cuts(), seed(), Tally::default());
+    for done in (0..cuts).step_by(CUTS_OF_A_RECORDING as usize) {
+        let rig = Rig::new(seed.wrapping_add(done.into()), "", &[]);
+        judge_recording(rig, CUTS_OF_A_RECORDING.min(cuts - done), &mut tally);
+    }
+    say(&format!(
+        "power cuts of three brokers: {cuts} cuts, which lack {} writes; {} records and {} commits and topics had to be there, and \
+         are; {}",
+        tally.lost_writes, tally.records, tally.others, tally.ring
+    ));
+    assert!(tally.records > 0 && tally.others > 0);
+    tally.ring.assert_needed();
+}
+
+#[derive(Default)]
+struct Tally {
+    records: u64,
+    others: u64,
+    lost_writes: usize,
+    ring: RingUse,
+}
+
+fn judge_recording(mut rig: Rig, cuts: u32, tally: &mut Tally) {
+    let (points, with_rings) = rig.record(true);
     for _ in 0..cuts {
-        let cut = *points.choose(&mut rig.random).expect("something was acknowledged");
+        let cut = choose_cut(&mut rig.random, &points, &with_rings);
         rig.cut(cut);
-        lost_writes += rig.images.iter().map(|image| image.loss().lost).sum::<usize>();
+        for id in NODES {
+            tally.ring.count_crash(&rig.cluster.options(id).data_dir);
+        }
+        tally.lost_writes += rig.images.iter().map(|image| image.loss().lost).sum::<usize>();
         let [first, second, late] = rig.shuffled();
         rig.cluster.start_together(&[first, second]);
         let (report, of_two) = rig.check(cut);
         assert_eq!(report.problems(), [""; 0], "{cut:?} without node {late}");
-        records += report.kept_records;
-        others += report.kept_others;
+        tally.records += report.kept_records;
+        tally.others += report.kept_others;
 
         // What the third alone had is overruled, and it is of every majority from here on.
         rig.cluster.restart(late);
@@ -57,21 +85,19 @@ fn a_power_cut_of_all_brokers_leaves_what_was_acknowledged() {
         rig.probe(&with_third);
         rig.cluster.kill_all();
     }
-    say(&format!(
-        "power cuts of three brokers: {cuts} cuts, which lack {lost_writes} writes; {records} records and {others} commits and \
-         topics had to be there, and are"
-    ));
-    assert!(records > 0 && others > 0);
+    for id in NODES {
+        tally.ring.count_starts(&rig.cluster.options(id).log);
+    }
     rig.cluster.stop();
 }
 
 #[test]
 fn with_write_caching_all_brokers_agree_on_what_a_power_cut_has_left() {
-    let mut rig = Rig::new("", &[("write.caching", "true".to_owned())]);
-    let points = rig.record();
+    let mut rig = Rig::new(seed(), "", &[("write.caching", "true".to_owned())]);
+    let (points, _) = rig.record(false);
     let (cuts, mut kept, mut lost) = (cuts().div_ceil(2), 0, 0);
     for _ in 0..cuts {
-        let cut = *points.choose(&mut rig.random).expect("something was acknowledged");
+        let cut = choose_cut(&mut rig.random, &points, &[]);
         rig.cut(cut);
         rig.cluster.start_together(&NODES);
         rig.cluster.await_whole();
@@ -102,7 +128,11 @@ fn with_write_caching_all_brokers_agree_on_what_a_power_cut_has_left() {
 fn without_syncs_a_power_cut_of_all_brokers_costs_records() {
     // Nothing reaches the disks by itself while the test lasts.
     // The ring's writes are durable without any of the calls that do nothing here.
-    let mut rig = Rig::new("commit=300,noauto_da_alloc", &[("weir.log.ring.bytes", "0".to_owned())]);
+    let mut rig = Rig::new(
+        seed(),
+        "commit=300,noauto_da_alloc",
+        &[("weir.log.ring.bytes", "0".to_owned())],
+    );
     let mut load = Load::for_cluster(rig.random.random(), rig.ledger.clone()).without_creator();
     rig.found(&load);
     rig.cluster.kill_all();
@@ -125,6 +155,10 @@ fn without_syncs_a_power_cut_of_all_brokers_costs_records() {
     rig.cluster.stop();
 }
 
+fn seed() -> u64 {
+    from_env("WEIR_CRASH_SEED", rand::random())
+}
+
 fn cuts() -> u32 {
     from_env("WEIR_CLUSTER_POWER_CUTS", 4)
 }
@@ -139,12 +173,11 @@ struct Rig {
 }
 
 impl Rig {
-    fn new(mount_options: &str, more: &[Setting]) -> Self {
-        let seed: u64 = from_env("WEIR_CRASH_SEED", rand::random());
+    fn new(seed: u64, mount_options: &str, more: &[Setting]) -> Self {
         let disk = |_| PowerCutDisk::with_options(DISK_BYTES, &std::env::temp_dir(), mount_options).unwrap();
         let circuit = Arc::new(Circuit::new(NODES.map(disk).into()));
         let mut cluster = Cluster::new(3, |id| {
-            let (name, bytes) = crate::ring::SMALL_RING;
+            let (name, bytes) = SMALL_RING;
             let mut settings = [&hurried(id), &[(name, bytes.to_owned())][..], more].concat();
             settings.push(("offsets.topic.num.partitions", "3".to_owned()));
             // Also while a node is fenced.
@@ -166,25 +199,39 @@ impl Rig {
         }
     }
 
-    /// Runs the load through kills and restarts; where the power can be cut.
-    fn record(&mut self) -> Vec<CutPoint> {
+    /// Runs the load through kills and restarts; where the power can be cut, and the times in which all running brokers had rings.
+    fn record(&mut self, awaits_rings: bool) -> (Vec<CutPoint>, Vec<Range<CutPoint>>) {
         let mut load = Load::for_cluster(self.random.random(), self.ledger.clone());
         self.found(&load);
         let founded = self.circuit.now();
-        self.under(&mut load, |rig| {
+        let mut with_rings = Vec::new();
+        let mut go_on = |rig: &mut Rig| {
             rig.await_progress();
+            with_rings.extend(awaits_rings.then(|| rig.run_with_rings()));
+        };
+        self.under(&mut load, |rig| {
+            go_on(rig);
             for id in rig.shuffled().into_iter().take(2) {
                 rig.cluster.kill(id);
-                rig.await_progress();
+                go_on(rig);
                 rig.cluster.restart(id);
-                rig.await_progress();
+                go_on(rig);
             }
         });
         self.cluster.kill_all();
 
         let mut points = self.circuit.cut_points();
         points.retain(|point| *point > founded);
-        points
+        (points, with_rings)
+    }
+
+    fn run_with_rings(&mut self) -> Range<CutPoint> {
+        for id in self.cluster.running() {
+            await_ring(&self.cluster.options(id).data_dir, PATIENCE);
+        }
+        let from = self.circuit.now();
+        self.cluster.await_progress(&self.ledger);
+        from..self.circuit.now()
     }
 
     /// Starts the cluster, with the topics of the load and that of the groups.

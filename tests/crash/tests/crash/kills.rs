@@ -14,12 +14,16 @@ use crash_tests::summary::{Durations, from_env, say};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
+use crate::ring::{AIMED_AT_RING, RingUse, SMALL_RING, await_ring};
+
 /// So many kills share a data directory.
 const KILLS_OF_A_CAMPAIGN: u64 = 25;
 /// Retention is looked at often, so that one topic always expires.
-const SETTINGS: [(&str, &str); 2] = [("log.retention.check.interval.ms", "200"), crate::ring::SMALL_RING];
+const SETTINGS: [(&str, &str); 2] = [("log.retention.check.interval.ms", "200"), SMALL_RING];
 /// How often a start is killed before it is ready.
 const KILLED_STARTS: f64 = 0.25;
+/// On tmpfs a broker makes no ring.
+const RING_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[test]
 fn a_killed_broker_keeps_what_it_acknowledged() {
@@ -48,6 +52,7 @@ fn a_killed_broker_keeps_what_it_acknowledged() {
         tally.load.acknowledged > 0 && tally.load.commits > 0 && tally.load.topics > 0,
         "{tally}"
     );
+    tally.ring.assert_mostly_in_use();
 }
 
 fn campaign(scene: &mut Scene, seed: u64, kills: u64, tally: &mut Tally) -> Result<(), String> {
@@ -64,14 +69,22 @@ fn campaign(scene: &mut Scene, seed: u64, kills: u64, tally: &mut Tally) -> Resu
                 .map_err(|problem| scene.tell(&problem.to_string()))?;
         }
         tally.repeats += scene.check(&broker, Keeps::Everything)?.repeats;
-        let lasting = Duration::from_millis(random.random_range(10..1500));
+        let (ring_timeout, lasting_ms) = match random.random_bool(AIMED_AT_RING) {
+            true => (RING_TIMEOUT, random.random_range(0..1100)),
+            false => (Duration::ZERO, random.random_range(10..1500)),
+        };
+        let meanwhile = || {
+            await_ring(&scene.options.data_dir, ring_timeout);
+            std::thread::sleep(Duration::from_millis(lasting_ms));
+        };
         let address = broker.address;
         let mut ended = None;
-        let findings = load.run(address, lasting, || {
+        let findings = load.run_during(address, meanwhile, || {
             ended = broker.ended();
             broker.kill();
         });
         tally.kills += 1;
+        tally.ring.count_crash(&scene.options.data_dir);
         if let Some(problem) = ended
             .into_iter()
             .chain(findings)
@@ -109,6 +122,7 @@ struct Tally {
     lucky: u64,
     checked_records: u64,
     repeats: u64,
+    ring: RingUse,
     restarts: Durations,
     ready_in: Durations,
 }
@@ -120,6 +134,7 @@ impl Tally {
         self.load.unknown += totals.unknown;
         self.load.commits += totals.commits;
         self.load.topics += totals.topics;
+        self.ring.count_starts(&scene.options.log);
         self.restarts.extend(&scene.restarts);
         self.ready_in.extend(&scene.ready_in);
     }
@@ -130,7 +145,7 @@ impl std::fmt::Display for Tally {
         write!(
             f,
             "{} kills under load, {} while starting; {} records acknowledged, {} without an answer, {} read back; {} commits, \
-             {} topics; {} batches repeated; start to ready min/median/max {}, by its own account {}",
+             {} topics; {} batches repeated; {}; start to ready min/median/max {}, by its own account {}",
             self.kills,
             self.killed_starts,
             self.load.acknowledged,
@@ -139,6 +154,7 @@ impl std::fmt::Display for Tally {
             self.load.commits,
             self.load.topics,
             self.repeats,
+            self.ring,
             self.restarts,
             self.ready_in
         )

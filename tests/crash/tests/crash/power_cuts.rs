@@ -6,6 +6,7 @@
 //! `WEIR_POWER_CUTS` says how many images (20), `WEIR_CRASH_SEED` repeats what can be repeated. Needs root,
 //! /dev/fuse and strace.
 
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +14,7 @@ use std::time::Duration;
 use crash_tests::broker_process::Broker;
 use crash_tests::check::{Keeps, ReadBack, Report, check};
 use crash_tests::client::{Acks, Connection};
+use crash_tests::cluster::PATIENCE;
 use crash_tests::ledger::{Ledger, Totals};
 use crash_tests::load::Load;
 use crash_tests::payload;
@@ -23,7 +25,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use storage::compression::Codec;
 
-use crate::ring::{RESTORED, SMALL_RING};
+use crate::ring::{RingUse, SMALL_RING, await_ring, choose_cut};
 
 const DISK_BYTES: u64 = 1 << 30;
 /// So many images are cut from one recording.
@@ -51,6 +53,7 @@ fn a_power_cut_leaves_what_was_acknowledged() {
         tally.kept_records > 0 && tally.kept_others > 0 && tally.lost_writes > 0,
         "{tally}"
     );
+    tally.ring.assert_needed();
 }
 
 #[test]
@@ -125,33 +128,37 @@ fn recording(random: &mut StdRng, syncs: Syncs, images: u64, tally: &mut Tally) 
     let data_dir = disk.mount_point().join("data");
     let mut scene = Scene::new(Some(&data_dir), settings, Ledger::with_clock(move || clock.now()))?;
     scene.options.without_syncs = syncs == Syncs::Nothing;
-    let recorded = record(random, &mut scene, &disk);
+    let recorded = record(random, &mut scene, &disk, syncs);
     scene.options.without_syncs = false;
-    let result = recorded.and_then(|topics_at| {
+    let result = recorded.and_then(|(topics_at, with_ring)| {
         tally.add(scene.ledger.totals());
         let cut_points = disk.cut_points();
         let early = cut_points.partition_point(|cut| *cut < topics_at);
         for _ in 0..images {
-            let range = match random.random_bool(EARLY_CUTS) && early > 0 {
-                true => 0..early,
-                false => early..cut_points.len(),
+            let cut = match random.random_bool(EARLY_CUTS) && early > 0 {
+                true => cut_points[random.random_range(0..early)],
+                false => choose_cut(random, &cut_points[early..], &with_ring),
             };
-            let cut = cut_points[random.random_range(range)];
             let image_seed = random.random();
             judge_image(&mut scene, &disk, cut, image_seed, syncs, tally)
                 .map_err(|problem| format!("image of {cut:?} with seed {image_seed}: {problem}"))?;
         }
-        let log = std::fs::read_to_string(&scene.options.log).unwrap_or_default();
-        tally.restored_logs += log.matches(RESTORED).count();
+        tally.ring.count_starts(&scene.options.log);
         Ok(())
     });
     result.map_err(|problem| format!("{problem}\n{}", scene.keep()))
 }
 
-/// Runs the load, through a kill and a restart more often than not. Returns where the first topics were there.
-fn record(random: &mut StdRng, scene: &mut Scene, disk: &PowerCutDisk) -> Result<CutPoint, String> {
+/// Runs the load, through a kill and a restart more often than not. Returns where the first topics were there, and the times in
+/// which a ring was in use.
+fn record(
+    random: &mut StdRng,
+    scene: &mut Scene,
+    disk: &PowerCutDisk,
+    syncs: Syncs,
+) -> Result<(CutPoint, Vec<Range<CutPoint>>), String> {
     let mut load = Load::new(random.random(), Arc::clone(&scene.ledger));
-    let mut topics_at = None;
+    let (mut topics_at, mut with_ring) = (None, Vec::new());
     for _ in 0..random.random_range(1..=3) {
         let mut broker = scene.start()?;
         if topics_at.is_none() {
@@ -161,8 +168,17 @@ fn record(random: &mut StdRng, scene: &mut Scene, disk: &PowerCutDisk) -> Result
         }
         scene.check(&broker, Keeps::Everything)?;
         let lasting = Duration::from_millis(random.random_range(500..2000));
+        let meanwhile = || {
+            if syncs != Syncs::Durable {
+                return std::thread::sleep(lasting);
+            }
+            await_ring(&scene.options.data_dir, PATIENCE);
+            let from = disk.now();
+            std::thread::sleep(lasting);
+            with_ring.push(from..disk.now());
+        };
         let mut ended = None;
-        let findings = load.run(broker.address, lasting, || {
+        let findings = load.run_during(broker.address, meanwhile, || {
             ended = broker.ended();
             broker.kill();
         });
@@ -174,7 +190,7 @@ fn record(random: &mut StdRng, scene: &mut Scene, disk: &PowerCutDisk) -> Result
             return Err(scene.tell(&problem));
         }
     }
-    topics_at.ok_or_else(|| "nothing was recorded".to_owned())
+    Ok((topics_at.ok_or("nothing was recorded")?, with_ring))
 }
 
 fn judge_image(
@@ -191,6 +207,7 @@ fn judge_image(
     tally.lost_writes += loss.lost as u64;
     tally.torn_writes += loss.torn as u64;
     scene.options.data_dir = image.mount_point().join("data");
+    tally.ring.count_crash(&scene.options.data_dir);
     scene.options.reboot().map_err(|problem| problem.to_string())?;
     scene.read_back = ReadBack::new();
     let result = start_and_check(scene, cut, syncs, tally);
@@ -269,8 +286,7 @@ struct Tally {
     lost_commits: u64,
     lost_topics: u64,
     repeats: u64,
-    /// Logs that a start has continued from the write-ahead ring.
-    restored_logs: usize,
+    ring: RingUse,
     restarts: Durations,
 }
 
@@ -299,7 +315,7 @@ impl std::fmt::Display for Tally {
             f,
             "{} images, which lack {} writes and have {} torn ones, {} refused; recorded: {} records acknowledged, {} without \
              an answer, {} commits, {} topics; in the images: {} records that had to be there, {} others; {} commits and \
-             topics that had to be there; lost: {} records, {} commits, {} topics; {} batches repeated; {} logs restored from the ring; start to ready \
+             topics that had to be there; lost: {} records, {} commits, {} topics; {} batches repeated; {}; start to ready \
              min/median/max {}",
             self.images,
             self.lost_writes,
@@ -316,7 +332,7 @@ impl std::fmt::Display for Tally {
             self.lost_commits,
             self.lost_topics,
             self.repeats,
-            self.restored_logs,
+            self.ring,
             self.restarts
         )
     }

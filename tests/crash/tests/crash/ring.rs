@@ -1,6 +1,7 @@
 //! The binary's write-ahead ring, on a disk whose power is cut. Needs root and /dev/fuse.
 
-use std::path::Path;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -8,13 +9,93 @@ use crash_tests::client::{Acks, Connection, NewTopic};
 use crash_tests::ledger::Ledger;
 use crash_tests::scene::Scene;
 use crash_tests::{binary, payload};
-use power_cut::PowerCutDisk;
+use power_cut::{CutPoint, PowerCutDisk};
+use rand::RngExt;
+use rand::rngs::StdRng;
+use rand::seq::IteratorRandom;
 use storage::compression::Codec;
 
 /// Small enough to be filled quickly on a recorded disk, and to wrap under load.
 pub(crate) const SMALL_RING: (&str, &str) = ("weir.log.ring.bytes", "1048576");
 /// What a start logs for each partition that the ring has brought back records of.
-pub(crate) const RESTORED: &str = "restored records from the write-ahead ring";
+const RESTORED: &str = "restored records from the write-ahead ring";
+/// How often a crash is aimed at a time when the ring is in use. A broker makes it only after some load, which takes most of a
+/// short run on a busy machine.
+pub(crate) const AIMED_AT_RING: f64 = 0.75;
+/// From this many crashes on, chance does not explain that half of them have met no ring.
+const ENOUGH_CRASHES: u64 = 50;
+
+/// How much a campaign has exercised the ring.
+#[derive(Debug, Default)]
+pub(crate) struct RingUse {
+    crashes: u64,
+    with_ring: u64,
+    restoring_starts: usize,
+    restored_logs: usize,
+}
+
+impl RingUse {
+    /// Counts what a crash has left of a broker.
+    pub(crate) fn count_crash(&mut self, data_dir: &Path) {
+        self.crashes += 1;
+        self.with_ring += u64::from(is_ring_listed(data_dir));
+    }
+
+    /// Counts the starts in a broker's log.
+    pub(crate) fn count_starts(&mut self, log: &Path) {
+        let log = std::fs::read(log).unwrap();
+        for start in String::from_utf8_lossy(&log).split("--- start") {
+            self.restoring_starts += usize::from(start.contains(RESTORED));
+            self.restored_logs += start.matches(RESTORED).count();
+        }
+    }
+
+    /// A long campaign has to meet the ring in most crashes.
+    pub(crate) fn assert_mostly_in_use(&self) {
+        assert!(
+            self.crashes < ENOUGH_CRASHES || 2 * self.with_ring > self.crashes,
+            "{self}: a broker makes no ring on tmpfs, so TMPDIR has to be on a disk"
+        );
+    }
+
+    /// And power cuts have to need it.
+    pub(crate) fn assert_needed(&self) {
+        self.assert_mostly_in_use();
+        assert!(self.crashes < ENOUGH_CRASHES || self.restored_logs > 0, "{self}");
+    }
+}
+
+impl std::fmt::Display for RingUse {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(
+            f,
+            "{} of {} data directories had a ring, and {} starts restored {} logs from it",
+            self.with_ring, self.crashes, self.restoring_starts, self.restored_logs
+        )
+    }
+}
+
+fn is_ring_listed(data_dir: &Path) -> bool {
+    std::fs::read_to_string(data_dir.join("weir.meta")).is_ok_and(|meta| meta.contains("\nring="))
+}
+
+/// Waits until a broker under load has made its ring, or the time is over.
+pub(crate) fn await_ring(data_dir: &Path, timeout: Duration) {
+    let begun = Instant::now();
+    while !is_ring_listed(data_dir) && begun.elapsed() < timeout {
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+/// Any of `points`, most often one within the times `with_ring`.
+pub(crate) fn choose_cut(random: &mut StdRng, points: &[CutPoint], with_ring: &[Range<CutPoint>]) -> CutPoint {
+    let is_aimed = random.random_bool(AIMED_AT_RING);
+    let aimed = points
+        .iter()
+        .filter(|it| is_aimed && with_ring.iter().any(|time| time.contains(*it)));
+    let chosen = aimed.choose(random).or_else(|| points.iter().choose(random));
+    *chosen.expect("something was written")
+}
 
 fn produce(client: &mut Connection) -> i64 {
     let batch = payload::batch(1, 0, 1, None, Codec::None, 1_700_000_000_000);
@@ -26,16 +107,30 @@ fn format_of(data_dir: &Path) -> String {
     meta.lines().next().unwrap().to_owned()
 }
 
-fn has_ring(data_dir: &Path) -> bool {
-    let mut files = std::fs::read_dir(data_dir).unwrap();
-    files.any(|file| file.unwrap().path().extension().is_some_and(|it| it == "ring"))
+fn ring_file(data_dir: &Path) -> Option<PathBuf> {
+    let mut files = std::fs::read_dir(data_dir).unwrap().map(|file| file.unwrap().path());
+    files.find(|file| file.extension().is_some_and(|it| it == "ring"))
 }
 
-fn verify(data_dir: &Path) -> String {
+fn weir_log(subcommand: &str, path: &Path) -> String {
     let mut command = Command::new(binary::weir().unwrap());
-    let output = command.args(["log", "verify"]).arg(data_dir).output().unwrap();
+    let output = command.args(["log", subcommand]).arg(path).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     String::from_utf8(output.stdout).unwrap()
+}
+
+/// A dump of the ring names the topic, and each batch stands in the file where the dump says.
+fn check_dump(data_dir: &Path) {
+    let ring = ring_file(data_dir).unwrap();
+    let (dump, bytes) = (weir_log("dump", &ring), std::fs::read(&ring).unwrap());
+    let mut lines = dump.lines().skip(1);
+    assert!(lines.next().unwrap().starts_with("  t-0, topic id "), "{dump}");
+    for line in lines {
+        let words: Vec<_> = line.split([' ', ',']).collect();
+        let after = |word| words[words.iter().position(|it| *it == word).unwrap() + 1].parse::<u64>();
+        let (offset, position) = (after("batch").unwrap(), after("byte").unwrap());
+        assert!(bytes[position as usize..].starts_with(&offset.to_be_bytes()), "{dump}");
+    }
 }
 
 #[test]
@@ -61,8 +156,8 @@ fn records_that_only_the_ring_has_survive_a_power_cut_and_an_orderly_stop_leaves
     let cuts: Vec<_> = (0..4).map(cut).collect();
     broker.stop(&scene.options).unwrap();
     assert_eq!(
-        (format_of(&data_dir).as_str(), has_ring(&data_dir)),
-        ("format=1", false)
+        (format_of(&data_dir).as_str(), ring_file(&data_dir)),
+        ("format=1", None)
     );
 
     let mut is_announced = false;
@@ -70,9 +165,12 @@ fn records_that_only_the_ring_has_survive_a_power_cut_and_an_orderly_stop_leaves
         let image = disk.image(cut, 1).unwrap();
         scene.options.data_dir = image.mount_point().join("data");
         scene.options.reboot().unwrap();
-        is_announced |= verify(&scene.options.data_dir).contains("the next start restores them");
+        if weir_log("verify", &scene.options.data_dir).contains("the next start restores them") {
+            is_announced = true;
+            check_dump(&scene.options.data_dir);
+        }
         let broker = scene.start().unwrap();
-        assert!(!has_ring(&scene.options.data_dir));
+        assert_eq!(ring_file(&scene.options.data_dir), None);
         assert_eq!(produce(&mut Connection::open(broker.address).unwrap()), last_offset + 1);
         broker.kill();
         image.unmount().unwrap();
