@@ -111,15 +111,25 @@ simulate_seeds() {
     done
 }
 
-# All campaigns run at once. The crashes wait much of the time, and the simulation, at the lowest priority, takes the CPU that they leave.
+# The crashes wait much of the time. The simulation runs beside them at the lowest priority, and takes the CPU that they leave.
 part_durability() {
-    local job status=0 first_with_rings=4000000000 jobs=()
+    local simulation status=0 first_with_rings=4000000000 jobs=()
     cargo_test --quiet --no-run --test crash
+    simulate_seeds "$first_with_rings" "${WEIR_CLUSTER_SEEDS:-20000}" &
+    simulation=$!
     start_crashes WEIR_POWER_CUTS 2000 power_cuts::a_power_cut_leaves_what_was_acknowledged
     start_crashes WEIR_CLUSTER_POWER_CUTS 200 cluster_power_cuts::a_power_cut_of_all_brokers_leaves_what_was_acknowledged
+    wait_for_all "${jobs[@]}" || status=1
+    # Afterwards, because a broker that is short of CPU does little before it is killed.
+    jobs=("$simulation")
     start_crashes WEIR_KILLS 500 kills::a_killed_broker_keeps_what_it_acknowledged
-    check simulate_seeds "$first_with_rings" "${WEIR_CLUSTER_SEEDS:-20000}"
-    for job in "${jobs[@]}"; do wait "$job" || status=1; done
+    wait_for_all "${jobs[@]}" || status=1
+    return "$status"
+}
+
+wait_for_all() {
+    local job status=0
+    for job in "$@"; do wait "$job" || status=1; done
     return "$status"
 }
 

@@ -44,5 +44,6 @@ impl fmt::Display for Durations {
 /// Writes a line to standard error, past the capture of the test runner: how much was tested should be seen.
 pub fn say(line: &str) {
     use std::io::Write;
-    let _ = writeln!(std::io::stderr(), "{line}");
+    // In one write, because several processes may share the stream.
+    let _ = std::io::stderr().write_all(format!("{line}\n").as_bytes());
 }

@@ -22,8 +22,8 @@ const KILLS_OF_A_CAMPAIGN: u64 = 25;
 const SETTINGS: [(&str, &str); 2] = [("log.retention.check.interval.ms", "200"), SMALL_RING];
 /// How often a start is killed before it is ready.
 const KILLED_STARTS: f64 = 0.25;
-/// On tmpfs a broker makes no ring.
-const RING_TIMEOUT: Duration = Duration::from_secs(2);
+/// On tmpfs a broker makes no ring: after one wait of this length there are no more.
+const RING_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[test]
 fn a_killed_broker_keeps_what_it_acknowledged() {
@@ -69,12 +69,10 @@ fn campaign(scene: &mut Scene, seed: u64, kills: u64, tally: &mut Tally) -> Resu
                 .map_err(|problem| scene.tell(&problem.to_string()))?;
         }
         tally.repeats += scene.check(&broker, Keeps::Everything)?.repeats;
-        let (ring_timeout, lasting_ms) = match random.random_bool(AIMED_AT_RING) {
-            true => (RING_TIMEOUT, random.random_range(0..1100)),
-            false => (Duration::ZERO, random.random_range(10..1500)),
-        };
+        let awaits_ring = random.random_bool(AIMED_AT_RING) && !tally.has_waited_in_vain;
+        let lasting_ms = random.random_range(if awaits_ring { 0..1100 } else { 10..1500 });
         let meanwhile = || {
-            await_ring(&scene.options.data_dir, ring_timeout);
+            tally.has_waited_in_vain |= awaits_ring && !await_ring(&scene.options.data_dir, RING_TIMEOUT);
             std::thread::sleep(Duration::from_millis(lasting_ms));
         };
         let address = broker.address;
@@ -123,6 +121,7 @@ struct Tally {
     checked_records: u64,
     repeats: u64,
     ring: RingUse,
+    has_waited_in_vain: bool,
     restarts: Durations,
     ready_in: Durations,
 }

@@ -79,12 +79,13 @@ fn is_ring_listed(data_dir: &Path) -> bool {
     std::fs::read_to_string(data_dir.join("weir.meta")).is_ok_and(|meta| meta.contains("\nring="))
 }
 
-/// Waits until a broker under load has made its ring, or the time is over.
-pub(crate) fn await_ring(data_dir: &Path, timeout: Duration) {
+/// Waits until a broker under load has made its ring, or the time is over; whether it has.
+pub(crate) fn await_ring(data_dir: &Path, timeout: Duration) -> bool {
     let begun = Instant::now();
     while !is_ring_listed(data_dir) && begun.elapsed() < timeout {
         std::thread::sleep(Duration::from_millis(10));
     }
+    is_ring_listed(data_dir)
 }
 
 /// Any of `points`, most often one within the times `with_ring`.
