@@ -128,7 +128,7 @@ impl<S: Service> Server<S> {
     /// Takes a connection that another node has made for its clients, as if one of them had made it here.
     pub fn take(self: &Arc<Self>, stream: std::net::TcpStream, session: Option<Session>) {
         let server = self.clone();
-        self.workers.next().spawn(async move {
+        self.workers.spawn(async move {
             let taken = stream.set_nonblocking(true).and_then(|()| TcpStream::from_std(stream));
             let taken = taken.and_then(|stream| Ok((stream.peer_addr()?, stream)));
             match taken {
@@ -309,7 +309,7 @@ impl<S: Service> Server<S> {
             Ok(stream) => stream,
             Err(error) => return debug!(target: LOGGER, %peer, %error, "connection ended"),
         };
-        self.workers.next().spawn(async move {
+        self.workers.spawn(async move {
             let id = place.id;
             let stream = match TcpStream::from_std(stream) {
                 Ok(stream) => stream,

@@ -7,10 +7,12 @@
 
 use std::cell::Cell;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use node::WakeRelay;
 use parking_lot::Mutex;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -29,7 +31,7 @@ thread_local! {
 
 /// Threads for connections, in turns.
 pub struct Workers {
-    handles: Vec<Handle>,
+    handles: Vec<(Handle, Arc<WakeRelay>)>,
     next: AtomicUsize,
     end: watch::Sender<bool>,
     threads: Mutex<Vec<JoinHandle<()>>>,
@@ -50,7 +52,9 @@ impl Workers {
                 .max_blocking_threads(MAX_BLOCKING_THREADS)
                 .thread_name("weir-blocking")
                 .build()?;
-            workers.handles.push(runtime.handle().clone());
+            let relay = Arc::<WakeRelay>::default();
+            workers.handles.push((runtime.handle().clone(), relay.clone()));
+            runtime.spawn(async move { relay.run().await });
             let mut end = workers.end.subscribe();
             let thread = std::thread::Builder::new().name(format!("weir-worker-{number}"));
             let spawned = thread.spawn(move || {
@@ -69,12 +73,22 @@ impl Workers {
         IS_WORKER.get()
     }
 
+    /// Runs a connection on the [next](Workers::next) worker.
+    pub fn spawn(&self, connection: impl Future<Output = ()> + Send + 'static) {
+        let (handle, relay) = self.next_with_relay();
+        handle.spawn(relay.clone().wrap(connection));
+    }
+
     /// The worker whose turn it is. Each round has another order: clients open several connections after each other, of which
     /// always the same ones have all the work.
     pub fn next(&self) -> &Handle {
+        &self.next_with_relay().0
+    }
+
+    fn next_with_relay(&self) -> &(Handle, Arc<WakeRelay>) {
         let turn = self.next.fetch_add(1, Relaxed);
         let (round, place) = (turn / self.handles.len(), turn % self.handles.len());
-        let mut order: Vec<&Handle> = self.handles.iter().collect();
+        let mut order: Vec<_> = self.handles.iter().collect();
         order.shuffle(&mut StdRng::seed_from_u64(round as u64));
         order[place]
     }

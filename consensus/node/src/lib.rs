@@ -32,7 +32,7 @@ mod tests;
 pub use clock::watch::{ClockWatch, SettledClock};
 pub use clock::{Clock, SystemClock};
 pub use dirs::find::check_first;
-pub use flush::{FlushCounters, FlushPass, Flusher};
+pub use flush::{FlushCounters, FlushPass, Flusher, WakeRelay};
 pub use follow::{Errand, Errands, Follower};
 pub use metadata::lease::METADATA_LEASE_MS;
 pub use metadata::log::{

@@ -22,6 +22,7 @@ use storage::planted::Defect;
 
 use super::flusher::Flusher;
 use super::queue::Urgency;
+use super::wakeups;
 use crate::partition::Partition;
 use crate::ring::{Drain, RingWrite};
 use crate::say;
@@ -159,8 +160,9 @@ impl FlushPass {
     /// Tells every partition, writes the checkpoints that were due, and queues again the partitions that were written to
     /// meanwhile. Returns the partitions that were in the pass.
     pub(crate) fn end(mut self, flusher: &Flusher) -> Vec<Arc<Partition>> {
-        let mut partitions: Vec<_> = self.ring_write.take().into_iter().flat_map(RingWrite::end).collect();
-        if !partitions.is_empty() {
+        let mut partitions = Vec::new();
+        if let Some(write) = self.ring_write.take() {
+            report_together(flusher, || partitions.extend(write.end()));
             flusher.dir.watched(|| flusher.dir.ring.start_writeback());
         }
         self.flushes.sort_by_key(Turn::of);
@@ -168,11 +170,13 @@ impl FlushPass {
             if !self.is_whole {
                 doubt_new_names(flushes, flusher, self.doubted);
             }
-            for (partition, flush, result) in flushes {
-                if let Some(flush) = flush {
-                    partition.flushed(flush, result.as_ref().copied());
+            report_together(flusher, || {
+                for (partition, flush, result) in flushes {
+                    if let Some(flush) = flush {
+                        partition.flushed(flush, result.as_ref().copied());
+                    }
                 }
-            }
+            });
         }
         if write_checkpoints(&self.flushes, flusher).is_err() {
             self.flushes
@@ -215,6 +219,11 @@ impl FlushPass {
         }
         partitions
     }
+}
+
+/// Runs `report`. Its responses go to each leader in one write, and each event loop is woken once.
+fn report_together(flusher: &Flusher, report: impl FnOnce()) {
+    flusher.held.metadata().peers().together(|| wakeups::deferring(report));
 }
 
 /// Whether a flush has only batches that wait for their sync.
