@@ -101,7 +101,7 @@ use crate::coordinator::{CoordinatorSettings, Coordinators};
 use crate::entrance::renew::Entrances;
 use crate::fetch_session::FetchSessions;
 use crate::loggers::Loggers;
-use crate::metrics::{LimitCounters, Sharded};
+use crate::metrics::LimitCounters;
 use crate::peers::Cluster;
 use crate::quotas::Quotas;
 use crate::registry::Registry;
@@ -209,24 +209,9 @@ const NUMBERED_HANDLERS: &[(i16, Handler)] = &[
     (STREAMS_GROUP_DESCRIBE, streams::describe::handle),
 ];
 
-/// What handlers work on: a handle to the broker's [`Parts`].
-///
-/// Most requests clone its `Arc`, so each connection thread has a handle, and a reference count, of its own ([`Api::per_thread`]).
+/// What handlers work on.
 #[derive(Debug)]
-#[repr(align(128))]
-pub struct Context(Arc<Parts>);
-
-impl std::ops::Deref for Context {
-    type Target = Parts;
-
-    fn deref(&self) -> &Parts {
-        &self.0
-    }
-}
-
-/// The state behind every [`Context`] of a broker.
-#[derive(Debug)]
-pub struct Parts {
+pub struct Context {
     /// The node: partitions and metadata.
     pub node: Arc<Node>,
     /// The broker's configuration with the dynamic part that is in force.
@@ -279,13 +264,13 @@ pub struct Parts {
 
 impl Context {
     /// What handlers work on. `config` is the configuration at start; give [`crate::settings::LiveConfig`] to the node's
-    /// observers to keep [`Parts::config`] as requests change it, and [`Parts::coordinators`] behind it.
+    /// observers to keep [`Context::config`] as requests change it, and [`Context::coordinators`] behind it.
     pub fn new(node: Arc<Node>, config: Arc<BrokerConfig>) -> Self {
         let limits = Arc::new(LimitCounters::default());
         let settings = CoordinatorSettings::from(&*config).counted_in(&limits);
         let coordinators = Coordinators::new(&node, settings, Arc::new(Uuid::new_v4));
         let audit = Arc::new(Audit::new(&config.access, node.clock().clone()));
-        Context(Arc::new(Parts {
+        Context {
             access: Arc::new(Access::new(node.clone(), config.access.policy.clone(), audit.clone())),
             audit,
             audit_turn: Semaphore::new(1),
@@ -315,25 +300,21 @@ impl Context {
             patience: Patience::default(),
             producer_ids: ProducerIds::default(),
             heavy_batches: Arc::default(),
-        }))
+        }
     }
 }
 
 impl Context {
     /// With the loggers of the process.
     pub fn with_loggers(mut self, loggers: Loggers) -> Self {
-        self.parts_mut().loggers = loggers;
+        self.loggers = loggers;
         self
     }
 
     /// Among other nodes.
     pub fn with_cluster(mut self, cluster: Option<Arc<Cluster>>) -> Self {
-        self.parts_mut().cluster = cluster;
+        self.cluster = cluster;
         self
-    }
-
-    fn parts_mut(&mut self) -> &mut Parts {
-        Arc::get_mut(&mut self.0).expect("a context is set up before it is shared")
     }
 
     /// Waits until no more batches are appended for clients whose connections are closed already. Call it when they are,
@@ -346,7 +327,6 @@ impl Context {
 /// The service behind every connection: hands each request to the handler of its API.
 pub struct Api {
     context: Arc<Context>,
-    of_threads: Option<Sharded<Arc<Context>>>,
     handlers: [Option<Handler>; KEY_SLOTS],
 }
 
@@ -357,19 +337,7 @@ impl Api {
         for (key, handler) in self::handlers() {
             handlers[key as usize] = guard::before(&context, key, handler);
         }
-        Self {
-            context,
-            of_threads: None,
-            handlers,
-        }
-    }
-
-    /// The dispatcher of the broker's connections. Tasks that its handlers start can hold a weak context, and end if it is dropped.
-    pub fn per_thread(context: Arc<Context>) -> Self {
-        Self {
-            of_threads: Some(Sharded::per_thread(|| Arc::new(Context(context.0.clone())))),
-            ..Self::new(context)
-        }
+        Self { context, handlers }
     }
 
     /// The configuration in force.
@@ -379,15 +347,14 @@ impl Api {
 
     fn dispatch(&self, request: Request) -> Outcome {
         let api = request.header.api;
-        let context = self.of_threads.as_ref().map_or(&self.context, Sharded::local);
-        if context.access.is_stale_for(&request.connection) {
+        if self.context.access.is_stale_for(&request.connection) {
             // Clients treat an authorization error as fatal, but try another broker after a disconnect.
             return Outcome::Close(STALE_ACLS.into());
         }
         match self.handlers.get(api.key as usize).copied().flatten() {
-            Some(handler) => match listener_settings::changed_by(context, &request) {
-                Some(change) => listener_settings::try_out(context, request, change, handler),
-                None => forward::where_it_belongs(context, request, handler),
+            Some(handler) => match listener_settings::changed_by(&self.context, &request) {
+                Some(change) => listener_settings::try_out(&self.context, request, change, handler),
+                None => forward::where_it_belongs(&self.context, request, handler),
             },
             None => Outcome::Close(format!("{} is not served", api.name).into()),
         }

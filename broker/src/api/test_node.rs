@@ -85,7 +85,7 @@ impl TestNode {
         while node.go_on() {}
         let threads = NodeThreads::start(&node).unwrap();
         TestNode {
-            api: Api::per_thread(context.clone()),
+            api: Api::new(context.clone()),
             context,
             disk,
             threads: Some(threads),

@@ -163,7 +163,7 @@ async fn serve(
     let context = Arc::new(context.with_cluster(cluster.clone()));
     let metrics = Arc::new(Metrics::with_limits(context.limits.clone()));
     let coordinators = context.coordinators.clone();
-    let api = Arc::new(Api::per_thread(context.clone()));
+    let api = Arc::new(Api::new(context.clone()));
     if let Some(cluster) = &cluster {
         cluster.serve(&api);
     }
