@@ -43,7 +43,10 @@ const MEMBERS: u8 = 1;
 impl PeerMessage {
     /// Writes Raft's part; the batches follow it as they are. `false`: it is none that goes to a peer, and nothing was written.
     pub fn encode(&self, out: &mut BytesMut) -> bool {
-        let message = &self.message;
+        Self::encode_raft(&self.message, out)
+    }
+
+    pub(crate) fn encode_raft(message: &Message, out: &mut BytesMut) -> bool {
         let code = TYPES.iter().find(|(kind, _)| *kind == message.msg_type);
         let Some((_, code)) = code.filter(|_| message.entries.len() <= MAX_ENTRIES && message.context.len() <= 255)
         else {

@@ -29,6 +29,7 @@ impl Replica {
         if let State::Up(core) = &mut self.state
             && core.node.raft.state == StateRole::Follower
         {
+            core.resume();
             core.haste = Some(Haste {
                 place,
                 term: core.node.raft.term,

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use raft::StateRole;
 
-use super::Core;
+use super::{Core, IdleTimers};
 use crate::member::node_of;
 
 /// This replica does not lead.
@@ -20,6 +20,7 @@ pub struct Leadership {
     own: AtomicI64,
     /// The member that leads, 0 while that is not known: its low half, and the epoch.
     known: AtomicU64,
+    idle_timers: IdleTimers,
 }
 
 impl Default for Leadership {
@@ -27,6 +28,7 @@ impl Default for Leadership {
         Leadership {
             own: AtomicI64::new(NOT_OWN),
             known: AtomicU64::new(0),
+            idle_timers: IdleTimers::default(),
         }
     }
 }
@@ -50,8 +52,14 @@ impl Leadership {
         node_of(known >> 32).map(|node| (node, known as u32 as i32))
     }
 
+    /// What takes ticks and heartbeats while the replica is idle.
+    pub fn idle_timers(&self) -> &IdleTimers {
+        &self.idle_timers
+    }
+
     /// The replica is out of service.
     pub(super) fn withdraw(&self) {
+        self.idle_timers.stop();
         self.own.store(NOT_OWN, Ordering::Release);
         self.known.store(0, Ordering::Release);
     }

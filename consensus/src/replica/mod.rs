@@ -18,6 +18,7 @@ mod doubt;
 mod flush;
 mod followers;
 mod haste;
+mod idle;
 mod lead;
 mod leadership;
 mod log_start;
@@ -49,6 +50,7 @@ use storage::log::{Damage, Log, LogPosition, LogReader, Recovered, StopKind};
 pub use clean::Readiness;
 pub use flush::ReplicaFlush;
 pub use followers::Follower;
+pub use idle::{Heartbeat, IdleTimers};
 pub use lead::Append;
 pub use leadership::Leadership;
 pub use membership::{Confirmation, Membership, MembershipChange, has_other_voters, is_member, sole_voter};
@@ -64,6 +66,7 @@ use caching::Cache;
 use doubt::Ballot;
 use flush::Flight;
 use haste::Haste;
+use idle::Idleness;
 use log_start::LogStart;
 use membership::decode_membership;
 use patience::Patience;
@@ -177,6 +180,7 @@ pub(crate) struct Core {
     log_start: LogStart,
     turns: Turns,
     haste: Option<Haste>,
+    idleness: Idleness,
     reading: Reading,
     applied: u64,
     /// The commit index that the journal was told with the last of Raft's own entries.
@@ -357,6 +361,7 @@ impl Replica {
             log_start,
             turns: Turns::default(),
             haste: None,
+            idleness: Idleness::default(),
             reading: Reading::new(RandomState::new().build_hasher().finish()),
             applied,
             commit_beside_entries: 0,
@@ -454,6 +459,7 @@ impl Replica {
             if core.node.raft.state == StateRole::Leader || core.is_persisted() {
                 core.keep_haste();
                 core.node.tick();
+                core.forget_coalescing();
                 core.beat_between();
             }
             core.pump()
@@ -463,6 +469,7 @@ impl Replica {
     /// Sets the ticks until the next election, in place of the replica's own draw.
     pub fn set_election_timeout(&mut self, ticks: usize) {
         if let State::Up(core) = &mut self.state {
+            core.resume();
             core.node
                 .raft
                 .set_randomized_election_timeout(ticks.clamp(ELECTION_TICKS, 2 * ELECTION_TICKS - 1));
@@ -551,6 +558,7 @@ impl Replica {
             State::Failed(error) => return Err(error.clone()),
             State::Quarantined(damage) => return Err(ReplicaError::Damaged(damage.to_string())),
         };
+        core.resume();
         let result = catch_unwind(AssertUnwindSafe(|| step(core)))
             .unwrap_or_else(|panic| Err(ReplicaError::Panicked(panic_text(&*panic))));
         // A log that takes nothing more is a replica that has failed, whatever the step made of it.

@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use raft::ProgressState;
 use raft::eraftpb::{Entry, Message, MessageType};
+use storage::disk::read_exact_at;
 use storage::log::{LogReader, Slice};
 use storage::record_batch::{BatchHeader, HEADER_LEN};
 
+use super::idle::offer_coalescing;
 use super::membership::in_own_form;
 use super::peer::{PeerMessage, is_batch, names};
 use super::reading::to_be_sent;
@@ -93,12 +95,33 @@ impl Outbound {
             len: HEADER_LEN as u64,
             ..self.places.last()?.clone()?
         };
-        let header = BatchHeader::parse(&header.read().ok()?).ok()?;
-        if Descriptor::of(&header) != Descriptor::decode(&entry.data)? || header.leader_epoch as u64 != entry.term {
-            return None;
-        }
+        header_of(entry, &header.read().ok()?)?;
         let (message, batches) = (self.message.clone(), Vec::new());
         Some((PeerMessage { message, batches }, whole))
+    }
+
+    /// Writes Raft's part, as [`PeerMessage::encode`] does.
+    pub fn encode(&self, out: &mut BytesMut) -> bool {
+        PeerMessage::encode_raft(&self.message, out)
+    }
+
+    /// The bytes of its batches, if it has some and they were written just now.
+    pub fn fresh_len(&self) -> Option<usize> {
+        Some(self.bytes).filter(|bytes| self.is_fresh && *bytes > 0)
+    }
+
+    /// Appends such batches to `out` with one read. As with [`Self::unread`], their checksums are left to the follower. If it returns
+    /// `false`, discard what it appended and use [`Self::read`].
+    pub fn copy_fresh(&self, out: &mut BytesMut) -> bool {
+        let Some(whole) = self.in_one_piece() else { return false };
+        let start = out.len();
+        out.resize(start + whole.len as usize, 0);
+        if read_exact_at(&*whole.file, &mut out[start..], whole.position).is_err() {
+            return false;
+        }
+        let mut named = self.message.entries.iter().filter(|entry| is_batch(entry));
+        let skip_batch = |at: usize, entry| Some(at + header_of(entry, &out[at..])?.size());
+        named.try_fold(start, skip_batch).is_some()
     }
 
     /// All its batches, if they are known to lie behind each other in one file.
@@ -142,6 +165,13 @@ impl Outbound {
             batches,
         })
     }
+}
+
+/// The header at the start of `bytes`, if it is that of the batch that the entry names.
+fn header_of(entry: &Entry, bytes: &[u8]) -> Option<BatchHeader> {
+    let header = BatchHeader::parse(bytes).ok()?;
+    let is_named = Descriptor::of(&header) == Descriptor::decode(&entry.data)?;
+    (is_named && header.leader_epoch as u64 == entry.term).then_some(header)
 }
 
 /// Whether both are of this type, and of the same talk between two members.
@@ -207,6 +237,7 @@ impl Replica {
 impl Core {
     fn placed(&self, mut message: Message) -> Outbound {
         to_be_sent(&mut message);
+        offer_coalescing(&mut message);
         let progress = self.node.raft.prs().get(message.to);
         // Who is asked how far he is refuses most often, and for as long as he waits for files: that needs no batches.
         let is_probe = progress.is_some_and(|it| it.state == ProgressState::Probe && message.index > it.matched);
@@ -246,4 +277,4 @@ impl Core {
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

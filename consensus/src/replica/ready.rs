@@ -267,6 +267,12 @@ impl Core {
         }
     }
 
+    /// The same at once, for a replica that gets no more ticks.
+    pub(super) fn release_now(&mut self) {
+        self.idle_ticks = self.idle_ticks.max(IDLE_TICKS - 1);
+        self.release_if_idle();
+    }
+
     /// The high watermark is about to move to `end`, which is what acks=all and consumers go by.
     fn check_synced(&self, end: i64) {
         let (synced, mark) = (

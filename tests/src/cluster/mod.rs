@@ -17,6 +17,7 @@ mod damage;
 mod faults;
 mod fragile;
 mod groups;
+mod idle;
 mod install;
 mod link;
 mod member;

@@ -42,11 +42,13 @@ pub enum Plot {
     StaleLeader,
     /// The same for a compacted topic whose `min.compaction.lag.ms` is raised.
     StaleCleaner,
+    /// Nobody writes. Then a follower is cut off, a leader is cut off, a leader is killed, and random faults follow.
+    IdleGroups,
 }
 
 impl Plot {
     /// In the order of their numbers.
-    pub const ALL: [Plot; 7] = [
+    pub const ALL: [Plot; 8] = [
         Plot::CancelledMove,
         Plot::UnheardMove,
         Plot::LonelyController,
@@ -54,6 +56,7 @@ impl Plot {
         Plot::VoteInTheDark,
         Plot::StaleLeader,
         Plot::StaleCleaner,
+        Plot::IdleGroups,
     ];
 }
 
@@ -79,6 +82,7 @@ impl World {
             Plot::VoteInTheDark => self.cut_power_at_a_vote(),
             Plot::StaleLeader => self.lift_retention_unheard(),
             Plot::StaleCleaner => self.suspend_compaction_unheard(),
+            Plot::IdleGroups => self.disturb_idle_groups(),
         }
     }
 
@@ -245,13 +249,13 @@ impl World {
         Ok(self.controller().expect("just seen").meta().node_id)
     }
 
-    fn await_leader(&mut self, topic: &str) -> Result<(i32, Arc<Partition>), Broken> {
+    pub(super) fn await_leader(&mut self, topic: &str) -> Result<(i32, Arc<Partition>), Broken> {
         self.step_until("there is a leader", |world| world.leaders_of(topic, 0).len() == 1)?;
         Ok(self.leaders_of(topic, 0).remove(0))
     }
 
     /// Stops in the millisecond in which it is so.
-    fn step_until(&mut self, what: &str, is_so: impl Fn(&World) -> bool) -> Result<(), Broken> {
+    pub(super) fn step_until(&mut self, what: &str, is_so: impl Fn(&World) -> bool) -> Result<(), Broken> {
         let deadline = self.now + STEP_MS;
         for until in self.now + 1..deadline {
             if is_so(self) {

@@ -11,7 +11,7 @@ use weir_tests::seeds::keep_invariants;
 /// Seeds when nobody says how many.
 const SEEDS: u64 = 200;
 const SEEDS_WITH_TRANSACTIONS: u64 = 30;
-const SEEDS_WITH_PLOT: u64 = 15;
+const SEEDS_WITH_PLOT: u64 = 16;
 const SEEDS_WITH_RINGS: u64 = 20;
 
 #[test]

@@ -224,8 +224,18 @@ impl Partition {
             return Some(told.lost());
         };
         let is_whole = |told: &Led| told.epoch == epoch && told.in_sync.len() > seen.followers.len();
-        if !all && now_ms < seen.looked_ms + WHOLE_MS && seen.told.as_ref().is_some_and(is_whole) {
-            return None;
+        if !all && seen.told.as_ref().is_some_and(is_whole) {
+            if now_ms < seen.looked_ms + WHOLE_MS {
+                return None;
+            }
+            // A leader is idle only while all its followers answer and have everything.
+            if seen.followers.iter().all(|it| it.is_full(now_ms)) && self.is_idle() {
+                seen.looked_ms = now_ms;
+                for follower in &mut seen.followers {
+                    (follower.heard_ms, follower.full_ms) = (now_ms, now_ms);
+                }
+                return None;
+            }
         }
         let Some(replica) = self.try_lock_replica() else {
             // Who has it may wait for the disk: it is told at the next tick.

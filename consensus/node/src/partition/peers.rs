@@ -9,7 +9,7 @@ use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use consensus::{Confirmation, Membership, PeerMessage, Replica, Role};
+use consensus::{Confirmation, Heartbeat, Membership, PeerMessage, Replica, Role};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::fetch::Fresh;
@@ -19,7 +19,7 @@ use super::{Partition, SETTLED, Waiters};
 use crate::flush::{Flusher, Urgency};
 use crate::follow::{Errand, Errands, Sequel};
 use crate::peers::{KnownLeader, Peers};
-use crate::say;
+use crate::{METADATA_TOPIC_ID, say};
 
 /// Bytes of batches that may wait for one replica: beyond, they are lost, and sent again.
 const MAX_INBOX_BYTES: usize = 64 << 20;
@@ -174,6 +174,11 @@ impl Partition {
         }
     }
 
+    /// The other nodes.
+    pub(crate) fn peers(&self) -> &Arc<Peers> {
+        &self.company.peers
+    }
+
     fn ask_errand(&self) {
         if let Some(errand) = self.company.errand.get() {
             errand.ask();
@@ -182,6 +187,10 @@ impl Partition {
 
     /// Takes a message of another member. One that brings batches is stepped by another thread, for it writes to the disk.
     pub(crate) fn deliver(self: &Arc<Self>, message: PeerMessage, now_ms: i64) {
+        // A follower that is not idle yet answers an idle leader with an ordinary message.
+        if Heartbeat::from_response(&message).is_some_and(|response| self.step_idle(response, drop)) {
+            return;
+        }
         let company = &self.company;
         let bytes: usize = message.batches.iter().map(|batch| batch.len()).sum();
         let writes = bytes > 0;
@@ -201,6 +210,28 @@ impl Partition {
             true => self.ask_errand(),
             false => self.take_in_and_flush(),
         }
+    }
+
+    /// Whether the replica has nothing to do but heartbeats: see [`consensus::IdleTimers`].
+    pub fn is_idle(&self) -> bool {
+        !self.is_withdrawn() && self.leadership.idle_timers().is_idle()
+    }
+
+    /// Takes a heartbeat or a response if the replica is idle. If it returns `false`, use [`Partition::deliver`].
+    pub(crate) fn step_idle(&self, heartbeat: Heartbeat, send: impl FnOnce(Heartbeat)) -> bool {
+        !self.is_withdrawn() && self.leadership.idle_timers().step(heartbeat, send)
+    }
+
+    /// Takes a tick if the replica is idle. If it returns `false`, use [`Partition::tick`].
+    pub(crate) fn tick_idle(&self, now_ms: u64, send: impl FnMut(Heartbeat)) -> bool {
+        let is_idle = !self.is_withdrawn() && self.leadership.idle_timers().tick(send);
+        if is_idle {
+            self.tick_reads();
+            if self.has_waiters.load(Ordering::Relaxed) {
+                self.give_up(now_ms);
+            }
+        }
+        is_idle
     }
 
     /// A tick of Raft's clock.
@@ -250,6 +281,10 @@ impl Partition {
                 let bytes: usize = message.batches.iter().map(|batch| batch.len()).sum();
                 company.waiting_bytes.fetch_sub(bytes, Ordering::Relaxed);
                 _ = replica.step(message, came_ms);
+            }
+            // The metadata's replica has to stop answering while its disk is full, which only the ordinary path checks.
+            if is_tick && self.id.topic_id != METADATA_TOPIC_ID {
+                replica.suspend_if_idle();
             }
             self.unflushed
                 .fetch_add((self.reader.end_offset() - end).max(0) as u64, Ordering::Relaxed);

@@ -80,7 +80,9 @@ impl Node {
             .partitions()
             .filter(|it| it.has_company() && it.leader_epoch().is_some())
         {
-            self.tell_lagging(partition);
+            if !partition.is_idle() {
+                self.tell_lagging(partition);
+            }
             let wanted = image.partition(partition.id).filter(|wanted| wanted.is_changing());
             if let Some((wanted, epoch)) = wanted.zip(partition.established_epoch()) {
                 let lead = (partition.id, epoch);

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use consensus::node_of;
+use consensus::{PeerMessage, node_of};
 use storage::journal::GroupId;
 
+use super::heartbeats::{self, COALESCED, Heartbeats};
 use super::{Frame, Outbox, Peers, Sessions};
 use crate::partition::Partition;
 use crate::{METADATA_TOPIC_ID, Node};
@@ -84,6 +85,7 @@ impl Node {
     /// Takes what another node has sent.
     pub fn receive(&self, from: i32, frame: Frame) {
         match frame {
+            Frame::Raft(COALESCED, message) => self.receive_heartbeats(from, &message),
             Frame::Raft(group, mut message) => {
                 // Who speaks for another node is not heard.
                 if node_of(message.message.from) != Some(from) {
@@ -106,6 +108,21 @@ impl Node {
         }
     }
 
+    /// Idle replicas answer in one frame. Any other replica steps its heartbeat like one that came alone.
+    fn receive_heartbeats(&self, from: i32, message: &PeerMessage) {
+        let (topics, mut responses) = (self.held.topics.load_full(), Heartbeats::default());
+        for (group, heartbeat) in heartbeats::decode(message).filter(|(_, it)| node_of(it.from) == Some(from)) {
+            let topic = topics.by_id(group.topic_id);
+            if let Some(partition) = topic.and_then(|topic| topic.partitions.get(&group.partition))
+                && !partition.step_idle(heartbeat, |response| responses.push(group, response))
+            {
+                partition.deliver(heartbeat.into_message(), self.ground.clock.wall_ms());
+            }
+        }
+        responses.post(&self.peers);
+        self.peers.dispatch();
+    }
+
     pub(super) fn partition_of(&self, group: GroupId) -> Option<Arc<Partition>> {
         match group.topic_id == METADATA_TOPIC_ID {
             true => Some(self.held.metadata()),
@@ -123,16 +140,25 @@ impl Node {
         self.check_staleness();
         let all = self.tell_all.0.swap(false, Ordering::AcqRel) || self.schedule.leads.is_due(now_ms);
         let mut led = Vec::new();
-        let tick = |partition: &Arc<Partition>| {
-            if partition.has_company() && !self.rests(partition) {
+        let mut tick = |partition: &Arc<Partition>, heartbeats: &mut Heartbeats| {
+            let mut has_sent = false;
+            let is_idle = partition.tick_idle(now_ms, |heartbeat| {
+                has_sent = true;
+                heartbeats.push(partition.id, heartbeat);
+            });
+            if !is_idle && partition.has_company() && !self.rests(partition) {
                 partition.tick(now_ms);
             }
             // Those without other replicas, too: clients ask any node for them.
-            if self.meta.place.is_some() {
+            if !is_idle || has_sent || all {
                 led.extend(partition.lead_to_tell(self.meta.node_id, now_ms, all));
             }
         };
-        self.peers.together(|| self.held.each(tick));
+        self.peers.together(|| {
+            let mut heartbeats = Heartbeats::default();
+            self.held.each(|partition| tick(partition, &mut heartbeats));
+            heartbeats.post(&self.peers);
+        });
         if all {
             // A replica that was removed, or opened anew, has not said that its lead is over; and what another has said may have been lost.
             let (mut lost, image) = (self.peers.leaders().of_node(self.meta.node_id), self.image());

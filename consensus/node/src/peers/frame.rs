@@ -15,6 +15,7 @@ use storage::log::Slice;
 use uuid::Uuid;
 
 use super::Stranded;
+use super::heartbeats::COALESCED;
 
 /// The most bytes of a frame: a message names at most 1 MiB of batches, but for one that is larger.
 pub const MAX_FRAME: usize = 160 << 20;
@@ -82,10 +83,11 @@ impl Led {
 
 /// What is to go to another node.
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "nearly all are of that kind")]
 pub(crate) enum Post {
     /// Its batches are read when it is sent.
     Raft(GroupId, Outbound),
+    /// See [`super::heartbeats`].
+    Heartbeats(PeerMessage),
     Leads(Vec<Led>),
     Alive(i64),
     Settled(GroupId, i32),
@@ -101,12 +103,20 @@ impl Post {
         let (kind, mut head, mut batches) = (self.kind(), BytesMut::with_capacity(256), Vec::new());
         match self {
             Post::Raft(group, outbound) => {
+                if write_fresh(group, &outbound, &mut head, out) {
+                    return;
+                }
+                head.clear();
                 let Some(message) = outbound.read() else { return };
                 put_group(&mut head, group);
                 if !message.encode(&mut head) {
                     return;
                 }
                 batches = message.batches;
+            }
+            Post::Heartbeats(message) => {
+                put_group(&mut head, COALESCED);
+                message.encode(&mut head);
             }
             Post::Leads(led) => led.iter().for_each(|led| put_led(&mut head, led)),
             Post::Stranded(all) => all.iter().for_each(|stranded| stranded.put(&mut head)),
@@ -140,7 +150,7 @@ impl Post {
 
     fn kind(&self) -> u8 {
         match self {
-            Post::Raft(..) => RAFT,
+            Post::Raft(..) | Post::Heartbeats(_) => RAFT,
             Post::Leads(_) => LEADS,
             Post::Alive(_) => ALIVE,
             Post::Settled(..) => SETTLED,
@@ -182,6 +192,22 @@ impl Frame {
             _ => None,
         }
     }
+}
+
+/// Writes an append whose batches go from the page cache straight into `out`. If it returns `false`, `out` is unchanged.
+fn write_fresh(group: GroupId, outbound: &Outbound, head: &mut BytesMut, out: &mut BytesMut) -> bool {
+    let Some(len) = outbound.fresh_len() else { return false };
+    put_group(head, group);
+    if !outbound.encode(head) {
+        return false;
+    }
+    let start = out.len();
+    put_head(out, RAFT, head, len);
+    let is_written = outbound.copy_fresh(out);
+    if !is_written {
+        out.truncate(start);
+    }
+    is_written
 }
 
 /// Reads one after the other, up to the end.

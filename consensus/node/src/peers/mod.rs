@@ -12,6 +12,7 @@ mod frame;
 mod full_disk;
 mod hand_over;
 mod hearsay;
+mod heartbeats;
 mod install;
 mod leaders;
 mod manifest;

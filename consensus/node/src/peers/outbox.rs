@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use consensus::Outbound;
+use consensus::{Outbound, PeerMessage};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use storage::journal::GroupId;
 use storage::log::Slice;
@@ -23,6 +23,8 @@ const MAX_WAITING: usize = 4_096;
 const MAX_QUICK: usize = 400_000;
 /// Bytes of batches that may wait, but for one message that has more.
 const MAX_BYTES: usize = 64 << 20;
+/// Bytes of coalesced heartbeats that may wait.
+const MAX_HEARTBEAT_BYTES: usize = 16 << 20;
 /// Bytes that are sent at once.
 const SENT_AT_ONCE: usize = 1 << 20;
 
@@ -56,6 +58,8 @@ struct Queue {
     waiting: usize,
     /// Of the batches that `appends` name.
     bytes: usize,
+    /// Of the coalesced heartbeats in `quick`.
+    heartbeat_bytes: usize,
     is_closed: bool,
     /// The thread that sends is to look, though nothing may wait here: a courier has left it something.
     is_woken: bool,
@@ -116,6 +120,18 @@ impl Outbox {
         if queue.quick.len() + queue.waiting >= GATHERED || queue.bytes >= SENT_AT_ONCE {
             self.wake(queue);
         }
+    }
+
+    /// Takes coalesced heartbeats, which leave with the next [`Outbox::dispatch`].
+    pub(super) fn push_heartbeats(&self, message: PeerMessage) {
+        let mut queue = self.queue.lock();
+        let bytes = heartbeat_bytes(&message);
+        if queue.is_closed || queue.heartbeat_bytes >= MAX_HEARTBEAT_BYTES {
+            queue.dropped += 1;
+            return;
+        }
+        queue.heartbeat_bytes += bytes;
+        queue.quick.push_back(Post::Heartbeats(message));
     }
 
     pub(crate) fn push_alive(&self, applied: i64) {
@@ -257,6 +273,9 @@ impl Queue {
 
     fn next(&mut self) -> Option<Post> {
         if let Some(post) = self.quick.pop_front() {
+            if let Post::Heartbeats(message) = &post {
+                self.heartbeat_bytes -= heartbeat_bytes(message);
+            }
             return Some(post);
         }
         let group = self.turns.pop_front()?;
@@ -274,4 +293,8 @@ impl Queue {
     fn is_empty(&self) -> bool {
         self.quick.is_empty() && self.appends.is_empty()
     }
+}
+
+fn heartbeat_bytes(peer: &PeerMessage) -> usize {
+    peer.message.entries.iter().map(|entry| entry.data.len()).sum()
 }

@@ -13,13 +13,17 @@ use uuid::Uuid;
 use super::*;
 use crate::{Durability, OpenReplica};
 
-struct Member {
-    replica: Replica,
+pub(in crate::replica) struct Member {
+    pub(in crate::replica) replica: Replica,
     journal: Arc<Journal>,
 }
 
 impl Member {
     fn new(member: u64) -> Self {
+        Member::among(member, &[1, 2])
+    }
+
+    pub(in crate::replica) fn among(member: u64, voters: &[u64]) -> Self {
         let disk = Arc::new(SimulatedDisk::new(member));
         disk.create_dir_all(Path::new("data")).unwrap();
         let journal = Arc::new(Journal::open(disk.clone(), Path::new("data")).unwrap().0);
@@ -39,7 +43,7 @@ impl Member {
                 partition: 0,
             },
             member,
-            voters: &[1, 2],
+            voters,
             journal: journal.clone(),
             state: &state,
             recovered: recovery.run().unwrap(),
@@ -54,7 +58,7 @@ impl Member {
     }
 
     /// Takes messages, syncs, and says what it has to say then.
-    fn hear(&mut self, messages: Vec<Outbound>) -> Vec<Outbound> {
+    pub(in crate::replica) fn hear(&mut self, messages: Vec<Outbound>) -> Vec<Outbound> {
         for message in messages {
             self.replica.step(message.read().unwrap(), 0).unwrap();
         }
@@ -67,7 +71,7 @@ impl Member {
     }
 
     /// Appends a record of so many bytes, and answers the message that brings it.
-    fn append(&mut self, len: usize) -> Outbound {
+    pub(in crate::replica) fn append(&mut self, len: usize) -> Outbound {
         let mut builder = BatchBuilder::new(Codec::None);
         builder.push(0, None, Some(&vec![7; len]), &[]);
         let bytes = builder.build();
@@ -125,6 +129,34 @@ fn batches_are_sent_from_their_file_unless_they_were_cut() {
 }
 
 #[test]
+fn fresh_batches_are_copied_unless_they_were_overwritten_or_cut() {
+    let (mut leader, _) = group();
+    let [mut first, second, third] = [10, 20, 30].map(|len| leader.append(len));
+    assert!(first.join(second).is_none());
+    let mut out = BytesMut::from(&b"head"[..]);
+    assert!(first.copy_fresh(&mut out));
+    let place = first.places[1].clone().unwrap();
+    let last = third.places[0].clone().unwrap();
+    assert_eq!(Some(out.len() - 4), first.fresh_len());
+
+    // Another leader's batch in the same place has another epoch.
+    let epoch_at = place.position + 12;
+    let epoch = Slice {
+        position: epoch_at,
+        len: 4,
+        ..place.clone()
+    };
+    let epoch = epoch.read().unwrap();
+    place.file.write_at(&[IoSlice::new(&[9; 4])], epoch_at).unwrap();
+    assert!(!first.copy_fresh(&mut BytesMut::new()));
+    place.file.write_at(&[IoSlice::new(&epoch)], epoch_at).unwrap();
+    assert_eq!(out[4..], first.read().unwrap().batches.concat());
+
+    last.file.set_len(last.position + 1).unwrap();
+    assert!(!third.copy_fresh(&mut out));
+}
+
+#[test]
 fn damage_that_was_sent_unread_is_not_taken_and_is_read_the_next_time() {
     let (mut leader, mut follower) = group();
     let (mut message, slice) = leader.append(UNREAD_FROM).unread().unwrap();
@@ -137,5 +169,6 @@ fn damage_that_was_sent_unread_is_not_taken_and_is_read_the_next_time() {
     let refusal = follower.hear(vec![leader.append(10)]);
     assert_eq!(follower.replica.reader().end_offset(), 0);
     let again = leader.hear(refusal).remove(0);
-    assert!(again.size() > UNREAD_FROM && again.unread().is_none() && again.read().is_none());
+    assert!(again.size() > UNREAD_FROM && again.unread().is_none() && again.fresh_len().is_none());
+    assert!(again.read().is_none());
 }

@@ -1,0 +1,143 @@
+//! A group of three whose replicas become idle, compared with one whose replicas never do.
+
+use std::collections::BTreeSet;
+
+use super::super::outbound::tests::Member;
+use super::*;
+
+const MEMBERS: [u64; 3] = [1, 2, 3];
+
+struct Group {
+    members: Vec<Member>,
+    may_idle: bool,
+    /// Messages from the first member to the second are lost.
+    cuts: BTreeSet<(u64, u64)>,
+    /// This member runs a release without coalesced heartbeats.
+    old_release: Option<u64>,
+}
+
+impl Group {
+    /// One that has had a leader for a while.
+    fn new(may_idle: bool, old_release: Option<u64>) -> Self {
+        let mut group = Group {
+            members: MEMBERS.iter().map(|id| Member::among(*id, &MEMBERS)).collect(),
+            may_idle,
+            cuts: BTreeSet::new(),
+            old_release,
+        };
+        (0..6 * ELECTION_TICKS).for_each(|_| group.tick());
+        group
+    }
+
+    /// Ticks each member as a node does, and delivers messages until none is left.
+    fn tick(&mut self) {
+        let mut messages = Vec::new();
+        for (member, id) in self.members.iter_mut().zip(MEMBERS) {
+            let timers = member.replica.leadership().idle_timers();
+            if !timers.tick(|heartbeat| messages.push((Some(heartbeat), heartbeat.into_message()))) {
+                member.replica.tick().unwrap();
+                if self.may_idle && self.old_release != Some(id) {
+                    member.replica.suspend_if_idle();
+                }
+                messages.extend(sent_by(member));
+            }
+        }
+        while !messages.is_empty() {
+            let (heartbeat, mut peer) = messages.remove(0);
+            let (from, to) = (peer.message.from, peer.message.to);
+            if self.cuts.contains(&(from, to)) {
+                continue;
+            }
+            if self.old_release == Some(from) && can_coalesce(&peer.message) {
+                peer.message.reject_hint = 0;
+            }
+            let member = &mut self.members[to as usize - 1];
+            let timers = member.replica.leadership().idle_timers();
+            let heartbeat = heartbeat.or(Heartbeat::from_response(&peer));
+            let respond = |response: Heartbeat| messages.push((Some(response), response.into_message()));
+            if !heartbeat.is_some_and(|it| timers.step(it, respond)) {
+                member.replica.step(peer, 0).unwrap();
+                messages.extend(sent_by(member));
+            }
+        }
+    }
+
+    fn leaders(&self) -> Vec<Option<(i32, i32)>> {
+        self.members.iter().map(|it| it.replica.leadership().leader()).collect()
+    }
+
+    fn leader(&self) -> usize {
+        self.leaders()[0].expect("there is a leader").0 as usize - 1
+    }
+
+    fn is_idle(&self, index: usize) -> bool {
+        self.members[index].replica.leadership().idle_timers().is_idle()
+    }
+}
+
+fn sent_by(member: &mut Member) -> Vec<(Option<Heartbeat>, PeerMessage)> {
+    if !member.replica.has_outbound() && !member.replica.needs_flush() {
+        return Vec::new();
+    }
+    let sent = member.hear(Vec::new()).into_iter();
+    sent.map(|it| (None, it.read().unwrap())).collect()
+}
+
+#[test]
+fn every_cut_changes_the_leader_at_the_same_tick_as_without_idling() {
+    let links = [(1, 2), (2, 1), (1, 3), (3, 1), (2, 3), (3, 2)];
+    let mut changes = 0;
+    for chosen in 0..1 << links.len() {
+        let mut groups = [true, false].map(|may_idle| Group::new(may_idle, None));
+        assert!((0..3).all(|index| groups[0].is_idle(index) && !groups[1].is_idle(index)));
+        let before = groups[0].leaders();
+        // The timers of heartbeats and quorum checks repeat every 20 ticks.
+        let cut_at = chosen % 20;
+        for tick in 0..cut_at + 5 * ELECTION_TICKS {
+            for group in &mut groups {
+                if tick == cut_at {
+                    let cuts = links.iter().enumerate().filter(|(bit, _)| chosen >> bit & 1 == 1);
+                    group.cuts = cuts.map(|(_, link)| *link).collect();
+                }
+                group.tick();
+            }
+            let cuts = &groups[0].cuts;
+            assert_eq!(groups[0].leaders(), groups[1].leaders(), "tick {tick}, {cuts:?}");
+        }
+        changes += usize::from(groups[0].leaders() != before);
+    }
+    assert!(changes > 30, "only {changes} cuts had an effect");
+}
+
+#[test]
+fn an_append_resumes_the_group_until_all_know_that_it_is_committed() {
+    let mut group = Group::new(true, None);
+    let leader = group.leader();
+    // Its messages are lost, so only heartbeats can repair the followers.
+    group.members[leader].append(10);
+    assert!(!group.is_idle(leader));
+    (0..4 * ELECTION_TICKS).for_each(|_| group.tick());
+    for index in 0..3 {
+        assert_eq!(group.members[index].replica.reader().high_watermark().offset, 1);
+        assert!(group.is_idle(index));
+    }
+}
+
+#[test]
+fn a_failed_leader_stops_its_heartbeats() {
+    let mut group = Group::new(true, None);
+    let leader = group.leader();
+    group.members[leader].replica.poison("a test".to_owned());
+    let timers = group.members[leader].replica.leadership().idle_timers();
+    assert!(!timers.tick(|_| panic!("it is out of service")));
+}
+
+#[test]
+fn a_leader_is_never_idle_with_a_follower_of_an_old_release() {
+    let follower = MEMBERS[(Group::new(false, None).leader() + 1) % 3];
+    let mut group = Group::new(true, Some(follower));
+    for _ in 0..4 * ELECTION_TICKS {
+        group.tick();
+        assert!(!group.is_idle(group.leader()));
+    }
+}
