@@ -1,7 +1,9 @@
 //! What is done again and again in the background, from the start of the broker to its stop.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::{Duration, Instant};
 
 use node::Node;
 use node::metadata::topic_name::{
@@ -106,23 +108,29 @@ pub(super) async fn housekeep_node(node: Arc<Node>) {
     }
 }
 
+/// One blocking thread keeps the time itself: a timer that starts a blocking task wakes several threads, which was most of an idle
+/// broker's CPU time.
 async fn housekeep(node: Arc<Node>, coordinators: Arc<Coordinators>, mut ending: watch::Receiver<bool>) {
-    let mut interval = tokio::time::interval(HOUSEKEEPING_INTERVAL);
-    interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    loop {
-        tokio::select! {
-            _ = interval.tick() => {}
-            _ = ending.wait_for(|ending| *ending) => return,
+    // The loop ends when the sender is dropped, also with this task at the runtime's shutdown.
+    let (running, stopped) = mpsc::channel::<()>();
+    let work = tokio::task::spawn_blocking(move || {
+        loop {
+            let next = Instant::now() + HOUSEKEEPING_INTERVAL;
+            let pass = AssertUnwindSafe(|| {
+                node.housekeep();
+                coordinators.housekeep();
+            });
+            if catch_unwind(pass).is_err() {
+                tracing::error!("housekeeping failed with a panic");
+            }
+            if stopped.recv_timeout(next.saturating_duration_since(Instant::now())) != Err(RecvTimeoutError::Timeout) {
+                return;
+            }
         }
-        let (node, coordinators) = (node.clone(), coordinators.clone());
-        let work = tokio::task::spawn_blocking(move || {
-            node.housekeep();
-            coordinators.housekeep();
-        });
-        if let Err(error) = work.await {
-            tracing::error!(%error, "housekeeping failed");
-        }
-    }
+    });
+    _ = ending.wait_for(|ending| *ending).await;
+    drop(running);
+    _ = work.await;
 }
 
 /// Does something again and again. Apart from the housekeeping, which must not wait for a disk that fails.
