@@ -4,11 +4,12 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::{Builder, JoinHandle, sleep};
+use std::thread::{Builder, JoinHandle, park_timeout};
 use std::time::Duration;
 
 use crate::Node;
 use crate::dirs::tend::DirThreads;
+use crate::upkeep::TICK_MS;
 
 /// Threads that sync: while one waits for the disk, the other takes what came meanwhile.
 const FLUSHERS: usize = 2;
@@ -16,8 +17,6 @@ const FLUSHERS: usize = 2;
 const MIN_FOLLOWERS: usize = 2;
 /// The most: they share one queue.
 const MAX_FOLLOWERS: usize = 16;
-/// Between two looks whether Raft's clock is to tick.
-const LOOK: Duration = Duration::from_millis(20);
 
 /// The threads of one node.
 pub struct NodeThreads {
@@ -45,7 +44,8 @@ impl NodeThreads {
             let tick = move || {
                 while !is_ending.load(Ordering::Relaxed) {
                     node.tick();
-                    sleep(LOOK);
+                    let until_due = node.schedule.ticks.due_in_ms(node.clock().monotonic_ms());
+                    park_timeout(Duration::from_millis(until_due.clamp(1, TICK_MS)));
                 }
             };
             threads.clock = Some(Builder::new().name("weir-ticks".to_owned()).spawn(tick)?);
@@ -84,6 +84,7 @@ impl NodeThreads {
 impl Drop for NodeThreads {
     fn drop(&mut self) {
         self.is_ending.store(true, Ordering::Relaxed);
+        self.clock.iter().for_each(|clock| clock.thread().unpark());
         self.clock.take().into_iter().for_each(join);
         self.stop_flushers();
         self.of_dirs.stop();

@@ -32,6 +32,11 @@ impl Turn {
         self.next_ms.store(now_ms + self.interval_ms, Ordering::Relaxed);
     }
 
+    /// How long it is until the next time.
+    pub(crate) fn due_in_ms(&self, now_ms: u64) -> u64 {
+        self.next_ms.load(Ordering::Relaxed).saturating_sub(now_ms)
+    }
+
     /// Whether its time has come; the next one is then an interval from now.
     pub(crate) fn is_due(&self, now_ms: u64) -> bool {
         let is_due = self.next_ms.load(Ordering::Relaxed) <= now_ms;
