@@ -2,7 +2,6 @@
 //! to send one: so who makes many sends them at his end.
 
 use std::cell::Cell;
-use std::sync::Arc;
 
 use super::Peers;
 use crate::flush::Urgency;
@@ -12,29 +11,7 @@ thread_local! {
     static GATHERS: Cell<bool> = const { Cell::new(false) };
 }
 
-/// While it lives, what this thread posts stays in the outboxes. It leaves when this is dropped, on the same thread.
-#[must_use]
-pub(crate) struct Gathering {
-    peers: Arc<Peers>,
-    was_gathering: bool,
-}
-
-impl Drop for Gathering {
-    fn drop(&mut self) {
-        GATHERS.set(self.was_gathering);
-        self.peers.dispatch();
-    }
-}
-
 impl Peers {
-    /// As [`Peers::together`], up to where the result is dropped.
-    pub(crate) fn gather(self: &Arc<Self>) -> Gathering {
-        Gathering {
-            peers: self.clone(),
-            was_gathering: GATHERS.replace(true),
-        }
-    }
-
     /// What waits leaves now, unless this thread is gathering more.
     pub(crate) fn dispatch(&self) {
         if !GATHERS.get() {

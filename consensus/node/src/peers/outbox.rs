@@ -5,6 +5,7 @@
 //! again. While nobody is connected nothing is kept.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -44,6 +45,8 @@ pub trait Courier: Send + Sync + std::fmt::Debug {
 pub struct Outbox {
     queue: Mutex<Queue>,
     filled: Condvar,
+    /// Something was queued since the last [`Outbox::dispatch`], which every request calls. Written under the lock.
+    needs_dispatch: AtomicBool,
     courier: OnceLock<Arc<dyn Courier>>,
 }
 
@@ -75,7 +78,11 @@ impl Outbox {
 
     /// What waits leaves now.
     pub(super) fn dispatch(&self) {
+        if !self.needs_dispatch.load(Ordering::SeqCst) {
+            return;
+        }
         let queue = self.queue.lock();
+        self.needs_dispatch.store(false, Ordering::Relaxed);
         if queue.is_empty() || queue.is_woken {
             return;
         }
@@ -117,6 +124,7 @@ impl Outbox {
             true => queue.push_append(group, outbound),
             false => queue.quick.push_back(Post::Raft(group, outbound)),
         }
+        self.needs_dispatch.store(true, Ordering::SeqCst);
         if queue.quick.len() + queue.waiting >= GATHERED || queue.bytes >= SENT_AT_ONCE {
             self.wake(queue);
         }
@@ -132,6 +140,7 @@ impl Outbox {
         }
         queue.heartbeat_bytes += bytes;
         queue.quick.push_back(Post::Heartbeats(message));
+        self.needs_dispatch.store(true, Ordering::SeqCst);
     }
 
     pub(crate) fn push_alive(&self, applied: i64) {
