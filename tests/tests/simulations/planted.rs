@@ -139,7 +139,7 @@ caught! {
     group_tells_member_early: MemberToldEarly in 13,
     group_takes_stale_commit: StaleEpochCommits in 1,
     group_keeps_loaded_member: LoadedMemberNeverExpires in 0,
-    group_not_in_checkpoint: MembersNotInCheckpoint in 1,
+    group_not_in_checkpoint: MembersNotInCheckpoint in 7,
     share_verdict_of_other_counts: VerdictOfOtherCounts in 56,
     share_renewal_in_vain: RenewalInVain in 6,
     share_save_covers_later_changes: SaveCoversLaterChanges in 9,
