@@ -67,7 +67,8 @@ impl Wake for RelayedWaker {
     }
 }
 
-/// Runs `complete`, and then wakes the wrapped tasks that it has woken. It must not wait for a disk, or for one of them.
+/// Runs `complete`, and then wakes the wrapped tasks that it has woken. It must not wait for one of them, and whatever
+/// else it waits for, such as a partition's lock, delays them all.
 pub(super) fn deferring(complete: impl FnOnce()) {
     let outer = DEFERRED.replace(Some(Vec::new()));
     complete();
