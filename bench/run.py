@@ -10,7 +10,7 @@ from pathlib import Path
 from runner import beside, cluster_rows, headlines, install, machine, paths, publish, published, reached, reference, rows, table
 from runner.choice import MEDIA, Choice, groups
 from runner.results import Results
-from runner.row import EVERY, OTHER, Group
+from runner.row import EVERY, OPTIONAL, OTHER, Group
 from runner.servers import Weir, WeirOther
 from runner.session import Session
 from runner.summary import Summary
@@ -28,7 +28,7 @@ def main() -> int:
         if options.list:
             for group in _groups(options) if options.published else options.groups:
                 for row in group.rows:
-                    print(f"{group.id(row):34} {group.medium:9} {', '.join(name for name in row.servers if name in options.servers)}")
+                    print(f"{group.id(row):34} {group.medium:9} {', '.join(name for name in row.measured() if name in options.servers)}")
             return 0
         if options.report and options.for_cluster:
             publish.publish_cluster(options.out, options.is_trial or options.quick)
@@ -118,7 +118,8 @@ def _options() -> argparse.Namespace:
                         help="leave out rounds after the first where the run would take longer")
     parser.add_argument("--only", default="", metavar="GROUP[,GROUP/ROW]",
                         help="these groups or rows; --list names them")
-    parser.add_argument("--servers", default="", metavar="NAME[,NAME]", help=f"of {', '.join(EVERY)}; default all")
+    parser.add_argument("--servers", default="", metavar="NAME[,NAME]",
+                        help=f"of {', '.join(EVERY)} (default all of these), and {', '.join(OPTIONAL)} (built on demand; a trial)")
     parser.add_argument("--other", type=Path, metavar="BINARY",
                         help="another build of Weir, measured beside this one wherever Weir is: what did a change cost? "
                              "(a trial, as with --rounds)")
@@ -147,18 +148,21 @@ def _options() -> argparse.Namespace:
         Weir.binary, paths.LOAD = (binary.resolve() for binary in options.binaries)
         options.build = False
     options.for_cluster = bool(options.cluster or options.alone)
+    servers = tuple(name for name in options.servers.split(",") if name)
+    if unknown := [name for name in servers if name not in EVERY + OPTIONAL]:
+        parser.error(f"there is no server {', '.join(unknown)}; there are {', '.join(EVERY + OPTIONAL)}")
+    has_optional = any(name in OPTIONAL for name in servers)
+    if has_optional and options.for_cluster:
+        parser.error("Nisshi does not run with --cluster or --alone: leave it out of --servers")
     options.groups = cluster_rows.GROUPS if options.cluster else (cluster_rows.ALONE,) if options.alone else rows.GROUPS
     options.is_trial = (options.rounds is not None or options.seconds is not None or options.other is not None
-                        or bool(options.binaries and not options.commit))
+                        or bool(options.binaries and not options.commit) or has_optional)
     options.other = options.other or options.alone
     usual = paths.QUICK if options.quick else paths.TRIALS if options.is_trial else paths.RESULTS
     options.out = options.out or (usual / paths.CLUSTER if options.for_cluster else usual)
     options.has_extra_rounds = options.rounds is None and not options.quick
     options.rounds = options.rounds or (1 if options.quick else ROUNDS)
     options.seconds = options.seconds or (1.0 if options.quick else ALONE_SECONDS if options.alone else SECONDS)
-    servers = tuple(name for name in options.servers.split(",") if name)
-    if unknown := [name for name in servers if name not in EVERY]:
-        parser.error(f"there is no server {', '.join(unknown)}; there are {', '.join(EVERY)}")
     default = rows.QUICK_SERVERS if options.quick else published.SERVERS if options.published or options.headline else EVERY
     options.servers = servers or default
     if options.other:

@@ -7,7 +7,7 @@ from . import headlines, published, rows
 from .metrics import METRICS
 from .row import Group
 from .summary import Summary
-from .svg import Chart
+from .svg import COLOURS, Chart
 from .table import SERVERS
 
 # By group: what is drawn over its rows.
@@ -45,14 +45,14 @@ def save(drawn: list[Drawing], directory: Path) -> None:
 
 def _growth(summary: Summary, group: Group, metric: str) -> Drawing:
     measured = [row for row in group.rows if group.id(row) in summary.rows()]
-    series = {server: [summary.median(group.id(row), server, metric) for row in measured] for server in SERVERS}
+    series = {server: [summary.median(group.id(row), server, metric) for row in measured] for server in COLOURS}
     title = f"Over {group.name}"
     svg = _lines(series, [f"{int(row.name):,}" for row in measured], title, METRICS[metric].title)
     return Drawing(group.name, f"{group.name}-{metric}.svg", f"{title}, {METRICS[metric].title}", svg)
 
 
 def _latency(summary: Summary, row: str) -> Drawing:
-    series = {server: [summary.latency(row, server, name) for name in PERCENTILES] for server in SERVERS}
+    series = {server: [summary.latency(row, server, name) for name in PERCENTILES] for server in COLOURS}
     title = published.ROWS[row]
     svg = _lines(series, list(PERCENTILES.values()), title, "ms", is_log=True)
     return Drawing(row.partition("/")[0], f"latency-{row.replace('/', '-')}.svg", f"{title}, ms", svg)

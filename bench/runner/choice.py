@@ -6,12 +6,13 @@ from dataclasses import dataclass, replace
 
 from . import kinds, rows
 from .disks import SLOW, XFS
-from .row import ENCRYPTED, OTHER, REDIS, Group, Row
+from .row import ENCRYPTED, OPTIONAL, OTHER, REDIS, Group, Row
 
 MEDIA = ("disk", XFS, SLOW, "tmpfs")
 BALLAST_SECONDS = 35
 TEST_DISK_SECONDS = 15
-START_SECONDS = {"kafka": 80, "weir": 6, OTHER: 6, "weir-caching": 6, ENCRYPTED: 6, "floor": 6, REDIS: 2}
+START_SECONDS = {"kafka": 80, "weir": 6, OTHER: 6, "weir-caching": 6, ENCRYPTED: 6, "floor": 6, REDIS: 2,
+                 **dict.fromkeys(OPTIONAL, 6)}
 KAFKA_CLUSTER_SECONDS = 275
 QUICK_KAFKA_SECONDS = 20
 PROBE_SECONDS = 2.2

@@ -5,7 +5,8 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from . import disks, paths
+from . import disks, nisshi, paths
+from .row import OPTIONAL
 from harness import go, install, java
 from harness.process import Failure, run
 
@@ -25,6 +26,8 @@ def prepare(must_build: bool, servers: set[str], kinds: set[str], media: set[str
     if "kafka" in servers or kinds & {"perf_produce", "perf_consume"}:
         java.binary("java")
         install.libs()
+    if servers.intersection(OPTIONAL):
+        nisshi.install()
     if "rdkafka" in kinds:
         rdkafka()
     if kinds & {"copy", "commit_latency", "large_group", "share_group"}:

@@ -12,6 +12,11 @@ ENCRYPTED = "weir-encrypted"
 # Redis with a sync before each reply; only rows of its protocol have it.
 REDIS = "redis"
 EVERY = (*ALL, ENCRYPTED, REDIS)
+# Nisshi on SQLite and in memory. They run only if --servers names them, and only in rows of these kinds and sizes.
+NISSHI, NISSHI_MEMORY = "nisshi", "nisshi-memory"
+OPTIONAL = (NISSHI, NISSHI_MEMORY)
+OPTIONAL_KINDS = ("produce", "end_to_end", "perf_produce")
+OPTIONAL_MAX_PARTITIONS, OPTIONAL_MAX_CONNECTIONS = 10, 100
 
 
 @dataclass(frozen=True)
@@ -43,8 +48,12 @@ class Row:
     has_tls: bool = False
 
     def measured(self) -> tuple[str, ...]:
-        """Its servers; where Weir is one, another build of it can be measured as well."""
-        return tuple(name for server in self.servers for name in ((server, OTHER) if server == "weir" and not self.has_tls else (server,)))
+        """Its servers; where Weir is one, another build of it can be measured as well. The optional peers come last."""
+        if self.has_tls:
+            return self.servers
+        own = tuple(name for server in self.servers for name in ((server, OTHER) if server == "weir" else (server,)))
+        is_small = self.partitions <= OPTIONAL_MAX_PARTITIONS and self.load.get("connections", 1) <= OPTIONAL_MAX_CONNECTIONS
+        return own + (OPTIONAL if "kafka" in own and self.kind in OPTIONAL_KINDS and is_small else ())
 
     def arguments(self, *without: str) -> list[object]:
         """The load as options of `weir-bench`, without what is meant for the kind itself."""

@@ -11,7 +11,8 @@ import resource
 from pathlib import Path
 
 from . import paths
-from .row import BROKERS, ENCRYPTED, OTHER, REDIS
+from .nisshi import Nisshi, NisshiMemory
+from .row import BROKERS, ENCRYPTED, NISSHI, NISSHI_MEMORY, OTHER, REDIS
 from harness import brokers, java, keys
 from harness.process import Failure, await_line, free_ports, run, start, tail
 
@@ -151,7 +152,7 @@ def make(name: str, directory: Path, has_tls: bool = False) -> brokers.Broker:
     """A server, not started yet, with its data, logs and settings in a directory of its own."""
     settings = SETTINGS | ({"write.caching": "true"} if name == "weir-caching" else {})
     server = {"kafka": Kafka, "weir": Weir, OTHER: WeirOther, "weir-caching": WeirCaching, ENCRYPTED: WeirEncrypted,
-              "floor": Floor, REDIS: Redis}[name](directory, settings)
+              "floor": Floor, REDIS: Redis, NISSHI: Nisshi, NISSHI_MEMORY: NisshiMemory}[name](directory, settings)
     if has_tls and name in BROKERS:
         keys.prepare()
         server.tls = f"127.0.0.1:{free_ports(1)[0]}"

@@ -3,11 +3,11 @@
 from . import metrics
 from .metrics import METRICS
 from .results import Result
-from .row import ENCRYPTED, OTHER, REDIS, Group, Row
+from .row import ENCRYPTED, NISSHI, NISSHI_MEMORY, OTHER, REDIS, Group, Row
 from .summary import Summary
 
 SERVERS = {"kafka": "Kafka", "weir": "Weir", OTHER: "Weir, other", "weir-caching": "Weir, caching", ENCRYPTED: "Weir, encrypted",
-           "floor": "floor", REDIS: "Redis"}
+           "floor": "floor", REDIS: "Redis", NISSHI: "Nisshi", NISSHI_MEMORY: "Nisshi, memory"}
 
 
 def render(header: list[str], rows: list[list[str]], left: int = 2) -> str:
