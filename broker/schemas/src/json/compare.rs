@@ -4,6 +4,7 @@
 //! fills in a required property that has a default.
 
 mod own;
+mod unevaluated;
 
 use std::collections::HashSet;
 
@@ -133,7 +134,7 @@ impl Comparison<'_> {
     fn show(&mut self, part: Part, reader: At<'_>, writer: At<'_>, types: Types) -> Result<(), Misfit> {
         let node = writer.node();
         let mut shown = match (part, &node.values) {
-            (_, Some(values)) => return self.takes_each(reader, writer, values.iter(), types),
+            (_, Some(values)) => return self.takes_each(part, reader, writer, values.iter(), types),
             (Part::Own, _) => self.own(reader, writer, types),
             (Part::AnyOf, _) => self.branches(&reader.node().any_of, reader, writer, types),
             (Part::OneOf, _) => self.branches(&reader.node().one_of, reader, writer, types),
@@ -173,17 +174,28 @@ impl Comparison<'_> {
     /// A writer that lists its values is asked no more than that.
     fn takes_each<'v>(
         &mut self,
+        part: Part,
         reader: At<'_>,
         writer: At<'_>,
         values: impl Iterator<Item = &'v String>,
         types: Types,
     ) -> Result<(), Misfit> {
+        // The writer may be one branch of a schema whose other keywords rule out some of these values.
+        let alternatives = match part {
+            Part::Own => std::slice::from_ref(&reader.id),
+            Part::AnyOf => &reader.node().any_of,
+            Part::OneOf => &reader.node().one_of,
+        };
         for text in values {
             self.effort.spend(text.len() as u64)?;
             let value = serde_json::from_str(text).map_err(|_| Misfit::TooDeep)?;
             let depth = self.depth;
             let mut fits = |at: At<'_>| self.checker(at).fits(at.id, &value, &mut [], depth);
-            if types.meets(Types::of(&value)) && fits(writer)? && !fits(reader)? {
+            let mut is_accepted = !types.meets(Types::of(&value)) || !fits(writer)?;
+            for id in alternatives {
+                is_accepted = is_accepted || fits(reader.to(*id))?;
+            }
+            if !is_accepted {
                 let reason = format!("the reader does not take {}", clipped(text));
                 return Err(narrower("ENUM_ARRAY_NARROWED", &reason));
             }

@@ -172,6 +172,44 @@ fn hostile_schemas_and_values_end_soon() {
     assert!(endless.cannot_read(&endless)[0].starts_with("TOO_COMPLEX"));
 }
 
+#[test]
+fn a_reader_may_not_leave_more_unevaluated_than_the_writer() {
+    let closed = |mut json: Value| {
+        json["unevaluatedItems"] = json!(false);
+        json["unevaluatedProperties"] = json!(false);
+        schema(&json)
+    };
+    let has_a = json!({"properties": {"a": true}});
+    let branch = json!({"anyOf": [true, {"required": ["b"], "properties": {"a": true}}]});
+    let pairs = [
+        (json!({"allOf": [true]}), json!({"contains": true}), json!([null])),
+        (branch.clone(), json!({"allOf": [has_a]}), json!({"a": 1})),
+        (
+            json!({"dependentSchemas": {"b": has_a}}),
+            json!({"dependentSchemas": {"a": has_a, "b": has_a}}),
+            json!({"a": 1}),
+        ),
+        (
+            json!({"allOf": [true]}),
+            json!({"allOf": [{"allOf": [true], "unevaluatedItems": true}]}),
+            json!([null]),
+        ),
+    ];
+    for (reader, writer, value) in pairs {
+        let (reader, writer) = (closed(reader), closed(writer));
+        assert!(check(&writer, &value).is_ok() && check(&reader, &value).is_err());
+        assert_ne!(reader.cannot_read(&writer), Vec::<String>::new(), "{writer:?}");
+    }
+    let (reader, writer) = (closed(json!({"allOf": [has_a]})), closed(branch));
+    assert_eq!(reader.cannot_read(&writer), Vec::<String>::new());
+}
+
+#[test]
+fn a_schema_with_an_enum_in_a_branch_reads_itself() {
+    let json = json!({"anyOf": [{"type": "integer"}, {"enum": [0]}], "minimum": 2});
+    assert_eq!(schema(&json).cannot_read(&schema(&json)), Vec::<String>::new());
+}
+
 fn values() -> impl Strategy<Value = Value> {
     let leaf = select(vec![
         json!(null),

@@ -1,7 +1,6 @@
 //! The keywords of one node of the reader against those of one node of the writer.
 
 use std::cmp::Ordering;
-use std::collections::{BTreeSet, HashSet};
 
 use super::{At, Comparison, is_so, narrower};
 use crate::Misfit;
@@ -170,63 +169,6 @@ impl Comparison<'_> {
         as_wide(is_so(&shown)?, "ADDITIONAL_PROPERTIES_NARROWED", "additionalProperties")
     }
 
-    /// The reader has to leave no more unevaluated than the writer, and to take what that one lets pass so.
-    fn unevaluated(&mut self, reader: At<'_>, writer: At<'_>, types: Types) -> Result<(), Misfit> {
-        let [reads, writes] = [reader, writer].map(|at| [at.node().list.unevaluated, at.node().object.unevaluated]);
-        for ((wanted, written), of) in reads.into_iter().zip(writes).zip([Types::ARRAY, Types::OBJECT]) {
-            if let Some(wanted) = wanted.filter(|wanted| *wanted != ANY && types.meets(of)) {
-                let is_less = written.is_some() && self.evaluated(writer)?.is_subset(&self.evaluated(reader)?);
-                let is_taken = is_less && is_so(&self.takes(reader.to(wanted), writer.to(written.unwrap_or(ANY))))?;
-                as_wide(
-                    is_taken,
-                    "UNEVALUATED_NARROWED",
-                    "unevaluatedProperties or unevaluatedItems",
-                )?;
-            }
-        }
-        Ok(())
-    }
-
-    /// What a node and those that it applies to the same value have a schema for, each by a word for its kind and its name.
-    fn evaluated(&mut self, at: At<'_>) -> Result<BTreeSet<(&'static str, String)>, Misfit> {
-        let (mut all, mut met, mut waiting) = (BTreeSet::new(), HashSet::new(), vec![at.id]);
-        while let Some(id) = waiting.pop() {
-            self.effort.spend(1)?;
-            if !met.insert(id) {
-                continue;
-            }
-            let Node {
-                list,
-                object,
-                all_of,
-                any_of,
-                one_of,
-                condition,
-                ..
-            } = at.to(id).node();
-            let names = object.properties.keys().map(|name| ("name", name.clone()));
-            let patterns = object
-                .by_pattern
-                .iter()
-                .map(|it| ("pattern", at.pattern(it.0).to_owned()));
-            let places = (0..list.first.len()).map(|place| ("place", place.to_string()));
-            let rests = [("properties", object.rest), ("items", list.rest)].into_iter();
-            let rests = rests.filter_map(|(word, rest)| rest.map(|_| (word, String::new())));
-            for one in names.chain(patterns).chain(places).chain(rests) {
-                self.effort.spend(8 + one.1.len() as u64)?;
-                all.insert(one);
-            }
-            waiting.extend(
-                [all_of, any_of, one_of]
-                    .into_iter()
-                    .flatten()
-                    .chain(condition.iter().flatten()),
-            );
-            waiting.extend(object.dependent.iter().map(|(_, id)| *id));
-        }
-        Ok(all)
-    }
-
     /// The writer's value is of all these: it is enough that those of one are taken.
     fn takes_some(&mut self, reader: At<'_>, writer: At<'_>, mut ids: Vec<Id>, types: Types) -> Result<(), Misfit> {
         let mut shown = self.takes_of(reader, writer.to(ids.pop().unwrap_or(ANY)), types);
@@ -290,7 +232,7 @@ fn includes(wanted: &Option<Bound>, written: &Option<Bound>, inwards: Ordering) 
         })
 }
 
-fn as_wide(is_so: bool, kind: &str, keyword: &str) -> Result<(), Misfit> {
+pub(super) fn as_wide(is_so: bool, kind: &str, keyword: &str) -> Result<(), Misfit> {
     let refused = || {
         narrower(
             kind,
