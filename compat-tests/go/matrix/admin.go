@@ -76,6 +76,11 @@ func (c *Cluster) deleteTopics() string {
 		checks.True(err == nil || c.Code(err) == client.TopicAlreadyExists, "creating again: %v", err)
 		return err == nil
 	})
+	// franz-go keeps the deleted topic's two partitions in its metadata cache until they expire.
+	checks.Eventually("1 partition", func() bool {
+		partitions, err := c.DescribeTopic(topic)
+		return err == nil && len(partitions) == 1
+	})
 	c.awaitPartitions(topic, 1)
 	return c.roundTrip(topic, record.Samples(1, 40, 2), client.ProducerOptions{})
 }
