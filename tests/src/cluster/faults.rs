@@ -3,6 +3,7 @@
 
 use std::path::Path;
 
+use node::metadata::Decision;
 use node::metadata::image::{Image, Partition as Assignment};
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use storage::disk::simulated::Fault;
@@ -126,7 +127,14 @@ impl World {
             && self.all_know_the_voters()
             && partitions_of(&image).all(|(topic, _, known)| topic == FRAGILE || is_whole(known));
         drop(image);
-        if may_go {
+        // Only a proposal sees reassignments that are not committed yet. Fewer than three replicas cannot survive the loss.
+        let is_shrinking = || {
+            let shrinks = |known: &Assignment| known.replicas.len() < 3 + known.removing_replicas.len();
+            let any = |image: &Image| partitions_of(image).any(|(topic, _, known)| topic != FRAGILE && shrinks(known));
+            let proposal = controller.propose(|image| Decision::without_records(any(image)));
+            proposal.is_ok_and(|proposal| proposal.response)
+        };
+        if may_go && !is_shrinking() {
             let mut random = Random::new(self.random.next());
             self.stop(id, "lost its disk", |member, _| member.lose_disk(&mut random));
         }

@@ -43,6 +43,13 @@ fn every_plot_keeps_the_invariants() {
     keep_invariants("WEIR_PLOTS", SEEDS_WITH_PLOT, run_from(FIRST_WITH_PLOT));
 }
 
+/// This seed draws a disk loss while a reassignment to two replicas is proposed but not committed.
+#[test]
+fn no_disk_is_lost_while_a_partition_is_about_to_shrink() {
+    let seed = FIRST_WITH_RINGS + 17_705;
+    run(seed, Options::of(seed)).expect("a sound run");
+}
+
 #[test]
 fn the_same_seed_gives_the_same_trace() {
     for seed in [
