@@ -184,7 +184,7 @@ def _options() -> argparse.Namespace:
     parser.add_argument("--every", type=int, default=behind_proxy.EVERY, metavar="N",
                         help="the proxy spoils one record in so many (default %(default)s)")
     parser.add_argument("--readme", action="store_true",
-                        help="after a whole run: write the tables of clients into docs/compatibility.md instead of comparing them")
+                        help="after a whole run: write the tables of clients into docs/reference/compatibility.md instead of comparing them")
     parser.add_argument("--weir", type=Path, default=paths.WEIR, help="the binary (default %(default)s)")
     parser.add_argument("--keep", action="store_true", help="keep logs and data of a run without failures")
     parser.add_argument("--compare-with", type=Path, metavar="RUN",

@@ -1,5 +1,5 @@
 """MirrorMaker 2 from the broker under test to a fresh one of the other kind: records, groups' offsets and topics' settings.
-So Kafka's column is the way to Weir, as docs/mirrormaker.md has it, and Weir's the way back.
+So Kafka's column is the way to Weir, as docs/migrating/mirrormaker.md has it, and Weir's the way back.
 
 A topic of Weir's has a setting besides that Kafka does not know. It must not be copied: Kafka refuses all settings of a
 topic if it does not know one.

@@ -1,4 +1,4 @@
-"""The tables of clients and tools in docs/compatibility.md, made from a whole run's results."""
+"""The tables of clients and tools in docs/reference/compatibility.md, made from a whole run's results."""
 
 from . import paths, suites
 from .results import Results
@@ -40,15 +40,15 @@ def _cell(passed: list[bool]) -> str:
 
 def check(results: Results, write: bool) -> int:
     """Compares the page's tables with these results, or writes them; 1 if they say something else."""
-    path = paths.PROJECT / "docs" / "compatibility.md"
+    path = paths.PROJECT / "docs" / "reference" / "compatibility.md"
     text = path.read_text()
     begin, end = text.index(BEGIN) + len(BEGIN), text.index(END)
     wanted = f"\n{table(results)}\n"
     if text[begin:end] == wanted:
         return 0
     if not write:
-        print(f"docs/compatibility.md says something else than was found; compat-tests/run.py --readme writes it:\n{wanted}")
+        print(f"docs/reference/compatibility.md says something else than was found; compat-tests/run.py --readme writes it:\n{wanted}")
         return 1
     path.write_text(text[:begin] + wanted + text[end:])
-    print("the tables of docs/compatibility.md are written")
+    print("the tables of docs/reference/compatibility.md are written")
     return 0

@@ -35,7 +35,7 @@ def main() -> int:
     if not options.weir.exists():
         print(f"there is no {options.weir}: build it with cargo build --release", file=sys.stderr)
         return 2
-    pages = options.pages or [PROJECT / "README.md", *sorted((PROJECT / "docs").glob("*.md"))]
+    pages = options.pages or [PROJECT / "README.md", *sorted((PROJECT / "docs").rglob("*.md"))]
     failed = 0
     for page in pages:
         begin = time.monotonic()
@@ -44,7 +44,7 @@ def main() -> int:
         problem = _run(found, options.weir.resolve())
         failed += problem is not None
         ran = sum(block.way is not Way.NOT for block in found)
-        print(f"{'FAIL' if problem else 'ok':4} {page.name}: {ran} blocks, {time.monotonic() - begin:.1f} s", flush=True)
+        print(f"{'FAIL' if problem else 'ok':4} {page.parent.name}/{page.name}: {ran} blocks, {time.monotonic() - begin:.1f} s", flush=True)
         if problem:
             print(problem, flush=True)
     print(f"{len(pages) - failed} passed, {failed} failed")

@@ -58,5 +58,5 @@ part_sql() {
 sql_clients() {
     need psql:postgresql-client jq
     check python3 compat-tests/run.py --broker weir --weir "$1" --suite sql
-    check tests/docs/run.py --weir "$1" --feature sql docs/sql.md
+    check tests/docs/run.py --weir "$1" --feature sql docs/tables/sql.md
 }

@@ -28,12 +28,12 @@ part_ship_install() {
     outside=$(mktemp -d)
     trap 'rm -rf "$outside"' EXIT
     time in_folder "$outside" cargo install --locked --root "$outside" --git "file://$root" weir-broker
-    tests/docs/run.py --weir "$outside/bin/weir" README.md docs/install.md docs/tables.md
+    tests/docs/run.py --weir "$outside/bin/weir" README.md docs/getting-started/install.md docs/tables/overview.md
 }
 
 # Builds the manual's first Rust program outside the checkout, with the manual's `cargo add` commands and no lock file.
 part_ship_embedded() {
-    local manual=$root/docs/tables.md
+    local manual=$root/docs/tables/overview.md
     outside=$(mktemp -d)
     trap 'rm -rf "$outside"' EXIT
     cd "$outside"
@@ -44,7 +44,7 @@ part_ship_embedded() {
     target/release/example | grep -x 'ana is 31'
 }
 
-# The build command is the one in docs/install.md and the Dockerfile.
+# The build command is the one in docs/getting-started/install.md and the Dockerfile.
 part_ship_packages() {
     cargo build --locked --release -p weir-broker --features sql
     WEIR_BIN=$root/target/release/weir check ./test --inside package

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use client::{ClientError, ErrorCode};
 
 /// Where TLS or a login has failed.
-pub(super) const SECURITY_ADVICE: &str = "security.protocol, ssl.* and sasl.* are read from the file of --command-config, as Kafka's tools have it: see docs/tls.md";
+pub(super) const SECURITY_ADVICE: &str = "security.protocol, ssl.* and sasl.* are read from the file of --command-config, as Kafka's tools have it: see docs/security/tls.md";
 
 /// How a command ends that does not succeed.
 #[derive(Debug)]

@@ -1,4 +1,4 @@
-# Settings for weir.yaml with TLS, also between the nodes, with users and with access rules. docs/kubernetes.md says what the
+# Settings for weir.yaml with TLS, also between the nodes, with users and with access rules. docs/operating/kubernetes.md says what the
 # Secret has to hold. Each line is a property of the brokers: KAFKA_NUM_PARTITIONS is num.partitions.
 apiVersion: v1
 kind: ConfigMap

@@ -1,5 +1,5 @@
 # Three brokers, for Kubernetes 1.28 and newer. They need the Secret `weir` and one of the two files of settings beside this one:
-# docs/kubernetes.md has the commands.
+# docs/operating/kubernetes.md has the commands.
 apiVersion: v1
 kind: Service
 metadata:
@@ -81,7 +81,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: weir}
       containers:
         - name: weir
-          # Where you have pushed it: see docs/install.md.
+          # Where you have pushed it: see docs/getting-started/install.md.
           image: weir
           imagePullPolicy: IfNotPresent
           envFrom:

@@ -1,4 +1,4 @@
-# Alerts for Prometheus: name this file under rule_files. docs/monitoring.md says more.
+# Alerts for Prometheus: name this file under rule_files. docs/operating/monitoring.md says more.
 #
 # Each cluster, and each broker that runs alone, is a job whose name begins with "weir". At severity "critical" clients are
 # refused or data is in danger; a "warning" can wait for the morning.
@@ -78,7 +78,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} keeps reaching {{ $labels.limit }}"
-          description: Clients wait or are refused there. docs/configuration.md says what the limit is for.
+          description: Clients wait or are refused there. docs/operating/configuration.md says what the limit is for.
       - alert: WeirProduceSlow
         expr: histogram_quantile(0.99, rate(weir_request_duration_seconds_bucket{api="Produce"}[5m])) > 1
         for: 10m

@@ -1,4 +1,4 @@
-//! The keys of records in a table of bytes. They are on users' disks: see "In the topic" in `docs/redis.md`.
+//! The keys of records in a table of bytes. They are on users' disks: see "In the topic" in `docs/tables/redis.md`.
 
 use std::borrow::Cow;
 

@@ -64,7 +64,7 @@ const NO_LOGIN: Closed = Closed {
 const REACHED: Closed = Closed {
     why: "other machines can reach the admin port, and it asks for no login",
     how: "If everybody who reaches this port may read all records, set `weir.console=on` (in a container `KAFKA_WEIR_CONSOLE=on`). If \
-          not, give the broker logins and access rules: docs/security.md.",
+          not, give the broker logins and access rules: docs/security/overview.md.",
 };
 const BY_PROXY: Closed = Closed {
     why: "this request has come by a proxy or by another name than localhost, and the admin port asks for no login",

@@ -74,7 +74,7 @@ pub(super) fn warn_of_open(config: &BrokerConfig, listeners: &[Bound], admin: So
     open.extend(of_others.map(|it| format!("the port for other nodes at {} does not encrypt", it.peer_listen)));
     if !open.is_empty() {
         tracing::warn!(
-            "OPEN TO THE NETWORK: {}. docs/security.md says how to close that",
+            "OPEN TO THE NETWORK: {}. docs/security/overview.md says how to close that",
             open.join("; ")
         );
     }

@@ -94,7 +94,7 @@ fn fields(value: &Value, into: &mut BTreeSet<String>) {
 
 /// What stands in backquotes in the manual's row of a command.
 fn documented(command: &str) -> BTreeSet<String> {
-    let manual = include_str!("../../../docs/cli.md");
+    let manual = include_str!("../../../docs/reference/cli.md");
     let is_of = |line: &&str| {
         line.split('|')
             .nth(1)
@@ -102,7 +102,7 @@ fn documented(command: &str) -> BTreeSet<String> {
     };
     let (_, table) = manual.split_once("## What programs get").unwrap();
     let row = table.lines().filter(|line| line.starts_with("| `")).find(is_of);
-    let row = row.unwrap_or_else(|| panic!("docs/cli.md has no row for {command}"));
+    let row = row.unwrap_or_else(|| panic!("docs/reference/cli.md has no row for {command}"));
     let fields = row.split('|').nth(2).unwrap();
     fields.split('`').skip(1).step_by(2).map(str::to_owned).collect()
 }
@@ -115,7 +115,7 @@ fn the_manual_has_every_field() {
         fields(value, &mut found);
         assert!(!found.is_empty(), "{command}: {value}");
         let unknown: Vec<_> = found.difference(&documented(command)).cloned().collect();
-        assert!(unknown.is_empty(), "{command}: docs/cli.md lacks {unknown:?}");
+        assert!(unknown.is_empty(), "{command}: docs/reference/cli.md lacks {unknown:?}");
     };
     let said = |command: &str, args: &[&str]| {
         let words: Vec<&str> = command.split(' ').chain(args.iter().copied()).collect();
@@ -157,7 +157,7 @@ fn the_manuals_metrics_are_there() {
     let weir = Weir::start();
     weir.ok(&["topic", "create", "t"], "");
     let metrics = weir.metrics();
-    let manual = include_str!("../../../docs/monitoring.md");
+    let manual = include_str!("../../../docs/operating/monitoring.md");
     let (_, table) = manual.split_once("\n## Metrics\n").unwrap();
     let (table, _) = table.split_once("\n#").unwrap();
     let is_name = |word: &&str| word.starts_with("weir_") || word.starts_with("process_");

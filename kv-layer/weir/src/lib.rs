@@ -16,27 +16,27 @@
 
 /// The manual's programs.
 #[cfg(doctest)]
-#[doc = include_str!("../../../docs/tables.md")]
+#[doc = include_str!("../../../docs/tables/overview.md")]
 struct Manual;
 
 #[cfg(doctest)]
-#[doc = include_str!("../../../docs/queries.md")]
+#[doc = include_str!("../../../docs/tables/rust-queries.md")]
 struct Queries;
 
 #[cfg(doctest)]
-#[doc = include_str!("../../../docs/past.md")]
+#[doc = include_str!("../../../docs/tables/point-in-time-reads.md")]
 struct Past;
 
 #[cfg(doctest)]
-#[doc = include_str!("../../../docs/watches.md")]
+#[doc = include_str!("../../../docs/tables/watches.md")]
 struct Watches;
 
 #[cfg(doctest)]
-#[doc = include_str!("../../../docs/types.md")]
+#[doc = include_str!("../../../docs/tables/schema-evolution.md")]
 struct Types;
 
 #[cfg(doctest)]
-#[doc = include_str!("../../../docs/full-text.md")]
+#[doc = include_str!("../../../docs/tables/full-text-search.md")]
 struct FullText;
 
 mod background;

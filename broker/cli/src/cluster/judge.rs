@@ -294,7 +294,7 @@ fn of_disks(disks: &Disks) -> Vec<Finding> {
                 "{} {dirs} (…-stray) with records of topics that the metadata does not have",
                 dir.strays
             );
-            let step = "put the records back (see \"Directories of no topic\" in docs/troubleshooting.md), or remove the directories";
+            let step = "put the records back (see \"Directories of no topic\" in docs/operating/troubleshooting.md), or remove the directories";
             note(Severity::Warning, "stray_data", detail, step);
         }
         let Some((total, free)) = dir.space.filter(|(total, _)| *total > 0) else {

@@ -1,4 +1,4 @@
-//! What each API needs, as in Apache Kafka 4.3. `docs/authorization.md` says the same for people.
+//! What each API needs, as in Apache Kafka 4.3. `docs/security/authorization.md` says the same for people.
 
 use std::sync::LazyLock;
 

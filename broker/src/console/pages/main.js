@@ -83,7 +83,7 @@ function begin(session) {
     const { why, how } = session.closed
     document.title = 'No data · Weir'
     byId('views').hidden = true
-    const words = [why, how, 'then start the broker anew. docs/console.md says more'].map((text) => h('p', {}, said(text)))
+    const words = [why, how, 'then start the broker anew. docs/operating/console.md says more'].map((text) => h('p', {}, said(text)))
     return fill(byId('view'), h('div', { class: 'panel closed' }, h('h1', {}, 'The console shows no data here'), words))
   }
   addEventListener('hashchange', () => show(session))

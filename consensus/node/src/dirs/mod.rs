@@ -112,7 +112,9 @@ impl LogDir {
         assert!(!self.is_first(), "the first directory was to go offline");
         let reason = format!("the directory {} is offline: {why}", self.whole_path().display());
         if self.offline.set(reason.clone()).is_ok() {
-            say::error!("{reason}: its partitions are out of service here, and the others go on; see docs/disks.md");
+            say::error!(
+                "{reason}: its partitions are out of service here, and the others go on; see docs/operating/disks.md"
+            );
         }
     }
 

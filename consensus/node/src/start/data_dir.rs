@@ -149,7 +149,7 @@ pub enum DataDirError {
     /// The first directory has nothing, and the other one has.
     #[error(
         "{0}, the first of log.dirs, has no data, and {1} has partitions of a node: mount its disk. If that is lost, and the \
-         journal with it, the other directories cannot be used either: see docs/disks.md"
+         journal with it, the other directories cannot be used either: see docs/operating/disks.md"
     )]
     FirstLost(PathBuf, PathBuf),
     /// It cannot be one of the directories beyond the first, or be given up as one; and why.

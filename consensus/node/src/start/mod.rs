@@ -106,7 +106,7 @@ pub enum StartError {
     #[error(
         "{0} belongs to a node of a cluster, and cannot be used by itself: start it by `weir serve` with --cluster (or \
          controller.quorum.voters) as before. If the other nodes are lost for good, see \"A majority is lost\" in \
-         docs/cluster-faults.md"
+         docs/operating/cluster-failures.md"
     )]
     NotAlone(PathBuf),
     /// Partitions without a journal.

@@ -1,4 +1,4 @@
-//! A disk over another one, on which files are encrypted. `docs/encryption-at-rest.md` has the format, and what it protects from.
+//! A disk over another one, on which files are encrypted. `docs/security/encryption-at-rest.md` has the format, and what it protects from.
 //!
 //! Invariant: byte `n` of a file is byte `n + 64` of the file below, and is written when that is. So a write, a cut and a sync
 //! mean here what they mean there, and no write touches a byte of the content before its own.

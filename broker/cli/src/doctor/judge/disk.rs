@@ -49,7 +49,7 @@ pub(super) fn judge(host: &Host, notes: &mut Notes) {
             let (median, slowest) = (syncs.median_ms, syncs.slowest_ms);
             let detail =
                 format!("a sync takes {median:.0} ms, the slowest {slowest:.0} ms, and acks=all waits for one");
-            let step = "give Weir a faster disk, or one of its own; or see write.caching in docs/tuning.md";
+            let step = "give Weir a faster disk, or one of its own; or see write.caching in docs/operating/tuning.md";
             notes.add(Warning, "disk_slow", detail, step);
         }
         _ => {}

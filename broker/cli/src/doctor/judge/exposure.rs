@@ -38,7 +38,7 @@ pub(super) fn judge(broker: &Broker, now_ms: i64, notes: &mut Notes) {
         match listener.protocol {
             Protocol::Plaintext => {
                 let detail = format!("listener {name} is open to other machines, without encryption or users");
-                let step = "make it SASL_SSL (docs/security.md), or have it listen on 127.0.0.1";
+                let step = "make it SASL_SSL (docs/security/overview.md), or have it listen on 127.0.0.1";
                 notes.add(Problem, "listener_open", detail, step);
             }
             Protocol::SaslPlaintext => {
@@ -49,7 +49,7 @@ pub(super) fn judge(broker: &Broker, now_ms: i64, notes: &mut Notes) {
                     Warning,
                     "listener_unencrypted",
                     detail,
-                    "make it SASL_SSL (docs/security.md)",
+                    "make it SASL_SSL (docs/security/overview.md)",
                 );
             }
             Protocol::Ssl if !has_users => {
@@ -66,7 +66,12 @@ pub(super) fn judge(broker: &Broker, now_ms: i64, notes: &mut Notes) {
     }
     if broker.has_open_peers() {
         let detail = "what the nodes send each other, records too, is not encrypted";
-        notes.add(Warning, "nodes_unencrypted", detail, "give them TLS (docs/tls.md)");
+        notes.add(
+            Warning,
+            "nodes_unencrypted",
+            detail,
+            "give them TLS (docs/security/tls.md)",
+        );
     } else if broker.text("weir.peer.plaintext.allowed") == "true" {
         let detail = "weir.peer.plaintext.allowed lets nodes speak without TLS";
         notes.add(
@@ -78,7 +83,12 @@ pub(super) fn judge(broker: &Broker, now_ms: i64, notes: &mut Notes) {
     }
     if knows_users && broker.text("authorizer.class.name").is_empty() {
         let detail = "there are users and no authorizer: each may do everything, also to the others";
-        notes.add(Warning, "no_authorizer", detail, "switch it on (docs/security.md)");
+        notes.add(
+            Warning,
+            "no_authorizer",
+            detail,
+            "switch it on (docs/security/overview.md)",
+        );
     } else if knows_users && broker.text("allow.everyone.if.no.acl.found") == "true" {
         let detail = "allow.everyone.if.no.acl.found is true: what no rule names is open to every user";
         notes.add(

@@ -160,7 +160,7 @@ fn of_counts(metrics: &str, notes: &mut Notes) {
                 Advice,
                 "limit_reached",
                 detail,
-                "docs/configuration.md says what clients meet there",
+                "docs/operating/configuration.md says what clients meet there",
             );
         } else if series == "weir_sync_failures_total" {
             let step = "look at the disk and the kernel's log (dmesg), then restart the broker";
