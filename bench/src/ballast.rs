@@ -19,7 +19,7 @@ const PIECE: usize = 64 << 20;
 /// Below this much free memory, pieces are given back. The kernel begins to look for memory at a sixth of it.
 const LEAST_FREE: u64 = 640 << 20;
 /// Above this much, pieces are taken.
-const MOST_FREE: u64 = LEAST_FREE + 2 * PIECE as u64;
+const MAX_FREE: u64 = LEAST_FREE + 2 * PIECE as u64;
 /// How often the kernel is asked: a load that writes 2 GB a second needs 4 MB in it.
 const PERIOD: Duration = Duration::from_millis(2);
 
@@ -40,15 +40,15 @@ pub(crate) fn run() -> Result<(), Box<dyn Error>> {
     let mut was_full = false;
     loop {
         let free = free();
-        if free > MOST_FREE {
-            held.extend(taken(((free - MOST_FREE) / PIECE as u64) as usize + 1));
+        if free > MAX_FREE {
+            held.extend(taken(((free - MAX_FREE) / PIECE as u64) as usize + 1));
             continue;
         }
         if !was_full {
             was_full = true;
             print(&Full {
                 held: held.len() * PIECE,
-                most_free: MOST_FREE,
+                most_free: MAX_FREE,
             })?;
         }
         for _ in 0..LEAST_FREE.saturating_sub(free).div_ceil(PIECE as u64) {

@@ -33,9 +33,9 @@ pub use skip::skip_reused_offsets;
 /// The longest key.
 pub const MAX_KEY_BYTES: usize = 16 << 10;
 /// The most rows of a transaction.
-pub(crate) const MOST_TOGETHER: usize = 10_000;
+pub(crate) const MAX_TOGETHER: usize = 10_000;
 /// The most bytes of a transaction, which is one batch.
-pub const MOST_BYTES_TOGETHER: usize = 16 << 20;
+pub const MAX_BYTES_TOGETHER: usize = 16 << 20;
 /// Bytes of one batch, unless one record has more.
 const MAX_BATCH_BYTES: usize = 1 << 20;
 /// What a record has beside key and value, and a batch beside its records, at most.
@@ -217,10 +217,10 @@ impl Table {
         writes: Vec<Write>,
     ) -> Result<Vec<Decided>> {
         writes.iter().try_for_each(|write| self.check_size(write))?;
-        if writes.iter().map(Write::size).sum::<usize>() > MOST_BYTES_TOGETHER {
+        if writes.iter().map(Write::size).sum::<usize>() > MAX_BYTES_TOGETHER {
             return Err(Error::TooLarge {
                 what: "the transaction".to_owned(),
-                limit: MOST_BYTES_TOGETHER as u64,
+                limit: MAX_BYTES_TOGETHER as u64,
             });
         }
         self.decide_in_turn(rests_on.into(), writes, Batching::Immediate).await

@@ -14,7 +14,7 @@ use node::metadata::topic_name::{TABLE_COMMITS_TOPIC, is_internal_topic};
 use node::{Committed, Node};
 use uuid::Uuid;
 
-use crate::MOST_BYTES_TOGETHER;
+use crate::MAX_BYTES_TOGETHER;
 use crate::layout::{KEYS, Layout, VALUES, check_change};
 use crate::spread::DECISIONS;
 use crate::ttl::TTL;
@@ -36,7 +36,7 @@ const TABLE: [(&str, &str); 4] = [
 ];
 
 /// The most bytes of a decision: all rows of a transaction, and what stands beside them.
-const DECISION_BYTES: usize = 2 * MOST_BYTES_TOGETHER;
+const DECISION_BYTES: usize = 2 * MAX_BYTES_TOGETHER;
 
 /// What a table is that somebody writes to: it gets this where it is made by that. An existing one gets the indexes that it lacks.
 #[derive(Debug, Clone)]

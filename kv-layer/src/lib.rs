@@ -57,7 +57,7 @@ pub use apply::says_end;
 pub use block_on::block_on;
 pub use breathe::breathe;
 pub use by_schema::{Schemas, Unread};
-pub use commit::{Decided, MAX_KEY_BYTES, MOST_BYTES_TOGETHER, OnlyIf, Outcome, RestsOn, Write, skip_reused_offsets};
+pub use commit::{Decided, MAX_BYTES_TOGETHER, MAX_KEY_BYTES, OnlyIf, Outcome, RestsOn, Write, skip_reused_offsets};
 pub use define::{Definition, Made, check_partitions, check_settings, register_alone};
 pub use find::Matches;
 pub use keydir::SECRET_LEN;
@@ -82,3 +82,6 @@ pub use unique::values::UniqueValues;
 pub use value_check::ValueCheck;
 pub use walk::Walk;
 pub use watch::Watch;
+
+// Released name.
+pub use MAX_BYTES_TOGETHER as MOST_BYTES_TOGETHER;

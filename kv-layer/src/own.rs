@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use storage::log::{Appended, LogReader, Segment};
 
 /// Beyond so many bytes the log is read: that costs less for each record.
-const MOST_BYTES: usize = 64 << 10;
+const MAX_BYTES: usize = 64 << 10;
 
 /// The latest batches.
 #[derive(Default)]
@@ -26,7 +26,7 @@ impl Own {
     /// This was appended. Only under the gate.
     pub(crate) fn note(&self, appended: Appended, bytes: Bytes) {
         let mut batches = self.0.lock();
-        if batches.iter().map(|own| own.bytes.len()).sum::<usize>() + bytes.len() > MOST_BYTES {
+        if batches.iter().map(|own| own.bytes.len()).sum::<usize>() + bytes.len() > MAX_BYTES {
             // Nobody applies them for now.
             batches.clear();
             return;

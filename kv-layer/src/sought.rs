@@ -20,7 +20,7 @@ use crate::commit::Put;
 use crate::table::unavailable;
 
 /// So many bytes of rows may be looked at while nobody else writes, and so many at once beside the writing; each search counts.
-const MOST_BYTES: usize = 16 << 20;
+const MAX_BYTES: usize = 16 << 20;
 /// At least so many may be, however many searches there are.
 const FEW_BYTES: usize = 64 << 10;
 /// So long it is tried to get to the end of what others write.
@@ -101,7 +101,7 @@ impl Searches {
 
     /// The most bytes that are looked at in one go.
     fn most_bytes(&self) -> usize {
-        (MOST_BYTES / self.list.len().max(1)).max(FEW_BYTES)
+        (MAX_BYTES / self.list.len().max(1)).max(FEW_BYTES)
     }
 }
 

@@ -15,7 +15,7 @@ const CACHED: u64 = 256 * PIECE as u64;
 /// Bytes between two syncs.
 const SYNCED: u64 = 4 * PIECE as u64;
 /// Bytes after which the synced file is begun again, so that no disk is filled.
-const MOST: u64 = 4_000 * PIECE as u64;
+const MAX: u64 = 4_000 * PIECE as u64;
 /// Bytes of an append whose time is measured.
 const APPEND: usize = 16 * 1024;
 
@@ -60,11 +60,11 @@ pub(super) fn sync(file: &File, time: Duration) -> io::Result<Bandwidth> {
     let piece = vec![0x5a; PIECE];
     let (mut bytes, begun) = (0, Instant::now());
     while begun.elapsed() < time {
-        if bytes % MOST == 0 {
+        if bytes % MAX == 0 {
             file.set_len(0)?;
         }
         for _ in (0..SYNCED).step_by(PIECE) {
-            file.write_all_at(&piece, bytes % MOST)?;
+            file.write_all_at(&piece, bytes % MAX)?;
             bytes += PIECE as u64;
         }
         file.sync_data()?;

@@ -21,7 +21,7 @@ use crate::error::{SECURITY_ADVICE, ToolError};
 use weir_config::HostPort;
 
 /// The most bytes of an answer.
-const MOST_BYTES: usize = 1 << 30;
+const MAX_BYTES: usize = 1 << 30;
 const SPEAKS_TLS: &str = "it speaks TLS, so security.protocol has to be SSL or SASL_SSL";
 
 /// Brokers, of which one is asked.
@@ -73,7 +73,7 @@ impl Door {
         let answer = async {
             let response = self.begin(asked).await?;
             let headers = response.headers().clone();
-            let body = axum::body::to_bytes(Body::new(response.into_body()), MOST_BYTES).await;
+            let body = axum::body::to_bytes(Body::new(response.into_body()), MAX_BYTES).await;
             let body = body.map_err(|problem| ToolError::Failed(format!("the answer broke off: {problem}")))?;
             Ok(Answer { headers, body })
         };
@@ -174,7 +174,7 @@ async fn send(
             None => &"it wants a login, so security.protocol has to be SASL_SSL or SASL_PLAINTEXT",
         }));
     }
-    let body = axum::body::to_bytes(Body::new(response.into_body()), MOST_BYTES).await;
+    let body = axum::body::to_bytes(Body::new(response.into_body()), MAX_BYTES).await;
     let body = body.unwrap_or_default();
     Err(ToolError::Failed(match serde_json::from_slice::<Refusal>(&body) {
         Ok(refusal) => refusal.message,

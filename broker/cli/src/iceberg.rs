@@ -19,9 +19,9 @@ use super::kv::snapshot::period;
 use super::{complete, signals};
 
 /// The most bytes of the records of one commit, which are all in memory.
-const MOST_COMMIT_BYTES: u64 = 1 << 30;
+const MAX_COMMIT_BYTES: u64 = 1 << 30;
 /// So many new columns of a commit are named.
-const MOST_NAMED: usize = 20;
+const MAX_NAMED: usize = 20;
 
 /// Arguments of `weir iceberg`.
 #[derive(Debug, Args)]
@@ -61,7 +61,7 @@ struct AppendArgs {
     keep: NonZeroUsize,
     /// Commit a file as soon as its records take so much memory
     #[arg(long, value_name = "BYTES", default_value_t = 128 << 20)]
-    #[arg(value_parser = RangedU64ValueParser::<usize>::new().range(1..=MOST_COMMIT_BYTES))]
+    #[arg(value_parser = RangedU64ValueParser::<usize>::new().range(1..=MAX_COMMIT_BYTES))]
     commit_bytes: usize,
     /// Go on where records have left the log before the table had them
     #[arg(long)]
@@ -178,8 +178,8 @@ fn tell(args: &AppendArgs, event: Event) {
     };
     let plural = if records == 1 { "" } else { "s" };
     say(format!("appended {records} record{plural} as version {version}"));
-    if columns.len() > MOST_NAMED {
-        let more = columns.split_off(MOST_NAMED).len();
+    if columns.len() > MAX_NAMED {
+        let more = columns.split_off(MAX_NAMED).len();
         columns.push(format!("and {more} more"));
     }
     if !columns.is_empty() {

@@ -40,7 +40,7 @@ pub const COPIED_RULE: &str = "copied.acl.";
 /// Where a login gets its token.
 const TOKEN_ENDPOINT: &str = "sasl.oauthbearer.token.endpoint.url";
 /// Links of one cluster, at most: each has two threads on each node.
-const MOST_LINKS: usize = 64;
+const MAX_LINKS: usize = 64;
 /// How long a question to the source may take.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -168,8 +168,8 @@ pub fn check_change(image: &Image, name: &str, settings: &Overrides) -> Result<(
     if validate_topic_name(name).is_err() {
         return Err("a link's name has 1 to 249 letters, digits, dots, dashes and underscores".to_owned());
     }
-    if current.is_empty() && image.resource_count(ResourceType::Link) >= MOST_LINKS {
-        return Err(format!("a cluster has at most {MOST_LINKS} links: delete one"));
+    if current.is_empty() && image.resource_count(ResourceType::Link) >= MAX_LINKS {
+        return Err(format!("a cluster has at most {MAX_LINKS} links: delete one"));
     }
     let was_promoted = Definition::new(name, current).is_ok_and(|link| link.is_promoted);
     match Definition::new(name, settings)?.is_promoted {

@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 
-use crate::collection::{Collection, Kind, MOST_READ, TOO_MANY, name_of, number_of};
+use crate::collection::{Collection, Kind, MAX_READ, TOO_MANY, name_of, number_of};
 use crate::expiry::NO_NUMBER;
 use crate::glob::matches;
 use crate::number::whole;
-use crate::reply::{MOST_BYTES, Replies};
+use crate::reply::{MAX_BYTES, Replies};
 use crate::rows::{Done, Halt, Rows};
 use crate::scan::Scan;
 use crate::strings::SYNTAX;
@@ -59,7 +59,7 @@ pub(crate) fn by_chance(rows: &mut dyn Rows, collection: &Collection, count: i64
     if len == 0 || count >= len as i64 {
         return collection.entries(rows, 0..len);
     }
-    if count.unsigned_abs() > MOST_READ {
+    if count.unsigned_abs() > MAX_READ {
         return Err(TOO_MANY.into());
     }
     let ranks: Vec<_> = match count {
@@ -70,7 +70,7 @@ pub(crate) fn by_chance(rows: &mut dyn Rows, collection: &Collection, count: i64
     for rank in ranks {
         let entry = collection.entry(rows, rank as u64)?;
         bytes += entry.len();
-        if bytes > MOST_BYTES {
+        if bytes > MAX_BYTES {
             return Err(TOO_MANY.into());
         }
         // It is not to keep its page in memory.

@@ -12,9 +12,9 @@ use crate::reply::Replies;
 use crate::rows::Done;
 
 /// Bytes of messages that a connection has not taken, beyond which it has lost them.
-const MOST_UNREAD: usize = 32 << 20;
+const MAX_UNREAD: usize = 32 << 20;
 /// Bytes of all that a connection listens to, and of one name.
-const MOST_NAMES: usize = 4 << 20;
+const MAX_NAMES: usize = 4 << 20;
 const LONGEST_NAME: usize = tables::MAX_KEY_BYTES;
 /// What a message or a name takes beside its bytes.
 const FRAME: usize = 128;
@@ -106,7 +106,7 @@ impl Hub {
             let mut unread = inbox.unread.lock();
             let bytes = message.channel.len() + message.text.len() + pattern.map_or(0, Bytes::len) + FRAME;
             unread.bytes = unread.bytes.saturating_add(bytes);
-            match unread.bytes > MOST_UNREAD {
+            match unread.bytes > MAX_UNREAD {
                 true => unread.messages = Vec::new(),
                 false => unread.messages.push((pattern.cloned(), message.clone())),
             }
@@ -167,7 +167,7 @@ impl Listener {
 
     /// Listens to one more.
     pub fn add(&mut self, source: Source, name: &[u8]) -> Done {
-        if name.len() > LONGEST_NAME || self.bytes + source.weight(name) > MOST_NAMES {
+        if name.len() > LONGEST_NAME || self.bytes + source.weight(name) > MAX_NAMES {
             return Err("ERR a connection waits for names of 16 KiB each and 4 MiB together at most, or for 256 KiB of patterns".into());
         }
         let named = (source, Bytes::copy_from_slice(name));
@@ -217,7 +217,7 @@ impl Listener {
                 .chain([&message.channel, &message.text])
                 .for_each(|word| out.bulk(word));
         }
-        unread.bytes <= MOST_UNREAD
+        unread.bytes <= MAX_UNREAD
     }
 }
 

@@ -16,7 +16,7 @@ use crate::rows::{Done, Halt, Read, Rows};
 /// A turn that writes fewer bytes has room for what could also be done later.
 const ROOMY: usize = 128 << 10;
 /// Bytes of the messages of one turn, and what each takes beside its own.
-const MOST_PUBLISHED: usize = 16 << 20;
+const MAX_PUBLISHED: usize = 16 << 20;
 const FRAME: usize = 64;
 /// Bytes of the keys that a script or a transaction has read. They are kept until the commit, outside Lua's memory.
 const MAX_READ_KEY_BYTES: usize = 48 << 20;
@@ -174,7 +174,7 @@ impl Rows for OfTurn<'_> {
 
     fn publish(&mut self, channel: &Bytes, message: &Bytes) -> Result<usize, Halt> {
         self.published += channel.len() + message.len() + FRAME;
-        if self.published > MOST_PUBLISHED {
+        if self.published > MAX_PUBLISHED {
             return Err(Halt::Pause(TurnPause::Full));
         }
         self.effects.messages.push(Message::new(channel, message));

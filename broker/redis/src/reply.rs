@@ -6,7 +6,9 @@ use crate::rows::Done;
 use crate::score;
 
 /// The most bytes of the answer to one command.
-pub const MOST_BYTES: usize = 32 << 20;
+pub const MAX_BYTES: usize = 32 << 20;
+// Released name.
+pub use MAX_BYTES as MOST_BYTES;
 
 /// Answers that are to be sent.
 #[derive(Debug, Default)]
@@ -34,7 +36,7 @@ impl Replies {
 
     /// Refuses an answer, from `begin` on, that is too long.
     pub fn check_length(&self, begin: usize) -> Done {
-        match self.len() - begin <= MOST_BYTES {
+        match self.len() - begin <= MAX_BYTES {
             true => Ok(()),
             false => Err("ERR the answer would have more than 32 MiB: ask for less at once".into()),
         }

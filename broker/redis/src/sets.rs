@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use crate::collection::{Collection, Kind::Set, MOST_READ, TOO_MANY, name_of};
+use crate::collection::{Collection, Kind::Set, MAX_READ, TOO_MANY, name_of};
 use crate::elements::{by_chance, how_many, integer};
-use crate::reply::{MOST_BYTES, Replies};
+use crate::reply::{MAX_BYTES, Replies};
 use crate::rows::{Done, Halt, Rows};
 use crate::strings::SYNTAX;
 
@@ -117,7 +117,7 @@ fn together(rows: &mut dyn Rows, keys: &[Bytes], how: u8) -> Result<BTreeSet<Byt
                 }
             }
             (count, bytes) = (count + 1, bytes + entry.len());
-            if count > MOST_READ || bytes > MOST_BYTES {
+            if count > MAX_READ || bytes > MAX_BYTES {
                 return Err(TOO_MANY.into());
             }
             members.insert(Bytes::copy_from_slice(name_of(&entry)));

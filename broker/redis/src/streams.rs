@@ -13,7 +13,7 @@ use crate::strings::SYNTAX;
 
 const NO_ID: &str = "ERR Invalid stream ID specified as stream command argument";
 /// With `~` so many entries are trimmed at once, at most.
-const MOST_TRIMMED: u64 = 1_000;
+const MAX_TRIMMED: u64 = 1_000;
 
 /// Milliseconds and a number within them, in one. `within`: that number where none is said.
 fn id(word: &[u8], within: u64) -> Result<u128, Halt> {
@@ -81,9 +81,9 @@ impl Trim {
             (_, Some(lowest)) => stream.rank(rows, |entry| id_of(entry) < lowest)?,
             _ => 0,
         };
-        let most = self.most.filter(|most| *most > 0).unwrap_or(MOST_TRIMMED);
+        let most = self.most.filter(|most| *most > 0).unwrap_or(MAX_TRIMMED);
         Ok(if self.is_about {
-            count.min(most).min(MOST_TRIMMED)
+            count.min(most).min(MAX_TRIMMED)
         } else {
             count
         })

@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::expiry::{NO_NUMBER, Unit};
 use super::number::{Sum, sum, whole};
-use super::reply::{MOST_BYTES, Replies};
+use super::reply::{MAX_BYTES, Replies};
 use super::rows::{Done, Found, Halt, Read, Rows};
 
 pub(super) const SYNTAX: &str = "ERR syntax error";
@@ -24,7 +24,7 @@ pub(super) fn mget(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> D
             Some(Found::String(row)) => out.bulk(&row.value),
             _ => out.null(),
         }
-        if out.len() - begin > MOST_BYTES {
+        if out.len() - begin > MAX_BYTES {
             // Who runs it says so.
             break;
         }
@@ -249,7 +249,7 @@ pub(super) fn setrange(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) 
     }
     let len = offset
         .checked_add(part.len())
-        .filter(|len| *len <= tables::MOST_BYTES_TOGETHER);
+        .filter(|len| *len <= tables::MAX_BYTES_TOGETHER);
     let len = len.ok_or(TOO_LONG)?;
     let mut value = BytesMut::from(&before[..]);
     value.resize(len.max(before.len()), 0);

@@ -17,7 +17,7 @@ use super::strings::SYNTAX;
 /// The release of Redis whose commands are served: clients choose by it what they send.
 const VERSION: &str = "7.0.0";
 /// Bytes of what a client says of itself.
-const MOST_OF_NAME: usize = 256;
+const MAX_OF_NAME: usize = 256;
 
 /// What a client says of itself, and what is known of it.
 #[derive(Debug, Clone)]
@@ -54,7 +54,7 @@ impl Client {
     }
 
     pub(super) fn set_name(&mut self, name: &[u8]) -> Result<(), Halt> {
-        if name.len() > MOST_OF_NAME {
+        if name.len() > MAX_OF_NAME {
             return Err("ERR Client names have 256 bytes at most".into());
         }
         if !name.iter().all(|byte| (b'!'..=b'~').contains(byte)) {

@@ -27,7 +27,7 @@ use crate::{Error, Fault, Result, Source};
 /// Address space, of which the deepest query that is taken touches a part.
 const STACK_BYTES: usize = 128 << 20;
 /// Of an answer in JSON.
-const MOST_JSON_BYTES: usize = 64 << 20;
+const MAX_JSON_BYTES: usize = 64 << 20;
 
 /// What queries may take.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,9 +77,9 @@ impl Engine {
         let (mut all, mut bytes) = (Vec::new(), 0);
         while let Some(rows) = running.rows().await? {
             bytes += rows.bytes.len();
-            if bytes > MOST_JSON_BYTES {
+            if bytes > MAX_JSON_BYTES {
                 return Err(Fault::TooLarge.because(format!(
-                    "an answer over HTTP has {MOST_JSON_BYTES} bytes at most: add a LIMIT, or use PostgreSQL's protocol"
+                    "an answer over HTTP has {MAX_JSON_BYTES} bytes at most: add a LIMIT, or use PostgreSQL's protocol"
                 )));
             }
             all.push(rows);

@@ -15,7 +15,7 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 use tokio::sync::mpsc;
 
-use crate::dialect::{MOST_COLUMNS, told};
+use crate::dialect::{MAX_COLUMNS, told};
 use crate::encode::{Encoder, Form};
 use crate::engine::Shared;
 use crate::plan::Plan;
@@ -29,7 +29,7 @@ use crate::{Error, Fault, Result, Source};
 const HELD_BYTES: usize = 4 << 20;
 const PIECE_BYTES: usize = 256 << 10;
 /// So often a query begins at most.
-const MOST_TRIES: usize = 16;
+const MAX_TRIES: usize = 16;
 
 /// A query, and all that it needs.
 pub(crate) struct Job {
@@ -75,7 +75,7 @@ impl Job {
         let (mut tries, mut has_told) = (1, false);
         loop {
             match self.answer(form, pieces, &mut has_told).await {
-                Err(error) if error.fault == Fault::Changed && !has_told && tries < MOST_TRIES => tries += 1,
+                Err(error) if error.fault == Fault::Changed && !has_told && tries < MAX_TRIES => tries += 1,
                 ended => return ended,
             }
         }
@@ -168,8 +168,8 @@ impl Job {
 impl Head {
     fn of(schema: &Schema) -> Result<Self> {
         let fields = schema.fields();
-        if fields.len() > MOST_COLUMNS {
-            return Err(Fault::TooLarge.because(format!("a query has {MOST_COLUMNS} columns at most")));
+        if fields.len() > MAX_COLUMNS {
+            return Err(Fault::TooLarge.because(format!("a query has {MAX_COLUMNS} columns at most")));
         }
         Ok(Head {
             names: fields.iter().map(|field| told(field.name()).to_owned()).collect(),

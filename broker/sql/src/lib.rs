@@ -31,4 +31,4 @@ mod types;
 pub use engine::{Engine, Limits};
 pub use error::{Error, Fault, Result};
 pub use source::{At, Chunks, Record, Source, Topic, Wanted};
-pub use statement::MOST_QUERY_BYTES;
+pub use statement::MAX_QUERY_BYTES;

@@ -12,12 +12,12 @@ use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 use crate::{Fault, Result};
 
 /// Bytes of a text with queries.
-pub const MOST_QUERY_BYTES: usize = 256 << 10;
+pub const MAX_QUERY_BYTES: usize = 256 << 10;
 /// Tokens of a query, and of these the keywords and operators, each of which can make its tree deeper.
-const MOST_TOKENS: usize = 50_000;
-const MOST_OPERATORS: usize = 2_500;
+const MAX_TOKENS: usize = 50_000;
+const MAX_OPERATORS: usize = 2_500;
 /// Bytes of the parameters, counted for each place where one stands.
-const MOST_BOUND_BYTES: usize = 4 << 20;
+const MAX_BOUND_BYTES: usize = 4 << 20;
 
 /// First words of statements that would change something.
 const WRITING: &str = "alter analyze call cluster comment copy create delete do drop grant import insert load lock merge notify \
@@ -65,8 +65,8 @@ pub(crate) enum Wants {
 impl Statement {
     /// All that stand in a text.
     pub(crate) fn read(text: &str) -> Result<Vec<Self>> {
-        if text.len() > MOST_QUERY_BYTES {
-            return Err(Fault::TooLarge.because(format!("a query has {MOST_QUERY_BYTES} bytes at most")));
+        if text.len() > MAX_QUERY_BYTES {
+            return Err(Fault::TooLarge.because(format!("a query has {MAX_QUERY_BYTES} bytes at most")));
         }
         let tokens = tokens(text)?;
         let each = tokens.split(|it| it.token == Token::SemiColon);
@@ -133,9 +133,9 @@ impl Query {
             Token::Comma | Token::Period | Token::LParen | Token::RParen => false,
             _ => true,
         };
-        if tokens.len() > MOST_TOKENS || tokens.iter().filter(is_operator).count() > MOST_OPERATORS {
+        if tokens.len() > MAX_TOKENS || tokens.iter().filter(is_operator).count() > MAX_OPERATORS {
             return Err(Fault::TooLarge.because(format!(
-                "a query has {MOST_TOKENS} tokens at most, and {MOST_OPERATORS} keywords and operators: write IN (…) for many ORs"
+                "a query has {MAX_TOKENS} tokens at most, and {MAX_OPERATORS} keywords and operators: write IN (…) for many ORs"
             )));
         }
         let tokens = plain(tokens).into();
@@ -159,9 +159,9 @@ impl Query {
                 }
                 None => tokens.push(it.clone()),
             }
-            if bytes > MOST_BOUND_BYTES {
+            if bytes > MAX_BOUND_BYTES {
                 return Err(
-                    Fault::TooLarge.because(format!("a query's parameters take {MOST_BOUND_BYTES} bytes at most"))
+                    Fault::TooLarge.because(format!("a query's parameters take {MAX_BOUND_BYTES} bytes at most"))
                 );
             }
         }

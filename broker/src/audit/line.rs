@@ -9,7 +9,7 @@ use std::sync::Arc;
 use jiff::Timestamp;
 
 /// Of each text so much is kept.
-const MOST_CHARACTERS: usize = 600;
+const MAX_CHARACTERS: usize = 600;
 
 /// An object of JSON that is being written.
 pub(super) struct Line(String);
@@ -26,7 +26,7 @@ impl Line {
         self.put(format_args!(",\"{name}\":\""));
         for (count, character) in text.chars().enumerate() {
             match character {
-                _ if count == MOST_CHARACTERS => {
+                _ if count == MAX_CHARACTERS => {
                     self.0.push('…');
                     break;
                 }

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use storage::journal::GroupId;
 use uuid::Uuid;
 
-use super::MOST_NOTED;
+use super::MAX_NOTED;
 
 /// Who is refused for so long has not only had requests on their way.
 const STUBBORN: Duration = Duration::from_secs(1);
@@ -34,7 +34,7 @@ impl Astray {
     /// A request was refused, for another broker leads in this epoch. Whether that has gone on for long.
     pub(crate) fn note(&self, partition: GroupId, epoch: i32, now: Instant) -> bool {
         let mut all = self.refusals();
-        if all.len() >= MOST_NOTED && !all.contains_key(&partition) {
+        if all.len() >= MAX_NOTED && !all.contains_key(&partition) {
             all.clear();
         }
         let going_on = all

@@ -31,7 +31,7 @@ pub use sequence::Sequence;
 pub use service::{ClientSoftware, ConnectionInfo, Outcome, Request, Service};
 
 /// Partitions of which something is noted for one connection, at most.
-const MOST_NOTED: usize = 10_000;
+const MAX_NOTED: usize = 10_000;
 
 #[cfg(test)]
 mod test_file;

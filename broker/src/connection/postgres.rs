@@ -4,7 +4,9 @@
 //! when all of it is there: names and values as text, with a user among them.
 
 /// Of a message before the login, as in PostgreSQL.
-pub const MOST_BYTES: usize = 10_000;
+pub const MAX_BYTES: usize = 10_000;
+// Released name.
+pub use MAX_BYTES as MOST_BYTES;
 
 /// A first message.
 #[derive(Debug, PartialEq, Eq)]
@@ -28,7 +30,7 @@ impl Opening {
     /// The one that these bytes begin with.
     pub fn of(bytes: &[u8]) -> Option<Self> {
         let length = u32::from_be_bytes(*bytes.first_chunk()?) as usize;
-        match bytes.get(4..length).filter(|_| length <= MOST_BYTES)? {
+        match bytes.get(4..length).filter(|_| length <= MAX_BYTES)? {
             [4, 0xd2, 0x16, 0x2f] => Some(Opening::Tls),
             [4, 0xd2, 0x16, 0x30] => Some(Opening::Gss),
             [4, 0xd2, 0x16, 0x2e, key @ ..] => key.try_into().ok().map(Opening::Cancel),

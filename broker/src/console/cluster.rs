@@ -10,9 +10,9 @@ use crate::cli::{NodeStatus, Severity, told_together};
 use node::METADATA_TOPIC;
 
 /// Findings that are told.
-const MOST_FINDINGS: usize = 100;
+const MAX_FINDINGS: usize = 100;
 /// Partitions that are named of those that need a node.
-const MOST_NAMED: usize = 4;
+const MAX_NAMED: usize = 4;
 
 pub(super) async fn get(visit: &Visit) -> Result<Value, Refusal> {
     visit.needs(Operation::Describe, ResourceType::Cluster, CLUSTER)?;
@@ -20,7 +20,7 @@ pub(super) async fn get(visit: &Visit) -> Result<Value, Refusal> {
     let seen = (survey.findings.iter()).filter(|it| it.topic.as_ref().is_none_or(|topic| visit.sees_topic(topic)));
     let seen: Vec<_> = seen.cloned().collect();
     let told = told_together(&seen);
-    let findings = told.iter().take(MOST_FINDINGS).map(|(subject, it)| {
+    let findings = told.iter().take(MAX_FINDINGS).map(|(subject, it)| {
         json!({ "severity": it.severity, "subject": subject, "topic": it.topic, "detail": it.detail, "step": it.step })
     });
     let count = |severity| survey.findings.iter().filter(|it| it.severity == severity).count();
@@ -36,7 +36,7 @@ pub(super) async fn get(visit: &Visit) -> Result<Value, Refusal> {
         "problems": count(Severity::Problem),
         "warnings": count(Severity::Warning),
         "findings": findings.collect::<Vec<_>>(),
-        "untold": survey.findings.len() - seen.len() + told.len().saturating_sub(MOST_FINDINGS),
+        "untold": survey.findings.len() - seen.len() + told.len().saturating_sub(MAX_FINDINGS),
         "nodes": nodes.map(|it| node(visit, &survey, it)).collect::<Vec<_>>(),
         "topics": topics.len(),
         "partitions": topics.iter().map(|it| it.partitions).sum::<usize>(),
@@ -63,7 +63,7 @@ fn node(visit: &Visit, survey: &Survey, node: &NodeStatus) -> Value {
             let topic = partition.rsplit_once('-').map_or("", |(topic, _)| topic);
             topic == METADATA_TOPIC || visit.sees_topic(topic)
         };
-        let names: Vec<_> = partitions.iter().filter(is_seen).take(MOST_NAMED).collect();
+        let names: Vec<_> = partitions.iter().filter(is_seen).take(MAX_NAMED).collect();
         json!({ "names": names, "count": partitions.len() })
     };
     json!({

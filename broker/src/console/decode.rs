@@ -8,7 +8,7 @@ use serde::de::IgnoredAny;
 use super::visit::Visit;
 
 /// Bytes of text that are shown of one value, at most.
-pub(super) const MOST_SHOWN: usize = 2 << 20;
+pub(super) const MAX_SHOWN: usize = 2 << 20;
 
 /// What kind of text bytes have become.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]

@@ -20,9 +20,9 @@ const READERS: usize = 2;
 /// Other requests at the same time.
 const LOOKERS: usize = 4;
 /// Requests that are worked on or wait.
-const MOST_REQUESTS: usize = 128;
+const MAX_REQUESTS: usize = 128;
 /// Bytes of answers that browsers have not taken yet.
-const MOST_UNSENT: usize = 128 << 20;
+const MAX_UNSENT: usize = 128 << 20;
 /// How long a request may take, with its wait.
 const TIME_ALLOWED: Duration = Duration::from_secs(30);
 /// How long one question to a node may take.
@@ -50,10 +50,10 @@ impl Default for Desk {
         Desk {
             open: Mutex::default(),
             visited: Notify::new(),
-            requests: Semaphore::new(MOST_REQUESTS),
+            requests: Semaphore::new(MAX_REQUESTS),
             readers: Arc::new(Semaphore::new(READERS)),
             lookers: Arc::new(Semaphore::new(LOOKERS)),
-            unsent: Arc::new(Semaphore::new(MOST_UNSENT)),
+            unsent: Arc::new(Semaphore::new(MAX_UNSENT)),
             clients: Mutex::default(),
         }
     }

@@ -17,7 +17,7 @@ use crate::cli::{Reached, lag_of};
 /// Points of a line in the list, about.
 const SKETCHED: usize = 40;
 /// Topics that the list names of a group.
-const MOST_NAMED: usize = 3;
+const MAX_NAMED: usize = 3;
 
 /// With `topic` only the groups that read it, and their lag there.
 pub(super) async fn list(visit: &Visit, asked: &Asked) -> Result<Value, Refusal> {
@@ -44,7 +44,7 @@ pub(super) async fn list(visit: &Visit, asked: &Asked) -> Result<Value, Refusal>
             "name": group.name,
             "state": group.state,
             "kind": group.kind.as_deref().map(str::to_lowercase),
-            "topics": topics.iter().take(MOST_NAMED).map(|(topic, _)| topic).collect::<Vec<_>>(),
+            "topics": topics.iter().take(MAX_NAMED).map(|(topic, _)| topic).collect::<Vec<_>>(),
             "topic_count": topics.len(),
             "lag": lag,
             "history": sketch(&history),

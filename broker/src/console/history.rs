@@ -9,7 +9,7 @@ pub(super) const STEP_MS: i64 = 10_000;
 /// So long points stay.
 pub(super) const SPAN_MS: i64 = 3_600_000;
 /// Pairs of group and topic that have a history, of some 10 KiB each.
-const MOST_SERIES: usize = 5_000;
+const MAX_SERIES: usize = 5_000;
 
 /// A time, and the lag then, if it was known.
 pub(super) type Point = (i64, Option<i64>);
@@ -28,7 +28,7 @@ impl History {
         let mut before = std::mem::take(&mut self.series);
         // A clock that was set back leaves nothing that lies ahead.
         let stays = now - SPAN_MS + 1..=self.settled.unwrap_or(now).min(now - 1);
-        for (group, topic, lag) in lags.take(MOST_SERIES) {
+        for (group, topic, lag) in lags.take(MAX_SERIES) {
             let points = before.get_mut(group).and_then(|topics| topics.remove(topic));
             let mut points = points.unwrap_or_default();
             points.retain(|(time, _)| stays.contains(time));
@@ -85,9 +85,9 @@ mod tests {
     fn what_is_gone_is_forgotten_and_series_are_bounded() {
         let mut history = History::default();
         history.note(0, [("gone", "t", Some(1))].into_iter());
-        let names: Vec<_> = (0..2 * MOST_SERIES).map(|it| it.to_string()).collect();
+        let names: Vec<_> = (0..2 * MAX_SERIES).map(|it| it.to_string()).collect();
         history.note(STEP_MS, names.iter().map(|name| (name.as_str(), "t", Some(1))));
-        assert_eq!(history.series.len(), MOST_SERIES);
+        assert_eq!(history.series.len(), MAX_SERIES);
         assert_eq!(history.of("gone", |_| true), []);
     }
 

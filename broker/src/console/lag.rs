@@ -12,7 +12,7 @@ use super::survey::offsets;
 use crate::cli::{GroupOffset, Reached, lag_of};
 
 /// Groups that are asked for their offsets, the first by name.
-const MOST_GROUPS: usize = 10_000;
+const MAX_GROUPS: usize = 10_000;
 /// Of them at a time.
 const AT_ONCE: usize = 16;
 
@@ -55,7 +55,7 @@ pub(super) fn existing<'a>(
 
 async fn find(console: &Console, client: &Cluster, before: Option<&Lags>) -> Result<Lags, ClientError> {
     let groups = client.groups().await?;
-    let asked = groups.iter().take(MOST_GROUPS).map(|group| {
+    let asked = groups.iter().take(MAX_GROUPS).map(|group| {
         let kind = group.kind.as_deref().unwrap_or_default().to_lowercase();
         async move { Reached::ask(client, &group.name, &kind).await.ok() }
     });

@@ -15,7 +15,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::asked::Asked;
-use super::decode::{MOST_SHOWN, show};
+use super::decode::{MAX_SHOWN, show};
 use super::refusal::Refusal;
 use super::visit::Visit;
 use crate::access::{Operation, ResourceType};
@@ -25,7 +25,7 @@ const WORDS: [&str; 8] = ["where", "order", "prefix", "after", "scan", "explain"
 /// Rows of a page.
 const ROWS: usize = 50;
 /// Bytes of the door's answer, whose pages end after 4 MiB unless one row has more.
-const MOST_BYTES: usize = 32 << 20;
+const MAX_BYTES: usize = 32 << 20;
 
 #[derive(Deserialize)]
 struct Page<'a> {
@@ -90,10 +90,7 @@ pub(super) async fn rows(visit: &Visit, asked: &Asked) -> Result<Value, Refusal>
             Some(value) => BASE64_STANDARD.decode(value.trim_end_matches('"')).map_err(broken)?,
             None => row.value.get().into(),
         };
-        let (key, value) = (
-            show(visit, &key, MOST_SHOWN).await,
-            show(visit, &value, MOST_SHOWN).await,
-        );
+        let (key, value) = (show(visit, &key, MAX_SHOWN).await, show(visit, &value, MAX_SHOWN).await);
         rows.push(json!({ "key": key, "value": value, "revision": row.revision, "expires": row.expires }));
     }
     Ok(json!({ "rows": rows, "next": page.next }))
@@ -107,7 +104,7 @@ async fn ask(visit: &Visit, path: &str) -> Result<(StatusCode, Bytes), Refusal> 
     // It ends with the answer, or when nobody waits for that.
     tokio::spawn(connection);
     let (head, body) = sender.send_request(request).await.map_err(broken)?.into_parts();
-    let text = axum::body::to_bytes(Body::new(body), MOST_BYTES).await;
+    let text = axum::body::to_bytes(Body::new(body), MAX_BYTES).await;
     Ok((head.status, text.map_err(broken)?))
 }
 

@@ -18,7 +18,7 @@ use crate::connection::{Control, Order};
 use crate::entrance::{Credential, Visitor};
 
 /// A client asks for each of two ways to encrypt at most, and then begins.
-const MOST_OPENINGS: usize = 3;
+const MAX_OPENINGS: usize = 3;
 /// What asks for the password as it is: the users are Kafka's, whose passwords are not kept in PostgreSQL's forms.
 const PASSWORD: [u8; 4] = [0, 0, 0, 3];
 
@@ -52,7 +52,7 @@ impl Door for Postgres {
 
 /// Who the client is, and its settings; nothing where it has what it came for, or is refused.
 async fn let_in(sql: &Sql, stream: &mut HandedOver) -> io::Result<Option<(Visitor, Vec<(String, String)>)>> {
-    for _ in 0..MOST_OPENINGS {
+    for _ in 0..MAX_OPENINGS {
         let (minor, settings) = match Opening::of(&sized(stream).await?) {
             Some(Opening::Start { minor, settings }) => (minor, settings),
             Some(Opening::Tls | Opening::Gss) => {
@@ -115,7 +115,7 @@ async fn log_in(stream: &mut HandedOver, user: String) -> io::Result<Option<Visi
 /// Reads what begins with its own length.
 async fn sized(stream: &mut HandedOver) -> io::Result<Vec<u8>> {
     let length = stream.read_u32().await?;
-    if !(4..=postgres::MOST_BYTES).contains(&(length as usize)) {
+    if !(4..=postgres::MAX_BYTES).contains(&(length as usize)) {
         return Err(io::Error::other(format!(
             "a message of {length} bytes before the login"
         )));

@@ -21,7 +21,7 @@ use crate::connection::{Outcome, Request};
 use crate::wire::{RequestHeader, Response};
 
 /// Of a SaslAuthenticate, which has one: a stranger's tagged fields would keep the connection's thread busy.
-const MOST_FIELDS: usize = 64;
+const MAX_FIELDS: usize = 64;
 
 /// A client logs in again no more often than this.
 const AGAIN_AFTER: Duration = Duration::from_secs(1);
@@ -185,7 +185,7 @@ impl Session {
     /// SaslAuthenticate.
     fn authenticate(self: &Arc<Self>, request: &Request) -> Outcome {
         let (key, version) = (request.header.api.key, request.header.api_version);
-        if let Err(error) = client::schema::check_request(key, version, &request.body, MOST_FIELDS) {
+        if let Err(error) = client::schema::check_request(key, version, &request.body, MAX_FIELDS) {
             return error.into();
         }
         let token = match request.decode::<SaslAuthenticateRequest>() {

@@ -30,9 +30,9 @@ use super::{Cluster, Session};
 /// The first byte of such a connection.
 pub(super) const GREETING: u8 = 0xF1;
 /// The most bytes of a question or an answer.
-const MOST_BYTES: usize = 1 << 30;
+const MAX_BYTES: usize = 1 << 30;
 /// So many questions wait for one node's answers at most, and so many of all nodes are answered at once.
-const MOST_OPEN: u32 = 1 << 16;
+const MAX_OPEN: u32 = 1 << 16;
 /// So long a node that stops goes on with what it was asked.
 const DRAINED_WITHIN: Duration = Duration::from_secs(2);
 /// So often the thread looks whether the node has stopped.
@@ -58,7 +58,7 @@ impl Cluster {
             cluster: self.clone(),
             runtime: runtime.handle().clone(),
             queues: Mutex::default(),
-            answering: Arc::new(Semaphore::new(MOST_OPEN as usize)),
+            answering: Arc::new(Semaphore::new(MAX_OPEN as usize)),
         });
         let cluster = self.clone();
         Builder::new().name("weir-tables".to_owned()).spawn(move || {
@@ -76,7 +76,7 @@ impl Cluster {
     /// Answers what the tables of other nodes have asked: their clients would not learn what has become of their transactions.
     pub async fn drain_tables(&self) {
         if let Some(between) = self.served.between.get() {
-            _ = timeout(DRAINED_WITHIN, between.answering.acquire_many(MOST_OPEN)).await;
+            _ = timeout(DRAINED_WITHIN, between.answering.acquire_many(MAX_OPEN)).await;
         }
     }
 }
@@ -105,7 +105,7 @@ impl Network for BetweenTables {
     fn ask(&self, node: i32, question: Bytes) -> Task<Result<Bytes, Lost>> {
         let mut queues = self.queues.lock();
         let queue = queues.entry(node).or_insert_with(|| {
-            let (queue, asked) = mpsc::channel(MOST_OPEN as usize);
+            let (queue, asked) = mpsc::channel(MAX_OPEN as usize);
             self.runtime.spawn(keep_asking(self.cluster.clone(), node, asked));
             queue
         });
@@ -189,7 +189,7 @@ async fn ask_all(stream: Stream, first: Asked, asked: &mut mpsc::Receiver<Asked>
         writer.write_u8(GREETING).await?;
         let (mut next, mut number) = (Some(first), 0);
         while let Some((question, tell)) = next {
-            if tell.is_closed() || open.lock().len() >= MOST_OPEN as usize {
+            if tell.is_closed() || open.lock().len() >= MAX_OPEN as usize {
                 _ = tell.send(Err(Lost::NotAsked));
             } else {
                 number += 1;
@@ -234,7 +234,7 @@ async fn read(reader: &mut (impl AsyncRead + Unpin)) -> io::Result<Frame> {
 }
 
 fn check_length(length: usize) -> io::Result<()> {
-    match length <= MOST_BYTES {
+    match length <= MAX_BYTES {
         true => Ok(()),
         false => Err(io::Error::new(io::ErrorKind::InvalidData, "a frame that is too large")),
     }

@@ -25,7 +25,7 @@ const WAITED_FOR: Duration = Duration::from_secs(2);
 /// Bytes that are begun on in passing.
 const PASSING_BYTES: usize = 128 << 10;
 /// So many ids that nobody knows are asked for within [`RENEWED_AFTER`] by those who show values, each once.
-const MOST_MISSED: usize = 16;
+const MAX_MISSED: usize = 16;
 
 /// Why values are not taken.
 #[derive(Debug)]
@@ -64,7 +64,7 @@ impl Missed {
         if self.1.is_none_or(|since| since.elapsed() > RENEWED_AFTER) {
             *self = Missed(HashSet::new(), Some(Instant::now()));
         }
-        self.0.len() < MOST_MISSED && self.0.insert(id)
+        self.0.len() < MAX_MISSED && self.0.insert(id)
     }
 }
 

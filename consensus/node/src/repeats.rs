@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 /// The same is said again after so long.
 const INTERVAL: Duration = Duration::from_secs(60);
 /// So many different things are said within it, of all addresses together.
-const MOST: usize = 200;
+const MAX: usize = 200;
 
 /// What was said of late.
 #[derive(Debug, Default)]
@@ -35,9 +35,9 @@ impl Repeats {
             said.at = now;
             return Some(Some(std::mem::take(&mut said.unsaid)).filter(|unsaid| *unsaid > 0));
         }
-        if self.said.len() >= MOST {
+        if self.said.len() >= MAX {
             self.said.retain(|_, said| now.duration_since(said.at) < INTERVAL);
-            if self.said.len() >= MOST {
+            if self.said.len() >= MAX {
                 return None;
             }
         }
@@ -71,11 +71,11 @@ mod tests {
         let mut repeats = Repeats::default();
         let (address, now) = (IpAddr::from([10, 0, 0, 1]), Instant::now());
         let said = |repeats: &mut Repeats, now| {
-            let each = (0..10 * MOST).filter(|size| repeats.say(address, &format!("{size} bytes"), now).is_some());
+            let each = (0..10 * MAX).filter(|size| repeats.say(address, &format!("{size} bytes"), now).is_some());
             each.count()
         };
-        assert_eq!(said(&mut repeats, now), MOST);
+        assert_eq!(said(&mut repeats, now), MAX);
         assert_eq!(said(&mut repeats, now + Duration::from_secs(1)), 0);
-        assert_eq!(said(&mut repeats, now + INTERVAL), MOST);
+        assert_eq!(said(&mut repeats, now + INTERVAL), MAX);
     }
 }

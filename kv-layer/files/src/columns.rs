@@ -17,7 +17,7 @@ pub const EXPIRES: &str = "_expires";
 pub const REST: &str = "_rest";
 
 /// The most columns that fields get.
-pub(crate) const MOST: usize = 1000;
+pub(crate) const MAX: usize = 1000;
 /// The most bytes of a column's name.
 const LONGEST_NAME: usize = 256;
 

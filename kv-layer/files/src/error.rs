@@ -77,9 +77,9 @@ pub fn quoted(text: impl AsRef<[u8]>) -> String {
 
 /// The first of some names, for a message.
 pub fn listed(names: impl IntoIterator<Item = impl AsRef<[u8]>>) -> String {
-    const MOST: usize = 20;
+    const MAX: usize = 20;
     let mut names = names.into_iter();
-    let mut shown: Vec<_> = names.by_ref().take(MOST).map(quoted).collect();
+    let mut shown: Vec<_> = names.by_ref().take(MAX).map(quoted).collect();
     shown.extend(names.next().map(|_| "…".to_owned()));
     shown.join(", ")
 }

@@ -10,7 +10,7 @@ use crate::{Error, Result, json};
 pub(crate) const KEYS: &str = "kv.key";
 pub(crate) const VALUES: &str = "kv.value";
 /// Kafka's `max.message.bytes`, where nothing is set.
-const MOST_BYTES: usize = (1 << 20) + 12;
+const MAX_BYTES: usize = (1 << 20) + 12;
 /// Whole numbers of so many digits fit 64 bits.
 const SAFE_DIGITS: usize = 18;
 
@@ -59,7 +59,7 @@ impl Layout {
                 true => Values::Bytes,
                 false => setting(settings, VALUES)?.unwrap_or_default(),
             },
-            most_bytes: setting(settings, "max.message.bytes")?.unwrap_or(MOST_BYTES),
+            most_bytes: setting(settings, "max.message.bytes")?.unwrap_or(MAX_BYTES),
             partitioner: setting(settings, "kv.partitioner")?.unwrap_or_default(),
             partitions,
         })

@@ -9,12 +9,12 @@ use crate::json::{self, Object};
 use crate::lines::Lines;
 use crate::proto::{DefineRequest, GetRequest};
 use crate::reply::{Kind, Reply};
-use crate::{MOST_BYTES, Result, commit, find, frame, write};
+use crate::{MAX_BYTES, Result, commit, find, frame, write};
 
 /// The most bytes of a request that has no rows.
-const MOST_WORDS: usize = 1 << 20;
+const MAX_WORDS: usize = 1 << 20;
 /// The most bytes of a topic's name.
-const MOST_NAME: usize = 249;
+const MAX_NAME: usize = 249;
 
 /// What the service does: see `kv.proto`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -92,15 +92,15 @@ impl Call {
     /// What the body of a call asks.
     pub fn read(method: Method, body: Bytes) -> Result<Self> {
         match method {
-            Method::Get => get(&frame::read(body, MOST_BYTES)?),
-            Method::Find => find::rows(frame::read_search(body, MOST_WORDS)?),
-            Method::Count => find::about(&frame::read(body, MOST_WORDS)?, "count", Kind::Count),
-            Method::Summarize => find::summary(frame::read_search(body, MOST_WORDS)?),
-            Method::Explain => find::about(&frame::read(body, MOST_WORDS)?, "explain", Kind::Explain),
-            Method::Write => write::each(&frame::read(body, MOST_BYTES)?),
-            Method::Commit => commit::read(frame::read(body, MOST_BYTES)?),
-            Method::Watch => find::changes(frame::read_search(body, MOST_WORDS)?),
-            Method::Define => define(&frame::read(body, MOST_WORDS)?),
+            Method::Get => get(&frame::read(body, MAX_BYTES)?),
+            Method::Find => find::rows(frame::read_search(body, MAX_WORDS)?),
+            Method::Count => find::about(&frame::read(body, MAX_WORDS)?, "count", Kind::Count),
+            Method::Summarize => find::summary(frame::read_search(body, MAX_WORDS)?),
+            Method::Explain => find::about(&frame::read(body, MAX_WORDS)?, "explain", Kind::Explain),
+            Method::Write => write::each(&frame::read(body, MAX_BYTES)?),
+            Method::Commit => commit::read(frame::read(body, MAX_BYTES)?),
+            Method::Watch => find::changes(frame::read_search(body, MAX_WORDS)?),
+            Method::Define => define(&frame::read(body, MAX_WORDS)?),
         }
     }
 
@@ -121,8 +121,8 @@ pub(crate) fn path(table: &str) -> Result<String> {
 
 pub(crate) fn named(table: &str) -> Result<&str> {
     match table.len() {
-        1..=MOST_NAME => Ok(table),
-        _ => Err(invalid(&format!("name a table, with 1 to {MOST_NAME} characters"))),
+        1..=MAX_NAME => Ok(table),
+        _ => Err(invalid(&format!("name a table, with 1 to {MAX_NAME} characters"))),
     }
 }
 

@@ -16,9 +16,9 @@ use crate::reply::Kind;
 use crate::{Result, frame, write};
 
 /// The most rows of a transaction.
-const MOST_ROWS: usize = 10_000;
+const MAX_ROWS: usize = 10_000;
 /// The most searches.
-const MOST_SEARCHES: usize = 1_000;
+const MAX_SEARCHES: usize = 1_000;
 
 /// What a client passes on from a search to a commit: a request with its words, and the rows that it has found.
 pub(crate) fn search(words: Object, table: &str, rows: &[Row]) -> Bytes {
@@ -36,8 +36,8 @@ pub(crate) fn search(words: Object, table: &str, rows: &[Row]) -> Bytes {
 }
 
 pub(crate) fn read(request: CommitRequest) -> Result<Call> {
-    if request.searches.len() > MOST_SEARCHES {
-        return Err(invalid(&format!("a transaction has {MOST_SEARCHES} searches at most")));
+    if request.searches.len() > MAX_SEARCHES {
+        return Err(invalid(&format!("a transaction has {MAX_SEARCHES} searches at most")));
     }
     let mut reads = Reads::default();
     for row in request.reads {
@@ -75,8 +75,8 @@ impl Reads {
             Entry::Occupied(read) if *read.get() == revision => {}
             Entry::Occupied(read) => return Err(conflict(text(&read.key().1))),
         }
-        match self.0.len() > MOST_ROWS {
-            true => Err(invalid(&format!("a transaction has {MOST_ROWS} rows at most"))),
+        match self.0.len() > MAX_ROWS {
+            true => Err(invalid(&format!("a transaction has {MAX_ROWS} rows at most"))),
             false => Ok(()),
         }
     }

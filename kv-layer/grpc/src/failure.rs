@@ -10,7 +10,7 @@ use crate::proto::Failure;
 /// The trailer with what else is known of a failure.
 pub(crate) const TRAILER: &str = "weir-failure-bin";
 /// The most bytes of each text in the trailers. Clients take 8 KiB of them, and a byte of the message can become three.
-const MOST_TEXT: usize = 900;
+const MAX_TEXT: usize = 900;
 
 /// An error as the HTTP door writes it.
 #[derive(Debug, Default, Deserialize)]
@@ -109,15 +109,15 @@ pub(crate) fn unreadable(error: impl std::fmt::Display) -> Status {
 impl From<Failure> for Status {
     fn from(mut failure: Failure) -> Self {
         let mut message = std::mem::take(&mut failure.message);
-        if message.len() > MOST_TEXT {
+        if message.len() > MAX_TEXT {
             // What to do stands at its end.
-            let begin = message.floor_char_boundary(MOST_TEXT / 2);
-            let end = message.ceil_char_boundary(message.len() - MOST_TEXT / 2);
+            let begin = message.floor_char_boundary(MAX_TEXT / 2);
+            let end = message.ceil_char_boundary(message.len() - MAX_TEXT / 2);
             message.replace_range(begin..end, "…");
         }
         for text in [&mut failure.key, &mut failure.index, &mut failure.field] {
             // A part of a name would be another name.
-            if text.len() > MOST_TEXT {
+            if text.len() > MAX_TEXT {
                 text.clear();
             }
         }

@@ -18,7 +18,7 @@ use crate::{Result, commit};
 /// The most rows that the HTTP door gives at once.
 const PAGE_ROWS: u64 = 10_000;
 /// The most bytes of a path, with the words of a watch.
-const MOST_PATH: usize = 60 << 10;
+const MAX_PATH: usize = 60 << 10;
 
 fn words(query: &Query) -> Result<Object> {
     let args = query.args.iter().map(|arg| json::checked("one of args", arg));
@@ -69,7 +69,7 @@ pub(crate) fn changes(request: WatchRequest) -> Result<Call> {
     }
     let mut path = path(&query.table)? + "?watch";
     path.extend(words.iter().map(|(name, value)| format!("&{name}={}", escaped(value))));
-    if path.len() > MOST_PATH {
+    if path.len() > MAX_PATH {
         return Err(too_large("the query of a watch is too long: it can have 16 KiB"));
     }
     Ok(Call {

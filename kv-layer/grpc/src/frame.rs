@@ -9,11 +9,11 @@ use crate::Result;
 use crate::failure::{failed, invalid, too_large};
 
 /// The most bytes of a request: those that a transaction may write, and some for its keys.
-pub const MOST_BYTES: usize = 17 << 20;
+pub const MAX_BYTES: usize = 17 << 20;
 /// Messages are sent together up to so many bytes.
 pub const PIECE_BYTES: usize = 64 << 10;
 /// The most fields of a message: more than any that is served has. An empty one takes two bytes, and a hundred times that once it is read.
-const MOST_FIELDS: usize = 32 << 10;
+const MAX_FIELDS: usize = 32 << 10;
 /// The field of a search that has its query, the only message in another one that has a list.
 const QUERY: u32 = 1;
 const PREFIX: usize = 5;
@@ -53,7 +53,7 @@ pub(crate) fn decode<M: Message + Default>(body: Bytes) -> Result<M> {
 
 fn decode_with<M: Message + Default>(body: Bytes, inner: Option<u32>) -> Result<M> {
     let unreadable = |error| invalid(&format!("the message is not that of `weir proto`: {error}"));
-    if fields(&body, inner).map_err(unreadable)? > MOST_FIELDS {
+    if fields(&body, inner).map_err(unreadable)? > MAX_FIELDS {
         return Err(invalid("a request has 10000 rows at most, and a query 32000 args"));
     }
     M::decode(body).map_err(unreadable)
@@ -62,7 +62,7 @@ fn decode_with<M: Message + Default>(body: Bytes, inner: Option<u32>) -> Result<
 /// Counts those of a message, with those of the one in its field `inner`, until they are too many.
 fn fields(mut rest: &[u8], inner: Option<u32>) -> Result<usize, DecodeError> {
     let mut count = 0;
-    while !rest.is_empty() && count <= MOST_FIELDS {
+    while !rest.is_empty() && count <= MAX_FIELDS {
         let (tag, kind) = decode_key(&mut rest)?;
         let whole = rest;
         skip_field(kind, tag, &mut rest, DecodeContext::default())?;

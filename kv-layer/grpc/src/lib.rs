@@ -29,7 +29,7 @@ mod proto {
 
 pub use call::{Answer, Call, Method};
 pub use failure::{failed, refused};
-pub use frame::{MOST_BYTES, Messages, PIECE_BYTES};
+pub use frame::{MAX_BYTES, Messages, PIECE_BYTES};
 pub use lines::Lines;
 pub use reply::Reply;
 pub use tonic::{Code, Status};
@@ -38,3 +38,6 @@ pub use tonic::{Code, Status};
 pub const PROTO: &str = include_str!("../kv.proto");
 
 type Result<T, E = Status> = std::result::Result<T, E>;
+
+// Released name.
+pub use MAX_BYTES as MOST_BYTES;

@@ -18,7 +18,7 @@ use crate::values::{Decoder, Values};
 use crate::{Catalog, Error, Result};
 
 /// So many commits in a row may be lost to others who bring the table no further.
-const MOST_LOST: usize = 20;
+const MAX_LOST: usize = 20;
 
 /// How a table is written.
 #[derive(Debug, Clone)]
@@ -87,7 +87,7 @@ impl Appender {
     /// made if there is none. It may be broken off at any moment.
     pub async fn catch_up(&mut self, mut tell: impl FnMut(Event)) -> Result<String> {
         let (mut goal, mut before, mut lost) = (None, Vec::new(), 0);
-        while lost < MOST_LOST {
+        while lost < MAX_LOST {
             // The table first: then no other writer can have brought it beyond these ends.
             let mut table = Table::open(self.place.clone(), self.options.keep).await?;
             let topic = self.cluster.topic(&self.topic).await?;

@@ -15,10 +15,10 @@ use crate::table::Table;
 use crate::{Error, Result};
 
 /// So often the catalog is looked at and changed for one version, where others change it too.
-const MOST_TURNS: usize = 10;
+const MAX_TURNS: usize = 10;
 /// The most bytes of an answer, and the most letters that are told of a refusal.
-const MOST_ANSWER_BYTES: usize = 256 << 20;
-const MOST_TOLD: usize = 500;
+const MAX_ANSWER_BYTES: usize = 256 << 20;
+const MAX_TOLD: usize = 500;
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
 
 /// A table's name in a catalog.
@@ -63,7 +63,7 @@ impl Catalog {
         let namespaces = self.namespaces().await?;
         let namespace = format!("{namespaces}/{}", escaped(&self.namespace.join("\u{1f}")));
         let path = format!("{namespace}/tables/{}", escaped(&self.name));
-        for _ in 0..MOST_TURNS {
+        for _ in 0..MAX_TURNS {
             let found = self.ask(&path, None, &[StatusCode::NOT_FOUND]).await?;
             let (path, change) = match found {
                 None if table.version() == 0 => return Ok(()),
@@ -83,7 +83,7 @@ impl Catalog {
             self.ask(&path, Some(change), &[StatusCode::CONFLICT]).await?;
         }
         Err(Error::Catalog(format!(
-            "it lacks the table's changes after {MOST_TURNS} tries"
+            "it lacks the table's changes after {MAX_TURNS} tries"
         )))
     }
 
@@ -124,8 +124,8 @@ impl Catalog {
         let (status, mut pieces, mut bytes) = (answer.status(), answer.into_body().bytes_stream(), Vec::new());
         while let Some(piece) = pieces.try_next().await.map_err(|problem| failed(&problem))? {
             bytes.extend_from_slice(&piece);
-            if bytes.len() > MOST_ANSWER_BYTES {
-                return Err(failed(&format!("its answer has more than {MOST_ANSWER_BYTES} bytes")));
+            if bytes.len() > MAX_ANSWER_BYTES {
+                return Err(failed(&format!("its answer has more than {MAX_ANSWER_BYTES} bytes")));
             }
         }
         match serde_json::from_slice::<Value>(&bytes).ok().filter(Value::is_object) {
@@ -134,7 +134,7 @@ impl Catalog {
             answer => {
                 let message = answer.as_ref().and_then(|it| it["error"]["message"].as_str());
                 let message = message.unwrap_or("that is no answer of a catalog");
-                let told: String = message.chars().filter(|it| !it.is_control()).take(MOST_TOLD).collect();
+                let told: String = message.chars().filter(|it| !it.is_control()).take(MAX_TOLD).collect();
                 Err(failed(&format!("{status}: {told}")))
             }
         }

@@ -9,7 +9,7 @@ use crate::condition::Scanner;
 use crate::{Error, FieldPath, KvRow, Result, Value};
 
 /// The most fields of one list.
-const MOST_COLUMNS: usize = 64;
+const MAX_COLUMNS: usize = 64;
 
 /// A field, and what counts where a row lacks it or has `null` there. As text `age`, or `role or 'guest'`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,8 +31,8 @@ impl Column {
                 true => value(&mut scanner)?,
                 false => Value::Null,
             };
-            if columns.len() == MOST_COLUMNS {
-                return Err(Error::invalid(format!("a list has {MOST_COLUMNS} fields at most")));
+            if columns.len() == MAX_COLUMNS {
+                return Err(Error::invalid(format!("a list has {MAX_COLUMNS} fields at most")));
             }
             columns.push(Column { field, missing });
             if !scanner.symbol(",") {

@@ -3,17 +3,17 @@
 use crate::{Error, Result, WatchPlace};
 
 /// The most bytes of a group's name.
-const MOST_NAME_BYTES: usize = 255;
+const MAX_NAME_BYTES: usize = 255;
 /// What the text begins with that stands beside a watcher's offset.
 const NOTE: &str = "weir-watch ";
 
 /// Refuses what is no name for a group.
 pub fn check_group(name: &str) -> Result<()> {
-    match (1..=MOST_NAME_BYTES).contains(&name.len()) && !name.contains(char::is_control) {
+    match (1..=MAX_NAME_BYTES).contains(&name.len()) && !name.contains(char::is_control) {
         true => Ok(()),
         false => Err(Error::Invalid {
             field: Some("group".to_owned()),
-            reason: format!("a group's name has 1 to {MOST_NAME_BYTES} bytes, and no control characters"),
+            reason: format!("a group's name has 1 to {MAX_NAME_BYTES} bytes, and no control characters"),
         }),
     }
 }

@@ -8,13 +8,13 @@ use crate::condition::Scanner;
 use crate::{Condition, Error, FieldPath, Found, Picker, Result, Test, Value, encode};
 
 /// A row with more entries than this, for it has long lists, is to be looked at in every search.
-const MOST_ENTRIES: usize = 1_000;
+const MAX_ENTRIES: usize = 1_000;
 
 /// The most bytes of an entry.
-const MOST_BYTES: usize = 32 << 10;
+const MAX_BYTES: usize = 32 << 10;
 
 /// So many characters of a value are shown.
-const MOST_SHOWN: usize = 60;
+const MAX_SHOWN: usize = 60;
 
 /// An index over one or more fields: `city+age` finds rows by city, and by city and age. With `:unique` behind it no two rows
 /// have the same there. `body:text` finds rows by the words of one field, and by nothing else.
@@ -167,7 +167,7 @@ impl Index {
         let found = self.picker().pick(row).unwrap_or_default();
         let shown = self.fields.iter().zip(&found).map(|(field, found)| {
             let mut value = found.to_json().to_string();
-            if let Some((end, _)) = value.char_indices().nth(MOST_SHOWN) {
+            if let Some((end, _)) = value.char_indices().nth(MAX_SHOWN) {
                 value.truncate(end);
                 value.push('…');
             }
@@ -275,10 +275,10 @@ impl FromStr for Index {
 fn combined(fields: impl Iterator<Item = Vec<Vec<u8>>>) -> Option<Vec<Vec<u8>>> {
     let mut all = vec![Vec::new()];
     for more in fields {
-        if all.len() * more.len() > MOST_ENTRIES {
+        if all.len() * more.len() > MAX_ENTRIES {
             return None;
         }
-        if all.iter().chain(&more).map(Vec::len).max() > Some(MOST_BYTES / 2) {
+        if all.iter().chain(&more).map(Vec::len).max() > Some(MAX_BYTES / 2) {
             return None;
         }
         let with = |begin: &Vec<u8>| more.iter().map(|end| [&begin[..], end].concat()).collect::<Vec<_>>();

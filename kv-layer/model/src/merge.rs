@@ -14,7 +14,7 @@ use crate::{Error, Result};
 /// So deep a change may go.
 const DEEPEST: usize = 100;
 /// So many fields are tried one by one where a row does not read with all of them.
-const MOST_TRIED: usize = 100;
+const MAX_TRIED: usize = 100;
 
 /// A row with the fields of `change`: each takes the place of the row's own, an object is merged into the one there, `null`
 /// takes a field away.
@@ -43,7 +43,7 @@ pub fn with_unknown(new: &[u8], known: &[u8], stored: &[u8], reads: impl Fn(&[u8
     let broken = |error: serde_json::Error| Error::invalid(error.to_string());
     let (mut kept, mut any) = (new.to_vec(), false);
     let stored: Object = serde_json::from_slice(stored).map_err(broken)?;
-    for (name, value) in stored.into_fields().take(MOST_TRIED) {
+    for (name, value) in stored.into_fields().take(MAX_TRIED) {
         let mut one = Object::default();
         one.set(name, Some(value));
         let one = serde_json::to_vec(&one).map_err(broken)?;

@@ -7,7 +7,7 @@ use crate::condition::Scanner;
 use crate::{Error, FieldPath, Found, Result};
 
 /// The most fields of an order.
-const MOST_FIELDS: usize = 16;
+const MAX_FIELDS: usize = 16;
 
 /// One field that rows are sorted by. As text `age desc` or `age`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,8 +38,8 @@ impl Order {
                     "the order has {field} twice: the first decides"
                 )));
             }
-            if orders.len() == MOST_FIELDS {
-                return Err(Error::invalid(format!("an order has {MOST_FIELDS} fields at most")));
+            if orders.len() == MAX_FIELDS {
+                return Err(Error::invalid(format!("an order has {MAX_FIELDS} fields at most")));
             }
             orders.push(Order { field, descending });
             if !scanner.symbol(",") {

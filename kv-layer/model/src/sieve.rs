@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use crate::{Change, Condition, From, Matcher, Result, Shape};
 
 /// The most bytes that are spent on knowing which rows a watcher has.
-const MOST_BYTES: usize = 1 << 20;
+const MAX_BYTES: usize = 1 << 20;
 /// What a key takes there beside its own bytes.
 const BYTES_A_KEY: usize = 48;
 
@@ -72,7 +72,7 @@ impl<S: Shape> Sieve<S> {
         if self.has.as_mut().is_some_and(|has| has.insert(key.into())) {
             self.bytes += key.len() + BYTES_A_KEY;
         }
-        if self.bytes > MOST_BYTES {
+        if self.bytes > MAX_BYTES {
             self.has = None;
         }
     }
@@ -106,7 +106,7 @@ mod tests {
             let mut sieve = Sieve::new(&"on = true".parse().unwrap(), shape, &From::Current);
             let (mut table, mut copy) = (BTreeMap::new(), BTreeMap::new());
             for (number, on) in writes {
-                let (key, revision) = (Bytes::from(vec![number; MOST_BYTES / 4]), Revision { partition: 0, offset: 0 });
+                let (key, revision) = (Bytes::from(vec![number; MAX_BYTES / 4]), Revision { partition: 0, offset: 0 });
                 table.insert(number, on);
                 let change = match on {
                     Some(on) => Change::Put(KvRow { key, value: format!(r#"{{"on":{on}}}"#).into(), revision, expires: None }),

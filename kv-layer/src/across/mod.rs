@@ -27,7 +27,7 @@ use crate::holds::Hold;
 use crate::sought::Searches;
 use crate::unique::Encoded;
 use crate::unique::wide::Spans;
-use crate::{MOST_BYTES_TOGETHER, Once, OnlyIf, Outcome, Table, Write};
+use crate::{MAX_BYTES_TOGETHER, Once, OnlyIf, Outcome, Table, Write};
 use decision::Decision;
 pub(crate) use open::{Commits, Open};
 pub(crate) use recover::{FindTable, marks};
@@ -90,11 +90,11 @@ impl Commits {
             .flat_map(|part| &part.writes)
             .map(Write::size)
             .sum::<usize>()
-            > MOST_BYTES_TOGETHER
+            > MAX_BYTES_TOGETHER
         {
             return Err(Error::TooLarge {
                 what: "the transaction".to_owned(),
-                limit: MOST_BYTES_TOGETHER as u64,
+                limit: MAX_BYTES_TOGETHER as u64,
             });
         }
         for Part { table, writes, .. } in &parts {

@@ -15,7 +15,7 @@ use crate::Table;
 /// So many rows that have ended are deleted at once.
 const ENDED_AT_ONCE: usize = 1_000;
 /// So many are looked at for that.
-const MOST_ENDED: usize = 10_000;
+const MAX_ENDED: usize = 10_000;
 
 impl Table {
     /// Deletes some rows that have ended, and answers their keys in the order of the log. It waits for nothing: what cannot be done
@@ -25,7 +25,7 @@ impl Table {
             return Vec::new();
         }
         let (mut writes, mut bytes) = (Vec::new(), 0);
-        for (hash, offset) in self.ends.ended(self.now_ms(), MOST_ENDED) {
+        for (hash, offset) in self.ends.ended(self.now_ms(), MAX_ENDED) {
             if self.holds.of_any(std::iter::once(hash)).is_some() {
                 continue;
             }

@@ -5,7 +5,7 @@
 
 use model::{AsStored, Condition, FieldPath, Find, Found, Matcher, Picker, Result, Test, Value, Values};
 
-use super::plan::MOST_ROWS;
+use super::plan::MAX_ROWS;
 use crate::Topic;
 
 /// Rows that are examined at most. The first one is enough if its fields fit.
@@ -24,7 +24,7 @@ impl Topic {
             return Ok(None);
         }
         // Starting a scan costs more the larger the table is, and a miss in an index has to stay cheap.
-        if !find.scan && self.len().await? > MOST_ROWS {
+        if !find.scan && self.len().await? > MAX_ROWS {
             return Ok(None);
         }
         let mut all = Find::all(Condition::All);

@@ -13,11 +13,11 @@ use crate::topic::Rows;
 use crate::{Topic, UniqueState};
 
 /// The largest table that is searched row by row unless the search says `scan`.
-pub(super) const MOST_ROWS: u64 = 100_000;
+pub(super) const MAX_ROWS: u64 = 100_000;
 /// From so many rows on the log names the fields that an index is missing for, so that nobody meets the limit unwarned.
 const MANY_ROWS: u64 = 10_000;
 /// It does so for so many tables and sets of fields: whoever searches can name any.
-const MOST_SAID: usize = 1_000;
+const MAX_SAID: usize = 1_000;
 
 /// Where the rows are taken from that may be meant.
 pub(super) enum Way {
@@ -129,7 +129,7 @@ impl Way {
         let rows = topic.len().await?;
         let mut helpful = helpful_index(&find.condition, find.in_key.paths());
         helpful.retain(|_| topic.past().is_none());
-        if rows > MOST_ROWS && !find.scan {
+        if rows > MAX_ROWS && !find.scan {
             return Err(Error::NeedsIndex {
                 topic: topic.name().to_owned(),
                 fields: helpful,
@@ -181,7 +181,7 @@ struct Said(BTreeSet<u64>);
 impl Said {
     /// Whether this is to be said: once, and not where so much was said already.
     fn is_new(&mut self, topic: &str, fields: &str) -> bool {
-        self.0.len() < MOST_SAID && self.0.insert(checksum(format!("{topic} {fields}").as_bytes()))
+        self.0.len() < MAX_SAID && self.0.insert(checksum(format!("{topic} {fields}").as_bytes()))
     }
 }
 
@@ -193,7 +193,7 @@ fn warn_once(topic: &str, fields: &str) {
         tracing::warn!(
             topic,
             fields,
-            "a search without an index reads all rows, and is refused above {MOST_ROWS}"
+            "a search without an index reads all rows, and is refused above {MAX_ROWS}"
         );
     }
 }
@@ -229,7 +229,7 @@ pub(super) async fn explain(find: &Find, topic: &Topic, is_page: bool) -> Result
     };
     let way = Way::choose(find, topic, is_page || find.after.is_some() || !find.order.is_empty());
     let refused = match way.check_size(find, topic).await {
-        Err(Error::NeedsIndex { .. }) => format!("; refused without scan, for there are more than {MOST_ROWS}"),
+        Err(Error::NeedsIndex { .. }) => format!("; refused without scan, for there are more than {MAX_ROWS}"),
         _ => String::new(),
     };
     text += &match (way, find.limit.filter(|_| is_by_keys(find))) {
@@ -281,7 +281,7 @@ mod tests {
         let mut said = Said(BTreeSet::new());
         assert!(said.is_new("users", "city") && !said.is_new("users", "city"));
         let new = (0..5_000).filter(|field| said.is_new("users", &field.to_string()));
-        assert_eq!((new.count(), said.0.len()), (MOST_SAID - 1, MOST_SAID));
+        assert_eq!((new.count(), said.0.len()), (MAX_SAID - 1, MAX_SAID));
     }
 
     #[test]

@@ -8,7 +8,7 @@ mod bytes;
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
-pub(super) use bytes::MOST_BEYOND;
+pub(super) use bytes::MAX_BEYOND;
 
 /// A block that is larger is divided.
 const BLOCK_BYTES: usize = 4096;

@@ -18,7 +18,7 @@ use crate::keydir::KeyHash;
 use crate::table::unavailable;
 
 /// So many keys are told apart. Beyond, all are held.
-const MOST_KEYS: usize = if cfg!(test) { 8 } else { 1 << 18 };
+const MAX_KEYS: usize = if cfg!(test) { 8 } else { 1 << 18 };
 
 /// The keys of records that are not stable.
 #[derive(Default)]
@@ -42,10 +42,10 @@ impl Unstable {
     }
 
     fn note(&mut self, key: KeyHash, offset: i64, header: &BatchHeader, stable: i64) {
-        if self.keys.len() >= MOST_KEYS && std::mem::replace(&mut self.swept_at, stable) != stable {
+        if self.keys.len() >= MAX_KEYS && std::mem::replace(&mut self.swept_at, stable) != stable {
             self.keys.retain(|_, (offset, _)| *offset >= stable);
         }
-        if self.keys.len() >= MOST_KEYS && !self.keys.contains_key(&key) {
+        if self.keys.len() >= MAX_KEYS && !self.keys.contains_key(&key) {
             self.left_out = Some(offset);
             return;
         }

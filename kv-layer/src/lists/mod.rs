@@ -25,7 +25,7 @@ const WORTH_LISTING: u64 = if cfg!(test) { 1 } else { 4 << 20 };
 /// From so many entries on several threads enter them.
 const MANY_ENTRIES: usize = 200_000;
 /// More threads than these gain little.
-const MOST_THREADS: usize = 4;
+const MAX_THREADS: usize = 4;
 
 /// What lists there are, and the one that is being written.
 #[derive(Default)]
@@ -107,7 +107,7 @@ impl Table {
         }
         let entries = |shard: usize| lists.iter().map(|(_, list)| list.entries(shard)).sum::<usize>();
         let threads = match (0..SHARDS).map(entries).sum::<usize>() {
-            MANY_ENTRIES.. => available_parallelism().map_or(1, |threads| threads.get().min(MOST_THREADS)),
+            MANY_ENTRIES.. => available_parallelism().map_or(1, |threads| threads.get().min(MAX_THREADS)),
             _ => 1,
         };
         let enter = |first: usize| {

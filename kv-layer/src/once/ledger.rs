@@ -8,14 +8,14 @@ use model::{Error, Result};
 use twox_hash::XxHash3_128;
 
 use super::{Earlier, Once};
-use crate::commit::MOST_TOGETHER;
+use crate::commit::MAX_TOGETHER;
 
 /// So long an id is kept at least, in milliseconds, unless a generation is full before.
 pub(super) const KEPT_MS: i64 = storage::compaction::KEEP_MS;
 /// The ids and rows of a generation, each counted as one.
-const MOST: usize = if cfg!(test) { 2_000 } else { 900_000 };
+const MAX: usize = if cfg!(test) { 2_000 } else { 900_000 };
 /// An id with so many rows gets no more: no request has more, and one that went on growing would never be forgotten, and push out all others.
-const MOST_ROWS: usize = MOST_TOGETHER;
+const MAX_ROWS: usize = MAX_TOGETHER;
 /// Memory that one of them takes, about, in bytes.
 const BYTES: usize = 64;
 /// So much earlier than its repeat says a first try may seem to be: clocks differ, and requests take time.
@@ -78,7 +78,7 @@ impl Ledger {
         };
         self.change(once, written_ms, |request| {
             // The last request that is let in can add as many again. More can only be in a producer's records.
-            if request.rows.len() < 2 * MOST_ROWS
+            if request.rows.len() < 2 * MAX_ROWS
                 && let Err(place) = request.place(row.key, row.turn)
             {
                 request.rows.insert(place, row);
@@ -113,8 +113,8 @@ impl Ledger {
             },
             Err(place) if request.rows.get(place).is_some_and(|row| row.key == key) => Ok(Some(Earlier::Passed)),
             Err(_) if once.age_ms.is_some_and(|age_ms| age_ms < request.age_ms) => Err(Once::overtaken()),
-            Err(_) if request.rows.len() >= MOST_ROWS => Err(Error::invalid(format!(
-                "this Idempotency-Key was used for {MOST_ROWS} other writes: each request has a new one, or a higher Weir-Sequence"
+            Err(_) if request.rows.len() >= MAX_ROWS => Err(Error::invalid(format!(
+                "this Idempotency-Key was used for {MAX_ROWS} other writes: each request has a new one, or a higher Weir-Sequence"
             ))),
             Err(_) => Ok(None),
         }
@@ -151,7 +151,7 @@ impl Ledger {
 
     /// Changes what is known of a request, unless a later one has come.
     fn change(&mut self, once: &Once, now_ms: i64, change: impl FnOnce(&mut Request)) {
-        if self.young.count >= MOST {
+        if self.young.count >= MAX {
             self.begin_generation(now_ms);
         }
         let known = self.young.take(once.id).or_else(|| self.old.take(once.id));
@@ -227,12 +227,12 @@ mod tests {
     #[test]
     fn one_id_for_all_requests_does_not_grow_without_end() {
         let (mut ledger, once) = (ledger(), Once::new(b"a", 1, None));
-        for row in 0..2 * MOST_ROWS + 9 {
+        for row in 0..2 * MAX_ROWS + 9 {
             let key = row.to_be_bytes();
-            assert_eq!(ledger.earlier(&once, &key).is_ok(), row < MOST_ROWS);
+            assert_eq!(ledger.earlier(&once, &key).is_ok(), row < MAX_ROWS);
             ledger.note(&once, &key, None, 7, NOW);
         }
-        assert_eq!(ledger.size(), (1 + 2 * MOST_ROWS) * BYTES);
+        assert_eq!(ledger.size(), (1 + 2 * MAX_ROWS) * BYTES);
         let first = ledger.earlier(&once, &0_usize.to_be_bytes());
         assert_eq!(first, Ok(Some(Earlier::Written(7, None))));
         assert_eq!(ledger.earlier(&Once::new(b"a", 2, None), b"k"), Ok(None));
@@ -246,14 +246,14 @@ mod tests {
         }
         assert_eq!(ledger.size(), 2 * BYTES);
         assert!(!ledger.is_in_doubt(&named(0, Some(9)), NOW));
-        for id in 0..10 * MOST {
+        for id in 0..10 * MAX {
             ledger.note(&named(id, None), b"k", None, 1, NOW);
-            let oldest = named(id.saturating_sub(MOST / 2 - 1), None);
+            let oldest = named(id.saturating_sub(MAX / 2 - 1), None);
             assert!(ledger.earlier(&oldest, b"k").unwrap().is_some());
         }
-        assert!(ledger.size() <= 2 * MOST * BYTES && ledger.is_in_doubt(&named(0, Some(9)), NOW));
+        assert!(ledger.size() <= 2 * MAX * BYTES && ledger.is_in_doubt(&named(0, Some(9)), NOW));
         ledger.tidy(NOW + KEPT_MS);
-        assert!(ledger.earlier(&named(10 * MOST - 1, None), b"k").unwrap().is_some());
+        assert!(ledger.earlier(&named(10 * MAX - 1, None), b"k").unwrap().is_some());
         ledger.tidy(NOW + 2 * KEPT_MS);
         assert_eq!(ledger.size(), 0);
     }

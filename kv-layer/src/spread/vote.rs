@@ -19,7 +19,7 @@ use crate::unique::wide::Sought;
 use crate::{Outcome, Table, Write};
 
 /// The most bytes of rows that are read at one moment.
-const MOST_BYTES_FOUND: usize = 64 << 20;
+const MAX_BYTES_FOUND: usize = 64 << 20;
 
 impl Spread {
     /// Checks a share, and holds it if all is as it says. It is answered when nothing can be lost that this rests on, and it is known
@@ -167,11 +167,11 @@ impl Spread {
 /// Adds the bytes of a row to those that were read at one moment, and refuses too many.
 pub(super) fn count_found(bytes: &mut usize, row: &Option<Found>) -> Result<()> {
     *bytes += row.as_ref().map_or(0, |row| row.value.len());
-    match *bytes <= MOST_BYTES_FOUND {
+    match *bytes <= MAX_BYTES_FOUND {
         true => Ok(()),
         false => Err(Error::TooLarge {
             what: "what is read of several partitions at once".to_owned(),
-            limit: MOST_BYTES_FOUND as u64,
+            limit: MAX_BYTES_FOUND as u64,
         }),
     }
 }

@@ -9,9 +9,9 @@ use uuid::Uuid;
 
 use super::Topic;
 use super::commit::{Asked, OfParts, asked_of, expected};
-use crate::commit::{FRAME_BYTES, MOST_TOGETHER};
+use crate::commit::{FRAME_BYTES, MAX_TOGETHER};
 use crate::spread::{Blob, Share, Transaction, Written};
-use crate::{Layout, MOST_BYTES_TOGETHER, OnlyIf, Row, Tables};
+use crate::{Layout, MAX_BYTES_TOGETHER, OnlyIf, Row, Tables};
 
 /// Rows as they were at one moment, by their keys as they are stored.
 #[derive(Debug, Default)]
@@ -46,8 +46,8 @@ impl Topic {
 
     /// The rows of these keys at one moment, in a cluster: each is held until all are read.
     pub async fn moment(&self, keys: &[Bytes]) -> Result<Moment> {
-        if keys.len() > MOST_TOGETHER {
-            let reason = format!("{MOST_TOGETHER} rows of several partitions are read together at most");
+        if keys.len() > MAX_TOGETHER {
+            let reason = format!("{MAX_TOGETHER} rows of several partitions are read together at most");
             return Err(Error::invalid(reason));
         }
         let Some(placed) = self.placed().await? else {
@@ -144,10 +144,10 @@ pub(super) async fn commit(
 ) -> Result<(Vec<Asked>, OfParts)> {
     let writes = commits.iter().flat_map(|(_, commit)| &commit.writes);
     let sizes = writes.map(|write| write.key.len() + write.value.as_ref().map_or(0, Bytes::len) + FRAME_BYTES);
-    if sizes.sum::<usize>() > MOST_BYTES_TOGETHER {
+    if sizes.sum::<usize>() > MAX_BYTES_TOGETHER {
         return Err(Error::TooLarge {
             what: "the transaction".to_owned(),
-            limit: MOST_BYTES_TOGETHER as u64,
+            limit: MAX_BYTES_TOGETHER as u64,
         });
     }
     let (mut asked, mut places, mut transaction) = (Vec::new(), Vec::new(), Transaction::default());

@@ -9,12 +9,12 @@ use model::{Commit, Error, Precondition, Result, Revision};
 use super::by_schema::encoded;
 use super::{Topic, apart, write};
 use crate::across::Part;
-use crate::commit::MOST_TOGETHER;
+use crate::commit::MAX_TOGETHER;
 use crate::tables::Needed;
 use crate::{OnlyIf, Outcome, RestsOn, Write};
 
 /// The most searches of a transaction.
-const MOST_SEARCHES: usize = 1_000;
+const MAX_SEARCHES: usize = 1_000;
 
 impl Topic {
     /// Does all of it, or nothing where something does not hold. Answers the new revisions in the order of the writes; none where
@@ -115,8 +115,8 @@ pub async fn commit_all(
     let keys = commits.iter().enumerate();
     let keys = keys.flat_map(|(topic, (_, commit))| keys_of(commit).map(move |key| (topic, key)));
     check_together(keys)?;
-    if commits.iter().map(|(_, commit)| commit.searches.len()).sum::<usize>() > MOST_SEARCHES {
-        let reason = format!("a transaction has {MOST_SEARCHES} searches at most");
+    if commits.iter().map(|(_, commit)| commit.searches.len()).sum::<usize>() > MAX_SEARCHES {
+        let reason = format!("a transaction has {MAX_SEARCHES} searches at most");
         return Err(Error::invalid(reason));
     }
     let revisions: Vec<_> = commits
@@ -262,10 +262,8 @@ pub fn check_together<'k, T: Eq + std::hash::Hash>(keys: impl Iterator<Item = (T
                 super::text(key)
             )));
         }
-        if count > MOST_TOGETHER {
-            return Err(Error::invalid(format!(
-                "a transaction has {MOST_TOGETHER} rows at most"
-            )));
+        if count > MAX_TOGETHER {
+            return Err(Error::invalid(format!("a transaction has {MAX_TOGETHER} rows at most")));
         }
     }
     Ok(())

@@ -18,7 +18,7 @@ use storage::planted::{Bug, is_planted};
 use super::write::taken;
 use super::{Moment, Topic};
 use crate::across::Part;
-use crate::commit::{Batching, Decided, MOST_BYTES_TOGETHER, MOST_TOGETHER};
+use crate::commit::{Batching, Decided, MAX_BYTES_TOGETHER, MAX_TOGETHER};
 use crate::spread::{Blob, Share, Transaction, Written};
 use crate::tables::{Local, Needed, has_leader, partitions_of};
 use crate::{OnlyIf, Outcome, Row, Table, Tables, Values, Write};
@@ -26,7 +26,7 @@ use crate::{OnlyIf, Outcome, Row, Table, Tables, Values, Write};
 /// With fewer writes a row is looked for among them one by one.
 const FEW: usize = 8;
 /// The most readings that a turn rests on. Redis' commands need several for each row that they write.
-const MOST_READ: usize = 5 * MOST_TOGETHER;
+const MAX_READ: usize = 5 * MAX_TOGETHER;
 
 /// Why a turn does not go on as it is.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -293,7 +293,7 @@ impl Turn {
         if self.moment.is_none() {
             self.check_at_hand(self.table(partition)?, key)?;
         }
-        if self.rests_on.len() == MOST_READ {
+        if self.rests_on.len() == MAX_READ {
             return Err(Pause::Full);
         }
         let row = match &self.moment {
@@ -329,7 +329,7 @@ impl Turn {
             json.check(key, write.value.as_deref())?;
         }
         let bytes = self.bytes + write.size();
-        if self.writes.len() == MOST_TOGETHER || bytes > MOST_BYTES_TOGETHER {
+        if self.writes.len() == MAX_TOGETHER || bytes > MAX_BYTES_TOGETHER {
             return Err(Pause::Full);
         }
         self.bytes = bytes;

@@ -15,7 +15,7 @@ use crate::index::{values, wild};
 use crate::topic::text;
 
 /// So many values are named that rows share.
-pub(super) const MOST_NAMED: usize = 5;
+pub(super) const MAX_NAMED: usize = 5;
 /// So long it is not tried again what the disk has refused, in milliseconds.
 pub(super) const PAUSE_MS: u64 = 5_000;
 /// The same for what takes a look at all rows.
@@ -245,7 +245,7 @@ impl Table {
         self.name_untold(rule, &mut shared).await?;
         let mut rest = Some(values().start);
         while let Some(from) = rest.take()
-            && shared.said.len() < MOST_NAMED
+            && shared.said.len() < MAX_NAMED
         {
             let (found, next) = self.next_shared(&rule.over, &from);
             rest = next;

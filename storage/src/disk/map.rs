@@ -20,7 +20,7 @@ use super::bus_error;
 /// Bytes of a file in one map; the file may be shorter.
 pub(super) const MAP_BYTES: usize = 128 << 20;
 /// Maps that there are at most: a process may have some 65,000 (`vm.max_map_count`), and its memory needs some of them.
-const MOST_MAPS: usize = 16_384;
+const MAX_MAPS: usize = 16_384;
 /// Pages that are looked at together: as many as one page fault maps.
 const PAGES: usize = 16;
 /// Bytes that the processor fetches at once.
@@ -43,7 +43,7 @@ impl Place {
     fn take() -> io::Result<Place> {
         let place = Place;
         match MAPS.fetch_add(1, Ordering::Relaxed) {
-            MOST_MAPS.. => Err(io::Error::other("there are as many maps as there may be")),
+            MAX_MAPS.. => Err(io::Error::other("there are as many maps as there may be")),
             _ => Ok(place),
         }
     }

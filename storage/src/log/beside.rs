@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use twox_hash::XxHash3_128;
 
 /// The longest name that filesystems take.
-const MOST_NAME_BYTES: usize = 255;
+const MAX_NAME_BYTES: usize = 255;
 /// What is kept of a topic's name that is too long.
 const KEPT_OF_A_TOPIC: usize = 120;
 
@@ -15,7 +15,7 @@ const KEPT_OF_A_TOPIC: usize = 120;
 pub fn name_beside(dir: &Path, ending: &str) -> PathBuf {
     let name = dir.file_name().unwrap_or_default().to_string_lossy();
     match name.rsplit_once('-') {
-        Some((topic, number)) if name.len() + ending.len() > MOST_NAME_BYTES => {
+        Some((topic, number)) if name.len() + ending.len() > MAX_NAME_BYTES => {
             let beginning: String = topic.chars().take(KEPT_OF_A_TOPIC).collect();
             let hash = XxHash3_128::oneshot(topic.as_bytes());
             dir.with_file_name(format!("{beginning}~{hash:032x}-{number}{ending}"))

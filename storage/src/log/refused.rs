@@ -17,7 +17,7 @@ use crate::disk::{DiskFile, is_out_of_descriptors, read_exact_at, write_all_at};
 use crate::record_batch::{BatchHeader, HEADER_LEN, MAGIC, PREFIX_LEN, prefix};
 
 /// A read is tried again at every so many turns at least.
-const MOST_TURNS: u32 = 8;
+const MAX_TURNS: u32 = 8;
 
 /// What one log is refused.
 #[derive(Debug, Default)]
@@ -75,7 +75,7 @@ impl LogReader {
         };
         // A disk that fails may take long over it, and others read there as well.
         let turn = refused.turns.fetch_add(1, Ordering::Relaxed) + 1;
-        if !turn.is_power_of_two() && !turn.is_multiple_of(MOST_TURNS) {
+        if !turn.is_power_of_two() && !turn.is_multiple_of(MAX_TURNS) {
             return;
         }
         if self.has(&refused.file) && refused.retry().is_err() {

@@ -12,7 +12,7 @@ use crate::planted::{Bug, is_planted};
 
 /// Ended transactions that are told apart. A start that reads a whole log meets more, before it knows what is committed: the oldest
 /// then wait for a later marker than their own.
-const MOST_ENDED: usize = 1 << 16;
+const MAX_ENDED: usize = 1 << 16;
 
 /// Where a transaction begins: its offset, and its segment and byte if it was met since the log was opened.
 type First = (i64, Option<(i64, u64)>);
@@ -41,7 +41,7 @@ impl Unstable {
             self.ended.pop_back();
         }
         self.ended.push_back((marker, (first, place)));
-        if self.ended.len() > MOST_ENDED
+        if self.ended.len() > MAX_ENDED
             && let Some((_, oldest)) = self.ended.pop_front()
         {
             self.ended[0].1 = oldest;

@@ -32,7 +32,7 @@ pub const BATCHES_KEPT: usize = 5;
 const ENDED_KEPT_MS: i64 = 60_000;
 
 /// Sequences go round: one that lies further back than this cannot be told from one that lies ahead.
-const MOST_FORGOTTEN: i32 = 1 << 30;
+const MAX_FORGOTTEN: i32 = 1 << 30;
 
 const NO_SEQUENCE: i32 = -1;
 /// The least epoch of a batch: that of one without a producer.
@@ -226,7 +226,7 @@ impl ProducerEntry {
         if self.kept == BATCHES_KEPT {
             let [oldest, next, ..] = self.batches;
             self.forgotten = match distance(oldest.last_sequence, next.first_sequence()) {
-                1 => (self.forgotten.saturating_add(oldest.offset_delta).saturating_add(1)).min(MOST_FORGOTTEN),
+                1 => (self.forgotten.saturating_add(oldest.offset_delta).saturating_add(1)).min(MAX_FORGOTTEN),
                 _ => 0,
             };
             self.batches.rotate_left(1);

@@ -3,7 +3,7 @@
 //! Checked: however the bytes are cut, the same commands are found, and the same error; what the parser expects, and so has
 //! room made for, is in proportion to what was said.
 
-use broker::doors::redis::parse::{MOST_BYTES, MOST_WORDS, Malformed, Parser};
+use broker::doors::redis::parse::{MAX_BYTES, MAX_WORDS, Malformed, Parser};
 use bytes::{Bytes, BytesMut};
 
 use crate::choices::Choices;
@@ -55,7 +55,7 @@ fn read(bytes: &[u8], mut cut: impl FnMut(usize) -> usize) -> (Vec<Vec<Bytes>>, 
         if let Err(malformed) = looked {
             return (found, Some(malformed));
         }
-        assert!(parser.expected() <= MOST_BYTES + 6 * MOST_WORDS + 64);
+        assert!(parser.expected() <= MAX_BYTES + 6 * MAX_WORDS + 64);
     }
     (found, None)
 }

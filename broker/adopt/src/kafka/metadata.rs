@@ -26,7 +26,7 @@ const END_TRANSACTION: u8 = 24;
 const ABORT_TRANSACTION: u8 = 25;
 /// It comes when `min.insync.replicas` changes. A replica that it would forget is only ever chosen where it is as far as any other.
 const CLEAR_ELIGIBLE: u8 = 28;
-const MOST_DECOMPRESSED_BYTES: usize = 256 << 20;
+const MAX_DECOMPRESSED_BYTES: usize = 256 << 20;
 
 /// One node's copy of the metadata.
 pub(crate) struct MetadataLog {
@@ -120,7 +120,7 @@ impl Replay {
             if header.attributes.is_control() {
                 continue;
             }
-            let records = Records::new(&Bytes::copy_from_slice(batch), MOST_DECOMPRESSED_BYTES);
+            let records = Records::new(&Bytes::copy_from_slice(batch), MAX_DECOMPRESSED_BYTES);
             let records: Result<Vec<_>, _> = records.and_then(Iterator::collect);
             let records = records.map_err(|problem| batches.damaged(problem))?;
             for record in records.into_iter().filter(|record| record.offset >= from) {

@@ -18,7 +18,7 @@ const SMALL_BYTES: u64 = 1 << 20;
 /// So many files at a chain's end are copied again as one, where they fit into one.
 const JOINED_FILES: usize = 16;
 /// So often a log is read through for a reading that no tombstone can have escaped.
-const MOST_READINGS: usize = 3;
+const MAX_READINGS: usize = 3;
 
 /// What has become of the last batch of a chain.
 #[derive(Debug, PartialEq, Eq)]
@@ -127,7 +127,7 @@ impl<S: Source> Taking<'_, S> {
         copied: &mut Copied,
     ) -> Result<bool, Error> {
         let mut before = None;
-        for _ in 0..MOST_READINGS {
+        for _ in 0..MAX_READINGS {
             copied.chain.begin_anew(copied.chain.start);
             let began_ms = self.source.now_ms();
             let ended = self.copy(at, bounds, copied, true).await?;

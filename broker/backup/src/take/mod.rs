@@ -25,7 +25,7 @@ use crate::{Error, Manifest, Progress, SIDE_BY_SIDE, Source, Store, Summary, som
 use cut::{Cut, Doubt, Producers};
 
 /// So many rounds are tried.
-const MOST_ROUNDS: usize = 12;
+const MAX_ROUNDS: usize = 12;
 /// How often a backup says that it runs.
 const SIGN_EACH: Duration = Duration::from_secs(60);
 
@@ -97,7 +97,7 @@ impl<S: Source> Taking<'_, S> {
         // No transaction is left of which an earlier backup has some markers only.
         self.source.await_markers().await?;
         let (mut followed, mut restless) = (BTreeMap::new(), Vec::new());
-        for _ in 0..MOST_ROUNDS {
+        for _ in 0..MAX_ROUNDS {
             // Before the long wait: who may not read them is told at once.
             let others = self.source.others().await?;
             let cut = Cut::of(self.source).await?;

@@ -25,7 +25,7 @@ const HISTORY: usize = 1_000;
 /// So long the Tab key waits for a broker.
 const PATIENCE: Duration = Duration::from_secs(3);
 /// So many keys are offered.
-const MOST_KEYS: u64 = 100;
+const MAX_KEYS: u64 = 100;
 
 /// Reads lines from the terminal.
 pub(super) struct Editor {
@@ -102,10 +102,10 @@ impl Completion {
             }
             [command] if !statement::is_sql(command) => tables(&self.cluster).await?,
             [command, table] if is_one_of(command, &["GET", "PUT", "DELETE", "DEL"]) => {
-                let page = page(&Door::new(&self.cluster)?, table, begin, MOST_KEYS, None).await?;
+                let page = page(&Door::new(&self.cluster)?, table, begin, MAX_KEYS, None).await?;
                 let mut keys: Vec<_> = page.rows.iter().map(|row| show::word(&row.key)).collect();
                 // What the first ones have in common may not be true of all: then what was typed stays as it is.
-                keys.extend((page.rows.len() as u64 == MOST_KEYS).then(|| format!("{begin}…")));
+                keys.extend((page.rows.len() as u64 == MAX_KEYS).then(|| format!("{begin}…")));
                 keys
             }
             _ => Vec::new(),

@@ -20,7 +20,7 @@ use editor::Editor;
 use statement::{Pending, Statement};
 
 /// The most bytes of a line, and of a query.
-const MOST_BYTES: usize = 32 << 20;
+const MAX_BYTES: usize = 32 << 20;
 
 /// Arguments of `weir shell`.
 #[derive(Debug, Args)]
@@ -87,10 +87,10 @@ async fn script(cluster: &ClusterArgs) -> Result<(), ToolError> {
             ))
         };
         let mut line = String::new();
-        let read = input.by_ref().take(MOST_BYTES as u64 + 1).read_line(&mut line);
+        let read = input.by_ref().take(MAX_BYTES as u64 + 1).read_line(&mut line);
         let is_end = read.map_err(|problem| failed(&format!("it cannot be read: {problem}")))? == 0;
-        if pending.len() + line.len() > MOST_BYTES {
-            return Err(failed(&format!("it has more than {MOST_BYTES} bytes")));
+        if pending.len() + line.len() > MAX_BYTES {
+            return Err(failed(&format!("it has more than {MAX_BYTES} bytes")));
         }
         let whole = if is_end { pending.finish() } else { pending.push(&line) };
         match whole

@@ -10,8 +10,8 @@ use storage::planted::{Bug, is_planted};
 use storage::record_batch::{BatchError, BatchHeader, HEADER_LEN, Marker, ProducedBatch, verify_crc, without_records};
 
 /// The most offsets that one batch stands for.
-const MOST_OF_A_BATCH: i64 = i32::MAX as i64;
-/// The longest gap, 17 trillion offsets. It takes a segment for each [`MOST_OF_A_BATCH`], until the log's start has passed them.
+const MAX_OF_A_BATCH: i64 = i32::MAX as i64;
+/// The longest gap, 17 trillion offsets. It takes a segment for each [`MAX_OF_A_BATCH`], until the log's start has passed them.
 const LONGEST_GAP: i64 = 1 << 44;
 /// Where each batch says of which format it is.
 const MAGIC_AT: usize = 16;
@@ -150,7 +150,7 @@ impl Cursor {
             taken.push(batch);
         }
         while self.end < until {
-            let next = until.min(self.end.saturating_add(MOST_OF_A_BATCH));
+            let next = until.min(self.end.saturating_add(MAX_OF_A_BATCH));
             let bytes = without_records(self.end, next, -1);
             let header = BatchHeader::parse(&bytes).expect("it was just built");
             taken.push(ProducedBatch::new(header, bytes));
@@ -178,7 +178,7 @@ fn next_batch(records: &mut Bytes) -> Result<Option<ProducedBatch>, String> {
     verify_crc(records, &header).map_err(said)?;
     header.attributes.codec().map_err(said)?;
     let most = i64::from(header.last_offset_delta) + 1;
-    let has_offsets = (0..i64::MAX / 2).contains(&header.base_offset) && (1..=MOST_OF_A_BATCH).contains(&most);
+    let has_offsets = (0..i64::MAX / 2).contains(&header.base_offset) && (1..=MAX_OF_A_BATCH).contains(&most);
     if !has_offsets || !(0..=most).contains(&i64::from(header.record_count)) {
         return Err("a batch has offsets that none can have".to_owned());
     }

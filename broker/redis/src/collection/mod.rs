@@ -15,8 +15,8 @@ use tables::Row;
 use crate::layout::{self, Id, stored};
 use crate::rows::{Done, Found, Halt, Read, Rows, WRONG_TYPE};
 pub(crate) use named::{name_of, number_of};
-pub(crate) use order::{MOST_READ, TOO_MANY};
-use order::{MOST_READ_BYTES, Pages};
+pub(crate) use order::{MAX_READ, TOO_MANY};
+use order::{MAX_READ_BYTES, Pages};
 use page::Page;
 
 pub(crate) const DAMAGED: &str = "ERR the records of this key were changed by other means than Redis' commands: DEL it";
@@ -234,7 +234,7 @@ impl Collection {
 
     /// The entries of some ranks.
     pub(crate) fn entries(&self, rows: &mut dyn Rows, ranks: Range<u64>) -> Result<Vec<Bytes>, Halt> {
-        if ranks.end.min(self.len()).saturating_sub(ranks.start) > MOST_READ {
+        if ranks.end.min(self.len()).saturating_sub(ranks.start) > MAX_READ {
             return Err(TOO_MANY.into());
         }
         let mut found = (Vec::new(), 0);
@@ -266,7 +266,7 @@ impl Collection {
 
     fn count_read(&mut self, value: &[u8]) -> Done {
         self.read += value.len();
-        match self.read > MOST_READ_BYTES {
+        match self.read > MAX_READ_BYTES {
             true => Err(TOO_MANY.into()),
             false => Ok(()),
         }

@@ -15,8 +15,8 @@ use crate::layout::{self, Id};
 use crate::rows::{Done, Halt, Read, Rows};
 
 /// The most entries that are read at once, and their bytes.
-pub(crate) const MOST_READ: u64 = 1_000_000;
-pub(super) const MOST_READ_BYTES: usize = 64 << 20;
+pub(crate) const MAX_READ: u64 = 1_000_000;
+pub(super) const MAX_READ_BYTES: usize = 64 << 20;
 pub(crate) const TOO_MANY: &str = "ERR a command reads 1000000 elements and 64 MiB at most: ask for a range, or scan";
 
 /// The pages below the root.
@@ -110,7 +110,7 @@ impl Pages {
             }
             found.0.push(item.first.clone());
             found.1 += item.first.len();
-            if found.1 > MOST_READ_BYTES {
+            if found.1 > MAX_READ_BYTES {
                 return Err(TOO_MANY.into());
             }
         }

@@ -3,12 +3,12 @@
 use bytes::{Buf, BufMut, Bytes};
 
 /// A page with more items, or with more bytes in some, is split.
-const MOST_ITEMS: usize = 64;
-const MOST_BYTES: usize = 1 << 10;
+const MAX_ITEMS: usize = 64;
+const MAX_BYTES: usize = 1 << 10;
 const FEWEST_TO_SPLIT: usize = 4;
 /// No tree is higher, and none has more entries below one item.
 const HIGHEST: u8 = 64;
-const MOST_BELOW: u64 = 1 << 48;
+const MAX_BELOW: u64 = 1 << 48;
 
 /// Entries, or the pages that have them.
 #[derive(Debug, Clone, Default)]
@@ -56,7 +56,7 @@ impl Page {
     /// Gives its second half away, if it has too much.
     pub(super) fn split(&mut self) -> Option<Page> {
         let (len, bytes) = (self.items.len(), self.items.iter().map(|item| item.first.len()));
-        (len > MOST_ITEMS || len >= FEWEST_TO_SPLIT && bytes.sum::<usize>() > MOST_BYTES).then(|| Page {
+        (len > MAX_ITEMS || len >= FEWEST_TO_SPLIT && bytes.sum::<usize>() > MAX_BYTES).then(|| Page {
             height: self.height,
             items: self.items.split_off(len / 2),
         })
@@ -86,7 +86,7 @@ impl Page {
                 _ => (number(&mut bytes)?, number(&mut bytes)?),
             };
             // Each entry begins with a number of eight bytes.
-            if len < 8 || !(1..MOST_BELOW).contains(&count) || items.len() > MOST_ITEMS {
+            if len < 8 || !(1..MAX_BELOW).contains(&count) || items.len() > MAX_ITEMS {
                 return None;
             }
             items.push(Item { first, page, count });

@@ -4,7 +4,7 @@ use mlua::{Lua, Value};
 
 use super::{DEEPEST, Deadline, message, refusal, string_len};
 use crate::number::whole;
-use crate::reply::{MOST_BYTES, Replies};
+use crate::reply::{MAX_BYTES, Replies};
 
 /// Takes the first answer off some that a command has written in version 2 of the protocol.
 pub(super) fn read(lua: &Lua, bytes: &mut &[u8], deadline: Deadline) -> mlua::Result<Value> {
@@ -37,7 +37,7 @@ pub(super) fn read(lua: &Lua, bytes: &mut &[u8], deadline: Deadline) -> mlua::Re
 
 /// Writes what a script has returned.
 pub(super) fn write(value: &Value, out: &mut Replies, deadline: Deadline) -> mlua::Result<()> {
-    write_within(value, out, out.len() + MOST_BYTES, DEEPEST, deadline)
+    write_within(value, out, out.len() + MAX_BYTES, DEEPEST, deadline)
 }
 
 fn write_within(value: &Value, out: &mut Replies, end: usize, depth: usize, deadline: Deadline) -> mlua::Result<()> {

@@ -29,7 +29,7 @@ pub(crate) const TOO_SLOW: &str = "ERR the script has run for 5 seconds, and not
 /// The clock is looked at after so many instructions.
 const STEPS: u32 = 200;
 /// Bytes that a script has.
-const MOST_MEMORY: usize = 64 << 20;
+const MAX_MEMORY: usize = 64 << 20;
 /// Tables lie in each other so deep at most, where they are turned into something else.
 const DEEPEST: usize = 64;
 /// The compiler is given so many bytes of a script between two looks at the clock.
@@ -111,7 +111,7 @@ fn compile(source: &[u8], end: Deadline) -> Result<(Lua, Function), Halt> {
     }
     let compiled = || -> mlua::Result<_> {
         let lua = Lua::new_with(StdLib::TABLE | StdLib::STRING | StdLib::MATH, LuaOptions::default())?;
-        lua.set_memory_limit(MOST_MEMORY)?;
+        lua.set_memory_limit(MAX_MEMORY)?;
         // Lua 5.1 may else free the name of what it is reading.
         lua.gc_stop();
         // Compiling can take quadratic time, and only the function that supplies the text can interrupt it.
@@ -210,7 +210,7 @@ impl Host<'_> {
             "unpack",
             lua.create_function(move |lua, it| msgpack::unpack(lua, it, end))?,
         )?;
-        host.raw_set("most_memory", MOST_MEMORY)?;
+        host.raw_set("most_memory", MAX_MEMORY)?;
         host.raw_set("seed", rand::random_range(1..i32::MAX))?;
         host.raw_set("null", Value::NULL)?;
         lua.scope(|scope| {
@@ -252,7 +252,7 @@ impl Host<'_> {
                 _ => return refusal("Lua redis lib command arguments must be strings or integers"),
             };
             bytes += word.len();
-            if bytes > MOST_MEMORY {
+            if bytes > MAX_MEMORY {
                 return refusal("a command of a script has 64 MiB at most");
             }
             words.push(word);

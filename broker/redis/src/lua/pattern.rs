@@ -5,7 +5,7 @@ use mlua::{Lua, LuaString};
 use super::refusal;
 
 /// Steps of one search, and bytes of a pattern: Lua goes deeper into its stack for each.
-const MOST_STEPS: usize = 10_000_000;
+const MAX_STEPS: usize = 10_000_000;
 const LONGEST: usize = 512;
 /// So many bytes are compared in one step where the pattern is plain text.
 const AT_ONCE: usize = 256;
@@ -31,7 +31,7 @@ pub(super) fn probe(
                 .saturating_sub(pattern.len())
                 .saturating_mul(pattern.len())
                 / AT_ONCE
-                <= MOST_STEPS
+                <= MAX_STEPS
         }
         false => seen.len() <= LONGEST && rehearse(&text, seen, &how, from).is_ok(),
     };
@@ -61,7 +61,7 @@ struct Search<'t> {
 impl Search<'_> {
     fn spend(&mut self, steps: usize) -> Result<(), TooHard> {
         self.steps += steps;
-        if self.steps > MOST_STEPS { Err(TooHard) } else { Ok(()) }
+        if self.steps > MAX_STEPS { Err(TooHard) } else { Ok(()) }
     }
 
     /// Where a match ends that begins at a place.

@@ -9,7 +9,7 @@ use super::{GO_ON, Visited, last, meant, quoted};
 use crate::{Error, Fault};
 
 /// Tables, topics and subqueries in all FROMs of a query.
-const MOST_RELATIONS: usize = 100;
+const MAX_RELATIONS: usize = 100;
 /// Of an expression. Planning takes ever longer with it, and cannot be called off.
 const DEEPEST: usize = 200;
 
@@ -52,8 +52,8 @@ impl VisitorMut for Mentions {
 
     fn pre_visit_table_factor(&mut self, relation: &mut TableFactor) -> Visited {
         self.relations += 1;
-        if self.relations > MOST_RELATIONS {
-            let problem = format!("a query reads from {MOST_RELATIONS} tables and subqueries at most");
+        if self.relations > MAX_RELATIONS {
+            let problem = format!("a query reads from {MAX_RELATIONS} tables and subqueries at most");
             return ControlFlow::Break(Fault::TooLarge.because(problem));
         }
         if let TableFactor::Table {

@@ -18,7 +18,7 @@ use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use crate::{Error, Result};
 
 pub(crate) use mentions::Mentions;
-pub(crate) use names::{MOST_COLUMNS, told};
+pub(crate) use names::{MAX_COLUMNS, told};
 
 /// Brackets and subqueries inside each other.
 const DEEPEST: usize = 50;

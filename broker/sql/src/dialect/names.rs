@@ -13,7 +13,7 @@ use super::{GO_ON, Mentions, Visited, last, meant, quoted};
 use crate::{Error, Fault};
 
 /// Of an answer, as in PostgreSQL.
-pub(crate) const MOST_COLUMNS: usize = 1_664;
+pub(crate) const MAX_COLUMNS: usize = 1_664;
 /// A separator that is not seen.
 const MARK: &str = "\u{2063}";
 const NAMELESS: &str = "?column?";
@@ -85,8 +85,8 @@ impl VisitorMut for Names<'_> {
     }
 
     fn post_visit_select(&mut self, select: &mut Select) -> Visited {
-        if select.projection.len() > MOST_COLUMNS {
-            return ControlFlow::Break(Fault::TooLarge.because(format!("a query has {MOST_COLUMNS} columns at most")));
+        if select.projection.len() > MAX_COLUMNS {
+            return ControlFlow::Break(Fault::TooLarge.because(format!("a query has {MAX_COLUMNS} columns at most")));
         }
         let has_all = select.projection.iter().any(|it| matches!(it, SelectItem::Wildcard(_)));
         let (mut counts, mut plain) = (HashMap::<String, usize>::new(), HashSet::new());

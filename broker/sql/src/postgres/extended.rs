@@ -15,9 +15,9 @@ use crate::types::Type;
 use crate::{Error, Fault, Result};
 
 /// Of a session: its prepared statements, its portals, and the bytes of either.
-const MOST_PREPARED: usize = 2_000;
-const MOST_PORTALS: usize = 64;
-const MOST_BYTES: usize = 16 << 20;
+const MAX_PREPARED: usize = 2_000;
+const MAX_PORTALS: usize = 64;
+const MAX_BYTES: usize = 16 << 20;
 
 pub(super) struct Prepared {
     /// Nothing where its text was empty.
@@ -55,7 +55,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
         let bytes = name.len() + text.len() + 4 * oids.len() + size(statement.as_ref());
         check_room(
             "prepared statements",
-            MOST_PREPARED,
+            MAX_PREPARED,
             bytes,
             self.prepared.values().map(|it| it.bytes),
         )?;
@@ -98,7 +98,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
             other => other.clone(),
         };
         let bytes = name.len() + prepared.bytes + formats.len() + size(statement.as_ref());
-        check_room("portals", MOST_PORTALS, bytes, self.portals.values().map(|it| it.bytes))?;
+        check_room("portals", MAX_PORTALS, bytes, self.portals.values().map(|it| it.bytes))?;
         let portal = Portal {
             statement,
             prepared: of,
@@ -204,10 +204,10 @@ fn size(statement: Option<&Statement>) -> usize {
 }
 
 fn check_room(what: &str, most: usize, bytes: usize, kept: impl ExactSizeIterator<Item = usize>) -> Result<()> {
-    match kept.len() < most && bytes + kept.sum::<usize>() <= MOST_BYTES {
+    match kept.len() < most && bytes + kept.sum::<usize>() <= MAX_BYTES {
         true => Ok(()),
         false => Err(Fault::TooLarge.because(format!(
-            "a session keeps {most} {what} at most, of {MOST_BYTES} bytes: close some"
+            "a session keeps {most} {what} at most, of {MAX_BYTES} bytes: close some"
         ))),
     }
 }

@@ -17,7 +17,7 @@ const UUID: u32 = 2950;
 /// Lists of varchar and of uuid.
 const OTHER_ARRAYS: [u32; 2] = [1015, 2951];
 /// Groups of four digits that a decimal number has on either side of its point, at most.
-const MOST_GROUPS: i32 = 32;
+const MAX_GROUPS: i32 = 32;
 
 /// A value of the type with this number. Where that is text or not said, its place in the query decides what it is.
 pub(super) fn value(oid: u32, is_binary: bool, bytes: Option<Bytes>) -> Result<Vec<Token>> {
@@ -127,11 +127,11 @@ fn numeric(fields: &mut Fields) -> Result<String> {
     let (count, weight) = (fields.u16()?, i32::from(fields.u16()? as i16));
     let (sign, _scale) = (fields.u16()?, fields.u16()?);
     let groups = (0..count).map(|_| fields.u16()).collect::<Result<Vec<_>>>()?;
-    if sign & !0x4000 != 0 || weight > MOST_GROUPS {
+    if sign & !0x4000 != 0 || weight > MAX_GROUPS {
         return Err(beyond());
     }
     let mut text = String::from(if sign == 0 { "0" } else { "-0" });
-    let lowest = (weight + 1 - i32::from(count)).clamp(-MOST_GROUPS, 0);
+    let lowest = (weight + 1 - i32::from(count)).clamp(-MAX_GROUPS, 0);
     for power in (lowest..=weight.max(0)).rev() {
         let group = usize::try_from(weight - power).ok().and_then(|place| groups.get(place));
         text += &format!("{}{:04}", if power == -1 { "." } else { "" }, group.unwrap_or(&0));

@@ -10,7 +10,7 @@ use crate::job::Head;
 use crate::{Error, Fault, Result};
 
 /// Of a client's message.
-const MOST_BYTES: usize = 1 << 20;
+const MAX_BYTES: usize = 1 << 20;
 /// So much is gathered before it is sent, and so much room is kept between queries.
 const GATHERED: usize = 64 << 10;
 
@@ -35,8 +35,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Line<S> {
         loop {
             if let [letter, a, b, c, d, ..] = self.input[..] {
                 let length = u32::from_be_bytes([a, b, c, d]) as usize;
-                if !(4..=MOST_BYTES).contains(&length) {
-                    return Err(Fault::Protocol.because(format!("a message has 4 to {MOST_BYTES} bytes, not {length}")));
+                if !(4..=MAX_BYTES).contains(&length) {
+                    return Err(Fault::Protocol.because(format!("a message has 4 to {MAX_BYTES} bytes, not {length}")));
                 }
                 if self.input.len() > length {
                     self.flush_if_full().await?;
@@ -50,7 +50,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Line<S> {
 
     /// Ends when the client has gone.
     pub(super) async fn gone(&mut self) -> Error {
-        while self.input.len() < MOST_BYTES {
+        while self.input.len() < MAX_BYTES {
             if let Err(error) = self.read_more().await {
                 return error;
             }

@@ -7,7 +7,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use crate::read::{Column, Part};
 
 /// Of a longer list the values are not looked up.
-const MOST_VALUES: usize = 10_000;
+const MAX_VALUES: usize = 10_000;
 
 /// A condition on one column.
 pub(super) struct Term<'c> {
@@ -33,7 +33,7 @@ impl<'c> Term<'c> {
                 (_, Some(value), _) => (&**right, Ask::Compare(op.swap()?, value.clone())),
                 _ => return None,
             },
-            Expr::InList(among) if !among.negated && among.list.len() <= MOST_VALUES => {
+            Expr::InList(among) if !among.negated && among.list.len() <= MAX_VALUES => {
                 let values = among.list.iter().map(|value| value.as_literal().cloned());
                 (&*among.expr, Ask::OneOf(values.collect::<Option<_>>()?))
             }
@@ -58,7 +58,7 @@ impl<'c> Term<'c> {
         };
         let mut all = values(self.ask)?;
         all.extend(values(other.ask)?);
-        (self.part == other.part && all.len() <= MOST_VALUES).then_some(Term {
+        (self.part == other.part && all.len() <= MAX_VALUES).then_some(Term {
             part: self.part,
             ask: Ask::OneOf(all),
         })

@@ -11,7 +11,7 @@ use crate::Result;
 use crate::read::Relation;
 
 /// For more rows an index is not gone through in its order.
-const MOST_ROWS: usize = 10_000;
+const MAX_ROWS: usize = 10_000;
 
 /// The first rows of an order.
 #[derive(Debug, Clone)]
@@ -44,7 +44,7 @@ fn mark(sort: &Sort) -> Option<LogicalPlan> {
         descending: !first.asc,
         nulls_first: first.nulls_first,
         is_all: sort.expr.len() == 1,
-        rows: sort.fetch.filter(|rows| (1..=MOST_ROWS).contains(rows))?,
+        rows: sort.fetch.filter(|rows| (1..=MAX_ROWS).contains(rows))?,
     };
     let mut sort = sort.clone();
     sort.input = below(&sort.input, place(&first.expr, &sort.input)?, top)?;

@@ -16,14 +16,14 @@ const SAMPLE: usize = 1_000;
 const SAMPLE_BYTES: usize = 8 << 20;
 const SAMPLE_PARTITIONS: usize = 50;
 /// So many fields of a value become columns, and as many of those inside them.
-const MOST_FIELDS: usize = 500;
+const MAX_FIELDS: usize = 500;
 const DEEPEST: usize = 4;
 const LONGEST_NAME: usize = 255;
 /// So long a sample serves the catalogs, and so long a column stays wider for a value that a query has met.
 const SAMPLE_KEPT: Duration = Duration::from_secs(60);
 const MET_KEPT: Duration = Duration::from_secs(3_600);
 /// Of so many topics either is kept.
-const MOST_KEPT: usize = 4_096;
+const MAX_KEPT: usize = 4_096;
 
 /// What the values of a field are. Each kind but the last also has `null`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -97,7 +97,7 @@ impl Shape {
         let count = &mut self.counts[usize::from(path.len() > 1)];
         match self.places.get(path) {
             Some(place) => self.fields[*place].1 = self.fields[*place].1.with(kind),
-            None if *count < MOST_FIELDS => {
+            None if *count < MAX_FIELDS => {
                 *count += 1;
                 self.places.insert(path.to_vec(), self.fields.len());
                 self.fields.push((path.to_vec(), kind));
@@ -156,7 +156,7 @@ fn kept(all: &Kept, topic: &Topic, within: Duration) -> Option<Arc<Shape>> {
 }
 
 fn keep(all: &mut HashMap<u128, (Instant, Arc<Shape>)>, topic: &Topic, shape: Arc<Shape>) {
-    if all.len() >= MOST_KEPT {
+    if all.len() >= MAX_KEPT {
         all.clear();
     }
     all.insert(topic.id, (Instant::now(), shape));

@@ -15,7 +15,7 @@ use node::metadata::record::{ConfigRecord, Record, RegisterBrokerRecord, Unregis
 /// What is shown of a password.
 const HIDDEN: &str = "(hidden)";
 /// Of a text that a client chooses, so much is shown.
-const MOST_CHARACTERS: usize = 300;
+const MAX_CHARACTERS: usize = 300;
 
 /// A change, as people see it.
 #[derive(Debug, PartialEq, Eq)]
@@ -180,7 +180,7 @@ pub(in crate::api) fn shown(config: &ConfigRecord) -> Option<String> {
 
 /// A client's text, as far as a line has room for it.
 fn beginning(text: &str) -> Cow<'_, str> {
-    match text.char_indices().nth(MOST_CHARACTERS) {
+    match text.char_indices().nth(MAX_CHARACTERS) {
         Some((end, _)) => Cow::Owned(format!("{}…", &text[..end])),
         None => Cow::Borrowed(text),
     }
@@ -314,6 +314,6 @@ mod tests {
         let Event::Set { value, .. } = told(Topic, "t", retention, Some(&long)) else {
             panic!("it is set")
         };
-        assert_eq!(value.chars().count(), MOST_CHARACTERS + 1);
+        assert_eq!(value.chars().count(), MAX_CHARACTERS + 1);
     }
 }

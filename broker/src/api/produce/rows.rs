@@ -12,7 +12,7 @@ use tables::{Layout, MAX_KEY_BYTES};
 use super::{Context, Refusal};
 
 /// At most this many invalid records of a batch are named and counted.
-const MOST_NAMED: usize = 100;
+const MAX_NAMED: usize = 100;
 
 /// Why a record is rejected.
 #[derive(Clone, Copy)]
@@ -105,7 +105,7 @@ pub(super) fn check(
             let named = BatchIndexAndErrorMessage::default().with_batch_index(index);
             records.push(named.with_batch_index_error_message(Some(StrBytes::from_string(problem))));
             causes.push(cause);
-            if records.len() == MOST_NAMED {
+            if records.len() == MAX_NAMED {
                 break;
             }
         }

@@ -20,7 +20,7 @@ use crate::metrics::Limit;
 use crate::wire::{RequestHeader, Response, versions};
 
 /// So often a client may ask for the versions: it asks again where its own are too new.
-const MOST_ASKED: usize = 4;
+const MAX_ASKED: usize = 4;
 /// A frame may have so many bytes without a wait for room.
 const SMALL: usize = 16 << 10;
 /// So long a client that is refused may stay, unless it sends more.
@@ -128,7 +128,7 @@ impl<S: Service> Connection<S> {
             connection: self.info.clone(),
             received_at,
         };
-        let mut outcome = if api.is(ApiKey::ApiVersions) && *asked < MOST_ASKED && session.is_new() {
+        let mut outcome = if api.is(ApiKey::ApiVersions) && *asked < MAX_ASKED && session.is_new() {
             *asked += 1;
             self.shared.service.call(request)
         } else {

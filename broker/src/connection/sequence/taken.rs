@@ -9,7 +9,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use storage::journal::GroupId;
 
 use super::{BEHIND, Numbered};
-use crate::connection::MOST_NOTED;
+use crate::connection::MAX_NOTED;
 use crate::wire::produce::ProducePartition;
 
 /// By partition.
@@ -30,7 +30,7 @@ impl Taken {
     pub(super) fn note(&self, partition: GroupId, lead: i32, produced: &ProducePartition) {
         let Some(batch) = Numbered::of(produced) else { return };
         let mut notes = self.notes();
-        if notes.len() >= MOST_NOTED && !notes.contains_key(&partition) {
+        if notes.len() >= MAX_NOTED && !notes.contains_key(&partition) {
             notes.clear();
         }
         let left = BEHIND;
@@ -86,7 +86,7 @@ mod tests {
     #[test]
     fn a_connection_has_notes_of_so_many_partitions_at_most() {
         let taken = Taken::default();
-        (0..=MOST_NOTED as i32).for_each(|index| taken.note(partition(index), 1, &sent(index, 0).1));
+        (0..=MAX_NOTED as i32).for_each(|index| taken.note(partition(index), 1, &sent(index, 0).1));
         assert_eq!(taken.notes().len(), 1);
     }
 }

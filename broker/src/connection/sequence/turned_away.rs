@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use kafka_protocol::error::ResponseError;
 
 use super::{BEHIND, Numbered};
-use crate::connection::MOST_NOTED;
+use crate::connection::MAX_NOTED;
 use crate::wire::produce::{ProducePartition, ProduceTopic};
 
 /// After so long without another refusal none is on its way any more.
@@ -75,7 +75,7 @@ impl TurnedAway {
         let key = notes.key(topic, produced);
         let noted = notes.of.get(&key).map(|note| note.batch);
         match error {
-            Some(error) if noted.is_some() || notes.of.len() < MOST_NOTED => {
+            Some(error) if noted.is_some() || notes.of.len() < MAX_NOTED => {
                 let batch = noted.filter(|noted| batch.is_behind(*noted)).unwrap_or(batch);
                 let left = BEHIND;
                 notes.of.insert(key, Note { error, batch, left });
@@ -157,9 +157,9 @@ pub(super) mod tests {
     #[test]
     fn a_connection_has_notes_of_so_many_partitions_at_most() {
         let turned = TurnedAway::default();
-        (0..=MOST_NOTED as i32).for_each(|index| note(&turned, index, 0, NOT_LEADER));
+        (0..=MAX_NOTED as i32).for_each(|index| note(&turned, index, 0, NOT_LEADER));
         assert_eq!(
-            [told(&turned, 0, 1), told(&turned, MOST_NOTED as i32, 1)],
+            [told(&turned, 0, 1), told(&turned, MAX_NOTED as i32, 1)],
             [NOT_LEADER, 0]
         );
     }

@@ -7,18 +7,18 @@ use regex::bytes::{Regex, RegexBuilder};
 use serde::Serialize;
 use storage::record_batch::Record;
 
-use crate::console::decode::{Decoded, MOST_SHOWN, Shown, decode, show};
+use crate::console::decode::{Decoded, MAX_SHOWN, Shown, decode, show};
 use crate::console::refusal::Refusal;
 use crate::console::visit::Visit;
 
 /// Bytes of text that a list has of a key or a value.
 const PREVIEW: usize = 1 << 10;
 /// Headers that are shown of a record.
-const MOST_HEADERS: usize = 200;
+const MAX_HEADERS: usize = 200;
 /// Bytes of text that are shown of a header's name, and of its value.
 const OF_HEADER: usize = 8 << 10;
 /// Bytes of what is searched for.
-const MOST_SOUGHT: usize = 1 << 10;
+const MAX_SOUGHT: usize = 1 << 10;
 /// What a record counts for beside its bytes.
 const OVERHEAD: usize = 32;
 
@@ -51,8 +51,8 @@ impl Sieve {
                     .build()
                     .ok()
             };
-            let regex = (text.len() <= MOST_SOUGHT).then(build).flatten();
-            regex.ok_or_else(|| Refusal::invalid(format!("a search has {MOST_SOUGHT} bytes at most")))
+            let regex = (text.len() <= MAX_SOUGHT).then(build).flatten();
+            regex.ok_or_else(|| Refusal::invalid(format!("a search has {MAX_SOUGHT} bytes at most")))
         };
         Ok(Sieve {
             sought: sought.map(read).transpose()?,
@@ -85,7 +85,7 @@ impl Sieve {
             }
         }
         let (most, most_headers) = if self.is_whole {
-            (MOST_SHOWN, MOST_HEADERS)
+            (MAX_SHOWN, MAX_HEADERS)
         } else {
             (PREVIEW, 0)
         };

@@ -25,23 +25,16 @@ const PAGE: usize = 50;
 /// How long one request reads.
 const READS_FOR: Duration = Duration::from_millis(750);
 /// How many bytes of records.
-const MOST_READ: usize = 64 << 20;
+const MAX_READ: usize = 64 << 20;
 /// Partitions that are read together: a cursor has to fit the head of a request.
-const MOST_PARTITIONS: usize = 2_000;
+const MAX_PARTITIONS: usize = 2_000;
 
 /// An offset for each partition that is read, in their order; none where it has not told one yet.
 struct Cursor(Vec<Option<i64>>);
 
 impl Cursor {
     fn read(text: Option<&str>) -> Option<Self> {
-        text.map(|text| {
-            Cursor(
-                text.split('.')
-                    .take(MOST_PARTITIONS)
-                    .map(|it| it.parse().ok())
-                    .collect(),
-            )
-        })
+        text.map(|text| Cursor(text.split('.').take(MAX_PARTITIONS).map(|it| it.parse().ok()).collect()))
     }
 
     fn get(&self, place: usize) -> Option<i64> {
@@ -58,7 +51,7 @@ pub(super) async fn page(visit: &Visit, asked: &Asked) -> Result<Value, Refusal>
     let name = asked.name()?;
     let partitions = partitions(visit, asked).await?;
     let sieve = Sieve::for_list(asked.text("search"))?;
-    let most = visit.allowance()?.min(MOST_READ);
+    let most = visit.allowance()?.min(MAX_READ);
     let (begins, mut ends) = bounds(visit, name, &partitions).await?;
     let (cursor, above) = (Cursor::read(asked.text("cursor")), Cursor::read(asked.text("above")));
     let (time, offset) = (asked.number::<i64>("time")?, asked.number::<i64>("offset")?);
@@ -133,7 +126,7 @@ pub(super) async fn one(visit: &Visit, asked: &Asked) -> Result<Value, Refusal> 
         bounds.ok_or_else(|| Refusal::unavailable(format!("{name}-{index} has no leader that answers")))?;
     let mut lane = Lane::new(partition, offset.max(begin)..offset.saturating_add(1).min(end), true);
     if lane.wants_more() {
-        let mut budget = Budget::new(Instant::now() + READS_FOR, MOST_READ);
+        let mut budget = Budget::new(Instant::now() + READS_FOR, MAX_READ);
         lane.read(visit, &Sieve::for_one(), &mut budget).await?;
     }
     let gone = || {
@@ -152,8 +145,8 @@ async fn partitions(visit: &Visit, asked: &Asked) -> Result<Vec<i32>, Refusal> {
         Some(index) => Err(Refusal::invalid(format!(
             "there is no partition {index}: the topic has {count}, from 0 on"
         ))),
-        None if count > MOST_PARTITIONS => Err(Refusal::invalid(format!(
-            "the topic has {count} partitions, and {MOST_PARTITIONS} can be read together: choose one"
+        None if count > MAX_PARTITIONS => Err(Refusal::invalid(format!(
+            "the topic has {count} partitions, and {MAX_PARTITIONS} can be read together: choose one"
         ))),
         None => Ok((0..count as i32).collect()),
     }

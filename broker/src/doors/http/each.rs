@@ -24,11 +24,11 @@ use super::write::{Change, Key, Write};
 use crate::doors::rights::{Need, TO_CHANGE, TO_PUT};
 
 /// The most bytes of a request.
-pub(super) const MOST_BYTES: usize = 24 << 20;
+pub(super) const MAX_BYTES: usize = 24 << 20;
 /// The most rows that are read or written by one.
-const MOST_ROWS: usize = 10_000;
+const MAX_ROWS: usize = 10_000;
 /// The most bytes of a search's words.
-const MOST_WORDS: usize = 1 << 20;
+const MAX_WORDS: usize = 1 << 20;
 /// Rows are read until they have so many bytes; who asks has to ask again for the others.
 pub(super) const PAGE_BYTES: usize = 4 << 20;
 
@@ -69,7 +69,7 @@ pub(super) struct Asked {
     confirm: Option<String>,
 }
 
-/// A list of [`MOST_ROWS`] at most: behind them it is not read on.
+/// A list of [`MAX_ROWS`] at most: behind them it is not read on.
 pub(super) fn few<'de, D: Deserializer<'de>, T: Deserialize<'de>>(list: D) -> Result<Option<Vec<T>>, D::Error> {
     struct Few<T>(PhantomData<T>);
 
@@ -87,8 +87,8 @@ pub(super) fn few<'de, D: Deserializer<'de>, T: Deserialize<'de>>(list: D) -> Re
         fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Self::Value, A::Error> {
             let mut rows = Vec::new();
             while let Some(row) = list.next_element()? {
-                if rows.len() == MOST_ROWS {
-                    return Err(A::Error::custom(format!("a request has {MOST_ROWS} rows at most")));
+                if rows.len() == MAX_ROWS {
+                    return Err(A::Error::custom(format!("a request has {MAX_ROWS} rows at most")));
                 }
                 rows.push(row);
             }
@@ -237,9 +237,9 @@ impl Asked {
                 written: self.written,
             }),
             (None, Some(writes), None) => Ok(Work::Write(writes)),
-            (None, None, Some(words)) if words.get().len() > MOST_WORDS => Err(Error::TooLarge {
+            (None, None, Some(words)) if words.get().len() > MAX_WORDS => Err(Error::TooLarge {
                 what: "the search".to_owned(),
-                limit: MOST_WORDS as u64,
+                limit: MAX_WORDS as u64,
             }),
             (None, None, Some(words)) => {
                 let words = serde_json::from_str(words.get());

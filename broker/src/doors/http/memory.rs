@@ -24,7 +24,7 @@ const SMALL: usize = 64 << 10;
 /// Of others so many are counted at least.
 const STEP: usize = 256 << 10;
 /// Of a body that is too large, so much is read before that is said, and for so long.
-const MOST_PASSED_OVER: usize = 64 << 20;
+const MAX_PASSED_OVER: usize = 64 << 20;
 const PASSED_OVER_WITHIN: Duration = Duration::from_secs(5);
 /// An answer is handed over in pieces of so many bytes, so that what the client has not read stays counted.
 const PIECE: usize = 64 << 10;
@@ -154,7 +154,7 @@ async fn pass_over<B: Sent>(body: &mut B) {
     let mut passed = 0;
     let all = async {
         while let Some(Ok(frame)) = next(body).await
-            && passed < MOST_PASSED_OVER
+            && passed < MAX_PASSED_OVER
         {
             passed += frame.data_ref().map_or(0, Bytes::len);
         }

@@ -261,7 +261,7 @@ impl Inner {
             (Path::Tables, &Method::POST) => {
                 reading::check_newest(request.uri().query())?;
                 let id = once::id(request.headers(), &self.node)?;
-                let (body, held) = client.body(request, transaction::MOST_BYTES).await?;
+                let (body, held) = client.body(request, transaction::MAX_BYTES).await?;
                 let id = id.map(|id| id.saying(&body));
                 let asked = parsed(body, transaction::Asked::read).await?;
                 let topics = asked.topics()?.into_iter().map(|name| self.topic(&name, Values::Json));
@@ -297,7 +297,7 @@ impl Inner {
             (Path::Table(name), &Method::POST) => {
                 reading::check_unsaid(request.uri().query())?;
                 let id = once::id(request.headers(), &self.node);
-                let (body, held) = client.body(request, each::MOST_BYTES).await?;
+                let (body, held) = client.body(request, each::MAX_BYTES).await?;
                 let asked = parsed(body, each::Asked::read).await?;
                 let topic = Topic::new(self.tables.clone(), &name, asked.values()?, asked.indexes()?);
                 let given = asked.given();

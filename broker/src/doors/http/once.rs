@@ -25,7 +25,7 @@ const AGE: &str = "Weir-Age-Ms";
 /// In answers: ids count here.
 const COUNTS: HeaderName = HeaderName::from_static("weir-repeats");
 /// The most bytes of an id.
-const MOST_BYTES: usize = 255;
+const MAX_BYTES: usize = 255;
 /// So often rows that are written each for itself are begun with again, behind another try that is under way.
 const ROUNDS: usize = 4;
 
@@ -85,9 +85,9 @@ fn read(headers: &HeaderMap) -> Result<Option<Once>> {
         Some([b'"', quoted @ .., b'"']) => quoted,
         Some(name) => name,
     };
-    if name.is_empty() || name.len() > MOST_BYTES {
+    if name.is_empty() || name.len() > MAX_BYTES {
         return Err(Error::invalid(format!(
-            "an {KEY} has 1 to {MOST_BYTES} bytes, such as a UUID"
+            "an {KEY} has 1 to {MAX_BYTES} bytes, such as a UUID"
         )));
     }
     let age_ms = age_ms.map(|age_ms| u32::try_from(age_ms).unwrap_or(u32::MAX));

@@ -33,7 +33,7 @@ const REPLACEMENT_POLL: Duration = Duration::from_millis(200);
 /// How long a read waits for a node that has its partitions.
 const NO_REPLICA_WAIT: Duration = Duration::from_secs(3);
 /// The most bytes of the answers to the parts of a request.
-const MOST_ANSWERED: usize = 64 << 20;
+const MAX_ANSWERED: usize = 64 << 20;
 
 /// What a request needs.
 #[derive(Debug, PartialEq, Eq)]
@@ -68,7 +68,7 @@ impl Whole {
         tables: &Tables,
     ) -> Result<(Self, Option<Held>), Refusal> {
         let most = match (path, request.method()) {
-            (_, &Method::POST) => each::MOST_BYTES.max(transaction::MOST_BYTES),
+            (_, &Method::POST) => each::MAX_BYTES.max(transaction::MAX_BYTES),
             (Path::Row(topic, _), &Method::PUT | &Method::PATCH) => tables.most_bytes(topic),
             _ => 0,
         };
@@ -209,7 +209,7 @@ impl Inner {
             async move {
                 let answered = self.find_who_answers(&part, &route, client).await;
                 let answered = answered.unwrap_or_else(Refusal::into_response);
-                let text = axum::body::to_bytes(answered.into_body(), MOST_ANSWERED).await;
+                let text = axum::body::to_bytes(answered.into_body(), MAX_ANSWERED).await;
                 (rows, text.unwrap_or_default())
             }
         });
@@ -251,7 +251,7 @@ impl Inner {
                 return Ok(answered);
             }
             let broken = |error: String| Error::Unavailable(format!("a node's answer broke off: {error}: try again"));
-            let text = axum::body::to_bytes(answered.into_body(), MOST_ANSWERED).await;
+            let text = axum::body::to_bytes(answered.into_body(), MAX_ANSWERED).await;
             let page = serde_json::from_slice::<Page>(&text.map_err(|error| broken(error.to_string()))?);
             let page = page.map_err(|error| broken(error.to_string()))?;
             rows.into_iter()

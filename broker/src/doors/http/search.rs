@@ -24,9 +24,9 @@ use super::write::Key;
 /// Rows of a page where nothing is said.
 const ROWS: usize = 1_000;
 /// The most rows of a page.
-const MOST_ROWS: usize = 10_000;
+const MAX_ROWS: usize = 10_000;
 /// The most searches that wait for a place.
-const MOST_WAITING: usize = 256;
+const MAX_WAITING: usize = 256;
 /// Bytes of a page, unless one row has more.
 const PAGE_BYTES: usize = 4 << 20;
 
@@ -117,7 +117,7 @@ impl Asked {
                 "key" => find.in_key = value.parse()?,
                 "after" => find.after = Some(value.parse()?),
                 "limit" => {
-                    let wrong = || Error::invalid(format!("'limit' is a number from 1 to {MOST_ROWS}, not '{value}'"));
+                    let wrong = || Error::invalid(format!("'limit' is a number from 1 to {MAX_ROWS}, not '{value}'"));
                     limit = Some(
                         value
                             .parse::<usize>()
@@ -172,8 +172,8 @@ impl Asked {
         // Of all rows of a table that takes as long as any search without an index.
         find.scan |= is_computed && keyed.condition == Condition::All && !is_sorted;
         let is_whole = is_whole || is_computed;
-        if !is_whole && limit.is_some_and(|limit| limit > MOST_ROWS) {
-            return Err(Error::invalid(format!("'limit' is a number from 1 to {MOST_ROWS}")));
+        if !is_whole && limit.is_some_and(|limit| limit > MAX_ROWS) {
+            return Err(Error::invalid(format!("'limit' is a number from 1 to {MAX_ROWS}")));
         }
         let find = Find {
             prefix: if find.prefix.is_empty() {
@@ -259,7 +259,7 @@ impl Places {
     /// Waits for a place; where many wait already it is no use.
     pub(super) async fn take(&self, asked: &Asked) -> Result<OwnedSemaphorePermit> {
         let waiting = Waiting(self);
-        if self.waiting.fetch_add(1, Relaxed) >= MOST_WAITING {
+        if self.waiting.fetch_add(1, Relaxed) >= MAX_WAITING {
             return Err(Error::Unavailable("too many searches wait already".to_owned()));
         }
         let places = if asked.find.scan { &self.long } else { &self.quick };

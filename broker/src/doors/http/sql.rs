@@ -10,7 +10,7 @@ use super::{Answer, Inner, in_time};
 use crate::entrance::Visitor;
 
 /// More than the engine takes, which says so in its own words.
-const MOST_BYTES: usize = 1 << 20;
+const MAX_BYTES: usize = 1 << 20;
 
 impl Inner {
     /// The query ends when the client goes, for then this is dropped.
@@ -19,7 +19,7 @@ impl Inner {
             return Err(Refusal::method("POST"));
         }
         super::reading::check_newest(request.uri().query())?;
-        let (body, _held) = client.body(request, MOST_BYTES).await?;
+        let (body, _held) = client.body(request, MAX_BYTES).await?;
         let query = str::from_utf8(&body).map_err(|_| Error::invalid("the query is no text in UTF-8"))?;
         let room = in_time(async { Ok(client.room().await) }).await?;
         match self.sql.json(visitor, query.trim_start_matches('\u{feff}')).await {

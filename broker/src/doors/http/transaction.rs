@@ -22,7 +22,7 @@ use super::write::{self, Key};
 use crate::doors::rights::{Need, TO_CHANGE, TO_PUT};
 
 /// The most bytes of a request. What is written in it can have 16 MiB.
-pub(super) const MOST_BYTES: usize = 24 << 20;
+pub(super) const MAX_BYTES: usize = 24 << 20;
 
 /// What is to happen together.
 #[derive(Deserialize)]
@@ -245,10 +245,10 @@ async fn plan(
             }
         }
         bytes += write.value.as_ref().map_or(0, Bytes::len);
-        if bytes > tables::MOST_BYTES_TOGETHER {
+        if bytes > tables::MAX_BYTES_TOGETHER {
             return Err(Refusal::from(Error::TooLarge {
                 what: "the transaction".to_owned(),
-                limit: tables::MOST_BYTES_TOGETHER as u64,
+                limit: tables::MAX_BYTES_TOGETHER as u64,
             }));
         }
         commit.writes.push(write);

@@ -18,7 +18,7 @@ use crate::doors::rights::{Denied, Need, TO_CHANGE, TO_PUT};
 use crate::entrance::{Credential, Guest, Visitor};
 
 /// So many commands are looked at before they are done.
-const MOST_AHEAD: usize = 1_000;
+const MAX_AHEAD: usize = 1_000;
 const NO_AUTH: &str = "NOAUTH Authentication required.";
 const WRONG: &str = "WRONGPASS invalid username-password pair or user is disabled.";
 /// Whom clients name that were given only a password.
@@ -166,7 +166,7 @@ impl Gate {
             Ok(command) => command.name != "auth" && grant(needs(command, words), false).is_ok(),
             Err(_) => false,
         };
-        let behind = first + 1..commands.len().min(first + MOST_AHEAD);
+        let behind = first + 1..commands.len().min(first + MAX_AHEAD);
         Ok(1 + behind.take_while(|place| goes_along(commands.get(*place))).count())
     }
 }

@@ -11,13 +11,17 @@ use std::ops::Range;
 use bytes::{Bytes, BytesMut};
 
 /// The most bytes of one command. What it writes can have 16 MiB.
-pub const MOST_BYTES: usize = 24 << 20;
+pub const MAX_BYTES: usize = 24 << 20;
+// Released name.
+pub use MAX_BYTES as MOST_BYTES;
 /// The most words of one command.
-pub const MOST_WORDS: usize = 1 << 20;
+pub const MAX_WORDS: usize = 1 << 20;
+// Released name.
+pub use MAX_WORDS as MOST_WORDS;
 /// Bytes of a line that is typed.
 const LONGEST_LINE: usize = 64 << 10;
 /// Digits of a length, with its sign and its end.
-const MOST_DIGITS: usize = 20;
+const MAX_DIGITS: usize = 20;
 
 /// What is no command. The connection ends, for nobody knows where the next one begins.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -38,7 +42,7 @@ pub enum Malformed {
     #[error("Protocol error: invalid bulk length")]
     Length,
     /// The command is too long.
-    #[error("Protocol error: a command has {MOST_BYTES} bytes at most")]
+    #[error("Protocol error: a command has {MAX_BYTES} bytes at most")]
     TooLong,
     /// It is too long for somebody who has not logged in.
     #[error("Protocol error: before AUTH a command has 64 KiB at most")]
@@ -132,7 +136,7 @@ impl Parser {
                 };
                 self.at = at;
                 match usize::try_from(count) {
-                    Ok(count) if count > MOST_WORDS => return Err(Malformed::Words),
+                    Ok(count) if count > MAX_WORDS => return Err(Malformed::Words),
                     // An array without words asks nothing.
                     Ok(0) | Err(_) => self.whole = at,
                     Ok(count) => self.missing = count,
@@ -146,7 +150,7 @@ impl Parser {
                         return Ok(());
                     };
                     let len = usize::try_from(len).map_err(|_| Malformed::Length)?;
-                    if at - self.whole + len > MOST_BYTES {
+                    if at - self.whole + len > MAX_BYTES {
                         return Err(Malformed::TooLong);
                     }
                     self.at = at;
@@ -242,9 +246,9 @@ fn length(buffer: &[u8], at: usize, sign: u8, wrong: Malformed) -> Result<Option
     if *first != sign {
         return Err(Malformed::NoBulk(*first));
     }
-    let rest = &rest[..rest.len().min(MOST_DIGITS + 2)];
+    let rest = &rest[..rest.len().min(MAX_DIGITS + 2)];
     let Some(end) = rest.iter().position(|byte| *byte == b'\r') else {
-        return if rest.len() > MOST_DIGITS { Err(wrong) } else { Ok(None) };
+        return if rest.len() > MAX_DIGITS { Err(wrong) } else { Ok(None) };
     };
     let number = super::number::whole(&rest[..end]).ok_or_else(|| wrong.clone())?;
     match rest.get(end + 1) {

@@ -16,7 +16,7 @@ use super::commands::{Command, Does};
 use super::number;
 use super::others::{AT, Answered, ELSEWHERE, OFFSET, elements};
 use super::parse::Commands;
-use super::reply::{MOST_BYTES, Replies};
+use super::reply::{MAX_BYTES, Replies};
 use super::rows::{Halt, told};
 use super::run::{Asked, Runner, TIME_ALLOWED};
 use super::session::Queue;
@@ -199,7 +199,7 @@ impl Runner {
         out.array(answers.len());
         for ((command, words), answer) in queue.commands.iter().zip(answers) {
             match command.does {
-                Does::Talk(_) if out.len() - begin > MOST_BYTES => out.error("ERR the answers have more than 32 MiB"),
+                Does::Talk(_) if out.len() - begin > MAX_BYTES => out.error("ERR the answers have more than 32 MiB"),
                 Does::Talk(does) if has_lua(command) => {
                     if let Err(Halt::Error(error)) = Box::pin(self.talk_aside(does, words, out)).await {
                         out.error(&error);

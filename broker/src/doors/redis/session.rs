@@ -9,8 +9,8 @@ use super::talk::Client;
 use super::watched::Watched;
 
 /// Commands that a transaction has at most, and their bytes.
-const MOST_QUEUED: usize = 10_000;
-const MOST_QUEUED_BYTES: usize = tables::MOST_BYTES_TOGETHER;
+const MAX_QUEUED: usize = 10_000;
+const MAX_QUEUED_BYTES: usize = tables::MAX_BYTES_TOGETHER;
 /// What a word takes beside its bytes.
 const FRAME: usize = 64;
 
@@ -42,7 +42,7 @@ impl Queue {
     /// Adds one, copied: the buffer that it came in is needed for others.
     pub(super) fn push(&mut self, command: &'static Command, words: &[Bytes]) -> Result<(), &'static str> {
         let bytes: usize = words.iter().map(|word| word.len() + FRAME).sum();
-        if self.commands.len() == MOST_QUEUED || self.bytes + bytes > MOST_QUEUED_BYTES {
+        if self.commands.len() == MAX_QUEUED || self.bytes + bytes > MAX_QUEUED_BYTES {
             return Err("ERR a transaction has 10000 commands and 16 MiB at most");
         }
         self.bytes += bytes;

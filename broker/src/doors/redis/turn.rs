@@ -12,7 +12,7 @@ use tables::{Topic, Turn, TurnPause, breathe};
 use super::aside::has_lua;
 use super::commands::{Command, Does};
 use super::parse::Commands;
-use super::reply::{MOST_BYTES, Replies};
+use super::reply::{MAX_BYTES, Replies};
 use super::rows::{Halt, Rows, told};
 use super::run::{Asked, CONTENDED, MUCH, Part, Runner, TIME_ALLOWED, TOO_MUCH, in_doubt, in_time};
 use super::session::Queue;
@@ -304,7 +304,7 @@ fn exec(
     out.array(queue.commands.len());
     for (command, words) in &queue.commands {
         one(rows, command, words, talker, out)?;
-        if out.len() - begin > MOST_BYTES {
+        if out.len() - begin > MAX_BYTES {
             rows.turn.unwrite(mark);
             rows.effects = Effects::default();
             out.truncate(begin);

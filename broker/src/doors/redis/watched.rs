@@ -16,7 +16,7 @@ use super::run::{Runner, TIME_ALLOWED, in_time};
 use super::turn::{head_of, read_in};
 
 /// Bytes of all keys that a client watches.
-const MOST_WATCHED_BYTES: usize = 64 << 10;
+const MAX_WATCHED_BYTES: usize = 64 << 10;
 /// What a key takes beside its bytes.
 const FRAME: usize = 64;
 
@@ -73,7 +73,7 @@ impl Watched {
 
     pub(super) fn push(&mut self, topic: &Topic, key: &[u8], state: State) -> Result<(), &'static str> {
         self.bytes += key.len() + FRAME;
-        if self.bytes > MOST_WATCHED_BYTES {
+        if self.bytes > MAX_WATCHED_BYTES {
             self.is_incomplete = true;
             return Err("ERR too many keys are watched: 64 KiB of them at most");
         }

@@ -9,11 +9,11 @@ use redis_commands::scan::{LARGEST_PAGE, Scan};
 use tables::{Keys, Topic, Values};
 
 use super::commands::Whole;
-use super::reply::{MOST_BYTES, Replies};
+use super::reply::{MAX_BYTES, Replies};
 use super::rows::{Halt, told};
 
 /// The largest table whose keys `KEYS` gives.
-const MOST_KEYS: u64 = 100_000;
+const MAX_KEYS: u64 = 100_000;
 
 pub(super) async fn run(what: Whole, words: &[Bytes], topic: &Topic, out: &mut Replies) -> Result<(), Halt> {
     let topic = topic.clone().as_of_now().await;
@@ -88,7 +88,7 @@ async fn scan(topic: &Topic, asked: Scan) -> Result<Keys> {
 
 async fn all(topic: &Topic, pattern: &Bytes) -> Result<Vec<Bytes>> {
     let too_many = |what: &str| Err(Error::invalid(format!("{what}: go through them with SCAN")));
-    if topic.len().await? > MOST_KEYS && size(topic).await? > MOST_KEYS {
+    if topic.len().await? > MAX_KEYS && size(topic).await? > MAX_KEYS {
         return too_many("KEYS is for tables of up to 100000 keys, and there are more");
     }
     let (mut found, mut bytes, mut cursor) = (Vec::new(), 0, 0);
@@ -101,7 +101,7 @@ async fn all(topic: &Topic, pattern: &Bytes) -> Result<Vec<Bytes>> {
         };
         let page = scan(topic, asked).await?;
         bytes += page.keys.iter().map(|key| key.len() + 16).sum::<usize>();
-        if bytes > MOST_BYTES {
+        if bytes > MAX_BYTES {
             return too_many("the keys have more than 32 MiB");
         }
         found.extend(page.keys);

@@ -19,7 +19,7 @@ use super::source::unavailable;
 use crate::inside::Inside;
 
 /// Of a page: some megabytes, and one row more.
-const MOST_BYTES: usize = 256 << 20;
+const MAX_BYTES: usize = 256 << 20;
 
 /// A table at another node.
 struct Remote {
@@ -53,7 +53,7 @@ pub(super) async fn rows(inside: &Inside, node: i32, name: &str, values: Values,
     if let Some(key) = &find.key {
         let asked = json!({"get": [{"base64": BASE64_STANDARD.encode(key)}]});
         let body = remote.ask(&asked).await?;
-        let text = to_bytes(body, MOST_BYTES).await.map_err(unavailable)?;
+        let text = to_bytes(body, MAX_BYTES).await.map_err(unavailable)?;
         return Ok(stream::iter([Ok(page(&text, values)?.0)]).boxed());
     }
     let (condition, arguments) = find.condition.with_arguments();
@@ -89,7 +89,7 @@ type Paging = (Remote, Option<Value>);
 async fn next_page((mut remote, asked): Paging) -> Result<Option<(Vec<Record>, Paging)>> {
     let Some(mut asked) = asked else { return Ok(None) };
     let body = remote.ask(&json!({ "find": asked })).await?;
-    let (rows, next) = page(&to_bytes(body, MOST_BYTES).await.map_err(unavailable)?, remote.values)?;
+    let (rows, next) = page(&to_bytes(body, MAX_BYTES).await.map_err(unavailable)?, remote.values)?;
     let left = asked["limit"]
         .as_u64()
         .map(|limit| limit.saturating_sub(rows.len() as u64));

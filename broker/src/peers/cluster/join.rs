@@ -27,7 +27,7 @@ const LEADERS_HEARD_WITHIN: Duration = Duration::from_secs(3);
 /// Between two looks at that.
 const LEADERS_LOOK: Duration = Duration::from_millis(10);
 /// So many different reasons are said why other nodes are not met.
-const MOST_REFUSALS: usize = 32;
+const MAX_REFUSALS: usize = 32;
 
 impl Cluster {
     /// Sees to it that the data directory belongs to the cluster: one that does is opened as it is, an empty one joins the others,
@@ -100,7 +100,7 @@ impl Cluster {
                 .refusal
                 .lock()
                 .take()
-                .filter(|_| refusals.len() < MOST_REFUSALS)
+                .filter(|_| refusals.len() < MAX_REFUSALS)
                 && refusals.insert(error.clone())
             {
                 tracing::warn!(error, "cannot connect to another node");

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 /// The allocator keeps memory for smaller frames by itself.
 const LEAST: usize = 64 << 10;
 /// Room that a frame gets before it has come: beyond, it grows with what arrives, and is not kept.
-const MOST: usize = 2 << 20;
+const MAX: usize = 2 << 20;
 /// So many buffers are kept,
 const KEPT: usize = 16;
 /// until no large frame has come for so long.
@@ -31,11 +31,11 @@ struct Lent(Vec<u8>, Buffers);
 impl Spares {
     /// An empty buffer for a frame of this length, at most twice as large.
     pub(super) fn take(&mut self, len: usize) -> Vec<u8> {
-        if !(LEAST..=MOST).contains(&len) {
+        if !(LEAST..=MAX).contains(&len) {
             if self.wanted.is_some_and(|wanted| wanted.elapsed() > IDLE) {
                 *self = Spares::default();
             }
-            return Vec::with_capacity(len.min(MOST));
+            return Vec::with_capacity(len.min(MAX));
         }
         self.wanted = Some(Instant::now());
         let (mut buffers, room) = (self.buffers.lock(), len.next_power_of_two());
@@ -47,7 +47,7 @@ impl Spares {
 
     /// The bytes of a buffer that was taken.
     pub(super) fn lend(&self, buffer: Vec<u8>) -> Bytes {
-        match (LEAST..=MOST).contains(&buffer.len()) {
+        match (LEAST..=MAX).contains(&buffer.len()) {
             true => Bytes::from_owner(Lent(buffer, self.buffers.clone())),
             false => buffer.into(),
         }

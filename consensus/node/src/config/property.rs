@@ -160,7 +160,7 @@ reasons! {
 }
 
 /// What a value must satisfy beside its type. In the table:
-/// `LEAST..MOST` with either end open, `N|LEAST..MOST`, `one-of A B`, `one-of-any-case A B`, `any-of A B` (each element
+/// `LEAST..MAX` with either end open, `N|LEAST..MAX`, `one-of A B`, `one-of-any-case A B`, `any-of A B` (each element
 /// of a list), `any-of! A B` (and not empty), `non-empty`, and names for the rest.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Check {

@@ -19,7 +19,7 @@ pub(crate) const DELETE_SUFFIX: &str = "-delete";
 /// Suffix of a directory that was found and belongs to no topic, as in Kafka. It is for the operator to remove.
 pub(crate) const STRAY_SUFFIX: &str = "-stray";
 /// So many directories of one name are kept.
-const MOST_OF_A_NAME: u32 = 1_000;
+const MAX_OF_A_NAME: u32 = 1_000;
 /// What ext4 has in its root.
 const LOST_AND_FOUND: &str = "lost+found";
 /// The number of the tagged field.
@@ -70,7 +70,7 @@ fn stray_name(disk: &dyn Disk, dir: &Path, topic_id: Uuid) -> PathBuf {
         disk.list(aside)
             .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
     };
-    let numbered = (2..MOST_OF_A_NAME).map(|number| name(&format!(".{number}{STRAY_SUFFIX}")));
+    let numbered = (2..MAX_OF_A_NAME).map(|number| name(&format!(".{number}{STRAY_SUFFIX}")));
     let mut names = std::iter::once(name(STRAY_SUFFIX)).chain(numbered);
     names.find(is_free).unwrap_or_else(|| name(STRAY_SUFFIX))
 }

@@ -13,7 +13,7 @@ use super::Partition;
 /// Who has waited for so many ticks has another round begun: the last one may be lost.
 const PATIENT_TICKS: u32 = 1;
 /// After so many he is told that nobody leads.
-const MOST_TICKS: u32 = 200;
+const MAX_TICKS: u32 = 200;
 
 /// Those who wait. Dropped, they learn that nothing comes of it for now.
 #[derive(Debug, Default)]
@@ -69,7 +69,7 @@ impl Queue {
     fn tick(&mut self) -> Option<u64> {
         self.waiting.iter_mut().for_each(|reader| reader.ticks += 1);
         self.waiting
-            .retain(|reader| reader.ticks < MOST_TICKS && !reader.tell.is_closed());
+            .retain(|reader| reader.ticks < MAX_TICKS && !reader.tell.is_closed());
         let is_lost = self.waiting.iter().any(|reader| reader.ticks > PATIENT_TICKS);
         is_lost.then(|| self.begin())
     }
@@ -207,7 +207,7 @@ mod tests {
         assert_eq!(queue.next(), None, "the second is still under way");
         queue.end(2, None);
         assert_eq!(queue.next(), Some(3));
-        (0..MOST_TICKS).for_each(|_| _ = queue.tick());
+        (0..MAX_TICKS).for_each(|_| _ = queue.tick());
         assert_eq!(told.try_recv(), Err(oneshot::error::TryRecvError::Closed));
     }
 }

@@ -15,7 +15,7 @@ use crate::value::{Cell, Fit, Loss, json_text, loss, text_of, to_cell};
 use crate::{Error, Result};
 
 /// So many things are told of one write.
-const MOST_NOTES: usize = 20;
+const MAX_NOTES: usize = 20;
 
 pub(super) struct Plan {
     pub(super) table: Table,
@@ -198,7 +198,7 @@ impl Plan {
     fn of_fields(&self, fields: &[Field<'_>], key: &[Cell], notes: &mut BTreeSet<String>) -> Result<Cells, String> {
         let (mut cells, mut rest) = (vec![None; self.fed.len()], Vec::new());
         let mut note = |name: &str, what: &str| {
-            if notes.len() < MOST_NOTES {
+            if notes.len() < MAX_NOTES {
                 notes.insert(format!("the field {} {what}", quoted(name)));
             }
         };

@@ -16,9 +16,9 @@ use crate::kind::Kind;
 use crate::value::{Cell, json_text};
 
 /// Rows are sent when they have so many bytes, are so many, or have so many values: SQLite takes 32,766 parameters.
-const MOST_BYTES: usize = 1 << 20;
-const MOST_ROWS: usize = 1000;
-const MOST_CELLS: usize = 30_000;
+const MAX_BYTES: usize = 1 << 20;
+const MAX_ROWS: usize = 1000;
+const MAX_CELLS: usize = 30_000;
 /// What MySQL says where a row has met one with another key; see [`upsert`].
 pub(super) const MET_ANOTHER: &str = "out of range in 'exp(";
 
@@ -87,8 +87,8 @@ impl<'b> Batches<'b> {
         self.bytes += cells.iter().map(Cell::size).sum::<usize>();
         self.rows += 1;
         self.waiting.entry(columns).or_default().extend(cells);
-        let most_rows = MOST_ROWS.min(MOST_CELLS / self.plan.fed.len());
-        match self.bytes >= MOST_BYTES || self.rows >= most_rows {
+        let most_rows = MAX_ROWS.min(MAX_CELLS / self.plan.fed.len());
+        match self.bytes >= MAX_BYTES || self.rows >= most_rows {
             true => self.flush(),
             false => Ok(()),
         }

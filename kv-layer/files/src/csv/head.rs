@@ -16,7 +16,7 @@ use crate::{At, Error, Reading, Result};
 
 const SEPARATORS: [u8; 4] = *b",;\t|";
 /// The names are looked for in so many rows.
-const MOST_ROWS: usize = 20;
+const MAX_ROWS: usize = 20;
 /// The names of the columns stand within so many bytes.
 const HEAD_BYTES: u64 = 512 << 10;
 
@@ -78,7 +78,7 @@ impl Head {
             let mut splitter = Rows::new(separator, SOURCE).with_unchecked_lines(u64::MAX);
             let _ = splitter.push(&[beginning, b"\n"].concat(), &mut rows);
             rows.retain(|(line, cells)| !(is_blank(cells) || said.is_some() && *line == 1));
-            let rows = rows.into_iter().take(MOST_ROWS).enumerate();
+            let rows = rows.into_iter().take(MAX_ROWS).enumerate();
             heads.extend(rows.map(|(above, (line, cells))| Head::of(separator, line, cells, above > 0)));
         }
         let found = heads.iter().enumerate();

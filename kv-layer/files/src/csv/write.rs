@@ -158,7 +158,7 @@ impl Sheet {
     fn add<'a>(&mut self, name: Text<'a>) -> Named<'a> {
         let comes_back = |name: &str| !columns::is_own(name) && name.trim_ascii() == name && !name.ends_with(AS_TEXT);
         match name.to_str() {
-            Some(name) if self.columns.len() < columns::MOST && columns::is_usable(&name) && comes_back(&name) => {
+            Some(name) if self.columns.len() < columns::MAX && columns::is_usable(&name) && comes_back(&name) => {
                 self.columns.push(Column::default());
                 Named::Known(self.names.add(&name))
             }

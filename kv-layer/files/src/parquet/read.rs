@@ -18,7 +18,7 @@ use crate::pieces::RecordLimit;
 use crate::{At, Error, Origin, Result};
 
 /// The most columns and groups of a schema, and so the most that lie within each other.
-const MOST_ELEMENTS: u64 = 20_000;
+const MAX_ELEMENTS: u64 = 20_000;
 /// The stack for reading any file, and for each element of a schema: the library descends into it by recursion.
 const STACK_BYTES: usize = 8 << 20;
 const ELEMENT_STACK_BYTES: usize = 13 << 10;
@@ -32,8 +32,8 @@ impl Reader {
             None => Err(Error::File(
                 "it does not end as a Parquet file does: it was cut off, or is none. Write or copy it anew".to_owned(),
             )),
-            Some(count) if count > MOST_ELEMENTS => Err(Error::File(format!(
-                "it has more than {MOST_ELEMENTS} columns: write it anew with those that you need"
+            Some(count) if count > MAX_ELEMENTS => Err(Error::File(format!(
+                "it has more than {MAX_ELEMENTS} columns: write it anew with those that you need"
             ))),
             Some(_) => {
                 seal::check(&file)?;
@@ -117,7 +117,7 @@ impl Reader {
 
 /// The stack that a thread needs to read a file of any format.
 pub(crate) fn stack_bytes(file: &File) -> usize {
-    STACK_BYTES + elements(file).unwrap_or(0).min(MOST_ELEMENTS) as usize * ELEMENT_STACK_BYTES
+    STACK_BYTES + elements(file).unwrap_or(0).min(MAX_ELEMENTS) as usize * ELEMENT_STACK_BYTES
 }
 
 /// How many elements the schema of a file has. Its footer begins with a version and their list, in Thrift's compact form.

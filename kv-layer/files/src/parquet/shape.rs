@@ -6,7 +6,7 @@ use crate::json::{self, Named, Names, Number, Scanner, Text};
 /// Objects and lists that lie deeper stay JSON.
 const DEEPEST: usize = 8;
 /// An inner object with more names is a map of data, and stays JSON.
-const MOST_NAMES: usize = 200;
+const MAX_NAMES: usize = 200;
 
 /// What the values at one place of the rows have been.
 #[derive(Debug, Default)]
@@ -119,9 +119,9 @@ impl Fields {
         let name = name.to_str().filter(|name| columns::is_usable(name))?;
         let has_room = match is_row {
             true => !columns::is_own(&name),
-            false => self.fields.len() < MOST_NAMES,
+            false => self.fields.len() < MAX_NAMES,
         };
-        (has_room && met.fields < columns::MOST).then(|| {
+        (has_room && met.fields < columns::MAX).then(|| {
             met.fields += 1;
             self.fields.push(Field::default());
             self.names.add(&name)

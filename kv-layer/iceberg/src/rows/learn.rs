@@ -10,12 +10,12 @@ use super::schema::{Kind, Schema, Struct};
 use crate::{Error, Result};
 
 /// Columns are added while a table has fewer, and a struct within it.
-const MOST_COLUMNS: usize = 1000;
-const MOST_NESTED: usize = 200;
+const MAX_COLUMNS: usize = 1000;
+const MAX_NESTED: usize = 200;
 /// So many structs and lists lie within each other.
-pub(super) const MOST_DEPTH: usize = 7;
+pub(super) const MAX_DEPTH: usize = 7;
 /// The longest name of a field that gets a column.
-const MOST_NAME_BYTES: usize = 128;
+const MAX_NAME_BYTES: usize = 128;
 /// What readers call the columns that they add.
 const RESERVED: [&str; 10] = [
     "_file",
@@ -108,7 +108,7 @@ impl Learner {
             if let Some((place, kind)) = wider {
                 fields.columns[place].kind = kind;
             } else if is_name(name)
-                && (depth == 0 || fields.columns.len() < MOST_NESTED)
+                && (depth == 0 || fields.columns.len() < MAX_NESTED)
                 && let Some(kind) = self.kind_of(value, depth)
             {
                 add(fields, name, self.next_id(), kind);
@@ -131,7 +131,7 @@ impl Learner {
 
     /// The type of a new column for a value. Where there is none, no id is used up.
     fn kind_of(&mut self, value: &str, depth: usize) -> Option<Kind> {
-        if self.leaves >= MOST_COLUMNS || depth > MOST_DEPTH {
+        if self.leaves >= MAX_COLUMNS || depth > MAX_DEPTH {
             return None;
         }
         let mut trial = *self;
@@ -179,7 +179,7 @@ fn widened(kind: &Kind, value: &str) -> Option<Kind> {
 }
 
 fn is_name(field: &str) -> bool {
-    (1..=MOST_NAME_BYTES).contains(&field.len())
+    (1..=MAX_NAME_BYTES).contains(&field.len())
 }
 
 /// A column is called as its field, in letters, digits and `_`: a dot would be taken for a path.

@@ -21,7 +21,7 @@ const HEADER: i32 = 8;
 pub(super) const HEADER_KEY: i32 = 9;
 pub(super) const HEADER_VALUE: i32 = 10;
 /// The ids of a table that is appended to, at most.
-const MOST_IDS: i32 = 100_000;
+const MAX_IDS: i32 = 100_000;
 
 /// How a comment begins. The field's name follows, as JSON.
 const OF_FIELD: &str = "The field ";
@@ -99,7 +99,7 @@ impl Schema {
 
     /// Of the fields of a schema in a table's metadata.
     pub(crate) fn of(fields: &Value, last_id: i32) -> Result<Self> {
-        let root = Struct::of(fields, last_id).filter(|_| last_id <= MOST_IDS);
+        let root = Struct::of(fields, last_id).filter(|_| last_id <= MAX_IDS);
         let refused = |why: &str| Error::Refused(format!("{why}\n  undo that change, or name another place"));
         let root = root.ok_or_else(|| refused("a column of the table is required, or is not as the format says"))?;
         for own in Schema::first().as_array().into_iter().flatten() {

@@ -3,11 +3,11 @@
 use super::Row;
 use super::json::{self, Members};
 use super::leaf::{Leaf, Level};
-use super::learn::MOST_DEPTH;
+use super::learn::MAX_DEPTH;
 use super::schema::{self, Kind, Schema, Struct};
 
 /// The lists of one row take no more cells. Each element takes one in each column within it, however little it has.
-const MOST_ROW_CELLS: usize = 4 << 20;
+const MAX_ROW_CELLS: usize = 4 << 20;
 
 /// The rows that are not written yet.
 pub(super) struct Shredder {
@@ -82,7 +82,7 @@ impl Shredder {
             match fields.taker(name, value) {
                 // Of two with one name the last counts.
                 Some(column) => taken[column] = Some(place),
-                None if json::is_hollow(value, MOST_DEPTH) => {}
+                None if json::is_hollow(value, MAX_DEPTH) => {}
                 None => misfits.push(place),
             }
         }
@@ -132,7 +132,7 @@ impl Shredder {
 
     fn list(&mut self, id: i32, element: &Kind, value: &str, mut level: Level, lists: i16) -> bool {
         let elements = json::elements(value).unwrap_or_default();
-        if self.cells - self.cells_before + elements.len() * element.leaves() > MOST_ROW_CELLS {
+        if self.cells - self.cells_before + elements.len() * element.leaves() > MAX_ROW_CELLS {
             self.blank(id, element, level);
             return false;
         }

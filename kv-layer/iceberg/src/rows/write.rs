@@ -19,7 +19,7 @@ const GROUP_CELLS: usize = 4 << 20;
 /// A column with more bytes of different values does without a dictionary.
 const DICTIONARY_BYTES: usize = 64 << 10;
 /// So many columns have their statistics in a manifest.
-const MOST_STATISTICS: usize = 100;
+const MAX_STATISTICS: usize = 100;
 
 /// A file, and what a manifest says of it.
 #[derive(Debug)]
@@ -58,7 +58,7 @@ pub(crate) fn write(schema: &Schema, rows: &[Row]) -> Result<DataFile> {
     let mut statistics = Vec::new();
     measure(&schema.root, &shredder, &mut statistics);
     statistics.sort_by_key(|it| it.id);
-    statistics.truncate(MOST_STATISTICS);
+    statistics.truncate(MAX_STATISTICS);
     Ok(DataFile {
         bytes: file.into_inner()?.into(),
         records: rows.len() as u64,

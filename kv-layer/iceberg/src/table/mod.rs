@@ -32,9 +32,9 @@ use metadata::{Metadata, Snapshot};
 use names::{Attempt, DATA, HINT, HINT_CHECKSUM, METADATA};
 
 /// The most bytes of a file of metadata that is read.
-const MOST_FILE_BYTES: u64 = 1 << 30;
+const MAX_FILE_BYTES: u64 = 1 << 30;
 /// So often the newest version is looked for, where others go on and on.
-const MOST_LOOKS: usize = 20;
+const MAX_LOOKS: usize = 20;
 
 /// A version of a table.
 #[derive(Debug)]
@@ -68,7 +68,7 @@ impl Table {
             place,
             keep,
         };
-        for _ in 0..MOST_LOOKS {
+        for _ in 0..MAX_LOOKS {
             let Some(version) = table.newest().await? else {
                 return Ok(table);
             };
@@ -88,7 +88,7 @@ impl Table {
                 });
             }
         }
-        Err(Error::Contended(MOST_LOOKS))
+        Err(Error::Contended(MAX_LOOKS))
     }
 
     fn check(&self, found: &Metadata) -> Result<()> {
@@ -208,7 +208,7 @@ impl Table {
     /// Sees to it that the hint names the newest version. A writer that was killed has left it behind, and a slow one can set it back.
     pub(crate) async fn announce(&self) -> Result<()> {
         let mut version = self.version;
-        for _ in 0..MOST_LOOKS {
+        for _ in 0..MAX_LOOKS {
             let hint = Bytes::from(version.to_string());
             if version == 0 || self.get(HINT).await.is_ok_and(|it| it == hint) {
                 break;
@@ -260,10 +260,10 @@ impl Table {
             .store
             .get(&self.path(METADATA, names::last_part(address)))
             .await?;
-        if found.meta.size > MOST_FILE_BYTES {
+        if found.meta.size > MAX_FILE_BYTES {
             return Err(Error::damaged(
                 address,
-                format!("it has more than {MOST_FILE_BYTES} bytes"),
+                format!("it has more than {MAX_FILE_BYTES} bytes"),
             ));
         }
         Ok(found.bytes().await?)

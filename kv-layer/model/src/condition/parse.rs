@@ -17,15 +17,15 @@
 use std::str::FromStr;
 
 use super::{Condition, Scanner, Test, Value};
-use crate::words::{MOST_MATCHES, MOST_SOUGHT_BYTES};
+use crate::words::{MAX_MATCHES, MAX_SOUGHT_BYTES};
 use crate::{Error, Result, Words};
 
 /// So many brackets and `not` may stand one inside the other. This bounds the stack, too.
 const DEEPEST: usize = 100;
 /// The most values that a condition can have.
-const MOST_VALUES: usize = 10_000;
+const MAX_VALUES: usize = 10_000;
 /// The most bytes of text that its arguments can bring, each as often as it is named.
-const MOST_GIVEN_BYTES: usize = 32 << 20;
+const MAX_GIVEN_BYTES: usize = 32 << 20;
 
 const A_VALUE: &str = "a value, such as 18, 'Oslo', true, null or $1,";
 
@@ -277,14 +277,14 @@ impl<'t> Parser<'t> {
         let text = self.text()?;
         self.matches += 1;
         self.sought_bytes += text.len();
-        if self.matches > MOST_MATCHES {
+        if self.matches > MAX_MATCHES {
             return Err(Error::invalid(format!(
-                "the condition has more than {MOST_MATCHES} 'matches'"
+                "the condition has more than {MAX_MATCHES} 'matches'"
             )));
         }
-        if self.sought_bytes > MOST_SOUGHT_BYTES {
+        if self.sought_bytes > MAX_SOUGHT_BYTES {
             return Err(Error::invalid(format!(
-                "the texts behind 'matches' have more than {MOST_SOUGHT_BYTES} bytes together: search for fewer words"
+                "the texts behind 'matches' have more than {MAX_SOUGHT_BYTES} bytes together: search for fewer words"
             )));
         }
         Ok(Words::new(&text))
@@ -303,9 +303,9 @@ impl<'t> Parser<'t> {
     fn given(&mut self, number: usize, value: &serde_json::Value) -> Result<Value> {
         self.count()?;
         self.given_bytes += value.as_str().map_or(0, str::len);
-        if self.given_bytes > MOST_GIVEN_BYTES {
+        if self.given_bytes > MAX_GIVEN_BYTES {
             return Err(Error::invalid(format!(
-                "the arguments have more than {MOST_GIVEN_BYTES} bytes, each counted as often as the condition names it"
+                "the arguments have more than {MAX_GIVEN_BYTES} bytes, each counted as often as the condition names it"
             )));
         }
         Value::try_from(value).map_err(|error| Error::invalid(format!("argument ${number}: {error}")))
@@ -313,9 +313,9 @@ impl<'t> Parser<'t> {
 
     fn count(&mut self) -> Result<()> {
         self.values += 1;
-        if self.values > MOST_VALUES {
+        if self.values > MAX_VALUES {
             return Err(Error::invalid(format!(
-                "the condition has more than {MOST_VALUES} values"
+                "the condition has more than {MAX_VALUES} values"
             )));
         }
         Ok(())

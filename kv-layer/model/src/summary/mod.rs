@@ -18,9 +18,9 @@ use tally::Tally;
 use crate::{Column, Error, Found, KvRow, Picker, Result, Value};
 
 /// The most groups, and so the most distinct values.
-const MOST_GROUPS: usize = 100_000;
+const MAX_GROUPS: usize = 100_000;
 /// The most bytes of what is kept of all groups, or of a sample.
-const MOST_BYTES: usize = 32 << 20;
+const MAX_BYTES: usize = 32 << 20;
 
 /// What is computed of a field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -158,11 +158,11 @@ impl<'s> Groups<'s> {
             tally.add(value);
             self.bytes += tally.text_len();
         }
-        if self.groups.len() > MOST_GROUPS || self.bytes > MOST_BYTES {
+        if self.groups.len() > MAX_GROUPS || self.bytes > MAX_BYTES {
             return Err(Error::invalid(format!(
-                "there are more than {MOST_GROUPS} groups or distinct values, or they take more than {} MiB: narrow the \
+                "there are more than {MAX_GROUPS} groups or distinct values, or they take more than {} MiB: narrow the \
                  condition, or go through the rows with select",
-                MOST_BYTES >> 20
+                MAX_BYTES >> 20
             )));
         }
         Ok(())

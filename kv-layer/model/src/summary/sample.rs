@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use twox_hash::XxHash3_128;
 
-use super::MOST_BYTES;
+use super::MAX_BYTES;
 use crate::{Error, KvRow, Result};
 
 /// The most rows of a sample.
-const MOST_ROWS: usize = 10_000;
+const MAX_ROWS: usize = 10_000;
 
 /// A sample in the making. Each row is as likely to be in it as any other.
 #[derive(Debug)]
@@ -23,8 +23,8 @@ pub struct Sample {
 impl Sample {
     /// One of so many rows. Another seed gives other ones.
     pub fn new(wanted: usize, seed: u64) -> Result<Self> {
-        if wanted > MOST_ROWS {
-            return Err(Error::invalid(format!("a sample has {MOST_ROWS} rows at most")));
+        if wanted > MAX_ROWS {
+            return Err(Error::invalid(format!("a sample has {MAX_ROWS} rows at most")));
         }
         Ok(Sample {
             wanted,
@@ -56,10 +56,10 @@ impl Sample {
         let replaced = self.rows.insert((lot, row.key.clone()), row);
         let beaten = (self.rows.len() > self.wanted).then(|| self.rows.pop_last()).flatten();
         self.bytes -= replaced.or(beaten.map(|(_, row)| row)).as_ref().map_or(0, size);
-        match self.bytes > MOST_BYTES {
+        match self.bytes > MAX_BYTES {
             true => Err(Error::invalid(format!(
                 "the sample takes more than {} MiB: ask for fewer rows",
-                MOST_BYTES >> 20
+                MAX_BYTES >> 20
             ))),
             false => Ok(()),
         }

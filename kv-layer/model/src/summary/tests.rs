@@ -63,8 +63,8 @@ fn what_has_no_answer_is_refused() {
             .map(|g| format!(r#"{{"g":"{g:width$}"}}"#))
             .collect::<Vec<_>>()
     };
-    assert!(refused("g", numbered(MOST_GROUPS + 1, 1)).contains("100000 groups"));
-    assert!(refused("g", numbered(MOST_BYTES / 60_000 + 1, 60_000)).contains("32 MiB"));
+    assert!(refused("g", numbered(MAX_GROUPS + 1, 1)).contains("100000 groups"));
+    assert!(refused("g", numbered(MAX_BYTES / 60_000 + 1, 60_000)).contains("32 MiB"));
 }
 
 #[test]

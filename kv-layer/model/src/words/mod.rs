@@ -13,9 +13,9 @@ pub use relevance::{Census, Counts, Relevance, Sought, Weights};
 pub use split::{WORDS_VERSION, each_word};
 
 /// The most `matches` in the text of a condition: each reads a row's field anew.
-pub(crate) const MOST_MATCHES: usize = 32;
+pub(crate) const MAX_MATCHES: usize = 32;
 /// The most bytes of their texts together: as words a text takes many times its size, and one argument can stand behind each.
-pub(crate) const MOST_SOUGHT_BYTES: usize = 256 << 10;
+pub(crate) const MAX_SOUGHT_BYTES: usize = 256 << 10;
 
 /// What somebody searches for. Any text will do: nothing in it means anything but its words.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 //! Invariant: a score is a whole number that depends on the row and the [`Weights`] alone. A cursor carries these. So a row has
 //! the same place on every page and at every node, whatever is written meanwhile, and whether an index or its text is asked.
 
-use super::{MOST_MATCHES, each_word};
+use super::{MAX_MATCHES, each_word};
 use crate::{Condition, Cursor, Error, FieldPath, Found, Picker, Result, Test};
 
 /// So many words of a `matches` count for the order, and are looked up in an index.
@@ -73,7 +73,7 @@ impl Sought {
 
     fn collect(condition: &Condition, all: &mut Vec<Self>) {
         match condition {
-            _ if all.len() == MOST_MATCHES => {}
+            _ if all.len() == MAX_MATCHES => {}
             Condition::And(parts) | Condition::Or(parts) => parts.iter().for_each(|part| Self::collect(part, all)),
             single => {
                 let new = Self::of(single).filter(|sought| !all.contains(sought));

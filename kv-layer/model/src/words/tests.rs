@@ -50,13 +50,13 @@ fn a_row_matches_that_has_all_words() {
     assert!(holds("\"rust\" -tea* (", row("rust tea")) && holds("京都", row("東京都")));
     assert!(!holds("rust tea", row("rust rust teas")) && !holds("7", row(7)) && !holds("都京", row("東京都")));
     assert!(!holds("", row("tea")) && !holds("?!", row("?!")));
-    let many = vec!["a matches 'x'"; MOST_MATCHES + 1].join(" or ");
+    let many = vec!["a matches 'x'"; MAX_MATCHES + 1].join(" or ");
     assert!(many.parse::<Condition>().unwrap_err().to_string().contains("'matches'"));
 }
 
 #[test]
 fn an_argument_counts_each_time_that_its_words_are_sought() {
-    let half = [json!("a".repeat(MOST_SOUGHT_BYTES / 2))];
+    let half = [json!("a".repeat(MAX_SOUGHT_BYTES / 2))];
     let parse = |times| Condition::parse(&vec!["a matches $1"; times].join(" or "), &half);
     assert!(parse(2).is_ok());
     assert!(parse(3).unwrap_err().to_string().contains("fewer words"));

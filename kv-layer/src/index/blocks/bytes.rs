@@ -8,7 +8,7 @@ use crate::keydir::HASH_LEN;
 /// A block that is made of bytes has about as many: there is room for more entries.
 const FILLED: usize = BLOCK_BYTES * 3 / 4;
 /// The most bytes that a piece has beyond those that were asked for.
-pub(in crate::index) const MOST_BEYOND: usize = BLOCK_BYTES + LENGTH + u16::MAX as usize + OFFSET;
+pub(in crate::index) const MAX_BEYOND: usize = BLOCK_BYTES + LENGTH + u16::MAX as usize + OFFSET;
 
 impl Blocks {
     /// The entries from the block of this name on, about `most` bytes of them, and the name of the next block. Who asks on until
@@ -97,7 +97,7 @@ mod tests {
         let (mut copy, mut from, mut pieces) = (Blocks::default(), Some(Box::default()), 0);
         while let Some(name) = from {
             let (bytes, next) = blocks.bytes(&name, 10_000);
-            assert!(bytes.len() <= 10_000 + MOST_BEYOND);
+            assert!(bytes.len() <= 10_000 + MAX_BEYOND);
             assert!(copy.append(&bytes));
             from = next;
             pieces += 1;

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use storage::disk::{DiskFile, read_exact_at};
 use storage::log::{ENTRIES, LogFiles};
 
-use super::super::blocks::{Blocks, MOST_BEYOND};
+use super::super::blocks::{Blocks, MAX_BEYOND};
 use crate::beside_log::{LastBatch, checksum};
 
 const NAME: &[u8; 8] = b"weirent2";
@@ -142,7 +142,7 @@ impl Saved {
             read_exact_at(&*self.file, &mut piece, position).map_err(|_| "it cannot be read")?;
             position += PIECE_HEAD as u64;
             let len = u32::from_le_bytes([piece[0], piece[1], piece[2], piece[3]]) as usize;
-            if len > PIECE + MOST_BEYOND || position + len as u64 > self.len {
+            if len > PIECE + MAX_BEYOND || position + len as u64 > self.len {
                 return Err("it is damaged");
             }
             if !has_room(blocks.size() + len) {

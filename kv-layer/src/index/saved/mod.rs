@@ -41,7 +41,7 @@ const ENTRIES_A_RECORD: usize = 1;
 const ENTRIES_A_RECORD_AT_END: usize = 50;
 
 /// A larger index would take too long at a stop: it is saved only while the table is in use.
-const MOST_AT_END: usize = 256 << 20;
+const MAX_AT_END: usize = 256 << 20;
 
 /// What is on the disk of the indexes of a table.
 #[derive(Default)]
@@ -150,7 +150,7 @@ impl Table {
         built.into_iter().find_map(|(definition, len, size)| {
             let identity = self.identity(&definition.over);
             let is_due = len >= WORTH_SAVING
-                && (!at_end || size <= MOST_AT_END)
+                && (!at_end || size <= MAX_AT_END)
                 && saves.new_records(identity, &self.reader, applied) >= WORTH_SAVING.max(len / entries_a_record);
             is_due.then_some(ToSave {
                 definition,

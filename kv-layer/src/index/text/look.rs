@@ -13,7 +13,7 @@ use crate::keydir::KeyHash;
 use crate::table::unavailable;
 
 /// A search reads so many records itself that the index lacks. Where they are more it waits.
-const MOST_BEHIND: i64 = 2_000;
+const MAX_BEHIND: i64 = 2_000;
 /// From so many on it has them taken in, for the sake of the next one.
 const FEW_BEHIND: i64 = 16;
 
@@ -38,7 +38,7 @@ impl Table {
         if lacks(&state.borrow(), FEW_BEHIND) {
             worker::try_to_ask(&text)?;
         }
-        let ready = state.wait_for(|state| state.ended.is_some() || !lacks(state, MOST_BEHIND));
+        let ready = state.wait_for(|state| state.ended.is_some() || !lacks(state, MAX_BEHIND));
         let ended = ready.await.map_err(unavailable)?.ended.clone();
         ended.map_or(Ok(()), Err)
     }

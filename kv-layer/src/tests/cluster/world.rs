@@ -37,7 +37,7 @@ const STEP_MS: u64 = 4;
 /// Steps in which things go wrong.
 const STEPS: u64 = 2_000;
 /// Steps within which comes about what is waited for.
-const MOST_STEPS: u64 = 30_000;
+const MAX_STEPS: u64 = 30_000;
 /// So many clients wait at a node at most.
 const AT_ONCE: usize = 6;
 
@@ -232,7 +232,7 @@ impl World {
     }
 
     fn until(&mut self, what: &str, is_so: impl Fn(&World) -> bool) {
-        let last = self.step + MOST_STEPS;
+        let last = self.step + MAX_STEPS;
         while !is_so(self) {
             assert!(self.step < last, "it never comes about that {what}");
             self.go_on();

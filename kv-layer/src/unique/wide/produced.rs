@@ -20,7 +20,7 @@ const HELD_MS: u64 = 1_000;
 /// So long an answer waits for its batch, in milliseconds. Others who want its values wait, too.
 const KEPT_MS: u64 = 2_000;
 /// For so many batches of a partition it is asked at once.
-const MOST_BATCHES: usize = 256;
+const MAX_BATCHES: usize = 256;
 
 /// The batches that it is asked for, by checksum and size.
 #[derive(Default)]
@@ -73,7 +73,7 @@ impl Table {
         if batches.contains_key(&name) {
             return AppendError::Held;
         }
-        if batches.len() == MOST_BATCHES {
+        if batches.len() == MAX_BATCHES {
             return self.still_asking();
         }
         let writes: Vec<_> = records.iter().filter_map(as_write).collect();

@@ -14,7 +14,7 @@ use crate::Table;
 use crate::breathe::breathe;
 use crate::index::{Valued, values};
 use crate::topic::text;
-use crate::unique::establish::{LONG_PAUSE_MS, MOST_NAMED, PAUSE_MS, Shared};
+use crate::unique::establish::{LONG_PAUSE_MS, MAX_NAMED, PAUSE_MS, Shared};
 use crate::unique::{Rule, UniqueState};
 
 /// That of one rule.
@@ -161,14 +161,14 @@ impl Table {
         }
         let mut rest = Some(values().start);
         while let Some(from) = rest.take()
-            && shared.said.len() < MOST_NAMED
+            && shared.said.len() < MAX_NAMED
         {
             let rows;
             (rows, rest) = next_of_all(&tables, rule, &from);
             let of_values: Vec<_> = rows.chunk_by(|(one, _), (other, _)| one.value == other.value).collect();
             for same in of_values {
                 if let [one, other, ..] = same
-                    && shared.said.len() < MOST_NAMED
+                    && shared.said.len() < MAX_NAMED
                     && !name_pair(&tables, rule, [one, other], &mut shared).await?
                 {
                     rest = Some(one.0.value.clone());

@@ -9,7 +9,7 @@ use super::{Query, Row};
 /// Rows that are fetched at first.
 const FIRST: usize = 1_000;
 /// Then it is twice as many each time, for an index is looked through anew, up to so many.
-const MOST: usize = 64_000;
+const MAX: usize = 64_000;
 
 /// What a query finds, row by row: `while let Some(user) = users.next().await`. In an order all of them are fetched at once.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ impl<T: Row> Stream<T> {
                 true => self.wanted,
                 false => self.wanted.min(self.at_once),
             };
-            self.at_once = (2 * self.at_once).min(MOST);
+            self.at_once = (2 * self.at_once).min(MAX);
             let page = match count {
                 0 => return None,
                 usize::MAX => query.clone().page().await,

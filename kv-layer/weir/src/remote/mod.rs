@@ -28,8 +28,8 @@ pub(crate) use search::Matches;
 pub(crate) use watch::Watch;
 
 /// The most rows of one request, and about the most bytes.
-const MOST_ROWS: usize = 1_000;
-const MOST_BYTES: usize = 4 << 20;
+const MAX_ROWS: usize = 1_000;
+const MAX_BYTES: usize = 4 << 20;
 
 /// The rows of one topic.
 #[derive(Clone, Debug)]
@@ -113,7 +113,7 @@ impl Table {
         while rows.len() < keys.len() {
             let rest = &keys[rows.len()..];
             let asked = Asked {
-                get: Some(rest.iter().take(MOST_ROWS).map(|key| (*key).into()).collect()),
+                get: Some(rest.iter().take(MAX_ROWS).map(|key| (*key).into()).collect()),
                 written,
                 ..Asked::default()
             };
@@ -194,9 +194,9 @@ impl Table {
         let mut revisions = Vec::with_capacity(rows.len());
         while revisions.len() < rows.len() {
             let (mut writes, mut bytes) = (Vec::new(), 0);
-            for (key, value) in rows[revisions.len()..].iter().take(MOST_ROWS) {
+            for (key, value) in rows[revisions.len()..].iter().take(MAX_ROWS) {
                 bytes += key.len() + value.len();
-                if bytes > MOST_BYTES && !writes.is_empty() {
+                if bytes > MAX_BYTES && !writes.is_empty() {
                     break;
                 }
                 writes.push(Write::put(key, value, self.values)?);

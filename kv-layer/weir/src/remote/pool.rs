@@ -29,7 +29,7 @@ use super::client::accepted;
 use super::repeat::{Lanes, Try};
 
 /// Requests that are under way at the same time; others wait for their turn.
-pub(super) const MOST_CONNECTIONS: usize = 64;
+pub(super) const MAX_CONNECTIONS: usize = 64;
 /// A connection that was idle for longer is not used again: servers close such.
 const KEPT: Duration = Duration::from_secs(60);
 /// For one address to accept a connection.
@@ -122,7 +122,7 @@ impl Pool {
             security,
             reached: AtomicUsize::new(0),
             idle: Mutex::default(),
-            turns: Semaphore::new(MOST_CONNECTIONS),
+            turns: Semaphore::new(MAX_CONNECTIONS),
             lanes: Lanes::new(),
         }
     }

@@ -16,7 +16,7 @@ use tokio::time::sleep;
 use uuid::Uuid;
 
 use super::client::accepted;
-use super::pool::{FIRST_PAUSE, LAST_PAUSE, MOST_CONNECTIONS, Pool, Question};
+use super::pool::{FIRST_PAUSE, LAST_PAUSE, MAX_CONNECTIONS, Pool, Question};
 
 /// So long after its first try a write is sent again at most.
 const REPEATED_FOR: Duration = Duration::from_secs(25);
@@ -56,7 +56,7 @@ impl Lanes {
         Lanes {
             are_known: AtomicBool::new(false),
             free: Mutex::default(),
-            turns: Semaphore::new(MOST_CONNECTIONS),
+            turns: Semaphore::new(MAX_CONNECTIONS),
         }
     }
 

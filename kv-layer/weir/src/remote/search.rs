@@ -11,7 +11,7 @@ use super::summary::too_old;
 use super::{Table, form::Key};
 
 /// The most rows of a page.
-const MOST_ROWS: usize = 10_000;
+const MAX_ROWS: usize = 10_000;
 
 #[derive(Deserialize)]
 struct Count {
@@ -135,7 +135,7 @@ impl Table {
         let (mut found, mut after, mut seen) = (Vec::new(), find.after.clone(), None);
         let most = find.limit.unwrap_or(usize::MAX);
         while found.len() < most {
-            let mut more = vec![("limit", json!((most - found.len()).min(MOST_ROWS)))];
+            let mut more = vec![("limit", json!((most - found.len()).min(MAX_ROWS)))];
             more.extend(after.map(|after| ("after", json!(after.to_string()))));
             more.extend(selected(&shape));
             more.extend((asks && seen.is_none()).then_some(("seen", json!(true))));
@@ -187,7 +187,7 @@ impl Table {
     /// `is_page`: the rows are wanted in their order.
     pub(crate) async fn explain(&self, find: &Find, is_page: bool) -> Result<String> {
         // The server gives a page a limit where none is said.
-        let is_page = is_page && find.limit.is_some_and(|limit| limit <= MOST_ROWS);
+        let is_page = is_page && find.limit.is_some_and(|limit| limit <= MAX_ROWS);
         let more = [("explain", json!(true)), ("all", json!(!is_page))];
         let more: Vec<_> = more.into_iter().chain(limited(find)).collect();
         let text = self.search(words(find, &more)?).await?;
@@ -206,7 +206,7 @@ impl Table {
         let mut after = None::<String>;
         let read_pages = |pool: std::sync::Arc<super::pool::Pool>, reader: rows::Reader| async move {
             loop {
-                let mut more = vec![("limit", json!(super::MOST_ROWS))];
+                let mut more = vec![("limit", json!(super::MAX_ROWS))];
                 more.extend(after.take().map(|after| ("after", json!(after))));
                 let find = Some(words(&find, &more)?);
                 let question = table.question(Asked {

@@ -7,7 +7,7 @@ use model::{Error, Find, KvRow, Matcher, Page, Ranking, Result, Revision, Search
 use super::{KvIn, Planned, Seen};
 
 /// The most rows that one search can find: a transaction has no more.
-const MOST_ROWS: usize = 10_000;
+const MAX_ROWS: usize = 10_000;
 /// The revision of a row that is not written yet.
 const UNWRITTEN: Revision = Revision {
     partition: 0,
@@ -77,7 +77,7 @@ impl KvIn {
         let own = self.with(|part| part.writes.clone());
         // Each row that was written here may stand in the place of one that is found.
         let find = &Find {
-            limit: Some(wanted.saturating_add(own.len()).min(MOST_ROWS + 1)),
+            limit: Some(wanted.saturating_add(own.len()).min(MAX_ROWS + 1)),
             ..find.clone()
         };
         let shape = Stored {
@@ -85,9 +85,9 @@ impl KvIn {
             skip_invalid: find.skip_invalid,
         };
         let (found, seen) = self.kv.table().page_seen(find, shape).await?;
-        if found.rows.len() > MOST_ROWS {
+        if found.rows.len() > MAX_ROWS {
             return Err(Error::invalid(format!(
-                "the search finds more than {MOST_ROWS} rows of {}, and a transaction reads no more: give it a limit, or a narrower condition",
+                "the search finds more than {MAX_ROWS} rows of {}, and a transaction reads no more: give it a limit, or a narrower condition",
                 self.kv.topic()
             )));
         }

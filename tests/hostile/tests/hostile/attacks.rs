@@ -20,14 +20,14 @@ use hostile_tests::metrics::{limits, rss_anon};
 use hostile_tests::watch::MemoryWatch;
 
 /// What its own memory may be under attack.
-const MOST_MEMORY: u64 = 300_000_000;
+const MAX_MEMORY: u64 = 300_000_000;
 /// How often each limit was reached.
 type Limits = BTreeMap<String, u64>;
 
 /// Good clients must get something done.
 const LEAST_ANSWERS: usize = 2;
 /// How long an attack goes on beyond its time when it has not reached its limit.
-const MOST_MORE: Duration = Duration::from_secs(240);
+const MAX_MORE: Duration = Duration::from_secs(240);
 
 #[test]
 fn good_clients_do_not_notice_attacks() {
@@ -140,7 +140,7 @@ fn stand(
         let since = Instant::now();
         // A slow machine may need more of it to get to the limit, and more at a stretch: some of it goes with its connections.
         let mut stretch = lasting;
-        while !is_reached(attack, &before, &broker) && since.elapsed() < MOST_MORE {
+        while !is_reached(attack, &before, &broker) && since.elapsed() < MAX_MORE {
             stretch *= 2;
             times += run(attack, *address, stretch);
         }
@@ -218,7 +218,7 @@ fn report(name: &str, times: u64, seen: &Seen, memory: u64, reached: &str, probl
         say(&format!("    {problem}"));
         problems.push(format!("{name}: {problem}"));
     }
-    if memory > MOST_MEMORY {
+    if memory > MAX_MEMORY {
         problems.push(format!("{name}: {} MB of memory", memory / 1_000_000));
     }
     for (what, latencies) in [("produce", produces), ("group", group), ("connect", connects)] {

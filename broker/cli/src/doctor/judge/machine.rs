@@ -15,7 +15,7 @@ const LEAST_CACHE_BYTES: u64 = 256 << 20;
 /// So much of a broker may be in the swap without being missed.
 const IDLE_BYTES: u64 = 16 << 20;
 /// Above it the kernel swaps programs out to keep the page cache, which a broker always fills.
-const MOST_SWAPPINESS: u64 = 10;
+const MAX_SWAPPINESS: u64 = 10;
 /// Clocks that are read by a call of the kernel, at a microsecond or more each.
 const SLOW_CLOCKS: [&str; 3] = ["hpet", "acpi_pm", "jiffies"];
 /// A file may be so much younger than now, as on a filesystem with a clock of its own.
@@ -113,7 +113,7 @@ fn of_memory(host: &Host, broker: Option<&Broker>, notes: &mut Notes) {
         notes.add(Warning, "swapped", detail, step);
     } else if let Some(swappiness) = memory
         .swappiness
-        .filter(|it| *it > MOST_SWAPPINESS && memory.swap_bytes > 0)
+        .filter(|it| *it > MAX_SWAPPINESS && memory.swap_bytes > 0)
     {
         let detail = format!("with vm.swappiness={swappiness} the broker is swapped out for its own page cache");
         notes.add(Advice, "swappiness", detail, step);

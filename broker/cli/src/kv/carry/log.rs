@@ -19,7 +19,7 @@ use crate::progress::Progress;
 /// The header that says when a row ends.
 pub(super) const EXPIRES: &str = "expires";
 /// So often reading goes on with what was written meanwhile; then the cleaner is taken to be faster.
-const MOST_ROUNDS: usize = 20;
+const MAX_ROUNDS: usize = 20;
 
 /// The topic of a table.
 pub(in crate::kv) struct Log {
@@ -124,7 +124,7 @@ impl Log {
         if !reached.has_gaps {
             return Ok(reached);
         }
-        for _ in 0..MOST_ROUNDS {
+        for _ in 0..MAX_ROUNDS {
             let more = self.read(reached.offsets, OffsetSpec::Latest, spool).await?;
             let is_whole = !more.has_gaps;
             reached = Reached {
@@ -255,12 +255,12 @@ fn end_of(record: &Record) -> Option<i64> {
 
 /// Offsets as revisions are written: `0:41 1:7`.
 pub(in crate::kv) fn shown(offsets: &[i64]) -> String {
-    const MOST: usize = 8;
+    const MAX: usize = 8;
     let shown = offsets
         .iter()
-        .take(MOST)
+        .take(MAX)
         .enumerate()
         .map(|(partition, offset)| format!("{partition}:{offset}"));
-    let more = (offsets.len() > MOST).then(|| "…".to_owned());
+    let more = (offsets.len() > MAX).then(|| "…".to_owned());
     shown.chain(more).collect::<Vec<_>>().join(" ")
 }

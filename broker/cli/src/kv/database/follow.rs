@@ -26,7 +26,7 @@ const QUIET: Duration = Duration::from_secs(30);
 /// For so long a new leader may tell an end that lies before one which was read.
 const BEHIND: Duration = Duration::from_secs(10);
 /// So many things are told about fields, each once.
-const MOST_NOTES: usize = 100;
+const MAX_NOTES: usize = 100;
 
 pub(super) struct Follower<'f> {
     args: &'f ToDatabase,
@@ -177,7 +177,7 @@ impl<'f> Follower<'f> {
     }
 
     fn note(&mut self, note: String) {
-        if self.told.len() < MOST_NOTES && !self.told.contains(&note) {
+        if self.told.len() < MAX_NOTES && !self.told.contains(&note) {
             tell(format_args!("weir: {}: {note}", self.theirs));
             self.told.insert(note);
         }

@@ -10,7 +10,7 @@ use super::{Queue, Run, State};
 use crate::share::Rules;
 
 /// Deliveries never go further beyond the start, however large a batch is: the state has to fit into a record.
-const MOST_IN_FLIGHT: i64 = 20_000;
+const MAX_IN_FLIGHT: i64 = 20_000;
 
 /// A batch of the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -83,7 +83,7 @@ impl Queue {
             self.archive(aborted.offsets.start..end);
         }
         self.extend_to(last.offsets.end);
-        let seen = from.max(first.offsets.start)..last.offsets.end.min(self.start.saturating_add(MOST_IN_FLIGHT));
+        let seen = from.max(first.offsets.start)..last.offsets.end.min(self.start.saturating_add(MAX_IN_FLIGHT));
         let lots = self.choose(wish, seen, room, batches, rules);
         let until_ms = now_ms.saturating_add(rules.lock_ms.unsigned_abs().into());
         let mut acquired = Vec::with_capacity(lots.len());

@@ -23,7 +23,7 @@ use node::metadata::record::ConfigRecord;
 pub(super) type ReadActs = fn(&Context, &Request) -> Option<Acts>;
 
 /// More than a line keeps of a detail.
-const MOST_BYTES: usize = 2_500;
+const MAX_BYTES: usize = 2_500;
 
 /// A deed that the answer tells of by this key.
 fn deed(key: &str, resource: impl Into<Arc<str>>, detail: Option<String>) -> Deed {
@@ -68,7 +68,7 @@ fn whole(code: i16) -> Told {
 fn listed<T: Display>(before: impl Display, items: impl IntoIterator<Item = T>) -> Option<String> {
     let mut text = before.to_string();
     for item in items {
-        if text.len() > MOST_BYTES {
+        if text.len() > MAX_BYTES {
             break;
         }
         write!(text, " {item}").expect("a String takes any text");

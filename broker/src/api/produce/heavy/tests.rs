@@ -81,11 +81,11 @@ async fn heavy_batches_are_recompressed_and_limited_as_light_ones() {
 }
 
 static RUNNING: AtomicUsize = AtomicUsize::new(0);
-static MOST: AtomicUsize = AtomicUsize::new(0);
+static MAX: AtomicUsize = AtomicUsize::new(0);
 
 fn step(left: &mut usize, _: Place) -> Option<usize> {
     let running = RUNNING.fetch_add(1, Ordering::SeqCst) + 1;
-    MOST.fetch_max(running, Ordering::SeqCst);
+    MAX.fetch_max(running, Ordering::SeqCst);
     std::thread::sleep(Duration::from_millis(5));
     RUNNING.fetch_sub(1, Ordering::SeqCst);
     *left -= 1;
@@ -105,7 +105,7 @@ async fn the_pool_takes_no_more_than_it_has_room_for() {
     for told in told {
         assert_eq!(told.await, Ok(0));
     }
-    assert_eq!(MOST.load(Ordering::SeqCst), 2, "batches of 64 MiB at once");
+    assert_eq!(MAX.load(Ordering::SeqCst), 2, "batches of 64 MiB at once");
     assert!(!pool.is_busy(11));
     assert!(pool.room(QUEUE_BYTES).is_some());
     assert!(pool.room(1).is_none());

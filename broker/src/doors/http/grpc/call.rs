@@ -77,7 +77,7 @@ impl Channel {
 
     /// The body of a call, which is counted as long as the second part of the answer is there.
     async fn message(&self, request: Request<Incoming>) -> Result<(Bytes, Option<Held>), Status> {
-        let refused = match self.client.body(request, grpc::MOST_BYTES).await {
+        let refused = match self.client.body(request, grpc::MAX_BYTES).await {
             Ok(read) => return Ok(read),
             Err(refusal) => refusal.into_response(),
         };
@@ -86,7 +86,7 @@ impl Channel {
         }
         let message = format!(
             "a request has {} bytes at most: send its rows in several",
-            grpc::MOST_BYTES
+            grpc::MAX_BYTES
         );
         Err(failed(Code::ResourceExhausted, "too_large", &message))
     }

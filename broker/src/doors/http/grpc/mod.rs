@@ -28,14 +28,14 @@ use crate::quotas::Toll;
 use stranger::{Known, Rationed};
 
 /// Calls of a connection at a time. Clients keep further ones waiting.
-const MOST_CALLS: u32 = 128;
+const MAX_CALLS: u32 = 128;
 /// Bytes of a call that may be sent before they are read. The connection has that for each call: else those that wait for memory could keep
 /// the one that has it from arriving.
 const WINDOW: u32 = 64 << 10;
 /// Bytes of a call's metadata, with its token.
 const HEAD_BYTES: u32 = 32 << 10;
 /// A connection is closed that gives up more calls than this within so long: each may have cost more than it did the client.
-const MOST_RESETS: (u32, Duration) = (2_000, Duration::from_secs(10));
+const MAX_RESETS: (u32, Duration) = (2_000, Duration::from_secs(10));
 /// How long a client without calls has to take note that its connection ends.
 const FAREWELL: Duration = Duration::from_secs(1);
 
@@ -94,10 +94,10 @@ async fn serve(inner: Arc<Inner>, stream: HandedOver, control: Arc<Control>) {
     });
     let stream = TokioIo::new(Rationed::new(stream, channel.known.clone()));
     let connection = http2::Builder::new(TokioExecutor::new())
-        .max_concurrent_streams(MOST_CALLS)
-        .max_pending_accept_reset_streams(2 * MOST_CALLS as usize)
+        .max_concurrent_streams(MAX_CALLS)
+        .max_pending_accept_reset_streams(2 * MAX_CALLS as usize)
         .initial_stream_window_size(WINDOW)
-        .initial_connection_window_size(2 * MOST_CALLS * WINDOW)
+        .initial_connection_window_size(2 * MAX_CALLS * WINDOW)
         .max_send_buf_size(grpc::PIECE_BYTES)
         .max_header_list_size(HEAD_BYTES)
         .auto_date_header(false)
@@ -147,7 +147,7 @@ impl Channel {
 
     /// The client has given a call up.
     fn note_reset(&self) {
-        let (most, within) = MOST_RESETS;
+        let (most, within) = MAX_RESETS;
         let mut resets = self.resets.lock();
         if resets.1.elapsed() > within {
             *resets = (0, Instant::now());

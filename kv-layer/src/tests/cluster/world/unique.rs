@@ -158,7 +158,7 @@ impl World {
     }
 
     fn watch_until(&mut self, committed: &mut Committed, what: &str, is_so: impl Fn(&World) -> bool) {
-        let last = self.step + super::MOST_STEPS;
+        let last = self.step + super::MAX_STEPS;
         while !is_so(self) {
             assert!(self.step < last, "it never comes about that {what}");
             self.go_on();

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use model::KvRow;
 
 /// A row is read anew after this time: so old can it be while a broken connection has not been noticed.
-const MOST_AGE: Duration = Duration::from_secs(10);
+const MAX_AGE: Duration = Duration::from_secs(10);
 
 /// Rows by their keys. A key gets its place before its row is read, and a change takes the place away: so a row that was changed
 /// while it was on its way is not kept.
@@ -55,7 +55,7 @@ impl Kept {
 
     pub(super) fn look(&mut self, key: &[u8], now: Instant, time: SystemTime) -> Looked {
         self.clock += 1;
-        let is_good = |place: &&mut Place| now < place.since + MOST_AGE && place.expires.is_none_or(|end| time < end);
+        let is_good = |place: &&mut Place| now < place.since + MAX_AGE && place.expires.is_none_or(|end| time < end);
         if let Some(place) = self.places.get_mut(key).filter(is_good) {
             let key = self.used.remove(&std::mem::replace(&mut place.used, self.clock));
             self.used.extend(key.map(|key| (self.clock, key)));
@@ -132,7 +132,7 @@ mod tests {
         let found = ["a", "b", "a", "c", "a", "b"].map(|key| get(&mut kept, key, now));
         assert_eq!(found, [false, false, true, false, true, false]);
         assert_eq!((kept.places.len(), kept.used.len(), kept.hits), (2, 2, 2));
-        assert!(!get(&mut kept, "a", now + MOST_AGE));
+        assert!(!get(&mut kept, "a", now + MAX_AGE));
     }
 
     #[test]
