@@ -14,6 +14,8 @@ use tokio::net::{TcpListener, TcpStream};
 use crate::connection::foreign::Foreign;
 use node::Repeats;
 
+const LOG_TARGET: &str = "broker::admin_http::first_bytes";
+
 /// How long accepting rests after it failed.
 pub(super) const ACCEPT_BACK_OFF: Duration = Duration::from_millis(100);
 
@@ -43,7 +45,7 @@ impl axum::serve::Listener for Looking {
                 Err(error) => {
                     let said = self.repeats.lock().say(None, &error.to_string(), Instant::now());
                     if let Some(repeated) = said {
-                        tracing::warn!(%error, repeated, "cannot accept admin connections, trying again");
+                        tracing::warn!(target: LOG_TARGET, %error, repeated, "cannot accept admin connections, trying again");
                     }
                     tokio::time::sleep(ACCEPT_BACK_OFF).await;
                 }
@@ -77,7 +79,7 @@ impl Looked {
         let (peer, reason) = (self.peer, foreign.at_http_port());
         let said = (self.repeats.lock()).say(peer.ip().to_canonical(), &reason, Instant::now());
         if let Some(repeated) = said {
-            tracing::warn!(%peer, reason, repeated, "admin connection closed");
+            tracing::warn!(target: LOG_TARGET, %peer, reason, repeated, "admin connection closed");
         }
     }
 }

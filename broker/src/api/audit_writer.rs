@@ -15,6 +15,8 @@ use super::transactions::remote::{Question, ask_here};
 use crate::audit::file;
 use crate::config::AuditTarget;
 
+const LOG_TARGET: &str = "broker::api::audit_writer";
+
 /// Between two looks for lines.
 const PAUSE: Duration = Duration::from_millis(100);
 /// Before lines are written again that were refused.
@@ -32,7 +34,7 @@ impl Context {
             if let Err(error) = &written {
                 self.audit.not_written();
                 if let Some(repeated) = self.node.may_say("the audit log", error) {
-                    tracing::error!(%error, repeated, "the audit log cannot be written: see weir.audit.to");
+                    tracing::error!(target: LOG_TARGET, %error, repeated, "the audit log cannot be written: see weir.audit.to");
                 }
             }
             tokio::time::sleep(if written.is_ok() { PAUSE } else { RETRY_PAUSE }).await;
@@ -105,7 +107,9 @@ impl Context {
 }
 
 fn log(lines: &[Arc<str>]) {
-    lines.iter().for_each(|line| tracing::info!("audit {line}"));
+    lines
+        .iter()
+        .for_each(|line| tracing::info!(target: LOG_TARGET, "audit {line}"));
 }
 
 /// On a thread that may wait.

@@ -20,6 +20,8 @@ use crate::settings::{BrokerSchema, controller_settings};
 use node::metadata::record::Record;
 use node::{Committed, Node};
 
+const LOG_TARGET: &str = "broker::api::changes";
+
 /// So long who makes a topic waits for the other nodes to lead it.
 const LED_WITHIN: Duration = Duration::from_secs(2);
 
@@ -73,7 +75,7 @@ pub(super) fn propose<R>(
         }
         Err(error) => {
             if let Some(repeated) = context.node.may_say("a change of the metadata", &error) {
-                tracing::warn!(%error, repeated, "a change of the metadata was not appended");
+                tracing::warn!(target: LOG_TARGET, %error, repeated, "a change of the metadata was not appended");
             }
             Err(ApiError {
                 error: errors::of_metadata(&error),

@@ -25,6 +25,8 @@ use node::dirs::LogDir;
 use node::{Node, Trouble, tagged_strays, trouble};
 use tables::Tables;
 
+const LOG_TARGET: &str = "broker::api::describe_log_dirs";
+
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body = match describe_log_dirs::decode(&request.body, request.header.api_version) {
         Ok(body) => body,
@@ -114,7 +116,7 @@ fn describe(node: &Node, dir: &LogDir, content: Content) -> DescribeLogDirsResul
         Ok(space) => space,
         Err(_) if dir.why_offline().is_some() => return result.with_error_code(failed).with_topics(topics.collect()),
         Err(error) => {
-            tracing::warn!(%error, "cannot look at the data directory");
+            tracing::warn!(target: LOG_TARGET, %error, "cannot look at the data directory");
             return result.with_error_code(failed);
         }
     };

@@ -48,6 +48,8 @@ use crate::wire::{Part, RequestHeader};
 use near::Near;
 use node::{Isolation, Located, Locator, Node, Partition, TopicKey, Visible};
 
+const LOG_TARGET: &str = "broker::api::fetch";
+
 /// From this version on topics come by id.
 const TOPIC_IDS_FROM: i16 = 13;
 /// From this version on a client that has an old epoch, or asks the wrong broker, is told the leader (KIP-951).
@@ -494,7 +496,7 @@ impl Fetch {
                     && reader.refused().is_none()
                     && let Some(repeated) = node.may_say("a fetch", &error)
                 {
-                    tracing::warn!(%partition, %error, repeated, "a fetch failed");
+                    tracing::warn!(target: LOG_TARGET, %partition, %error, repeated, "a fetch failed");
                 }
                 refused(index, code)
             }

@@ -28,6 +28,8 @@ use crate::coordinator::{self, Service, Shards};
 use crate::machine::Machine;
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 
+const LOG_TARGET: &str = "broker::api::find_coordinator";
+
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 pub(super) const SHARE: i8 = 2;
@@ -93,7 +95,7 @@ fn find<M: Machine>(context: &Arc<Context>, request: Request, keys: Vec<StrBytes
     Outcome::later(async move {
         let made = tokio::time::timeout(CREATE_TIMEOUT, make_ready(&context, of, &request, &valid)).await;
         if made.is_err() {
-            tracing::warn!("{} is not ready in time", M::TOPIC);
+            tracing::warn!(target: LOG_TARGET, "{} is not ready in time", M::TOPIC);
         }
         respond(&context, of, &request, keys)
     })
@@ -180,7 +182,7 @@ async fn make_ready<M: Machine>(context: &Context, of: Of<M>, request: &Request,
         let (created, result) = change.settled(&context.node, CREATE_TIMEOUT).await;
         let refusal = created.into_iter().find_map(|topic| topic.result.err());
         if let Some(error) = refusal.or(result.err()) {
-            tracing::warn!(%error, "{} cannot be created", M::TOPIC);
+            tracing::warn!(target: LOG_TARGET, %error, "{} cannot be created", M::TOPIC);
             return;
         }
     }

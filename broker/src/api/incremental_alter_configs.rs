@@ -27,6 +27,8 @@ use crate::controller::describe::BROKER_LOGGER;
 use crate::loggers::{Change, LoggerError};
 use node::metadata::image::ResourceType;
 
+const LOG_TARGET: &str = "broker::api::incremental_alter_configs";
+
 /// What is done with a property (`AlterConfigOp.OpType`).
 pub(super) const SET: i8 = 0;
 pub(super) const DELETE: i8 = 1;
@@ -148,6 +150,7 @@ async fn take_unknown_hosts(body: &mut IncrementalAlterConfigsRequest) -> Vec<Al
                 Ok(Ok(_)) => {}
                 Ok(Err(error)) => problem = Some(format!("{PER_IP_OVERRIDES} names {host:?}: {error}")),
                 Err(_) => tracing::warn!(
+                    target: LOG_TARGET,
                     host,
                     "a host of {PER_IP_OVERRIDES} was not found in time: it is set all the same"
                 ),

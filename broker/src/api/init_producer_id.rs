@@ -25,6 +25,8 @@ use crate::error_codes as errors;
 use crate::peers::Forwarded;
 use crate::transaction::{Ask, Producer};
 
+const LOG_TARGET: &str = "broker::api::init_producer_id";
+
 const NO_ID: i64 = -1;
 const NO_EPOCH: i16 = -1;
 /// From this version on clients know PRODUCER_FENCED.
@@ -201,7 +203,7 @@ fn append_block(context: &Context, remembered: &BTreeSet<i64>) -> Result<(Produc
     });
     let proposal = proposal.map_err(|error| {
         if let Some(repeated) = context.node.may_say("producer ids", &error) {
-            tracing::warn!(%error, repeated, "no producer ids could be allocated");
+            tracing::warn!(target: LOG_TARGET, %error, repeated, "no producer ids could be allocated");
         }
         match errors::of_metadata(&error) {
             // Clients ask again for this one, and end at the other.
@@ -210,7 +212,7 @@ fn append_block(context: &Context, remembered: &BTreeSet<i64>) -> Result<(Produc
         }
     })?;
     let block = proposal.response.map_err(|error: ProducerIdsExhausted| {
-        tracing::error!(%error);
+        tracing::error!(target: LOG_TARGET, %error);
         ResponseError::UnknownServerError
     })?;
     let end = proposal.end.ok_or(ResponseError::UnknownServerError)?;

@@ -23,6 +23,8 @@ use crate::controller::decide::{CreatedTopic, auto_create_topics};
 use crate::controller::describe::{metadata, topics_to_create};
 use node::Partition;
 
+const LOG_TARGET: &str = "broker::api::metadata";
+
 /// How long an answer waits for topics that it creates. Clients ask again after an error, so this is far below their
 /// own patience.
 const CREATE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -75,7 +77,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
             if let Err(error) = result
                 && let Some(repeated) = context.node.may_say("topics to be made", &error)
             {
-                tracing::warn!(%error, repeated, "topics that a client asked for are not created yet");
+                tracing::warn!(target: LOG_TARGET, %error, repeated, "topics that a client asked for are not created yet");
             }
         }
         context.pass_on_if(!is_here && !missing.is_empty(), &request).await;
@@ -199,7 +201,7 @@ fn log_refusals(created: &[CreatedTopic]) {
         .filter_map(|topic| Some((&topic.name, topic.result.as_ref().err()?)));
     if let Some((topic, error)) = refused.next() {
         let others = refused.count();
-        tracing::warn!(%topic, %error, others, "topics that a client asked for are not created");
+        tracing::warn!(target: LOG_TARGET, %topic, %error, others, "topics that a client asked for are not created");
     }
 }
 

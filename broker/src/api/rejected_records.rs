@@ -10,6 +10,8 @@ use parking_lot::Mutex;
 
 use crate::metrics::{Collector, Kind, TextWriter};
 
+const LOG_TARGET: &str = "broker::api::rejected_records";
+
 /// The least time between two warnings about one topic and reason.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// Beyond this many series, the one that was logged longest ago is dropped.
@@ -43,7 +45,7 @@ impl RejectedRecords {
             series.logged = Some(Instant::now());
             let total = series.records;
             drop(all);
-            tracing::warn!(%topic, reason, total, "table rejects produced records: {}", fix());
+            tracing::warn!(target: LOG_TARGET, %topic, reason, total, "table rejects produced records: {}", fix());
         }
     }
 }

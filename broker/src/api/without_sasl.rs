@@ -11,6 +11,8 @@ use kafka_protocol::protocol::StrBytes;
 use super::{Context, answer};
 use crate::connection::{Outcome, Request};
 
+const LOG_TARGET: &str = "broker::api::without_sasl";
+
 const ILLEGAL_SASL_STATE: i16 = ResponseError::IllegalSaslState.code();
 
 pub(super) fn handshake(context: &Arc<Context>, request: Request) -> Outcome {
@@ -18,6 +20,7 @@ pub(super) fn handshake(context: &Arc<Context>, request: Request) -> Outcome {
     let peer = request.connection.peer;
     if let Some(repeated) = context.node.may_say("SASL", &peer.ip()) {
         tracing::warn!(
+            target: LOG_TARGET,
             %peer,
             repeated,
             "a client wants to log in with SASL, which this listener does not have: it has to connect with security.protocol={}",

@@ -51,6 +51,8 @@ use recent::Recent;
 use refusal::Refusal;
 use visit::Visit;
 
+const LOG_TARGET: &str = "broker::console";
+
 /// Where the pages are.
 const PAGES: &str = "/console/";
 /// Where they ask.
@@ -101,7 +103,7 @@ impl Console {
             is_open_without_rules: policy.is_some_and(|it| it.is_open_without_rules),
         };
         if exposure.mode == Mode::On && !exposure.is_admin_local && config.admin_security.is_none() {
-            tracing::warn!("weir.console=on: whoever reaches {admin} reads records there as User:ANONYMOUS");
+            tracing::warn!(target: LOG_TARGET, "weir.console=on: whoever reaches {admin} reads records there as User:ANONYMOUS");
         }
         Arc::new(Console {
             context,

@@ -7,6 +7,8 @@ use axum::response::{IntoResponse, Response};
 use client::{ClientError, ErrorCode};
 use serde_json::json;
 
+const LOG_TARGET: &str = "broker::console::refusal";
+
 /// Why a request was not answered.
 #[derive(Debug, Clone)]
 pub(super) struct Refusal {
@@ -61,7 +63,7 @@ impl Refusal {
 /// What it was about is left out: a question for all visitors can fail on a topic or group that is not this one's to see.
 impl From<ClientError> for Refusal {
     fn from(problem: ClientError) -> Self {
-        tracing::debug!(%problem, "the console got no answer");
+        tracing::debug!(target: LOG_TARGET, %problem, "the console got no answer");
         let reason = match &problem {
             ClientError::Connect { .. }
             | ClientError::NoBroker { .. }

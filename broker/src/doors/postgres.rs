@@ -17,6 +17,8 @@ use crate::connection::postgres::{self, Opening};
 use crate::connection::{Control, Order};
 use crate::entrance::{Credential, Visitor};
 
+const LOG_TARGET: &str = "broker::doors::postgres";
+
 /// A client asks for each of two ways to encrypt at most, and then begins.
 const MAX_OPENINGS: usize = 3;
 /// What asks for the password as it is: the users are Kafka's, whose passwords are not kept in PostgreSQL's forms.
@@ -32,8 +34,12 @@ impl Door for Postgres {
             match timeout(stream.limits.frame_timeout, let_in(&sql, &mut stream)).await {
                 Ok(Ok(Some((visitor, settings)))) => sql.converse(stream, visitor, &settings, control).await,
                 Ok(Ok(None)) => _ = stream.shutdown().await,
-                Ok(Err(error)) => tracing::debug!(%error, "connection of PostgreSQL's protocol ended"),
-                Err(_) => tracing::debug!("a client of PostgreSQL's protocol has not begun in time"),
+                Ok(Err(error)) => {
+                    tracing::debug!(target: LOG_TARGET, %error, "connection of PostgreSQL's protocol ended")
+                }
+                Err(_) => {
+                    tracing::debug!(target: LOG_TARGET, "a client of PostgreSQL's protocol has not begun in time")
+                }
             }
         };
         // Queries only read: nothing is lost where one is cut off.

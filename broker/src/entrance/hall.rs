@@ -19,6 +19,8 @@ use crate::config::HandshakeConfig;
 use crate::connection::ConnectionInfo;
 use crate::metrics::{Collector, Kind, Limit, LimitCounters, TextWriter};
 
+const LOG_TARGET: &str = "broker::entrance::hall";
+
 /// Bytes of all large frames of strangers together, and of those of one network.
 const LARGE_FRAMES: (u32, u32) = (16 << 20, 2 << 20);
 /// Strangers at the admin listener. They have places of their own, so that no flood of the others fails a probe.
@@ -157,7 +159,7 @@ impl Hall {
         self.audit.login_refused(info, user, reason);
         if let Some(repeated) = self.may_say(info, "login") {
             let (peer, listener) = (info.peer, &*info.listener);
-            tracing::warn!(%peer, listener, user, reason, repeated, "login refused");
+            tracing::warn!(target: LOG_TARGET, %peer, listener, user, reason, repeated, "login refused");
         }
         tokio::time::sleep(self.config.failure_delay).await;
     }
@@ -173,7 +175,7 @@ impl Hall {
     pub(super) fn closed(&self, info: &ConnectionInfo, reason: &str) {
         if let Some(repeated) = self.may_say(info, reason) {
             let (peer, listener) = (info.peer, &*info.listener);
-            tracing::warn!(%peer, listener, reason, repeated, "connection closed");
+            tracing::warn!(target: LOG_TARGET, %peer, listener, reason, repeated, "connection closed");
         }
     }
 

@@ -16,6 +16,8 @@ use crate::config::{BrokerConfig, Listener};
 use crate::metrics::{Collector, Kind, TextWriter};
 use crate::peers::PEER_LISTENER;
 
+const LOG_TARGET: &str = "broker::entrance::renew";
+
 /// So often files and settings are looked at.
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -120,7 +122,7 @@ impl Kept {
         checks.inspect(|checks| checks.is_shut.store(self.is_first, Relaxed));
         let unread = match self.entrance.tls().map(|tls| tls.reload()) {
             Some(Ok(true)) => {
-                tracing::info!(listener = &*name, "certificates and keys were read anew");
+                tracing::info!(target: LOG_TARGET, listener = &*name, "certificates and keys were read anew");
                 None
             }
             Some(Err(error)) => Some(EntranceError::new(&name, error)),
@@ -130,9 +132,10 @@ impl Kept {
         if let Some(problem) = problem.as_ref().filter(|_| problem != self.problem) {
             match self.is_first {
                 true => tracing::error!(
+                    target: LOG_TARGET,
                     "{problem}; it lets nobody in until that is mended, or taken back by `weir config set --unset`"
                 ),
-                false => tracing::error!("{problem}; it goes on with what it had"),
+                false => tracing::error!(target: LOG_TARGET, "{problem}; it goes on with what it had"),
             }
         }
         self.problem = problem;
@@ -156,7 +159,7 @@ impl Kept {
             self.fetch_keys();
         }
         self.properties = listener.security.clone();
-        tracing::info!(listener = listener.name, "its new settings are in force");
+        tracing::info!(target: LOG_TARGET, listener = listener.name, "its new settings are in force");
         Ok(())
     }
 

@@ -27,6 +27,8 @@ use tokio::time::{sleep, timeout};
 
 use super::{Cluster, Session};
 
+const LOG_TARGET: &str = "broker::peers::between_tables";
+
 /// The first byte of such a connection.
 pub(super) const GREETING: u8 = 0xF1;
 /// The most bytes of a question or an answer.
@@ -95,7 +97,7 @@ impl BetweenTables {
                 }
             };
             if let Err(error) = answered.await {
-                tracing::debug!(%error, "a connection between tables ended");
+                tracing::debug!(target: LOG_TARGET, %error, "a connection between tables ended");
             }
         });
     }
@@ -176,7 +178,7 @@ async fn keep_asking(cluster: Arc<Cluster>, node: i32, mut asked: mpsc::Receiver
             }
         };
         if let Err(error) = ended {
-            tracing::debug!(node, %error, "the tables of another node cannot be asked");
+            tracing::debug!(target: LOG_TARGET, node, %error, "the tables of another node cannot be asked");
         }
     }
 }

@@ -38,6 +38,8 @@ use super::{brokers, clients, dial, files, listen};
 use crate::api::Api;
 use crate::config::{ClusterConfig, HostPort, TransferRates};
 
+const LOG_TARGET: &str = "broker::peers::cluster";
+
 /// Between two rounds of questions.
 const ROUND: Duration = Duration::from_millis(300);
 /// So many requests are passed on at once.
@@ -248,7 +250,9 @@ impl Cluster {
                     let thread = Builder::new().name(format!("weir-to-{id}"));
                     match thread.spawn(move || dial::run(&cluster, &node, id)) {
                         Ok(_) => _ = dialled.insert(id),
-                        Err(error) => tracing::warn!(%error, "no thread for a connection to another node"),
+                        Err(error) => {
+                            tracing::warn!(target: LOG_TARGET, %error, "no thread for a connection to another node")
+                        }
                     }
                 }
                 cluster.pause(ROUND);
@@ -305,10 +309,12 @@ impl Cluster {
         match self.node() {
             Some(node) => {
                 if let Some(repeated) = node.may_say(&format!("a node at {from}"), error) {
-                    tracing::warn!(from, %error, repeated, "a connection to the port between nodes was refused");
+                    tracing::warn!(target: LOG_TARGET, from, %error, repeated, "a connection to the port between nodes was refused");
                 }
             }
-            None => tracing::warn!(from, %error, "a connection to the port between nodes was refused"),
+            None => {
+                tracing::warn!(target: LOG_TARGET, from, %error, "a connection to the port between nodes was refused")
+            }
         }
     }
 

@@ -19,6 +19,8 @@ use super::hello::Purpose;
 use super::wire::Wire;
 use line::Line;
 
+const LOG_TARGET: &str = "broker::peers::dial";
+
 /// Between two tries to connect.
 const PAUSE: Duration = Duration::from_millis(300);
 /// Between two tries right after a connection broke: until it is known whether the node is gone.
@@ -61,11 +63,11 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
                 let outbox = node.connect_peer(peer);
                 let ended = match relay {
                     None => {
-                        tracing::info!(peer, %address, tls = stream.plain().is_none(), "connected to another node");
+                        tracing::info!(target: LOG_TARGET, peer, %address, tls = stream.plain().is_none(), "connected to another node");
                         send(cluster, stream, &outbox)
                     }
                     Some(through) => {
-                        tracing::warn!(peer, %address, through, "no direct link to another node: a third node relays");
+                        tracing::warn!(target: LOG_TARGET, peer, %address, through, "no direct link to another node: a third node relays");
                         let ended = send_relayed(cluster, stream, &outbox, through, peer);
                         relay = node.peers().relay_to(peer);
                         ended
@@ -76,7 +78,7 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
                     let reason = ended
                         .err()
                         .map_or_else(|| "it hung up".to_owned(), |error| error.to_string());
-                    tracing::warn!(peer, reason, "the connection to another node broke");
+                    tracing::warn!(target: LOG_TARGET, peer, reason, "the connection to another node broke");
                 }
                 // Whether the node is gone, or only the connection, the next try tells. One that takes no stream, again, is not pressed.
                 let is_brief = begun.elapsed() < PAUSE;
@@ -87,14 +89,14 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
             }
             // This says nothing about the node: it may be the relay that is gone.
             Err(error) if relay.is_some() => {
-                tracing::debug!(peer, through = relay, %error, "a node does not relay");
+                tracing::debug!(target: LOG_TARGET, peer, through = relay, %error, "a node does not relay");
                 relay = None;
                 cluster.pause(PAUSE);
                 continue;
             }
             Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
                 if let Some(life) = known.take() {
-                    tracing::warn!(peer, "another node is gone: what it led elects new leaders");
+                    tracing::warn!(target: LOG_TARGET, peer, "another node is gone: what it led elects new leaders");
                     cluster.note_death(node, peer, life);
                     node.peer_died(peer);
                 }
@@ -107,7 +109,7 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
             }
             Err(error) => {
                 if let Some(repeated) = node.may_say(&format!("connecting to node {peer}"), &error) {
-                    tracing::warn!(peer, %address, %error, repeated, "cannot connect to another node");
+                    tracing::warn!(target: LOG_TARGET, peer, %address, %error, repeated, "cannot connect to another node");
                 }
             }
         }

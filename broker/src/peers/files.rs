@@ -23,6 +23,8 @@ use super::hello::Purpose;
 use super::wire::Wire;
 use rate::{Rate, Side};
 
+const LOG_TARGET: &str = "broker::peers::files";
+
 /// Transfers that a node takes at a time, and as many that it sends.
 const AT_ONCE: usize = 2;
 /// One more of each is for replicas that are throttled, and may take days: they keep no other waiting.
@@ -88,7 +90,7 @@ pub(super) fn take_over_all(cluster: &Arc<Cluster>, node: &Arc<Node>, lane: Lane
         };
         let is_served = take_over(cluster, node, group, leader).unwrap_or_else(|error| {
             if let Some(repeated) = node.may_say("taking over a replica", &error) {
-                tracing::warn!(?group, leader, %error, repeated, "the files of a replica are asked for again");
+                tracing::warn!(target: LOG_TARGET, ?group, leader, %error, repeated, "the files of a replica are asked for again");
             }
             false
         });

@@ -24,6 +24,8 @@ use super::wire::Wire;
 use spares::Spares;
 use strangers::{Place, Strangers};
 
+const LOG_TARGET: &str = "broker::peers::listen";
+
 /// Who was heard within this time lives: each says so every second.
 const LIVES: Duration = Duration::from_secs(3);
 /// Bytes that are read at once.
@@ -85,11 +87,11 @@ pub(super) fn run(cluster: &Arc<Cluster>, listener: &TcpListener) {
         let cluster = cluster.clone();
         let serve = move || {
             if let Err(error) = greet(&cluster, stream, place) {
-                tracing::debug!(%error, "a connection between nodes ended");
+                tracing::debug!(target: LOG_TARGET, %error, "a connection between nodes ended");
             }
         };
         if let Err(error) = Builder::new().name("weir-peer".to_owned()).spawn(serve) {
-            tracing::warn!(%error, "no thread for a connection between nodes");
+            tracing::warn!(target: LOG_TARGET, %error, "no thread for a connection between nodes");
         }
     }
 }

@@ -25,6 +25,8 @@ use crate::metrics::{Collector, Kind as Family, TextWriter};
 pub use client::Client;
 pub use toll::Toll;
 
+const LOG_TARGET: &str = "broker::quotas";
+
 /// So many times a second one user may make, renew or end delegation tokens.
 const TOKEN_CHANGES: f64 = 10.0;
 
@@ -129,7 +131,7 @@ impl Quotas {
         paused.times.fetch_add(1, Relaxed);
         paused.millis.fetch_add(pause_ms, Relaxed);
         if let Some(repeated) = self.node.may_say("a quota", &kind.key()) {
-            tracing::info!(quota = kind.key(), %who, pause_ms, repeated, "a client is above its quota");
+            tracing::info!(target: LOG_TARGET, quota = kind.key(), %who, pause_ms, repeated, "a client is above its quota");
         }
     }
 }

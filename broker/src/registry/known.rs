@@ -10,6 +10,8 @@ use tokio::time::{Instant, sleep, timeout};
 use super::topic::{Place, Trouble};
 use super::{PATIENCE, PAUSE, Registry, failed};
 
+const LOG_TARGET: &str = "broker::registry::known";
+
 /// The longest pause between two tries to read.
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 
@@ -48,7 +50,7 @@ impl Registry {
             let this = self.clone();
             self.runtime.spawn(async move {
                 if let Err(refusal) = this.fresh().await {
-                    tracing::warn!(%refusal, "values are checked by the schemas that were known before");
+                    tracing::warn!(target: LOG_TARGET, %refusal, "values are checked by the schemas that were known before");
                     // Else each batch would ask again, and have a line in the log.
                     sleep(LONGEST_PAUSE).await;
                 }

@@ -13,6 +13,8 @@ mod instance;
 pub mod otlp;
 mod series;
 
+const LOG_TARGET: &str = "broker::telemetry";
+
 #[cfg(test)]
 mod tests;
 
@@ -243,7 +245,7 @@ impl Stored {
     fn read(name: &str, overrides: &Overrides) -> Self {
         let subscription = Subscription::new(overrides);
         if let Err(error) = &subscription {
-            tracing::warn!(name, %error, "a stored subscription to client metrics has no effect");
+            tracing::warn!(target: LOG_TARGET, name, %error, "a stored subscription to client metrics has no effect");
         }
         Stored {
             name: name.to_owned(),

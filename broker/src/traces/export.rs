@@ -25,6 +25,8 @@ use super::config::{TraceConfig, TraceError, wrong};
 use super::watch::Trace;
 use super::{Counts, MAX_QUEUED, encode};
 
+const LOG_TARGET: &str = "broker::traces::export";
+
 /// For so long traces gather after the first one.
 const GATHER: Duration = Duration::from_secs(1);
 const TRUSTED: &str = "OTEL_EXPORTER_OTLP_CERTIFICATE";
@@ -61,9 +63,9 @@ impl Exporter {
             let sent = sent.unwrap_or_else(|_| Err("it does not answer in time".into()));
             let collector = self.authority();
             match &sent {
-                Ok(()) if fails => tracing::info!(collector, "the collector takes traces again"),
+                Ok(()) if fails => tracing::info!(target: LOG_TARGET, collector, "the collector takes traces again"),
                 Err(error) if !fails => {
-                    tracing::warn!(collector, %error, "traces are lost until the collector takes them")
+                    tracing::warn!(target: LOG_TARGET, collector, %error, "traces are lost until the collector takes them")
                 }
                 _ => {}
             }

@@ -14,6 +14,8 @@ use crate::api::Context;
 use crate::config::users::UsersConfig;
 use crate::controller::decide::ApiError;
 
+const LOG_TARGET: &str = "broker::users::first";
+
 const VARIABLE: &str = "WEIR_ADMIN_PASSWORD";
 /// So long a start waits for the user; then it serves, and goes on asking.
 const AWAITED: Duration = Duration::from_secs(10);
@@ -35,14 +37,14 @@ pub async fn make(context: &Arc<Context>) -> Result<(), FirstUserError> {
     };
     if has_users(context) {
         if !exists(context, &user) {
-            tracing::warn!("the super user {user} has no stored password, and is not made since there are other users");
+            tracing::warn!(target: LOG_TARGET, "the super user {user} has no stored password, and is not made since there are other users");
         }
         return Ok(());
     }
     let made = async {
         let making = tokio::spawn(insist(context.clone(), user.clone(), password_of(&config)?));
         if !knows_security(&context.node.image()) {
-            tracing::warn!("the user {user} has to wait: {NOT_UPGRADED}");
+            tracing::warn!(target: LOG_TARGET, "the user {user} has to wait: {NOT_UPGRADED}");
             return Ok(());
         }
         match timeout(AWAITED, making).await {
@@ -63,7 +65,7 @@ async fn insist(context: Arc<Context>, user: String, password: Zeroizing<String>
                 Err(error) if error.error == ResponseError::UnacceptableCredential => return Err(error),
                 Err(error) => {
                     if let Some(repeated) = context.node.may_say("the first user", &error) {
-                        tracing::warn!(user, %error, repeated, "the first user is not made yet");
+                        tracing::warn!(target: LOG_TARGET, user, %error, repeated, "the first user is not made yet");
                     }
                 }
             }
@@ -73,7 +75,7 @@ async fn insist(context: Arc<Context>, user: String, password: Zeroizing<String>
         }
     }
     if exists(&context, &user) {
-        tracing::info!(user, "the first user is made; later starts do not read its password");
+        tracing::info!(target: LOG_TARGET, user, "the first user is made; later starts do not read its password");
     }
     Ok(())
 }

@@ -16,6 +16,8 @@ use crate::config::BrokerConfig;
 use crate::config::users::TokenConfig;
 use crate::controller::decide;
 
+const LOG_TARGET: &str = "broker::users";
+
 /// What the listeners of a node check logins against.
 pub fn credentials(node: &Arc<Node>, config: &BrokerConfig) -> Arc<dyn Credentials> {
     Arc::new(Stored {
@@ -30,7 +32,7 @@ pub fn remove_expired_tokens(node: &Node) {
         && !node.image().delegation_tokens().is_empty()
         && let Err(error) = node.propose(|image| decide::remove_expired_tokens(image, node.clock().wall_ms()))
     {
-        tracing::warn!(%error, "delegation tokens that have expired are removed later");
+        tracing::warn!(target: LOG_TARGET, %error, "delegation tokens that have expired are removed later");
     }
 }
 

@@ -12,6 +12,8 @@ use crate::connection::Request;
 use node::metadata::image::{ConfigResource, Image, ResourceType};
 use node::metadata::record::{ConfigRecord, Record, RegisterBrokerRecord, UnregisterBrokerRecord};
 
+const LOG_TARGET: &str = "broker::api::changes::log";
+
 /// What is shown of a password.
 const HIDDEN: &str = "(hidden)";
 /// Of a text that a client chooses, so much is shown.
@@ -198,25 +200,34 @@ pub(in crate::api) fn log(events: &[Event], request: &Request) {
                 replicas,
                 settings,
             } => {
-                tracing::info!(topic, partitions, replicas, settings, client, %peer, "topic created");
+                tracing::info!(target: LOG_TARGET, topic, partitions, replicas, settings, client, %peer, "topic created");
                 if *replicas == 2 {
                     tracing::warn!(
+                        target: LOG_TARGET,
                         topic,
                         "two replicas survive no loss: without either of them it takes no records"
                     );
                 }
             }
-            Event::Deleted { topic } => tracing::info!(topic = &**topic, client, %peer, "topic deleted"),
+            Event::Deleted { topic } => {
+                tracing::info!(target: LOG_TARGET, topic = &**topic, client, %peer, "topic deleted")
+            }
             Event::Grown {
                 topic,
                 before,
                 partitions,
-            } => tracing::info!(topic = &**topic, before, partitions, client, %peer, "partitions added"),
-            Event::Set { of, name, value } => tracing::info!(of, name, value, client, %peer, "setting changed"),
-            Event::Unset { of, name } => tracing::info!(of, name, client, %peer, "setting removed"),
-            Event::Feature { name, level } => tracing::info!(name, level, client, %peer, "feature level changed"),
+            } => {
+                tracing::info!(target: LOG_TARGET, topic = &**topic, before, partitions, client, %peer, "partitions added")
+            }
+            Event::Set { of, name, value } => {
+                tracing::info!(target: LOG_TARGET, of, name, value, client, %peer, "setting changed")
+            }
+            Event::Unset { of, name } => tracing::info!(target: LOG_TARGET, of, name, client, %peer, "setting removed"),
+            Event::Feature { name, level } => {
+                tracing::info!(target: LOG_TARGET, name, level, client, %peer, "feature level changed")
+            }
             Event::GivenUp { broker } => {
-                tracing::warn!(broker, client, %peer, "the data directory of a broker was given up")
+                tracing::warn!(target: LOG_TARGET, broker, client, %peer, "the data directory of a broker was given up")
             }
         }
     }

@@ -20,6 +20,8 @@ use tokio::task::JoinError;
 use super::{Place, Stop};
 use crate::metrics::Sharded;
 
+const LOG_TARGET: &str = "broker::api::produce::heavy";
+
 /// Most bytes to which a batch decompresses on its connection's task.
 const INLINE_BYTES: usize = 1 << 20;
 /// Most bytes of records that are compressed anew there.
@@ -228,7 +230,7 @@ impl HeavyBatches {
                 // The connection may be gone.
                 Ok(Some(result)) => drop(tell.send(result)),
                 Ok(None) => {}
-                Err(error) => tracing::error!(%error, "the check of a batch failed"),
+                Err(error) => tracing::error!(target: LOG_TARGET, %error, "the check of a batch failed"),
             }
         });
         told

@@ -21,6 +21,8 @@ use crate::share::letters::{self, Form};
 use crate::share::queue::Dead;
 use crate::share::{DEAD_LETTER_TOPIC, Refused};
 
+const LOG_TARGET: &str = "broker::api::share::dead_letters";
+
 /// Before letters are written again that were refused.
 const PAUSE: Duration = Duration::from_millis(500);
 const PRODUCE_VERSION: i16 = 9;
@@ -39,7 +41,7 @@ pub(super) async fn write_all(served: Arc<Served>) {
             Err(Refused { error, message }) => {
                 if let Some(repeated) = context.node.may_say("dead letters", &error) {
                     let (group, partition) = (&*served.key.group, &served.partition);
-                    tracing::warn!(group, %partition, %error, why = message, repeated, "dead letters wait, and with them the queue");
+                    tracing::warn!(target: LOG_TARGET, group, %partition, %error, why = message, repeated, "dead letters wait, and with them the queue");
                 }
                 drop(context);
                 tokio::time::sleep(PAUSE).await;

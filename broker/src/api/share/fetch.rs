@@ -18,6 +18,8 @@ use crate::wire::Part;
 use crate::wire::share_fetch::Answered;
 use storage::log::LogError;
 
+const LOG_TARGET: &str = "broker::api::share::fetch";
+
 /// So long a fetch waits for queues that are loaded, even if it would not wait for records.
 const LOADED_WITHIN: Duration = Duration::from_secs(1);
 /// So often a partition is read for one answer while what was read went to others, or was aborted.
@@ -180,7 +182,7 @@ impl Fetch {
             _ => ResponseError::KafkaStorageError,
         };
         if let Some(repeated) = node.may_say("a share fetch", error) {
-            tracing::warn!(%partition, %error, repeated, "a share fetch failed");
+            tracing::warn!(target: LOG_TARGET, %partition, %error, repeated, "a share fetch failed");
         }
         unless_deleted(code, node, partition.id.topic_id).into()
     }

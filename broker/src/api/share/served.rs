@@ -23,6 +23,8 @@ use crate::share::state::{Ask, Stored, is_final};
 use crate::share::{Key, OffsetReset, Queue, Refused, Rules};
 use node::Partition;
 
+const LOG_TARGET: &str = "broker::api::share::served";
+
 /// See the [module](self).
 pub(super) struct Served {
     pub(super) key: Key,
@@ -232,6 +234,7 @@ impl Served {
         if is_news && let Some(repeated) = context.node.may_say("saving a share group's state", &error) {
             let (group, partition) = (&*self.key.group, &self.partition);
             tracing::warn!(
+                target: LOG_TARGET,
                 ?group, %partition, %error, repeated,
                 "a share group gets no records until its state is saved: see weir.max.share.state.bytes, and the disk"
             );

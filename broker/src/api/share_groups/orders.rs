@@ -15,6 +15,8 @@ use crate::group::{Refusal, Shard, StateChange, StateOrder};
 use crate::share::Key;
 use crate::share::state::OrderId;
 
+const LOG_TARGET: &str = "broker::api::share_groups::orders";
+
 /// So often it is looked whether the shard that gave an order still serves.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
@@ -91,7 +93,7 @@ async fn change_all(context: &Arc<Context>, order: &StateOrder, id: Option<Order
         && let Some(repeated) = context.node.may_say("changing share states", &refusal.error)
     {
         let (group, partitions) = (&*order.group, failures.len());
-        tracing::warn!(group, partitions, error = %refusal.error, repeated, "states of a share group could not be changed");
+        tracing::warn!(target: LOG_TARGET, group, partitions, error = %refusal.error, repeated, "states of a share group could not be changed");
     }
     failures
 }

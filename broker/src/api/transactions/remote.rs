@@ -13,6 +13,8 @@ use crate::wire::reader::Reader;
 use crate::wire::{RequestHeader, schema, versions};
 use node::TopicKey;
 
+const LOG_TARGET: &str = "broker::api::transactions::remote";
+
 /// So long an answer may take: longer than the other node waits for a commit.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(8);
 /// So often it is looked at meanwhile whether that node leads still.
@@ -90,7 +92,7 @@ pub(in crate::api) async fn ask_leader(
     };
     tokio::select! {
         answer = cluster.ask_broker(node_id, lane, &question.frame) => {
-            answer.inspect_err(|error| tracing::debug!(node_id, %error, "a broker cannot be asked")).ok()
+            answer.inspect_err(|error| tracing::debug!(target: LOG_TARGET, node_id, %error, "a broker cannot be asked")).ok()
         }
         _ = tokio::time::timeout(ANSWERED_WITHIN, deposed) => None,
     }

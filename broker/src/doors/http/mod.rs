@@ -30,6 +30,8 @@ mod transaction;
 mod watch;
 mod write;
 
+const LOG_TARGET: &str = "broker::doors::http";
+
 #[cfg(test)]
 mod tests;
 
@@ -158,7 +160,7 @@ impl Door for Http {
                 connection.as_mut().poll(cx)
             });
             if let Err(error) = ended.await {
-                tracing::debug!(%error, "HTTP connection ended");
+                tracing::debug!(target: LOG_TARGET, %error, "HTTP connection ended");
             }
         })
     }

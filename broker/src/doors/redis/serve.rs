@@ -28,6 +28,8 @@ use crate::connection::response_memory::ResponseShare;
 use crate::connection::{Control, Order};
 use crate::entrance::Visitor;
 
+const LOG_TARGET: &str = "broker::doors::redis::serve";
+
 /// Room for one read.
 const READ_BYTES: usize = 16 << 10;
 /// A buffer of more is given back while nothing arrives.
@@ -65,7 +67,7 @@ pub(super) async fn serve(inner: Arc<Inner>, stream: HandedOver, control: &Contr
         _ => work.as_mut().poll(cx),
     });
     let ended = ended.await;
-    tracing::debug!(%ended, "Redis connection ended");
+    tracing::debug!(target: LOG_TARGET, %ended, "Redis connection ended");
 }
 
 struct Connection {

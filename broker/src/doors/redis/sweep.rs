@@ -19,6 +19,8 @@ use super::rows::{Halt, Rows};
 use super::run::in_time;
 use super::whole::{has_collections, off_thread};
 
+const LOG_TARGET: &str = "broker::doors::redis::sweep";
+
 /// So long it rests between two rounds at least, and so many times as long as it has looked.
 const REST: Duration = Duration::from_secs(1);
 const RESTS_FOR_WORK: u32 = 20;
@@ -57,6 +59,7 @@ async fn rounds(inner: Weak<Inner>) {
             match sweep(&inner, &name, before, &mut worked).await {
                 Ok(swept) => _ = inner.sweeper.0.lock().insert(name, swept),
                 Err(halt) => tracing::debug!(
+                    target: LOG_TARGET,
                     table = name,
                     ?halt,
                     "what Redis' collections have left is deleted later"

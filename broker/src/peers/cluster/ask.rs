@@ -15,6 +15,8 @@ use crate::peers::call::{Answer, AskError, Asker, Question, TableChange, ask};
 use crate::peers::founding::Told;
 use crate::peers::hello::Purpose;
 
+const LOG_TARGET: &str = "broker::peers::cluster::ask";
+
 /// So long a question may take that is answered at once.
 const QUICK: Duration = Duration::from_secs(2);
 /// So long one that changes something.
@@ -102,12 +104,16 @@ impl Cluster {
                 Ok((Answer::NotController { controller }, _)) => {
                     next.extend(controller.filter(|id| *id != self.node_id))
                 }
-                Ok((Answer::Later(reason), _)) => tracing::debug!(id, reason, "a node cannot answer yet"),
+                Ok((Answer::Later(reason), _)) => {
+                    tracing::debug!(target: LOG_TARGET, id, reason, "a node cannot answer yet")
+                }
                 Ok((answer, body)) => return Called::Answered(answer, body),
-                Err(AskError::NotAsked(error)) => tracing::debug!(id, %error, "a node cannot be asked"),
+                Err(AskError::NotAsked(error)) => {
+                    tracing::debug!(target: LOG_TARGET, id, %error, "a node cannot be asked")
+                }
                 // It may have been done. Only a client can say whether it is to be asked for again.
                 Err(AskError::NotAnswered(error)) => {
-                    tracing::debug!(id, %error, "a node has not answered");
+                    tracing::debug!(target: LOG_TARGET, id, %error, "a node has not answered");
                     if matches!(question, Question::Request { .. }) {
                         return Called::Unknown;
                     }

@@ -20,6 +20,8 @@ use crate::config::HostPort;
 use crate::peers::call::{Answer, Endpoint, Question};
 use crate::peers::founding::{Decision, decide};
 
+const LOG_TARGET: &str = "broker::peers::cluster::join";
+
 /// How long a restarted broker waits for a controller before it serves without one.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(10);
 /// So long a start waits to hear who leads: the others connect anew, and may have to elect.
@@ -68,7 +70,7 @@ impl Cluster {
                     let cluster_id = topic_id::encode(Uuid::new_v4());
                     self.write_place(disk, data_dir, &cluster_id, None)?;
                     self.cluster_id.store(Arc::new(cluster_id.clone()));
-                    tracing::info!(cluster_id, "founding a cluster");
+                    tracing::info!(target: LOG_TARGET, cluster_id, "founding a cluster");
                     return Ok(Joined(()));
                 }
                 Decision::Join(cluster_id) => {
@@ -86,7 +88,7 @@ impl Cluster {
                             let place = Place { directory, first, own };
                             self.write_place(disk, data_dir, &cluster_id, Some(place))?;
                             self.cluster_id.store(Arc::new(cluster_id.clone()));
-                            tracing::info!(cluster_id, "joining a cluster");
+                            tracing::info!(target: LOG_TARGET, cluster_id, "joining a cluster");
                             return Ok(Joined(()));
                         }
                         Some(Answer::Refused(reason)) => return Err(ClusterError::Refused(reason)),
@@ -103,10 +105,10 @@ impl Cluster {
                 .filter(|_| refusals.len() < MAX_REFUSALS)
                 && refusals.insert(error.clone())
             {
-                tracing::warn!(error, "cannot connect to another node");
+                tracing::warn!(target: LOG_TARGET, error, "cannot connect to another node");
             }
             if said != reason {
-                tracing::info!(reason, "waiting for the other nodes");
+                tracing::info!(target: LOG_TARGET, reason, "waiting for the other nodes");
                 said = reason;
             }
             self.pause(ROUND);
@@ -170,7 +172,7 @@ impl Cluster {
             }
             // A node that no other one connects to may have been replaced.
             if is_registered(&node.image(), &registration) && !node.heard_and_unheard().0.is_empty() {
-                tracing::warn!("there is no controller: serving with the metadata on this node's disk");
+                tracing::warn!(target: LOG_TARGET, "there is no controller: serving with the metadata on this node's disk");
                 return Ok(());
             }
             // Clients cannot reach it, so it must not lead.
@@ -196,6 +198,7 @@ impl Cluster {
             }
             if !std::mem::replace(&mut said, true) {
                 tracing::info!(
+                    target: LOG_TARGET,
                     known,
                     wanted,
                     "waiting until all nodes of the list are there: one that has left is to be taken off the list"
@@ -219,12 +222,12 @@ impl Cluster {
             match answer {
                 Some(Answer::Done { applied }) => return applied,
                 Some(Answer::Refused(reason)) if node.may_say("registering", &reason).is_some() => {
-                    tracing::error!(reason, "the cluster's controller refuses this node");
+                    tracing::error!(target: LOG_TARGET, reason, "the cluster's controller refuses this node");
                 }
                 _ => {}
             }
             if !std::mem::replace(&mut said, true) {
-                tracing::info!("waiting for the cluster's controller");
+                tracing::info!(target: LOG_TARGET, "waiting for the cluster's controller");
             }
             self.pause(ROUND);
         }
@@ -248,6 +251,7 @@ impl Cluster {
             }
             if !std::mem::replace(&mut said, true) {
                 tracing::warn!(
+                    target: LOG_TARGET,
                     "the other nodes need an address of this one, and none of the list leads here: set --peer-listen HOST:PORT"
                 );
             }

@@ -10,6 +10,8 @@ use security::tls;
 use super::Cluster;
 use crate::config::BrokerConfig;
 
+const LOG_TARGET: &str = "broker::peers::cluster::renew";
+
 /// So often files and settings are looked at.
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -26,6 +28,7 @@ impl Cluster {
             && let Err(error) = tls.begin_anew(&wanted.properties)
         {
             tracing::error!(
+                target: LOG_TARGET,
                 "TLS between nodes, as requests have set it: {error}; it goes on with what its settings say"
             );
         }
@@ -37,6 +40,7 @@ impl Cluster {
         };
         if config.allows_plaintext {
             tracing::warn!(
+                target: LOG_TARGET,
                 "weir.peer.plaintext.allowed is set, so who is between two nodes can have them speak without TLS: take it away once all \
                  nodes have TLS"
             );
@@ -51,14 +55,14 @@ impl Cluster {
                 let taken = changed.map(|changed| tls.reconfigure(changed));
                 let read = tls.reload();
                 if matches!(taken, Some(Ok(()))) || matches!(read, Ok(true)) {
-                    tracing::info!("certificates and keys for the other nodes were read anew");
+                    tracing::info!(target: LOG_TARGET, "certificates and keys for the other nodes were read anew");
                 }
                 let problem = taken
                     .and_then(Result::err)
                     .or(read.err())
                     .map(|error| error.to_string());
                 if let Some(problem) = problem.as_ref().filter(|_| problem != said) {
-                    tracing::error!("TLS between nodes: {problem}; it goes on with what it had");
+                    tracing::error!(target: LOG_TARGET, "TLS between nodes: {problem}; it goes on with what it had");
                 }
                 said = problem;
             }

@@ -27,6 +27,8 @@ use crate::connection::{Control, Order};
 use crate::quotas::Toll;
 use stranger::{Known, Rationed};
 
+const LOG_TARGET: &str = "broker::doors::http::grpc";
+
 /// Calls of a connection at a time. Clients keep further ones waiting.
 const MAX_CALLS: u32 = 128;
 /// Bytes of a call that may be sent before they are read. The connection has that for each call: else those that wait for memory could keep
@@ -106,11 +108,11 @@ async fn serve(inner: Arc<Inner>, stream: HandedOver, control: Arc<Control>) {
     tokio::select! {
         ended = connection.as_mut() => {
             if let Err(error) = ended {
-                tracing::debug!(%error, "gRPC connection ended");
+                tracing::debug!(target: LOG_TARGET, %error, "gRPC connection ended");
             }
             return;
         }
-        () = channel.resets_too_many.notified() => return tracing::debug!("gRPC connection closed: it gives up too many calls"),
+        () = channel.resets_too_many.notified() => return tracing::debug!(target: LOG_TARGET, "gRPC connection closed: it gives up too many calls"),
         () = ordered(&control, |order| !matches!(order, Order::GoOn)) => {}
         () = channel.without_calls(idle) => {}
     }
