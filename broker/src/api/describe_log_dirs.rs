@@ -19,6 +19,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::Context;
 use super::answer_budget::check_names;
+use crate::broker_context::BrokerContext;
 use crate::connection::{Outcome, Request};
 use crate::wire::codec_gaps::describe_log_dirs;
 use node::dirs::LogDir;
@@ -73,13 +74,6 @@ fn answer(context: &Context, request: &Request, body: &DescribeLogDirsRequest) -
     describe_log_dirs::encode(&request.header, &response, &cordoned)
         .map(|response| response.failed(failed))
         .into()
-}
-
-impl Context {
-    /// The tables, while the broker serves them.
-    pub(crate) fn tables(&self) -> Option<Arc<Tables>> {
-        self.tables.get()?.upgrade()
-    }
 }
 
 fn table_problems(tables: &Tables) -> Vec<TableProblem> {

@@ -5,12 +5,14 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
+use futures_util::future::BoxFuture;
 use kafka_protocol::messages::{ApiKey, IncrementalAlterConfigsRequest, InitProducerIdRequest};
 use node::metadata::features::knows_security;
 
 use super::{Api, Context, Handler};
+use crate::config::BrokerConfig;
 use crate::connection::{ConnectionInfo, Outcome, Request, Service};
-use crate::peers::{Asker, Cluster, Forwarded};
+use crate::peers::{Asker, Cluster, Forwarded, ForwardedRequests};
 use crate::wire::{Part, RequestHeader, Response};
 
 /// The APIs that change the metadata, or are answered of what only the controller knows.
@@ -156,9 +158,18 @@ fn frame(request: &Request) -> Bytes {
     frame.freeze()
 }
 
+impl ForwardedRequests for Api {
+    fn config(&self) -> Arc<BrokerConfig> {
+        self.context.config.load_full()
+    }
+
+    fn handle<'a>(&'a self, asker: &'a Asker, frame: Bytes) -> BoxFuture<'a, Result<Bytes, String>> {
+        Box::pin(self.answer_forwarded(asker, frame))
+    }
+}
+
 impl Api {
-    /// Answers a request that another broker has passed on: the whole frame of the answer, or why there is none.
-    pub(crate) async fn answer_forwarded(&self, asker: &Asker, mut frame: Bytes) -> Result<Bytes, String> {
+    async fn answer_forwarded(&self, asker: &Asker, mut frame: Bytes) -> Result<Bytes, String> {
         let header = RequestHeader::decode(&mut frame).map_err(|error| error.to_string())?;
         let client = asker.client.parse().unwrap_or(NOWHERE);
         let connection = ConnectionInfo::new(0, client, NOWHERE, asker.listener.as_str().into());

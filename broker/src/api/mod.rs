@@ -79,8 +79,9 @@ mod without_sasl;
 mod churn;
 #[cfg(test)]
 mod coordinator_tests;
-#[cfg(test)]
-pub(crate) mod test_node;
+#[cfg(any(test, feature = "test-support"))]
+#[doc(hidden)]
+pub mod test_node;
 #[cfg(test)]
 mod whole_node;
 
@@ -95,6 +96,7 @@ use uuid::Uuid;
 
 use crate::access::{Access, STALE_ACLS};
 use crate::audit::Audit;
+use crate::broker_context::BrokerContext;
 use crate::config::BrokerConfig;
 use crate::connection::{Outcome, Request, Service};
 use crate::coordinator::{CoordinatorSettings, Coordinators};
@@ -104,7 +106,7 @@ use crate::loggers::Loggers;
 use crate::metrics::LimitCounters;
 use crate::peers::Cluster;
 use crate::quotas::Quotas;
-use crate::registry::Registry;
+use crate::registry::{Registry, RegistryContext};
 use crate::telemetry::ClientTelemetry;
 use crate::wire::versions::{APIS, KEY_SLOTS};
 use crate::wire::{ApiSpec, Response};
@@ -245,7 +247,7 @@ pub struct Context {
     /// The links from other clusters, once they run.
     pub links: OnceLock<Arc<link::Links>>,
     /// The tables, once the doors are open.
-    pub(crate) tables: OnceLock<std::sync::Weak<tables::Tables>>,
+    pub tables: OnceLock<std::sync::Weak<tables::Tables>>,
     /// Ends the waiting of fetches.
     patience: Patience,
     producer_ids: ProducerIds,
@@ -324,6 +326,38 @@ impl Context {
     }
 }
 
+impl BrokerContext for Context {
+    fn node(&self) -> &Arc<Node> {
+        &self.node
+    }
+
+    fn config(&self) -> Arc<BrokerConfig> {
+        self.config.load_full()
+    }
+
+    fn access(&self) -> &Arc<Access> {
+        &self.access
+    }
+
+    fn audit(&self) -> &Arc<Audit> {
+        &self.audit
+    }
+
+    fn quotas(&self) -> &Arc<Quotas> {
+        &self.quotas
+    }
+
+    fn tables(&self) -> Option<Arc<tables::Tables>> {
+        self.tables.get()?.upgrade()
+    }
+}
+
+impl RegistryContext for Context {
+    fn registry(&self) -> Option<&Arc<Registry>> {
+        self.registry.get()
+    }
+}
+
 /// The service behind every connection: hands each request to the handler of its API.
 pub struct Api {
     context: Arc<Context>,
@@ -338,11 +372,6 @@ impl Api {
             handlers[key as usize] = guard::before(&context, key, handler);
         }
         Self { context, handlers }
-    }
-
-    /// The configuration in force.
-    pub(crate) fn config(&self) -> Arc<BrokerConfig> {
-        self.context.config.load_full()
     }
 
     fn dispatch(&self, request: Request) -> Outcome {

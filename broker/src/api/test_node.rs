@@ -26,35 +26,35 @@ use node::metadata::record::BrokerEndpoint;
 use node::{Clock, Node, NodeThreads, OpenNode, SystemClock};
 
 /// `node.id` of a test node, unless its properties say otherwise.
-pub(crate) const NODE_ID: i32 = 1;
+pub const NODE_ID: i32 = 1;
 
 /// A running node with its handlers. Stops when dropped.
-pub(crate) struct TestNode {
-    pub(crate) context: Arc<Context>,
+pub struct TestNode {
+    pub context: Arc<Context>,
     /// Cause failures with it.
-    pub(crate) disk: SimulatedDisk,
+    pub disk: SimulatedDisk,
     api: Api,
     threads: Option<NodeThreads>,
 }
 
 impl TestNode {
     /// Starts a node with these properties, registered as a broker that listens at `test:9092`.
-    pub(crate) fn start(properties: &[(&str, &str)]) -> Self {
+    pub fn start(properties: &[(&str, &str)]) -> Self {
         Self::restart(SimulatedDisk::new(1), properties)
     }
 
     /// Starts a node on a disk that another one left.
-    pub(crate) fn restart(disk: SimulatedDisk, properties: &[(&str, &str)]) -> Self {
+    pub fn restart(disk: SimulatedDisk, properties: &[(&str, &str)]) -> Self {
         Self::open(disk, properties, 0)
     }
 
     /// Starts a node that keeps some bytes of the disk in reserve.
-    pub(crate) fn open(disk: SimulatedDisk, properties: &[(&str, &str)], reserve_bytes: u64) -> Self {
+    pub fn open(disk: SimulatedDisk, properties: &[(&str, &str)], reserve_bytes: u64) -> Self {
         Self::open_at(disk, properties, reserve_bytes, Arc::new(SystemClock::default()))
     }
 
     /// The same, with a clock of the test's own.
-    pub(crate) fn open_at(
+    pub fn open_at(
         disk: SimulatedDisk,
         properties: &[(&str, &str)],
         reserve_bytes: u64,
@@ -93,7 +93,7 @@ impl TestNode {
     }
 
     /// The answer to a request.
-    pub(crate) async fn call<R: CodecRequest>(&self, version: i16, request: &R) -> R::Response {
+    pub async fn call<R: CodecRequest>(&self, version: i16, request: &R) -> R::Response {
         match self.outcome(R::KEY, version, request).await {
             Outcome::Ready(response) => decode(response, version),
             other => panic!("no answer but {other:?}"),
@@ -101,12 +101,12 @@ impl TestNode {
     }
 
     /// What becomes of a request: anything but [`Outcome::Later`], which is waited for.
-    pub(crate) async fn outcome(&self, key: i16, version: i16, body: &impl Encodable) -> Outcome {
+    pub async fn outcome(&self, key: i16, version: i16, body: &impl Encodable) -> Outcome {
         self.settled(request(key, version, body)).await
     }
 
     /// The answer to a request of a client that came by this listener.
-    pub(crate) async fn call_by<R: CodecRequest>(&self, listener: &str, version: i16, body: &R) -> R::Response {
+    pub async fn call_by<R: CodecRequest>(&self, listener: &str, version: i16, body: &R) -> R::Response {
         let mut request = request(R::KEY, version, body);
         request.connection = connection(listener);
         match self.settled(request).await {
@@ -116,7 +116,7 @@ impl TestNode {
     }
 
     /// The same, for a request that is made already.
-    pub(crate) async fn settled(&self, request: Request) -> Outcome {
+    pub async fn settled(&self, request: Request) -> Outcome {
         let mut outcome = self.api.call(request);
         loop {
             outcome = match outcome {
@@ -128,14 +128,14 @@ impl TestNode {
     }
 
     /// From here on nothing is synced, or committed, but by `node.flusher().pass()`.
-    pub(crate) fn stop_flusher(&mut self) {
+    pub fn stop_flusher(&mut self) {
         if let Some(threads) = &mut self.threads {
             threads.stop_flushers();
         }
     }
 
     /// Creates a topic, which must succeed.
-    pub(crate) async fn create_topic(&self, topic: &str, partitions: i32, configs: &[(&str, &str)]) {
+    pub async fn create_topic(&self, topic: &str, partitions: i32, configs: &[(&str, &str)]) {
         let configs = configs.iter().map(|(name, value)| {
             CreatableTopicConfig::default()
                 .with_name(text(name))
@@ -154,7 +154,7 @@ impl TestNode {
     }
 
     /// The service, for requests that are not of the codec.
-    pub(crate) fn api(&self) -> &Api {
+    pub fn api(&self) -> &Api {
         &self.api
     }
 }
@@ -169,7 +169,7 @@ impl Drop for TestNode {
 }
 
 /// A batch of one record without a key, as a producer sends it.
-pub(crate) fn batch(value: &[u8]) -> ProducedBatch {
+pub fn batch(value: &[u8]) -> ProducedBatch {
     let mut batch = BatchBuilder::new(Codec::None);
     batch.push(0, None, Some(value), &[]);
     let bytes = batch.build();
@@ -177,17 +177,17 @@ pub(crate) fn batch(value: &[u8]) -> ProducedBatch {
 }
 
 /// A topic's name, as messages have it.
-pub(crate) fn name(name: &str) -> TopicName {
+pub fn name(name: &str) -> TopicName {
     TopicName(text(name))
 }
 
 /// A text, as messages have it.
-pub(crate) fn text(text: &str) -> StrBytes {
+pub fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
 /// A broker's configuration with these properties.
-pub(crate) fn config(properties: &[(&str, &str)]) -> BrokerConfig {
+pub fn config(properties: &[(&str, &str)]) -> BrokerConfig {
     let node_id = NODE_ID.to_string();
     let all = [("node.id", node_id.as_str())]
         .into_iter()
@@ -201,7 +201,7 @@ pub(crate) fn config(properties: &[(&str, &str)]) -> BrokerConfig {
 }
 
 /// Puts the broker's addresses into the metadata: `test:9092` for the first listener, then `test:9093` and so on.
-pub(crate) fn register(node: &Node, config: &BrokerConfig) {
+pub fn register(node: &Node, config: &BrokerConfig) {
     let endpoint = |(listener, port): (&Listener, u16)| BrokerEndpoint {
         name: listener.name.clone(),
         host: "test".into(),
@@ -218,7 +218,7 @@ pub(crate) fn register(node: &Node, config: &BrokerConfig) {
 }
 
 /// A request as a connection hands it over.
-pub(crate) fn request(key: i16, version: i16, body: &impl Encodable) -> Request {
+pub fn request(key: i16, version: i16, body: &impl Encodable) -> Request {
     let api = crate::wire::versions::by_key(key).unwrap();
     let header = CodecHeader::default()
         .with_request_api_key(key)
@@ -255,7 +255,7 @@ fn connection(listener: &str) -> Arc<ConnectionInfo> {
 }
 
 /// Decodes the answer to such a request.
-pub(crate) fn decode<R: Decodable + kafka_protocol::protocol::HeaderVersion>(
+pub fn decode<R: Decodable + kafka_protocol::protocol::HeaderVersion>(
     response: crate::wire::Response,
     version: i16,
 ) -> R {

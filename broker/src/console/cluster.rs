@@ -31,7 +31,7 @@ pub(super) async fn get(visit: &Visit) -> Result<Value, Refusal> {
         .filter(|it| !it.is_internal && visit.sees_topic(&it.name));
     let topics: Vec<_> = topics.collect();
     Ok(json!({
-        "id": visit.console.context.node.image().cluster_id(),
+        "id": visit.console.context.node().image().cluster_id(),
         "version": env!("CARGO_PKG_VERSION"),
         "problems": count(Severity::Problem),
         "warnings": count(Severity::Warning),
@@ -47,7 +47,7 @@ pub(super) async fn get(visit: &Visit) -> Result<Value, Refusal> {
 
 fn node(visit: &Visit, survey: &Survey, node: &NodeStatus) -> Value {
     let facts = &survey.facts;
-    let image = visit.console.context.node.image();
+    let image = visit.console.context.node().image();
     let broker = image.broker(node.id);
     let endpoint = broker.and_then(|it| it.endpoints.first());
     let space = facts

@@ -45,7 +45,7 @@ pub(super) struct Shown {
 pub(super) async fn decode<'a>(visit: &Visit, bytes: &'a [u8]) -> Decoded<'a> {
     // What only looks as if it had a schema is shown as the bytes that it is.
     if let Some((id, _)) = schemas::framed(bytes)
-        && let Some(registry) = visit.console.context.registry.get()
+        && let Some(registry) = visit.console.context.registry()
         && let Some(Ok(json)) = registry.json_of(bytes).await
     {
         return Decoded {

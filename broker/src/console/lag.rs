@@ -36,7 +36,7 @@ pub(super) async fn get(console: &Console, client: &Cluster) -> Result<Arc<Lags>
         console
             .history
             .lock()
-            .note(console.context.node.clock().wall_ms(), each);
+            .note(console.context.node().clock().wall_ms(), each);
         Ok(lags)
     };
     console.lags.get(find).await
@@ -47,7 +47,7 @@ pub(super) fn existing<'a>(
     console: &Console,
     partitions: impl Iterator<Item = &'a TopicPartition>,
 ) -> BTreeSet<TopicPartition> {
-    let image = console.context.node.image();
+    let image = console.context.node().image();
     let is_there =
         |(topic, index): &&TopicPartition| image.topic(topic).is_some_and(|it| it.partition(*index).is_some());
     partitions.filter(is_there).cloned().collect()

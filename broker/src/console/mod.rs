@@ -37,12 +37,12 @@ use security::Protocol;
 use serde_json::{Value, json};
 
 use crate::access::{CLUSTER, Operation, ResourceType};
-use crate::api::Context;
 use crate::config::{BrokerConfig, Listener};
 use crate::connection::ConnectionInfo;
 use crate::doors::http::Guard;
 use crate::entrance::{Entrance, Guest, Port, Visitor};
 use crate::inside::Inside;
+use crate::registry::RegistryContext;
 use asked::Asked;
 use desk::Desk;
 use exposure::{Exposure, Mode};
@@ -64,7 +64,7 @@ const OF_PROXIES: [&str; 5] = ["forwarded", "via", "x-forwarded-for", "x-forward
 
 /// The console of a node.
 pub struct Console {
-    context: Arc<Context>,
+    context: Arc<dyn RegistryContext>,
     inside: Arc<Inside>,
     guard: Guard,
     exposure: Exposure,
@@ -85,7 +85,7 @@ impl Console {
     /// That of the admin listener at this address; `guard` has the names that it goes by.
     pub fn new(
         config: &BrokerConfig,
-        context: Arc<Context>,
+        context: Arc<dyn RegistryContext>,
         inside: Arc<Inside>,
         guard: Guard,
         admin: SocketAddr,
@@ -145,7 +145,7 @@ impl Console {
             .visitor(&request)
             .ok_or_else(|| Refusal::forbidden("nobody knows who asks"))?;
         let closed = self.exposure.check(visitor.has_logged_in(), is_by_proxy(&request));
-        let access = &self.context.access;
+        let access = self.context.access();
         let session = json!({
             "node": self.node_id,
             "sees_cluster": access.may(visitor.info(), Operation::Describe, ResourceType::Cluster, CLUSTER),

@@ -100,7 +100,7 @@ async fn take(console: &Console, client: &Cluster, before: Option<Arc<Survey>>) 
         }
     };
     let topics = facts.topics.iter().map(summary).collect();
-    let status = serde_json::from_value(standing_as_json(&console.context.node)).ok();
+    let status = serde_json::from_value(standing_as_json(console.context.node())).ok();
     // As on the command line, how nodes stand is only judged where there are several.
     let (judged, beside) = if facts.disks.are_of_nodes {
         (status, None)

@@ -36,7 +36,7 @@ impl Visit {
     pub(super) async fn begin(console: Arc<Console>, visitor: Visitor) -> Result<Self, Refusal> {
         Ok(Visit {
             client: console.client().await?,
-            payer: console.context.quotas.of(visitor.info().identity(), CLIENT_ID),
+            payer: console.context.quotas().of(visitor.info().identity(), CLIENT_ID),
             console,
             visitor,
         })
@@ -57,7 +57,7 @@ impl Visit {
     pub(super) fn may(&self, operation: Operation, kind: ResourceType, name: &str) -> bool {
         self.console
             .context
-            .access
+            .access()
             .may(self.visitor.info(), operation, kind, name)
     }
 
@@ -72,7 +72,7 @@ impl Visit {
     /// Refuses what the visitor has asked for and may not do, and tells the audit log.
     pub(super) fn needs(&self, operation: Operation, kind: ResourceType, name: &str) -> Result<(), Refusal> {
         let info = self.visitor.info();
-        if (self.console.context.access).allows_in(Some(DOOR), info, (operation, kind), name) {
+        if (self.console.context.access()).allows_in(Some(DOOR), info, (operation, kind), name) {
             return Ok(());
         }
         let what = format!("{} the {kind}", operation.name()).to_lowercase();
@@ -86,14 +86,14 @@ impl Visit {
     pub(super) async fn topic(&self, operation: Operation, name: &str) -> Result<Arc<Topic>, Refusal> {
         self.needs(operation, ResourceType::Topic, name)?;
         let context = &self.console.context;
-        if context.node.image().topic(name).is_none()
+        if context.node().image().topic(name).is_none()
             && let Some(tables) = context.tables()
         {
             // It may have been created through another node.
             let confirmed = tables.know_newest().await;
             confirmed.map_err(|error| Refusal::unavailable(error.to_string()))?;
         }
-        let topic = context.node.image().topic(name).cloned();
+        let topic = context.node().image().topic(name).cloned();
         topic.ok_or_else(|| Refusal::missing(format!("there is no topic '{name}'")))
     }
 
@@ -117,7 +117,7 @@ impl Visit {
 
     /// What was set for a topic itself.
     pub(super) fn setting(&self, topic: &str, name: &str) -> Option<String> {
-        let image = self.console.context.node.image();
+        let image = self.console.context.node().image();
         image.overrides(Configured::Topic, topic).get(name).cloned()
     }
 

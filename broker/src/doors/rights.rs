@@ -7,8 +7,8 @@ use std::sync::Arc;
 use node::Node;
 
 use crate::access::{Access, CLUSTER, Operation, ResourceType};
-use crate::api::Context;
 use crate::audit::{Act, Audit, Ending, Kind};
+use crate::broker_context::BrokerContext;
 use crate::entrance::Visitor;
 
 /// What is to be done with a table.
@@ -57,11 +57,11 @@ pub struct Rights {
 
 impl Rights {
     /// Those of Kafka's clients.
-    pub fn new(context: &Context) -> Self {
+    pub fn new(context: &impl BrokerContext) -> Self {
         Rights {
-            access: context.access.clone(),
-            audit: context.audit.clone(),
-            node: context.node.clone(),
+            access: context.access().clone(),
+            audit: context.audit().clone(),
+            node: context.node().clone(),
         }
     }
 

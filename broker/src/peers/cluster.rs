@@ -28,6 +28,7 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 
+use super::ForwardedRequests;
 use super::founding::Told;
 use super::hello::Identity;
 use super::keys::Keys;
@@ -35,7 +36,6 @@ use super::listen::Streams;
 use super::relay::Relayed;
 use super::secret::{self, SecretError};
 use super::{brokers, clients, dial, files, listen};
-use crate::api::Api;
 use crate::config::{ClusterConfig, HostPort, TransferRates};
 
 const LOG_TARGET: &str = "broker::peers::cluster";
@@ -126,7 +126,7 @@ pub struct Cluster {
     /// Empty before it belongs to one.
     cluster_id: ArcSwap<String>,
     node: OnceLock<Arc<Node>>,
-    api: OnceLock<Arc<Api>>,
+    api: OnceLock<Arc<dyn ForwardedRequests>>,
     /// The number of partitions of each topic when this node began to serve.
     partitions_at_start: OnceLock<BTreeMap<Uuid, usize>>,
     /// Where the other nodes listen, as far as the list or they themselves have said it.
@@ -283,7 +283,7 @@ impl Cluster {
     }
 
     /// What answers the requests that other nodes pass on.
-    pub fn serve(&self, api: &Arc<Api>) {
+    pub fn serve(&self, api: &Arc<impl ForwardedRequests + 'static>) {
         _ = self.api.set(api.clone());
         if let Some(node) = self.node() {
             let image = node.image();

@@ -14,8 +14,8 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::{Registry, failed};
-use crate::doors::http::guard::{self, Guard};
 use crate::entrance::Visitor;
+use crate::host_check::{self, Guard};
 
 /// The types of bodies, the API's own first. A web page's form can send none of them.
 const TYPES: [&str; 4] = [
@@ -55,7 +55,7 @@ pub fn router(registry: Arc<Registry>, guard: Guard, is_open: bool) -> Router {
 async fn serve(State(door): State<Arc<Door>>, request: Request) -> Response {
     let of_answer = type_of_answer(request.headers());
     let (origin, outcome) = match door.guard.check(request.headers()) {
-        Ok(origin) if request.method() == Method::OPTIONS => return guard::preflight(origin.as_ref()),
+        Ok(origin) if request.method() == Method::OPTIONS => return host_check::preflight(origin.as_ref()),
         Ok(origin) => (origin, door.answer(request).await),
         Err(reason) => (None, Err(Code::Denied.because(reason))),
     };
@@ -66,7 +66,7 @@ async fn serve(State(door): State<Arc<Door>>, request: Request) -> Response {
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
     ];
     let mut response = (status, headers, body).into_response();
-    guard::allow(&mut response, origin);
+    host_check::allow(&mut response, origin);
     response
 }
 

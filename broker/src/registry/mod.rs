@@ -25,8 +25,8 @@ use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::access::Access;
-use crate::api::Context;
 use crate::audit::{Audit, Ending};
+use crate::broker_context::BrokerContext;
 use crate::entrance::Visitor;
 use crate::inside::Inside;
 use known::Known;
@@ -71,14 +71,20 @@ pub struct Registry {
     missed: parking_lot::Mutex<values::Missed>,
 }
 
+/// A broker with a schema registry.
+pub trait RegistryContext: BrokerContext {
+    /// The registry, after it has started.
+    fn registry(&self) -> Option<&Arc<Registry>>;
+}
+
 impl Registry {
     /// To be called on the runtime that is to read and write its topic.
-    pub fn new(context: &Context, inside: Arc<Inside>) -> Arc<Self> {
-        let replicas = context.config.load().offsets.topic_replication_factor;
+    pub fn new(context: &impl BrokerContext, inside: Arc<Inside>) -> Arc<Self> {
+        let replicas = context.config().offsets.topic_replication_factor;
         Arc::new(Registry {
-            topic: Topic::new(context.node.clone(), inside, replicas),
-            access: context.access.clone(),
-            audit: context.audit.clone(),
+            topic: Topic::new(context.node().clone(), inside, replicas),
+            access: context.access().clone(),
+            audit: context.audit().clone(),
             runtime: Handle::current(),
             known: ArcSwap::default(),
             parsed: Parsed::default(),

@@ -12,7 +12,6 @@ mod deeds;
 mod each;
 mod groups;
 mod grpc;
-pub(crate) mod guard;
 mod login;
 mod memory;
 mod once;
@@ -69,8 +68,8 @@ use request::Path;
 use route::Whole;
 
 pub use self::grpc::Grpc;
+pub use crate::host_check::Guard;
 pub(crate) use cluster::standing_as_json;
-pub use guard::Guard;
 pub use login::Login;
 
 /// How long a request may take once it has arrived. What it has written by then stays.
@@ -182,7 +181,7 @@ impl Inner {
             Err(reason) => return Refusal::of_guard(reason).into_response(),
         };
         if request.method() == Method::OPTIONS {
-            return guard::preflight(origin.as_ref());
+            return crate::host_check::preflight(origin.as_ref());
         }
         let mut response = match login.visitor(request.headers()).await {
             Some(visitor) => {
@@ -195,7 +194,7 @@ impl Inner {
             }
         };
         once::announce(&mut response, &self.node);
-        guard::allow(&mut response, origin);
+        crate::host_check::allow(&mut response, origin);
         response
     }
 

@@ -135,7 +135,7 @@ impl Cluster {
             let controller = node.metadata_partition().known_leader().map(|(leader, _)| leader);
             return (Answer::NotController { controller }, Bytes::new());
         }
-        match self.runtime.block_on(api.answer_forwarded(asker, frame)) {
+        match self.runtime.block_on(api.handle(asker, frame)) {
             Ok(response) => {
                 let applied = *node.applied().borrow();
                 (Answer::Done { applied }, response)

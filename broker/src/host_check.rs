@@ -1,8 +1,7 @@
-//! Which requests are answered. Any web page that somebody looks at can send requests to the addresses that his machine reaches,
-//! and can have its own name point to one of them.
+//! Checks the `Host` and `Origin` headers of HTTP requests, against DNS rebinding and cross-site requests.
 //!
-//! So a request has to name this server in a way that no stranger's name can have, and one that a web page sends has to be from
-//! a page that is let in.
+//! Any web page can send requests to the addresses that its browser reaches, and can point its own name at one of them. So a request
+//! must use a host name that an outsider cannot own, and a request from a web page must come from an allowed origin.
 
 use std::net::IpAddr;
 
