@@ -1,38 +1,24 @@
 //! Weir: a Kafka-wire-compatible streaming broker.
+//!
+//! This crate starts and stops the process ([`serve`]). The rest lives in the crates under `broker/`, and is re-exported here under
+//! the released paths.
 
 #![forbid(unsafe_code)]
 
-pub mod access;
-pub mod admin_http;
-pub mod api;
-pub mod audit;
-mod broker_context;
-pub mod connection;
-pub mod console;
-pub mod controller;
-pub mod doors;
-pub mod entrance;
-pub mod fetch_session;
-pub mod front_end;
-mod host_check;
-pub mod inside;
 mod links;
-pub mod loggers;
-mod pace;
-pub mod peers;
-pub mod quotas;
-pub mod registry;
 pub mod serve;
-pub mod settings;
-pub mod telemetry;
-pub mod traces;
-pub mod users;
 pub mod wire;
 
 pub use weir_cli as cli;
 pub use weir_config as config;
 pub use weir_config::encryption;
 pub use weir_coordinator::{coordinator, group, machine, share, transaction};
+pub use weir_gateways as doors;
+pub use weir_gateways::{admin_http, console};
+pub use weir_kafka::{api, controller, fetch_session, loggers, settings, telemetry, users};
 pub use weir_metrics as metrics;
-
-use weir_coordinator::error_codes;
+pub use weir_network::{
+    audit, authentication as entrance, authorization as access, connection, internal_client as inside, peers, quotas,
+    server as front_end, traces,
+};
+pub use weir_registry as registry;

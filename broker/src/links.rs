@@ -10,11 +10,10 @@ use link::{Home, Links};
 use node::config::Settings;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
-
-use crate::api::Context;
-use crate::config::BrokerConfig;
-use crate::inside::Inside;
-use crate::metrics::{Collector, Kind, Metrics, TextWriter};
+use weir_config::BrokerConfig;
+use weir_kafka::api::Context;
+use weir_metrics::{Collector, Kind, Metrics, TextWriter};
+use weir_network::internal_client::Inside;
 
 /// How long a link's question to its own cluster may take.
 const TIMEOUT: Duration = Duration::from_secs(15);

@@ -12,11 +12,10 @@ use node::metadata::topic_name::{
 use tables::Tables;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-
-use crate::api::Context;
-use crate::config::BrokerConfig;
-use crate::coordinator::Coordinators;
-use crate::users;
+use weir_config::BrokerConfig;
+use weir_coordinator::coordinator::Coordinators;
+use weir_kafka::api::Context;
+use weir_kafka::users;
 
 /// How often the node looks for what is due.
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_millis(20);
@@ -75,7 +74,7 @@ impl Chores {
                 node.grow_internal_topics(&[CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC], replicas);
                 node.grow_internal_topics(&[TRANSACTION_STATE_TOPIC], of_transactions);
                 node.grow_internal_topics(&[SHARE_GROUP_STATE_TOPIC], of_shares);
-                crate::registry::grow(node, replicas);
+                weir_registry::grow(node, replicas);
             };
             tokio::spawn(now_and_then(node.clone(), GROWTH_INTERVAL, ending.subscribe(), grow));
         }

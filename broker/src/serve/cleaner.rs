@@ -7,12 +7,11 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
+use node::{CleanRound, CleanerSettings, Node};
 use parking_lot::{Condvar, Mutex};
 use uuid::Uuid;
-
-use crate::config::{BrokerConfig, CleanerConfig};
-use crate::pace::{LOOK, Pace};
-use node::{CleanRound, CleanerSettings, Node};
+use weir_config::{BrokerConfig, CleanerConfig};
+use weir_network::rate_limit::{LOOK, Pace};
 
 /// The shortest time between two looks for a log to be cleaned, whatever `log.cleaner.backoff.ms` says: a look is not for
 /// nothing.

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use crate::coordinator::{Coordinators, Service};
-use crate::metrics::{Collector, Kind, TextWriter};
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use node::{Node, Partition};
 use tables::Tables;
+use weir_coordinator::coordinator::{Coordinators, Service};
+use weir_metrics::{Collector, Kind, TextWriter};
 
 /// Reads the tables of a node.
 pub(super) struct TablesCollector(pub(super) Arc<Tables>);

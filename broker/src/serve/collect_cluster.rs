@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use node::peers::PartitionStanding;
 use node::{Node, Partition};
+use weir_metrics::{Collector, Kind, TextWriter};
 
 use super::collect::MAX_SERIES;
-use crate::metrics::{Collector, Kind, TextWriter};
 
 /// Reads how a node stands with the others.
 pub(super) struct ClusterCollector(pub(super) Arc<Node>);

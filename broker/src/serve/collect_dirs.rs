@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use node::Node;
 use node::dirs::LogDir;
-
-use crate::metrics::{Kind, TextWriter};
+use weir_metrics::{Kind, TextWriter};
 
 /// The room has the names that it has with one directory, so the same alerts hold for each.
 pub(super) fn collect(node: &Node, out: &mut TextWriter) {

@@ -3,8 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use node::{Node, RingCounters};
-
-use crate::metrics::{Kind, TextWriter};
+use weir_metrics::{Kind, TextWriter};
 
 pub(super) fn collect(node: &Node, out: &mut TextWriter) {
     let dirs = node.log_dirs();

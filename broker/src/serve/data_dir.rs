@@ -10,12 +10,12 @@ use node::dirs::{FurtherDirs, whole};
 use node::{Clock, META, Node, OpenNode, StartError, SystemClock, check_first, host_limits, topic_id};
 use storage::disk::{DirLock, Disk, LockError, RealDisk};
 use uuid::Uuid;
+use weir_config::encryption::{self, KeyError};
+use weir_config::{BrokerConfig, KeySource};
+use weir_network::peers::Cluster;
 
 use super::ServeError;
 use super::process::descriptor_limit;
-use crate::config::{BrokerConfig, KeySource};
-use crate::encryption::{self, KeyError};
-use crate::peers::Cluster;
 
 /// Bytes kept free on the disk for the journal, offsets and deletions.
 const RESERVE_BYTES: u64 = 64 << 20;

@@ -5,19 +5,19 @@ use std::sync::Arc;
 
 use axum::Router;
 use tables::Tables;
+use weir_config::BrokerConfig;
+use weir_gateways::Rights;
+use weir_gateways::console::Console;
+use weir_gateways::http::{Guard, Http};
+use weir_gateways::postgres::Postgres;
+use weir_gateways::redis::Redis;
+use weir_gateways::sql::Sql;
+use weir_kafka::api::{Api, Context};
+use weir_network::internal_client::Inside;
+use weir_network::server::Server;
+use weir_registry::{self, Registry};
 
 use super::listen::{self, Bound};
-use crate::api::{Api, Context};
-use crate::config::BrokerConfig;
-use crate::console::Console;
-use crate::doors::Rights;
-use crate::doors::http::{Guard, Http};
-use crate::doors::postgres::Postgres;
-use crate::doors::redis::Redis;
-use crate::doors::sql::Sql;
-use crate::front_end::Server;
-use crate::inside::Inside;
-use crate::registry::{self, Registry};
 
 /// What the doors lead to. No listener accepts connections yet.
 pub(super) struct Doors<'a> {

@@ -4,14 +4,14 @@ use std::path::PathBuf;
 
 use node::StartError;
 use storage::disk::LockError;
+use weir_cli::LoadError;
+use weir_config::encryption::KeyError;
+use weir_kafka::users;
+use weir_network::authentication::EntranceError;
+use weir_network::peers::ClusterError;
+use weir_network::traces::TraceError;
 
 use super::{ephemeral, quotas};
-use crate::cli::LoadError;
-use crate::encryption::KeyError;
-use crate::entrance::EntranceError;
-use crate::peers::ClusterError;
-use crate::traces::TraceError;
-use crate::users;
 
 /// Why the broker does not start.
 #[derive(Debug, thiserror::Error)]

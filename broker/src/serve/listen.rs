@@ -4,20 +4,20 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use security::Protocol;
-use tokio::net::TcpListener;
-use uuid::Uuid;
-
-use super::ServeError;
-use super::sockets::{SocketOptions, bind};
-use crate::config::{BrokerConfig, HostPort, Origin};
-use crate::connection::{Limits, Service};
-use crate::doors::http::Guard;
-use crate::entrance::renew::Entrances;
-use crate::front_end::Server;
 use node::Node;
 use node::metadata::decide::{Registration, register_broker};
 use node::metadata::record::BrokerEndpoint;
+use security::Protocol;
+use tokio::net::TcpListener;
+use uuid::Uuid;
+use weir_config::{BrokerConfig, HostPort, Origin};
+use weir_gateways::http::Guard;
+use weir_network::authentication::renew::Entrances;
+use weir_network::connection::{Limits, Service};
+use weir_network::server::Server;
+
+use super::ServeError;
+use super::sockets::{SocketOptions, bind};
 
 /// A listener with its sockets.
 pub(super) struct Bound {

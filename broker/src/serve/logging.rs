@@ -4,10 +4,10 @@ use std::io::IsTerminal;
 
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::{EnvFilter, reload};
+use weir_cli::LogFormat;
+use weir_kafka::loggers::Loggers;
 
 use super::escape;
-use crate::cli::LogFormat;
-use crate::loggers::Loggers;
 
 /// Puts another filter in force.
 type Reload = Box<dyn Fn(EnvFilter) -> Result<(), reload::Error> + Send + Sync>;

@@ -33,20 +33,20 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tables::Tables;
+use weir_cli::{ServeArgs, host_name};
+use weir_config::{AuditTarget, BrokerConfig};
+use weir_gateways::Rights;
+use weir_kafka::api::{Api, Context};
+use weir_kafka::loggers::Loggers;
+use weir_kafka::settings::{LiveConfig, Observers};
+use weir_metrics::{Limit, Metrics};
+use weir_network::peers::{ByCluster, Cluster};
+use weir_network::server::{Server, Workers};
+use weir_network::traces::Traces;
 
 use self::chores::Chores;
 use self::doors::Doors;
 use self::ephemeral::Folder;
-use crate::api::{Api, Context};
-use crate::cli::{ServeArgs, host_name};
-use crate::config::{AuditTarget, BrokerConfig};
-use crate::doors::Rights;
-use crate::front_end::{Server, Workers};
-use crate::loggers::Loggers;
-use crate::metrics::{Limit, Metrics};
-use crate::peers::{ByCluster, Cluster};
-use crate::settings::{LiveConfig, Observers};
-use crate::traces::Traces;
 use crate::{links, users};
 pub use error::ServeError;
 use node::{Node, NodeThreads, TopicObserver};
@@ -131,7 +131,7 @@ async fn serve(
     // It is given back by the system when the last thread has ended: until then one may touch a file.
     std::mem::forget(data_dir::lock(&config)?);
     if let Some(AuditTarget::File(path)) = &config.access.audit_to {
-        crate::audit::file::open(path).map_err(|source| ServeError::Audit(path.clone(), source))?;
+        weir_network::audit::file::open(path).map_err(|source| ServeError::Audit(path.clone(), source))?;
     }
     private::at_start(&config);
     let notify = notify::Notify::from_env();
@@ -236,7 +236,7 @@ async fn serve(
     let of_admin = config.admin_security.as_ref().and_then(|name| entrances.of(name));
     for socket in admin.listeners {
         let secured = of_admin.map(|entrance| (entrance.clone(), rights.clone()));
-        tokio::spawn(crate::admin_http::serve(
+        tokio::spawn(weir_gateways::admin_http::serve(
             socket,
             readiness.clone(),
             metrics.clone(),

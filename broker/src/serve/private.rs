@@ -15,8 +15,7 @@ use node::metadata::record::ConfigRecord;
 use node::metadata::topic_name::CLUSTER_METADATA_TOPIC;
 use rustix::fs::Mode;
 use security::Protocol;
-
-use crate::config::{BrokerConfig, is_secret};
+use weir_config::{BrokerConfig, is_secret};
 
 /// Before the node is opened: where the settings say that there will be secrets.
 pub(super) fn at_start(config: &BrokerConfig) {

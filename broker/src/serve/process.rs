@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use weir_network::server::Workers;
+
 use super::ServeError;
-use crate::front_end::Workers;
 
 /// At least this many threads for connections, so that one append that the kernel throttles stalls few.
 const MIN_WORKERS: usize = 4;

@@ -8,16 +8,15 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use node::metadata::image::Image;
+use node::{Partition, TopicObserver};
 use tokio::net::lookup_host;
 use tokio::sync::Notify;
 use uuid::Uuid;
-
-use crate::config::BrokerConfig;
-use crate::config::broker::NetworkConfig;
-use crate::connection::Service;
-use crate::front_end::{ConnectionQuotas, Server};
-use node::metadata::image::Image;
-use node::{Partition, TopicObserver};
+use weir_config::BrokerConfig;
+use weir_config::broker::NetworkConfig;
+use weir_network::connection::Service;
+use weir_network::server::{ConnectionQuotas, Server};
 
 /// A name in `max.connections.per.ip.overrides` that has no address.
 #[derive(Debug, thiserror::Error)]
@@ -61,7 +60,7 @@ async fn addresses(host: &str) -> std::io::Result<Vec<IpAddr>> {
     Ok(found.map(|address| address.ip().to_canonical()).collect())
 }
 
-/// Notices that the configuration changed. Let it come behind [`crate::settings::LiveConfig`] among the observers.
+/// Notices that the configuration changed. Let it come behind [`weir_kafka::settings::LiveConfig`] among the observers.
 #[derive(Debug, Default)]
 pub(super) struct Watch(Notify);
 
@@ -107,8 +106,9 @@ pub(super) async fn follow<S: Service>(watch: Arc<Watch>, config: Arc<ArcSwap<Br
 
 #[cfg(test)]
 mod tests {
+    use weir_config::{Assignment, Origin, Settings};
+
     use super::*;
-    use crate::config::{Assignment, Origin, Settings};
 
     fn network(overrides: &str) -> NetworkConfig {
         let assignment = Assignment {

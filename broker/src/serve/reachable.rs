@@ -8,11 +8,10 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use client::{Cluster, Options};
 use security::Protocol;
 use tokio::net::lookup_host;
-
-use crate::config::HostPort;
-use client::{Cluster, Options};
+use weir_config::HostPort;
 
 /// Docker and Podman call a container by this many hex digits, if nobody gives it a name.
 const CONTAINER_NAME_LEN: usize = 12;
@@ -33,7 +32,7 @@ impl Place {
     /// Of this process.
     pub(super) fn here() -> Self {
         Place {
-            host_name: crate::cli::host_name(),
+            host_name: weir_cli::host_name(),
             is_pod: std::env::var_os("KUBERNETES_SERVICE_HOST").is_some(),
         }
     }

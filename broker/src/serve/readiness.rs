@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::admin_http::{Readiness, ReadinessReport, TroubledPartition};
-use crate::coordinator::{Coordinators, Service};
-use crate::machine::Machine;
-use crate::{group, transaction};
 use node::{Node, Partition, Trouble, TroubleKind};
 use tables::Tables;
+use weir_coordinator::coordinator::{Coordinators, Service};
+use weir_coordinator::machine::Machine;
+use weir_gateways::admin_http::{Readiness, ReadinessReport, TroubledPartition};
+
+use crate::{group, transaction};
 
 /// How long a node of a cluster waits after its start for all of its partitions to have a leader.
 const STARTUP_GRACE: Duration = Duration::from_secs(10);

@@ -4,13 +4,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use security::{Protocol, tls};
+use weir_config::BrokerConfig;
+use weir_kafka::api::Context;
+use weir_metrics::Metrics;
+use weir_network::authentication::renew::Entrances;
+use weir_network::authentication::{Entrance, EntranceError, Hall};
 
 use super::listen::Bound;
-use crate::api::Context;
-use crate::config::BrokerConfig;
-use crate::entrance::renew::Entrances;
-use crate::entrance::{Entrance, EntranceError, Hall};
-use crate::metrics::Metrics;
 
 /// The certificates and keys of each listener. They are read before the data directory is opened, which may take long.
 pub(super) struct Keys(Vec<Option<tls::Server>>);
@@ -29,7 +29,7 @@ impl Keys {
         metrics: &Metrics,
     ) -> Result<Arc<Entrances>, EntranceError> {
         let hall = Hall::new(config.handshakes.clone(), context.audit.clone(), context.limits.clone());
-        let credentials = crate::users::credentials(&context.node, config);
+        let credentials = weir_kafka::users::credentials(&context.node, config);
         let each = config.listeners.clients.iter().zip(self.0);
         let each = each.map(|(listener, tls)| Entrance::new(listener, tls, &credentials, &hall));
         let all: Vec<_> = each.collect::<Result<_, _>>()?;

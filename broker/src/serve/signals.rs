@@ -13,8 +13,7 @@ use std::time::{Duration, Instant};
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::Notify;
-
-use crate::cli::hang_up;
+use weir_cli::hang_up;
 
 /// A program that passes a signal on which its group has got as well sends it twice, as nobody does who is impatient.
 const SAME_MOMENT: Duration = Duration::from_millis(500);

@@ -4,9 +4,9 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use tokio::net::{TcpListener, TcpSocket, lookup_host};
+use weir_config::{BrokerConfig, HostPort, Origin};
 
 use super::ServeError;
-use crate::config::{BrokerConfig, HostPort, Origin};
 
 /// Connections that wait to be accepted, at most, where `socket.listen.backlog.size` is not set. When it is full, a
 /// client tries again after a second: with Kafka's 50, most clients of a broker that comes back would.

@@ -1,12 +1,12 @@
 use kafka_protocol::messages::FindCoordinatorRequest;
 use storage::compression::Codec;
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
+use weir_coordinator::coordinator::Service;
+use weir_coordinator::group;
+use weir_gateways::admin_http::{Readiness, ReadinessReport};
+use weir_kafka::api::test_node::{TestNode, text};
 
 use super::{NodeReadiness, add_coordinators};
-use crate::admin_http::{Readiness, ReadinessReport};
-use crate::api::test_node::{TestNode, text};
-use crate::coordinator::Service;
-use crate::group;
 
 const PROPERTIES: &[(&str, &str)] = &[("offsets.topic.num.partitions", "1")];
 

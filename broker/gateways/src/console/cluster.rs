@@ -1,0 +1,84 @@
+//! The cluster: whether somebody has to act, its nodes, and which of them may be stopped.
+
+use node::METADATA_TOPIC;
+use serde_json::{Value, json};
+use weir_cli::{NodeStatus, Severity, told_together};
+use weir_network::authorization::{CLUSTER, Operation, ResourceType};
+
+use super::refusal::Refusal;
+use super::survey::{self, Survey};
+use super::visit::Visit;
+
+/// Findings that are told.
+const MAX_FINDINGS: usize = 100;
+/// Partitions that are named of those that need a node.
+const MAX_NAMED: usize = 4;
+
+pub(super) async fn get(visit: &Visit) -> Result<Value, Refusal> {
+    visit.needs(Operation::Describe, ResourceType::Cluster, CLUSTER)?;
+    let survey = survey::get(&visit.console, &visit.client).await?;
+    let seen = (survey.findings.iter()).filter(|it| it.topic.as_ref().is_none_or(|topic| visit.sees_topic(topic)));
+    let seen: Vec<_> = seen.cloned().collect();
+    let told = told_together(&seen);
+    let findings = told.iter().take(MAX_FINDINGS).map(|(subject, it)| {
+        json!({ "severity": it.severity, "subject": subject, "topic": it.topic, "detail": it.detail, "step": it.step })
+    });
+    let count = |severity| survey.findings.iter().filter(|it| it.severity == severity).count();
+    let nodes = survey.status.iter().flat_map(|status| &status.nodes);
+    let topics = survey
+        .topics
+        .iter()
+        .filter(|it| !it.is_internal && visit.sees_topic(&it.name));
+    let topics: Vec<_> = topics.collect();
+    Ok(json!({
+        "id": visit.console.context.node().image().cluster_id(),
+        "version": env!("CARGO_PKG_VERSION"),
+        "problems": count(Severity::Problem),
+        "warnings": count(Severity::Warning),
+        "findings": findings.collect::<Vec<_>>(),
+        "untold": survey.findings.len() - seen.len() + told.len().saturating_sub(MAX_FINDINGS),
+        "nodes": nodes.map(|it| node(visit, &survey, it)).collect::<Vec<_>>(),
+        "topics": topics.len(),
+        "partitions": topics.iter().map(|it| it.partitions).sum::<usize>(),
+        "bytes": topics.iter().map(|it| it.bytes).sum::<Option<u64>>(),
+        "per_second": topics.iter().filter_map(|it| it.per_second).reduce(|sum, it| sum + it),
+    }))
+}
+
+fn node(visit: &Visit, survey: &Survey, node: &NodeStatus) -> Value {
+    let facts = &survey.facts;
+    let image = visit.console.context.node().image();
+    let broker = image.broker(node.id);
+    let endpoint = broker.and_then(|it| it.endpoints.first());
+    let space = facts
+        .disks
+        .dirs
+        .iter()
+        .filter(|it| it.broker == node.id)
+        .filter_map(|it| it.space)
+        // Of several the fullest.
+        .min_by_key(|(_, free)| *free);
+    let named = |partitions: &[String]| {
+        let is_seen = |partition: &&String| {
+            let topic = partition.rsplit_once('-').map_or("", |(topic, _)| topic);
+            topic == METADATA_TOPIC || visit.sees_topic(topic)
+        };
+        let names: Vec<_> = partitions.iter().filter(is_seen).take(MAX_NAMED).collect();
+        json!({ "names": names, "count": partitions.len() })
+    };
+    json!({
+        "id": node.id,
+        "address": endpoint.map(|it| format!("{}:{}", it.host, it.port)),
+        "rack": broker.and_then(|it| it.rack.as_ref()),
+        "is_controller": facts.controller == Some(node.id),
+        "lives": node.lives,
+        // One that has just stopped counts as living for some more seconds.
+        "is_silent": node.lives && facts.disks.silent.iter().any(|(id, _)| *id == node.id),
+        "to_be_replaced": node.to_be_replaced,
+        "leads": node.leads,
+        "replicas": node.replicas,
+        "disk": space.map(|(total, free)| json!({ "total": total, "free": free })),
+        "needed_by": named(&node.needed_by),
+        "not_spread": named(&node.not_spread),
+    })
+}

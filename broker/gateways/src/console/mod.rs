@@ -1,0 +1,220 @@
+//! The console: topics, groups, tables and the cluster in a browser, at `/console/` of the admin listener. It only reads.
+//!
+//! Invariants: nothing but the [`pages`] is told before [`exposure`] has allowed it, and then only what a [`Visit`] may see. Until then
+//! the console has no thread and no connection; afterwards it works at a [`Desk`] of its own, where no probe waits for it.
+//!
+//! [`survey`] and [`lag`] know the cluster as a whole, for all visitors; [`topics`], [`groups`], [`cluster`], [`records`] and [`tables`]
+//! answer one of them. [`decode`] makes text of bytes.
+
+mod asked;
+mod cluster;
+mod decode;
+mod desk;
+mod exposure;
+mod groups;
+mod history;
+mod lag;
+mod pages;
+mod recent;
+mod records;
+mod refusal;
+mod survey;
+mod tables;
+mod topics;
+mod visit;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::{ConnectInfo, Request, State};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, StatusCode, Version, header};
+use axum::response::{IntoResponse, Redirect, Response};
+use axum::routing::get;
+use parking_lot::Mutex;
+use security::Protocol;
+use serde_json::{Value, json};
+use weir_config::{BrokerConfig, Listener};
+use weir_network::authentication::{Entrance, Guest, Port, Visitor};
+use weir_network::authorization::{CLUSTER, Operation, ResourceType};
+use weir_network::connection::ConnectionInfo;
+use weir_network::internal_client::Inside;
+use weir_registry::RegistryContext;
+
+use crate::http::Guard;
+use asked::Asked;
+use desk::Desk;
+use exposure::{Exposure, Mode};
+use history::History;
+use recent::Recent;
+use refusal::Refusal;
+use visit::Visit;
+
+const LOG_TARGET: &str = "broker::console";
+
+/// Where the pages are.
+const PAGES: &str = "/console/";
+/// Where they ask.
+const API: &str = "/console/api/";
+/// What the audit log calls an admin listener that has no listener's login.
+const OPEN_LISTENER: &str = "ADMIN";
+/// Headers by which a proxy shows itself.
+const OF_PROXIES: [&str; 5] = ["forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-real-ip"];
+
+/// The console of a node.
+pub struct Console {
+    context: Arc<dyn RegistryContext>,
+    inside: Arc<Inside>,
+    guard: Guard,
+    exposure: Exposure,
+    admin: SocketAddr,
+    node_id: i32,
+    desk: Desk,
+    survey: Recent<survey::Survey>,
+    lags: Recent<lag::Lags>,
+    history: Mutex<History>,
+}
+
+/// Whether a path is the console's, which asks the rules itself for all that it shows.
+pub fn has_path(path: &str) -> bool {
+    matches!(path, "/" | "/console") || path.starts_with(PAGES)
+}
+
+impl Console {
+    /// That of the admin listener at this address; `guard` has the names that it goes by.
+    pub fn new(
+        config: &BrokerConfig,
+        context: Arc<dyn RegistryContext>,
+        inside: Arc<Inside>,
+        guard: Guard,
+        admin: SocketAddr,
+    ) -> Arc<Self> {
+        let listeners = &config.listeners.clients;
+        let lends_login = |it: &Listener| config.admin_security.as_ref() == Some(&it.name);
+        let policy = config.access.policy.as_ref();
+        let exposure = Exposure {
+            mode: Mode::named(&config.doors.console),
+            has_http: config.doors.http,
+            is_admin_local: admin.ip().to_canonical().is_loopback(),
+            is_listener_local: listeners.iter().any(|it| lends_login(it) && it.listen.is_loopback()),
+            is_any_secured: listeners.iter().any(|it| it.protocol != Protocol::Plaintext),
+            has_rules: policy.is_some(),
+            is_open_without_rules: policy.is_some_and(|it| it.is_open_without_rules),
+        };
+        if exposure.mode == Mode::On && !exposure.is_admin_local && config.admin_security.is_none() {
+            tracing::warn!(target: LOG_TARGET, "weir.console=on: whoever reaches {admin} reads records there as User:ANONYMOUS");
+        }
+        Arc::new(Console {
+            context,
+            inside,
+            guard,
+            exposure,
+            admin,
+            node_id: config.node_id,
+            desk: Desk::default(),
+            survey: Recent::default(),
+            lags: Recent::default(),
+            history: Mutex::default(),
+        })
+    }
+
+    /// Its paths. A request has to bring its [`Visitor`], or where nobody is asked who they are, its address.
+    pub fn router(self: &Arc<Self>) -> Router {
+        if self.exposure.mode == Mode::Off {
+            return Router::new();
+        }
+        // Relative, for a proxy may have put a path before it.
+        let lead_there = get(async || Redirect::temporary("console/"));
+        Router::new()
+            .route("/", lead_there.clone())
+            .route("/console", lead_there)
+            .route(PAGES, get(answer))
+            .route("/console/{*rest}", get(answer))
+            .with_state(self.clone())
+    }
+
+    async fn answer(self: Arc<Self>, request: Parts) -> Result<Response, Refusal> {
+        self.guard.check_host(&request.headers).map_err(Refusal::forbidden)?;
+        let path = request.uri.path();
+        let Some(what) = path.strip_prefix(API) else {
+            return pages::get(path.strip_prefix(PAGES).unwrap_or(path));
+        };
+        check_origin(&request.headers)?;
+        let visitor = self
+            .visitor(&request)
+            .ok_or_else(|| Refusal::forbidden("nobody knows who asks"))?;
+        let closed = self.exposure.check(visitor.has_logged_in(), is_by_proxy(&request));
+        let access = self.context.access();
+        let session = json!({
+            "node": self.node_id,
+            "sees_cluster": access.may(visitor.info(), Operation::Describe, ResourceType::Cluster, CLUSTER),
+            "user": visitor.has_logged_in().then(|| visitor.info().identity().principal.to_string()),
+            "closed": closed.err().map(|closed| json!({ "why": closed.why, "how": closed.how })),
+        });
+        let text = match (what, closed) {
+            ("session", _) => session.to_string().into(),
+            (_, Err(closed)) => return Err(Refusal::forbidden(format!("the console shows no data: {}", closed.why))),
+            (_, Ok(())) => {
+                let (what, asked) = (what.to_owned(), Asked::read(request.uri.query()));
+                let reads = matches!(what.as_str(), "records" | "record" | "rows");
+                let work = async move |console| {
+                    let visit = Visit::begin(console, visitor).await?;
+                    let answer = dispatch(&visit, &what, &asked).await;
+                    visit.end(answer)
+                };
+                self.desk.run(&self, reads, work).await?
+            }
+        };
+        Ok(([(header::CONTENT_TYPE, "application/json")], text).into_response())
+    }
+
+    fn visitor(&self, request: &Parts) -> Option<Visitor> {
+        if let Some(visitor) = request.extensions.get::<Visitor>() {
+            return Some(visitor.clone());
+        }
+        let ConnectInfo(peer) = request.extensions.get::<ConnectInfo<SocketAddr>>()?;
+        let info = ConnectionInfo::new(0, *peer, self.admin, OPEN_LISTENER.into());
+        let guest = Guest::new(Entrance::open(OPEN_LISTENER), Port::Admin, info);
+        guest.ok()?.as_it_comes()
+    }
+}
+
+async fn answer(State(console): State<Arc<Console>>, request: Request) -> Response {
+    let (request, _) = request.into_parts();
+    let answer = console.answer(request).await;
+    pages::sealed(answer.unwrap_or_else(Refusal::into_response))
+}
+
+async fn dispatch(visit: &Visit, what: &str, asked: &Asked) -> Result<Value, Refusal> {
+    match what {
+        "cluster" => cluster::get(visit).await,
+        "topics" => topics::list(visit, asked).await,
+        "topic" => topics::get(visit, asked).await,
+        "groups" => groups::list(visit, asked).await,
+        "group" => groups::get(visit, asked).await,
+        "records" => records::page(visit, asked).await,
+        "record" => records::one(visit, asked).await,
+        "rows" => tables::rows(visit, asked).await,
+        _ => Err(Refusal::new(StatusCode::NOT_FOUND, "the console has nothing here")),
+    }
+}
+
+/// Only the console's own pages may ask. They send no origin, for they only get.
+fn check_origin(headers: &HeaderMap) -> Result<(), Refusal> {
+    let site = headers.get("sec-fetch-site");
+    match headers.contains_key(header::ORIGIN) || site.is_some_and(|site| site != "same-origin" && site != "none") {
+        true => Err(Refusal::forbidden("other web pages may not ask the console")),
+        false => Ok(()),
+    }
+}
+
+/// Whether a request shows that it has come from elsewhere, by way of a program on this machine. No browser speaks HTTP/1.0; nginx does
+/// so where nothing is set, and then also names this machine and adds no header.
+fn is_by_proxy(request: &Parts) -> bool {
+    let headers = &request.headers;
+    let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
+    request.version < Version::HTTP_11
+        || !host.is_some_and(exposure::names_this_machine)
+        || OF_PROXIES.iter().any(|name| headers.contains_key(*name))
+}

@@ -1,0 +1,186 @@
+//! A topic's records, a page at a time: the newest first, or from some place on; all, or those that have a text.
+//!
+//! Invariants: a request reads for a bounded time and number of bytes, and says in a cursor where it has stopped; who goes on from there
+//! gets each record once. So a search is as many requests as its page cares to send, and a tail is one for the newest records above the
+//! ends that the last one has told. Only what transactions have committed is shown.
+
+mod found;
+mod lane;
+
+use std::time::{Duration, Instant};
+
+use client::admin::OffsetSpec;
+use serde_json::{Value, json};
+use weir_network::authorization::{Operation, ResourceType};
+
+use super::asked::Asked;
+use super::refusal::Refusal;
+use super::survey::{Offsets, offsets};
+use super::visit::Visit;
+use found::{Found, Sieve};
+use lane::{Budget, Lane};
+
+/// Records of a page.
+const PAGE: usize = 50;
+/// How long one request reads.
+const READS_FOR: Duration = Duration::from_millis(750);
+/// How many bytes of records.
+const MAX_READ: usize = 64 << 20;
+/// Partitions that are read together: a cursor has to fit the head of a request.
+const MAX_PARTITIONS: usize = 2_000;
+
+/// An offset for each partition that is read, in their order; none where it has not told one yet.
+struct Cursor(Vec<Option<i64>>);
+
+impl Cursor {
+    fn read(text: Option<&str>) -> Option<Self> {
+        text.map(|text| Cursor(text.split('.').take(MAX_PARTITIONS).map(|it| it.parse().ok()).collect()))
+    }
+
+    fn get(&self, place: usize) -> Option<i64> {
+        self.0.get(place).copied().flatten()
+    }
+
+    fn text(&self) -> String {
+        let each = self.0.iter().map(|it| it.map_or("-".to_owned(), |it| it.to_string()));
+        each.collect::<Vec<_>>().join(".")
+    }
+}
+
+pub(super) async fn page(visit: &Visit, asked: &Asked) -> Result<Value, Refusal> {
+    let name = asked.name()?;
+    let partitions = partitions(visit, asked).await?;
+    let sieve = Sieve::for_list(asked.text("search"))?;
+    let most = visit.allowance()?.min(MAX_READ);
+    let (begins, mut ends) = bounds(visit, name, &partitions).await?;
+    let (cursor, above) = (Cursor::read(asked.text("cursor")), Cursor::read(asked.text("above")));
+    let (time, offset) = (asked.number::<i64>("time")?, asked.number::<i64>("offset")?);
+    let is_forward = time.is_some() || offset.is_some();
+    let mut at_time = Offsets::new();
+    if let Some(time) = time.filter(|_| cursor.is_none()) {
+        let asked: Vec<_> = ends.keys().map(|it| (it.clone(), OffsetSpec::Time(time))).collect();
+        for (partition, offset) in visit.client.offsets_at_hand(&asked).await? {
+            match offset {
+                Ok(offset) => at_time.extend(offset.map(|offset| (partition, offset))),
+                // It is listed as missing, not as having no record after that time.
+                Err(_) => _ = ends.remove(&partition),
+            }
+        }
+    }
+    let (mut lanes, mut missing) = (Vec::new(), Vec::new());
+    let kept = |cursor: &Option<Cursor>| {
+        let each = (0..partitions.len()).map(|place| cursor.as_ref()?.get(place));
+        Cursor(each.collect())
+    };
+    let (mut next, mut newest) = (kept(&cursor), kept(&above));
+    for (place, index) in partitions.iter().enumerate() {
+        let partition = (name.to_owned(), *index);
+        let (Some(&begin), Some(&end)) = (begins.get(&partition), ends.get(&partition)) else {
+            missing.push(index);
+            continue;
+        };
+        let within = |offset: i64| offset.max(begin).min(end);
+        let left = match is_forward {
+            true => {
+                within(
+                    next.get(place)
+                        .or(at_time.get(&partition).copied())
+                        .or(offset)
+                        .unwrap_or(end),
+                )..end
+            }
+            false => within(newest.get(place).unwrap_or(begin))..within(next.get(place).unwrap_or(end)),
+        };
+        newest.0[place] = Some(end);
+        lanes.push((place, Lane::new(partition, left, is_forward)));
+    }
+    let before: i64 = lanes.iter().map(|(_, lane)| lane.left()).sum();
+    let mut budget = Budget::new(Instant::now() + READS_FOR, most);
+    let records = merge(visit, &mut lanes, &sieve, &mut budget).await?;
+    visit.needs(Operation::Read, ResourceType::Topic, name)?;
+    let left: i64 = lanes.iter().map(|(_, lane)| lane.left()).sum();
+    for (place, lane) in &lanes {
+        next.0[*place] = Some(lane.position());
+    }
+    Ok(json!({
+        "records": records,
+        "cursor": next.text(),
+        "ends": newest.text(),
+        "passed": before - left,
+        "left": left,
+        "missing": missing,
+    }))
+}
+
+/// One record, with all of it that can be shown.
+pub(super) async fn one(visit: &Visit, asked: &Asked) -> Result<Value, Refusal> {
+    let (name, partitions) = (asked.name()?, partitions(visit, asked).await?);
+    let (&[index], Some(offset)) = (&partitions[..], asked.number::<i64>("offset")?) else {
+        return Err(Refusal::invalid("a record is named by its partition and its offset"));
+    };
+    visit.allowance()?;
+    let partition = (name.to_owned(), index);
+    let (begins, ends) = bounds(visit, name, &partitions).await?;
+    let bounds = begins.get(&partition).zip(ends.get(&partition));
+    let (&begin, &end) =
+        bounds.ok_or_else(|| Refusal::unavailable(format!("{name}-{index} has no leader that answers")))?;
+    let mut lane = Lane::new(partition, offset.max(begin)..offset.saturating_add(1).min(end), true);
+    if lane.wants_more() {
+        let mut budget = Budget::new(Instant::now() + READS_FOR, MAX_READ);
+        lane.read(visit, &Sieve::for_one(), &mut budget).await?;
+    }
+    let gone = || {
+        Refusal::missing(format!(
+            "{name}-{index} has no record at offset {offset}: it was deleted, compacted or aborted, or is not written yet"
+        ))
+    };
+    lane.take().map(|found| json!(found)).ok_or_else(gone)
+}
+
+/// The partitions that are asked for, of a topic that the visitor may read.
+async fn partitions(visit: &Visit, asked: &Asked) -> Result<Vec<i32>, Refusal> {
+    let count = visit.topic(Operation::Read, asked.name()?).await?.partitions.len();
+    match asked.number::<usize>("partition")? {
+        Some(index) if index < count => Ok(vec![index as i32]),
+        Some(index) => Err(Refusal::invalid(format!(
+            "there is no partition {index}: the topic has {count}, from 0 on"
+        ))),
+        None if count > MAX_PARTITIONS => Err(Refusal::invalid(format!(
+            "the topic has {count} partitions, and {MAX_PARTITIONS} can be read together: choose one"
+        ))),
+        None => Ok((0..count as i32).collect()),
+    }
+}
+
+/// Where those partitions begin that answer now, and where what is committed ends.
+async fn bounds(visit: &Visit, topic: &str, partitions: &[i32]) -> Result<(Offsets, Offsets), Refusal> {
+    let all = partitions.iter().map(|index| (topic.to_owned(), *index));
+    let begins = offsets(&visit.client, all, OffsetSpec::Earliest).await?;
+    let asked: Vec<_> = begins.keys().map(|it| (it.clone(), OffsetSpec::Latest)).collect();
+    let ends = visit.client.offsets(&asked, true).await?.into_iter();
+    Ok((begins, ends.filter_map(|(it, end)| Some((it, end?))).collect()))
+}
+
+/// Takes from the partition whose turn it is by time, and reads on in it where it has nothing at hand. When the budget is spent, what was
+/// found is given though others may have something before it: else it would be looked for again and again.
+async fn merge(
+    visit: &Visit,
+    lanes: &mut [(usize, Lane)],
+    sieve: &Sieve,
+    budget: &mut Budget,
+) -> Result<Vec<Found>, Refusal> {
+    let mut page = Vec::new();
+    while page.len() < PAGE {
+        let may_read = !budget.is_spent();
+        let each = lanes.iter_mut().map(|(_, lane)| lane);
+        let open = each.filter(|lane| lane.has_found() || (may_read && lane.wants_more()));
+        let Some(lane) = open.min_by_key(|lane| lane.turn()) else {
+            break;
+        };
+        match lane.take() {
+            Some(found) => page.push(found),
+            None => lane.read(visit, sieve, budget).await?,
+        }
+    }
+    Ok(page)
+}

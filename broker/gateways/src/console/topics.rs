@@ -1,0 +1,103 @@
+//! The list of topics, and what is known of one beside its records.
+
+use std::cmp::Reverse;
+
+use client::admin::{ConfigEntry, OffsetSpec, Resource, ResourceKind};
+use serde_json::{Value, json};
+use weir_network::authorization::{Operation, ResourceType};
+
+use super::asked::Asked;
+use super::refusal::Refusal;
+use super::survey::{self, Summary, offsets, partitions};
+use super::visit::Visit;
+
+/// Sizes are what disks say, and so for who may describe the cluster.
+pub(super) async fn list(visit: &Visit, asked: &Asked) -> Result<Value, Refusal> {
+    let survey = survey::get(&visit.console, &visit.client).await?;
+    let (sees_cluster, is_wanted) = (visit.sees_cluster(), asked.filter());
+    let bytes = |it: &Summary| it.bytes.filter(|_| sees_cluster);
+    let is_listed = |it: &&Summary| {
+        (asked.has("internal") || !it.is_internal)
+            && is_wanted(&it.name)
+            && (!asked.has("tables") || visit.is_table(&it.name))
+            && visit.sees_topic(&it.name)
+    };
+    let mut topics: Vec<_> = survey.topics.iter().filter(is_listed).collect();
+    match asked.text("sort") {
+        Some("partitions") => topics.sort_by_key(|it| Reverse(it.partitions)),
+        Some("records") => topics.sort_by_key(|it| Reverse(it.records)),
+        Some("rate") => topics.sort_by_key(|it| Reverse((it.per_second.unwrap_or(0.0).ceil() as u64, it.records))),
+        Some("size") => topics.sort_by_key(|it| Reverse(bytes(it))),
+        Some("state") => topics.sort_by_key(|it| Reverse(it.impaired)),
+        _ => {}
+    }
+    let mut page = asked.page(&topics, |it| {
+        json!({
+            "name": it.name,
+            "is_internal": it.is_internal,
+            "is_table": visit.is_table(&it.name),
+            "partitions": it.partitions,
+            "replicas": it.replicas,
+            "impaired": it.impaired,
+            "records": it.records,
+            "per_second": it.per_second,
+            "bytes": bytes(it),
+        })
+    })?;
+    page["impaired"] = topics.iter().filter(|it| it.impaired > 0).count().into();
+    Ok(page)
+}
+
+pub(super) async fn get(visit: &Visit, asked: &Asked) -> Result<Value, Refusal> {
+    let (name, client) = (asked.name()?, &visit.client);
+    visit.topic(Operation::Describe, name).await?;
+    let topic = client.topic(name).await?;
+    let begins = offsets(client, partitions(&topic), OffsetSpec::Earliest).await?;
+    let ends = offsets(client, partitions(&topic), OffsetSpec::Latest).await?;
+    let survey = match visit.sees_cluster() {
+        true => survey::get(&visit.console, client).await.ok(),
+        false => None,
+    };
+    let disks = survey.as_ref().map(|it| &it.facts.disks);
+    let partitions = topic.partitions.iter().map(|it| {
+        let key = (name.to_owned(), it.index);
+        json!({
+            "partition": it.index,
+            "leader": it.leader,
+            "replicas": it.replicas,
+            "in_sync": it.isr,
+            "begin": begins.get(&key),
+            "end": ends.get(&key),
+            "bytes": disks.and_then(|disks| disks.sizes.as_ref()?.get(&key)),
+            "trouble": disks.and_then(|disks| disks.troubles.get(&key)).map(|it| format!("{}: {}", it.kind, it.reason)),
+        })
+    });
+    let settings = match asked.has("settings") {
+        true => Some(settings(visit, name).await?),
+        false => None,
+    };
+    Ok(json!({
+        "is_table": visit.is_table(name),
+        "partitions": partitions.collect::<Vec<_>>(),
+        "settings": settings,
+    }))
+}
+
+async fn settings(visit: &Visit, name: &str) -> Result<Vec<Value>, Refusal> {
+    visit.needs(Operation::DescribeConfigs, ResourceType::Topic, name)?;
+    let resource = Resource {
+        kind: ResourceKind::Topic,
+        name: name.to_owned(),
+    };
+    let setting = |it: &ConfigEntry| {
+        let is_set = it.source.is_set(ResourceKind::Topic);
+        json!({ "name": it.name, "value": it.value, "is_set": is_set, "about": it.documentation })
+    };
+    Ok(visit
+        .client
+        .configs(&resource, true)
+        .await?
+        .iter()
+        .map(setting)
+        .collect())
+}

@@ -1,0 +1,368 @@
+//! One turn: commands are put into it, and it is taken again until nobody else has changed what they have seen.
+
+use std::pin::pin;
+use std::time::Instant;
+
+use bytes::Bytes;
+use model::{Error, Result};
+use redis_commands::layout::{self, stored};
+use redis_commands::of_turn::{Effects, OfTurn};
+use tables::{Topic, Turn, TurnPause, breathe};
+use weir_network::audit::Ending;
+
+use super::aside::has_lua;
+use super::commands::{Command, Does};
+use super::parse::Commands;
+use super::reply::{MAX_BYTES, Replies};
+use super::rows::{Halt, Rows, told};
+use super::run::{Asked, CONTENDED, MUCH, Part, Runner, TIME_ALLOWED, TOO_MUCH, in_doubt, in_time};
+use super::session::Queue;
+use super::talk::{Client, Talker};
+use super::watched::Watched;
+use super::{Inner, sweep};
+use crate::rights::{CREATE_TABLE, Need, TOO_MANY_MADE};
+
+/// So many keys are read in at once that are not in memory, by so many threads.
+const READ_IN: usize = 256;
+const READERS: usize = 8;
+
+const LOADING: &str = "LOADING the table is being read from its log, which goes on: try again soon";
+
+/// How many commands a turn has taken, why it was not one more, and what comes of them.
+type Filled = (usize, Option<TurnPause>, Effects);
+
+impl Runner {
+    /// Does what can be done together, of so many commands; how many that were. None: another node is to be asked.
+    pub(super) async fn turn(&mut self, asked: &Asked<'_>, at_most: usize, out: &mut Replies) -> usize {
+        let (begin, mut begun) = (out.len(), None);
+        let (mut may_wait, mut is_wide) = (false, false);
+        let mut most = if self.apart > 0 { 1 } else { at_most };
+        let (done, refusal) = loop {
+            out.truncate(begin);
+            let sees_all = !self.settling.is_empty();
+            let (topic, is_clustered) = (&self.session.topic, self.others.is_some());
+            let beginning = async {
+                let led = match is_clustered {
+                    true => Some(topic.led_now().await?),
+                    false => None,
+                };
+                Ok((led, topic.turn(sees_all, may_wait).await?))
+            };
+            let beginning = self.timer.limit(pin!(beginning)).await;
+            let (led, turn) = match beginning {
+                Ok((led, turn)) if is_wide => (led, turn.wide()),
+                Ok(begun) => begun,
+                Err(Error::Elsewhere(_)) => break (0, None),
+                Err(Error::Timeout) => break (1, Some(LOADING.to_owned())),
+                Err(error) => break (1, Some(told(&error))),
+            };
+            let (mut turn, (done, pause, effects)) = self.fill(turn, asked, most, out).await;
+            self.saw_all |= sees_all && done > 0;
+            if let Some(led) = led.filter(|_| done > 0 && turn.has_told()) {
+                self.led.get_or_insert_default().add(led);
+            }
+            if done == 0 {
+                let refusal = match pause {
+                    Some(TurnPause::Cold) if begun.get_or_insert_with(Instant::now).elapsed() < TIME_ALLOWED => {
+                        let (keys, commands) = keys_of(asked, turn.is_of_bytes(), turn.is_in_one_piece());
+                        let read = read_in(&self.session.topic, keys).await;
+                        if let Err(error) = read
+                            && may_wait
+                        {
+                            break (1, Some(told(&error)));
+                        }
+                        (may_wait, most) = (true, most.min(commands));
+                        continue;
+                    }
+                    Some(TurnPause::Cold) => told(&Error::Timeout),
+                    Some(TurnPause::Refused(Error::Elsewhere(_))) => break (0, None),
+                    Some(TurnPause::Refused(error)) => told(&error),
+                    Some(TurnPause::NoTopic) => match Box::pin(self.make()).await {
+                        Ok(()) => continue,
+                        Err(refusal) => refusal,
+                    },
+                    // One command alone, or a transaction.
+                    Some(TurnPause::Elsewhere) => {
+                        (is_wide, most) = (true, 1);
+                        continue;
+                    }
+                    _ => TOO_MUCH.to_owned(),
+                };
+                break (1, Some(refusal));
+            }
+            if turn.is_empty() {
+                self.announce(effects, begin);
+                break (done, None);
+            }
+            if begun.is_none() {
+                turn.share_batch();
+            }
+            let decided = self.timer.limit(pin!(turn.decide())).await;
+            match decided {
+                Ok(Some(settling)) => {
+                    self.announce(effects, begin);
+                    self.settling.push(Part {
+                        answers: begin..out.len(),
+                        count: done,
+                        settling,
+                    });
+                    break (done, None);
+                }
+                // Somebody has written a row meanwhile.
+                Ok(None) if begun.get_or_insert_with(Instant::now).elapsed() < TIME_ALLOWED => breathe().await,
+                Ok(None) => {
+                    break (1, Some(CONTENDED.to_owned()));
+                }
+                Err(error @ (Error::Timeout | Error::Unavailable(_))) if is_wide => break (1, Some(in_doubt(&error))),
+                Err(Error::Elsewhere(_)) => break (0, None),
+                Err(error) if done == 1 => break (1, Some(told(&error))),
+                Err(_) => (self.apart, most) = (done, 1),
+            }
+        };
+        if done == 0 {
+            out.truncate(begin);
+            return 0;
+        }
+        self.apart = self.apart.saturating_sub(done);
+        if let Some(refusal) = refusal {
+            out.truncate(begin);
+            out.error(&refusal);
+        }
+        done
+    }
+
+    /// Puts commands into a turn, and their answers behind the others. A script has a turn of its own, on another thread.
+    pub(super) async fn fill(
+        &mut self,
+        mut turn: Turn,
+        asked: &Asked<'_>,
+        most: usize,
+        out: &mut Replies,
+    ) -> (Turn, Filled) {
+        if let Asked::Exec(_, watched) = asked {
+            let has_heads = turn.is_of_bytes() && turn.is_in_one_piece();
+            match Box::pin(self.is_any_created(watched, has_heads)).await {
+                Ok(false) => {}
+                Ok(true) => {
+                    out.null_array();
+                    return (turn, (1, None, Effects::default()));
+                }
+                Err(error) => return (turn, (0, Some(error.into()), Effects::default())),
+            }
+        }
+        if !asked.has_lua() {
+            let (table, client) = (self.session.topic.name(), &mut self.session.client);
+            let filled = fill(&self.inner, (table, client), &mut turn, asked, most, out);
+            return (turn, filled);
+        }
+        let table = self.session.topic.name().to_owned();
+        let (command, transaction) = match asked {
+            Asked::Commands(commands, first) => (Commands::one(commands.get(*first).to_vec()), None),
+            Asked::Exec(queue, watched) => (
+                Commands::default(),
+                Some((Queue::clone(queue), Watched::clone(watched))),
+            ),
+        };
+        Box::pin(self.aside(asked.writes(), out, move |inner, client, out| {
+            let asked = match &transaction {
+                Some((queue, watched)) => Asked::Exec(queue, watched),
+                None => Asked::Commands(&command, 0),
+            };
+            let filled = fill(inner, (table.as_str(), client), &mut turn, &asked, 1, out);
+            (turn, filled)
+        }))
+        .await
+    }
+
+    /// A turn is decided on, whose answers begin there: others hear of it.
+    pub(super) fn announce(&mut self, effects: Effects, begin: usize) {
+        let table = self.session.topic.name();
+        self.inner.hub.stir(table, effects.heads);
+        self.published.add(begin, effects.messages);
+        if self.swept != table && self.inner.rights.exists(table) {
+            table.clone_into(&mut self.swept);
+            sweep::look_after(&self.inner, table);
+        }
+    }
+
+    /// Makes the topic, where a write may.
+    async fn make(&self) -> Result<(), String> {
+        let topic = &self.session.topic;
+        if !self.inner.creates {
+            return Err(format!(
+                "ERR there is no topic '{}', and auto.create.topics.enable=false: make it with `weir topic create {0} \
+                 --config cleanup.policy=compact --config kv.enable=true --config kv.value=bytes`",
+                topic.name()
+            ));
+        }
+        let rights = &self.inner.rights;
+        let maker = self.visitor.as_ref().filter(|_| !rights.exists(topic.name()));
+        if let Some(visitor) = maker {
+            // It may have been deleted since the gate has seen it.
+            let allowed = rights.of_table(visitor, Need::Make, topic.name(), true);
+            allowed.map_err(|denied| format!("NOPERM {denied}"))?;
+            if !self.toll.may_make(1) {
+                return Err(format!("ERR {TOO_MANY_MADE}"));
+            }
+        }
+        let (ending, made) = match in_time(topic.make()).await {
+            // It is made, and on other nodes.
+            Ok(()) | Err(Error::Elsewhere(_)) => (Ending::Done, Ok(())),
+            Err(error @ (Error::Timeout | Error::Unavailable(_))) => (Ending::Unknown, Err(told(&error))),
+            Err(error) => return Err(told(&error)),
+        };
+        if let Some(visitor) = maker {
+            rights.note(visitor, CREATE_TABLE, topic.name(), None, ending);
+        }
+        made
+    }
+}
+
+/// Has commands done in a turn of a client's table, so many at most.
+fn fill(
+    inner: &Inner,
+    (table, client): (&str, &mut Client),
+    turn: &mut Turn,
+    asked: &Asked<'_>,
+    most: usize,
+    out: &mut Replies,
+) -> Filled {
+    let mut talker = inner.talker(client);
+    let mut rows = OfTurn::new(turn, table, &inner.hub, &inner.scripts);
+    let (commands, first) = match asked {
+        Asked::Commands(commands, first) => (commands, *first),
+        Asked::Exec(queue, watched) => {
+            let pause = exec(&mut rows, queue, watched, &mut talker, out).err();
+            return (usize::from(pause.is_none()), pause, rows.effects);
+        }
+    };
+    let (begin, mut done) = (out.len(), 0);
+    while first + done < commands.len() && done < most && out.len() - begin < MUCH && rows.turn.bytes() < MUCH {
+        let words = commands.get(first + done);
+        let Ok(command) = Command::of(words) else { break };
+        let begins_anew = || command.blocks() || has_lua(command);
+        if !matches!(command.does, Does::Rows(_) | Does::Talk(_)) || done > 0 && begins_anew() {
+            break;
+        }
+        if let Err(pause) = one(&mut rows, command, words, &mut talker, out) {
+            return (done, Some(pause), rows.effects);
+        }
+        done += 1;
+    }
+    (done, None, rows.effects)
+}
+
+/// Has one command done, unless it is for another turn. Of one that fails nothing stays but what its failure rests on.
+fn one(
+    rows: &mut OfTurn<'_>,
+    command: &Command,
+    words: &[Bytes],
+    talker: &mut Talker<'_>,
+    out: &mut Replies,
+) -> Result<(), TurnPause> {
+    let begin = out.len();
+    let done = match command.does {
+        Does::Rows(does) => rows.attempt(does, words, out),
+        Does::Talk(does) => does(talker, words, out).and_then(|()| out.check_length(begin)),
+        Does::Whole(_) | Does::Flow(_) => {
+            out.ok();
+            Ok(())
+        }
+    };
+    done.or_else(|halt| fail(halt, begin, out))
+}
+
+/// Answers an error in place of all from `begin` on, or passes a pause on.
+fn fail(halt: Halt, begin: usize, out: &mut Replies) -> Result<(), TurnPause> {
+    out.truncate(begin);
+    match halt {
+        Halt::Error(error) => out.error(&error),
+        Halt::Pause(pause) => return Err(pause),
+    }
+    Ok(())
+}
+
+fn exec(
+    rows: &mut OfTurn<'_>,
+    queue: &Queue,
+    watched: &Watched,
+    talker: &mut Talker<'_>,
+    out: &mut Replies,
+) -> Result<(), TurnPause> {
+    let (mark, begin) = (rows.turn.mark(), out.len());
+    rows.hold_still(true);
+    for (_, key, state) in &watched.keys {
+        match (&mut *rows as &mut dyn Rows).state(key) {
+            Ok(offset) if offset == state.offset() => {}
+            Ok(_) => {
+                out.null_array();
+                return Ok(());
+            }
+            Err(halt) => return fail(halt, begin, out),
+        }
+    }
+    out.array(queue.commands.len());
+    for (command, words) in &queue.commands {
+        one(rows, command, words, talker, out)?;
+        if out.len() - begin > MAX_BYTES {
+            rows.turn.unwrite(mark);
+            rows.effects = Effects::default();
+            out.truncate(begin);
+            out.error("ERR the answers would have more than 32 MiB, and nothing was done: ask for less at once");
+            return Ok(());
+        }
+    }
+    Ok(())
+}
+
+/// The key of the head that a stored key may have.
+pub(super) fn head_of(key: &[u8]) -> Option<Bytes> {
+    Some(layout::head(key)).filter(|head| head.len() <= tables::MAX_KEY_BYTES)
+}
+
+/// Keys that are read next, and how many commands have them.
+fn keys_of(asked: &Asked<'_>, escapes: bool, has_heads: bool) -> (Vec<Bytes>, usize) {
+    let mut keys = Vec::new();
+    let mut add = |command: &Command, words: &[Bytes]| {
+        keys.extend(command.keys(words).map(|key| stored(key, escapes).into_owned()));
+        keys.len() < READ_IN
+    };
+    let mut count = 1;
+    match asked {
+        Asked::Exec(queue, watched) => {
+            queue.commands.iter().all(|(command, words)| add(command, words));
+            keys.extend(watched.keys.iter().map(|(_, key, _)| key.clone()));
+        }
+        Asked::Commands(commands, first) => {
+            let mut has_room =
+                |number| Command::of(commands.get(number)).is_ok_and(|command| add(command, commands.get(number)));
+            count = (*first..commands.len())
+                .take_while(|number| has_room(*number))
+                .count()
+                .max(1);
+        }
+    }
+    if escapes && has_heads {
+        let heads: Vec<_> = keys.iter().filter_map(|key| head_of(key)).collect();
+        keys.extend(heads);
+    }
+    (keys, count)
+}
+
+/// Has rows read on threads that may wait for the disk: then they are in memory. Answers their offsets.
+pub(super) async fn read_in(topic: &Topic, keys: Vec<Bytes>) -> Result<Vec<Option<i64>>> {
+    let share = keys.len().div_ceil(READERS).max(1);
+    let reading = keys.chunks(share).map(|keys| {
+        let (topic, keys) = (topic.clone(), keys.to_vec());
+        tokio::task::spawn_blocking(move || {
+            let offset = |key: &Bytes| Ok(tables::block_on(topic.get(key))?.map(|row| row.revision.offset));
+            keys.iter().map(offset).collect::<Result<Vec<_>>>()
+        })
+    });
+    let mut offsets = Vec::with_capacity(keys.len());
+    for reading in reading.collect::<Vec<_>>() {
+        let failed = || Error::Unavailable("rows could not be read: see the log".to_owned());
+        offsets.extend(reading.await.unwrap_or_else(|_| Err(failed()))?);
+    }
+    Ok(offsets)
+}

@@ -1,0 +1,38 @@
+//! What a broker says that was built without the engine.
+
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use tables::Tables;
+use weir_config::DoorsConfig;
+use weir_network::authentication::Visitor;
+use weir_network::connection::Control;
+use weir_network::connection::handover::HandedOver;
+use weir_network::internal_client::Inside;
+use weir_registry::Registry;
+
+use super::Unanswered;
+use crate::{Rights, postgres};
+
+const ABSENT: &str = "this broker was built without SQL: run Weir's Debian package or image, or build it with \
+                      `cargo build --release -p weir-broker --features sql`";
+
+/// Answers every query with how to get a broker that could.
+pub struct Sql;
+
+impl Sql {
+    /// It needs nothing of what the engine does.
+    pub fn new(_: &DoorsConfig, _: Arc<Tables>, _: Arc<Rights>, _: Arc<Inside>, _: Arc<Registry>) -> Self {
+        Sql
+    }
+
+    pub(crate) async fn json(&self, _: Visitor, _: &str) -> Result<Vec<u8>, Unanswered> {
+        Err((StatusCode::NOT_IMPLEMENTED, "not_built", ABSENT.to_owned()))
+    }
+
+    pub(crate) async fn converse(&self, mut stream: HandedOver, _: Visitor, _: &[(String, String)], _: Arc<Control>) {
+        let _ = postgres::refuse(&mut stream, "0A000", ABSENT).await;
+    }
+
+    pub(crate) fn cancel(&self, _: [u8; 8]) {}
+}

@@ -1,0 +1,84 @@
+//! The engine, with the topics as each visitor may see them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use sql::{Engine, Fault, Limits};
+use tables::Tables;
+use weir_config::DoorsConfig;
+use weir_network::authentication::Visitor;
+use weir_network::connection::Control;
+use weir_network::connection::handover::HandedOver;
+use weir_network::internal_client::Inside;
+use weir_registry::Registry;
+
+use super::Unanswered;
+use super::source::{Seen, Topics};
+use crate::Rights;
+
+/// Answers queries.
+pub struct Sql {
+    engine: Engine,
+    topics: Topics,
+}
+
+impl Sql {
+    /// Over these tables, and the topics of all nodes. Nothing is started before the first query.
+    pub fn new(
+        config: &DoorsConfig,
+        tables: Arc<Tables>,
+        rights: Arc<Rights>,
+        inside: Arc<Inside>,
+        registry: Arc<Registry>,
+    ) -> Self {
+        let engine = Engine::new(Limits {
+            queries: config.sql_max_queries,
+            memory_bytes: config.sql_memory_bytes,
+            time: Duration::from_millis(config.sql_timeout_ms),
+        });
+        let topics = Topics {
+            tables,
+            rights,
+            inside,
+            registry,
+        };
+        Sql { engine, topics }
+    }
+
+    /// Answers one query as JSON.
+    pub(crate) async fn json(&self, visitor: Visitor, query: &str) -> Result<Vec<u8>, Unanswered> {
+        let source = Seen::new(self.topics.clone(), visitor, None);
+        self.engine.json(Arc::new(source), query).await.map_err(|error| {
+            let (status, word) = match error.fault {
+                Fault::NoTopic => (StatusCode::NOT_FOUND, "not_found"),
+                Fault::Denied => (StatusCode::FORBIDDEN, "forbidden"),
+                Fault::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "too_large"),
+                Fault::Memory => (StatusCode::INSUFFICIENT_STORAGE, "full"),
+                Fault::Late => (StatusCode::GATEWAY_TIMEOUT, "timeout"),
+                Fault::Unavailable | Fault::Changed => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
+                Fault::Internal => (StatusCode::INTERNAL_SERVER_ERROR, "internal"),
+                _ => (StatusCode::BAD_REQUEST, "invalid"),
+            };
+            (status, word, error.message)
+        })
+    }
+
+    /// Serves a client of PostgreSQL's protocol that is let in, and has begun with these settings.
+    pub(crate) async fn converse(
+        &self,
+        stream: HandedOver,
+        visitor: Visitor,
+        settings: &[(String, String)],
+        control: Arc<Control>,
+    ) {
+        let source = Seen::new(self.topics.clone(), visitor, Some((stream.toll.clone(), control)));
+        let idle = stream.limits.idle_timeout;
+        sql::postgres::serve(&self.engine, stream, Arc::new(source), settings, idle).await;
+    }
+
+    /// Calls off the query of the session with this key.
+    pub(crate) fn cancel(&self, key: [u8; 8]) {
+        sql::postgres::cancel(&self.engine, key);
+    }
+}

@@ -1,0 +1,241 @@
+//! The topics, as one visitor may see them.
+//!
+//! Invariant: all that a query gets passes [`Seen::read`], and is given only while its visitor may read the topic.
+
+use std::fmt::Display;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use client::admin::OffsetSpec;
+use client::consume::{Consumer, FetchOptions, Position};
+use futures_util::{StreamExt, stream};
+use node::metadata::decide::says_table;
+use node::metadata::image::{self, Image, ResourceType};
+use sql::{At, Chunks, Error, Fault, Record, Result, Source, Topic, Wanted};
+use tables::{ServedAt, Tables};
+use tokio::runtime::Handle;
+use tokio::sync::OnceCell;
+use weir_network::authentication::Visitor;
+use weir_network::connection::Control;
+use weir_network::internal_client::Inside;
+use weir_network::quotas::Toll;
+use weir_registry::Registry;
+
+use super::by_schema::BySchema;
+use super::{elsewhere, here};
+use crate::Rights;
+use crate::rights::Need;
+
+/// So long a partition without a leader is waited for.
+const PATIENCE: Duration = Duration::from_secs(20);
+/// Of a fetch, of which some wait to be decoded.
+const FETCH_BYTES: i32 = 1 << 20;
+
+/// All topics.
+#[derive(Clone)]
+pub(super) struct Topics {
+    pub(super) tables: Arc<Tables>,
+    pub(super) rights: Arc<Rights>,
+    pub(super) inside: Arc<Inside>,
+    pub(super) registry: Arc<Registry>,
+}
+
+/// Those of one visitor.
+pub(super) struct Seen {
+    all: Topics,
+    visitor: Visitor,
+    /// Of a connection that pays for each query here.
+    toll: Option<(Arc<Toll>, Arc<Control>)>,
+    kafka: OnceCell<Arc<client::Cluster>>,
+}
+
+impl Seen {
+    pub(super) fn new(all: Topics, visitor: Visitor, toll: Option<(Arc<Toll>, Arc<Control>)>) -> Self {
+        Seen {
+            all,
+            visitor,
+            toll,
+            kafka: OnceCell::new(),
+        }
+    }
+
+    fn may_describe(&self, name: &str) -> bool {
+        self.all
+            .rights
+            .of_table(&self.visitor, Need::Describe, name, false)
+            .is_ok()
+    }
+
+    fn described(&self, image: &Image, topic: &image::Topic) -> Topic {
+        let is_table = says_table(image.overrides(ResourceType::Topic, &topic.name));
+        Topic {
+            name: topic.name.to_string(),
+            id: topic.id.as_u128(),
+            partitions: topic.partitions.len() as i32,
+            is_table,
+            indexes: if is_table {
+                self.all.tables.indexes(&topic.name)
+            } else {
+                Vec::new()
+            },
+        }
+    }
+
+    async fn kafka(&self) -> Result<Arc<client::Cluster>> {
+        let connected = self
+            .kafka
+            .get_or_try_init(|| self.all.inside.kafka("weir-sql", PATIENCE));
+        connected.await.cloned().map_err(unavailable)
+    }
+
+    async fn records(&self, topic: &str, offsets: Vec<(i32, Range<i64>)>) -> Result<Chunks> {
+        let position = |(partition, offsets): (i32, Range<i64>)| {
+            let (next, end) = (offsets.start, Some(offsets.end));
+            ((topic.to_owned(), partition), Position { next, end })
+        };
+        let options = FetchOptions {
+            max_bytes: FETCH_BYTES,
+            partition_max_bytes: FETCH_BYTES,
+            ..FetchOptions::default()
+        };
+        let consumer = Consumer::start(
+            self.kafka().await?,
+            offsets.into_iter().map(position).collect(),
+            options,
+        );
+        let values = BySchema::new(self.all.registry.clone());
+        Ok(stream::try_unfold((consumer, values), next_records).boxed())
+    }
+}
+
+#[async_trait]
+impl Source for Seen {
+    fn user(&self) -> String {
+        let principal = self.visitor.info().identity().principal.to_string();
+        principal.strip_prefix("User:").unwrap_or(&principal).to_owned()
+    }
+
+    async fn admit(&self) -> Result<()> {
+        if let Some((toll, control)) = &self.toll {
+            toll.pay(self.visitor.info().identity(), "postgres", control).await;
+        }
+        match self.visitor.holds() {
+            true => Ok(()),
+            false => Err(Fault::Protocol.because("the login has run out (connections.max.reauth.ms): connect again")),
+        }
+    }
+
+    fn topics(&self) -> Vec<Topic> {
+        let image = self.all.rights.image();
+        // The broker's own are read by who names them.
+        let listed = image
+            .topics()
+            .filter(|it| !it.name.starts_with("__") && self.may_describe(&it.name));
+        listed.map(|topic| self.described(&image, topic)).collect()
+    }
+
+    async fn topic(&self, name: &str) -> Result<Option<Topic>> {
+        if !self.may_describe(name) {
+            return Ok(None);
+        }
+        if !self.all.rights.exists(name) {
+            // Another node may have made it just now: this waits for the newest metadata.
+            self.all.tables.know_newest().await.map_err(unavailable)?;
+        }
+        let image = self.all.rights.image();
+        Ok(image.topic(name).map(|topic| self.described(&image, topic)))
+    }
+
+    fn may_read(&self, name: &str, audits: bool) -> Result<()> {
+        may_read(&self.all.rights, &self.visitor, name, audits)
+    }
+
+    async fn offsets(&self, topic: &Topic, at: At) -> Result<Vec<i64>> {
+        let wanted = match at {
+            At::Beginning => OffsetSpec::Earliest,
+            At::End => OffsetSpec::Latest,
+            At::Time(time) => OffsetSpec::Time(time),
+        };
+        let asked: Vec<_> = (0..topic.partitions)
+            .map(|it| ((topic.name.clone(), it), wanted))
+            .collect();
+        let (kafka, runtime) = (self.kafka().await?, Handle::current());
+        // What the client asks again and again cannot go from thread to thread.
+        let found = tokio::task::spawn_blocking(move || runtime.block_on(kafka.offsets(&asked, true)));
+        let found = found.await.map_err(unavailable)?.map_err(unavailable)?;
+        if found.len() != topic.partitions as usize {
+            return Err(unavailable(format!(
+                "not all partitions of {} have answered",
+                topic.name
+            )));
+        }
+        Ok(found.into_values().map(|offset| offset.unwrap_or(i64::MAX)).collect())
+    }
+
+    async fn read(&self, topic: &Topic, wanted: Wanted) -> Result<Chunks> {
+        let (
+            Topics {
+                tables, rights, inside, ..
+            },
+            name,
+        ) = (self.all.clone(), topic.name.clone());
+        let chunks = match wanted {
+            Wanted::Records(offsets) => self.records(&name, offsets).await?,
+            Wanted::Rows(find) => {
+                let layout = tables::Layout::of(&rights.image(), &name);
+                let key = find.key.as_ref().map(|key| [Bytes::copy_from_slice(key)]);
+                match reader(&tables, &name, key.as_ref().map(|key| &key[..]))? {
+                    // No row has a key that is invalid for its table.
+                    _ if find.key.as_ref().is_some_and(|key| layout.keys.stored(key).is_err()) => {
+                        stream::empty().boxed()
+                    }
+                    None => here::rows(tables, &name, *find).await?,
+                    Some(node) => elsewhere::rows(&inside, node, &name, layout.values, *find).await?,
+                }
+            }
+        };
+        let visitor = self.visitor.clone();
+        let allowed = chunks.map(move |chunk| may_read(&rights, &visitor, &name, true).and(chunk));
+        Ok(allowed.boxed())
+    }
+}
+
+/// The other node that has to read these keys, or the whole table; `None` if this one can.
+fn reader(tables: &Tables, name: &str, keys: Option<&[Bytes]>) -> Result<Option<i32>> {
+    match keys.map_or_else(|| tables.read_at(name), |keys| tables.keys_read_at(name, keys)) {
+        ServedAt::Nowhere => Err(unavailable(tables.why_unreadable(name, keys))),
+        at => Ok(at.node()),
+    }
+}
+
+fn may_read(rights: &Rights, visitor: &Visitor, name: &str, audits: bool) -> Result<()> {
+    let allowed = rights.of_table(visitor, Need::Read, name, audits);
+    allowed.map_err(|denied| Fault::Denied.because(denied.to_string()))
+}
+
+type Reading = (Consumer, BySchema);
+
+async fn next_records((mut consumer, mut values): Reading) -> Result<Option<(Vec<Record>, Reading)>> {
+    let Some(chunk) = consumer.next().await.map_err(unavailable)? else {
+        return Ok(None);
+    };
+    let partition = chunk.partition.1;
+    let records = chunk.decoded.records.into_iter().map(|(record, _)| Record {
+        partition,
+        offset: record.offset,
+        timestamp: record.timestamp,
+        key: record.key,
+        value: record.value,
+        headers: record.headers.into_iter().map(|it| (it.key, it.value)).collect(),
+    });
+    let mut records: Vec<_> = records.collect();
+    values.read(&mut records).await?;
+    Ok(Some((records, (consumer, values))))
+}
+
+pub(super) fn unavailable(problem: impl Display) -> Error {
+    Fault::Unavailable.because(problem.to_string())
+}

@@ -1,0 +1,61 @@
+//! AlterPartitionReassignments, versions 0 and 1 (KIP-455).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_protocol::messages::AlterPartitionReassignmentsRequest;
+use weir_network::connection::{Outcome, Request};
+
+use super::answer_budget::check_names;
+use super::changes::{DEFAULT_TIMEOUT, propose};
+use super::{Context, answer};
+use crate::controller::decide::alter_partition_reassignments;
+
+pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
+    let body: AlterPartitionReassignmentsRequest = match request.decode() {
+        Ok(body) => body,
+        Err(error) => return error.into(),
+    };
+    let count = body.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
+    if let Err(close) = check_names(&context.limits, count) {
+        return close;
+    }
+    let timeout = Duration::from_millis(body.timeout_ms.max(0) as u64);
+    let change = propose(context, &request, |decide| {
+        alter_partition_reassignments(decide.image, &body)
+    });
+    let context = context.clone();
+    Outcome::later(async move {
+        let (mut response, result) = change.settled(&context.node, timeout.min(DEFAULT_TIMEOUT)).await;
+        if let Err(error) = result {
+            response.error_code = error.code();
+            response.error_message = error.text();
+        }
+        let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+        let failed = response.error_code != 0 || partitions.any(|partition| partition.error_code != 0);
+        answer(&request, &response, failed)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+    use kafka_protocol::protocol::Encodable;
+
+    use super::*;
+    use crate::api::test_node::{TestNode, name};
+
+    #[tokio::test]
+    async fn an_answer_does_not_repeat_the_name_at_every_partition() {
+        let node = TestNode::start(&[]);
+        let partitions = (0..1_000).map(|index| ReassignablePartition::default().with_partition_index(index));
+        let topic = ReassignableTopic::default()
+            .with_name(name(&"x".repeat(30_000)))
+            .with_partitions(partitions.collect());
+        let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
+        let response = node.call(0, &request).await;
+        let results = &response.responses[0].partitions;
+        assert!(results.iter().all(|result| result.error_code == 3) && results.len() == 1_000);
+        assert!(response.compute_size(0).unwrap() < 100_000);
+    }
+}

@@ -1,0 +1,109 @@
+//! AlterReplicaLogDirs, versions 1 and 2 (KIP-113): moves replicas between a broker's data directories. It is answered
+//! when the wish is durable, and DescribeLogDirs tells how far the move has come. To name the directory in which a replica lies calls its
+//! move off, also where that is cordoned.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::alter_replica_log_dirs_response::{
+    AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
+};
+use kafka_protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, TopicName};
+use node::Node;
+use node::dirs::MoveError;
+use storage::journal::GroupId;
+use weir_network::connection::{Outcome, Request};
+
+use super::answer_budget::check_names;
+use super::{Context, answer};
+
+pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
+    let body: AlterReplicaLogDirsRequest = match request.decode() {
+        Ok(body) => body,
+        Err(error) => return error.into(),
+    };
+    let topics = || body.dirs.iter().flat_map(|dir| &dir.topics);
+    if let Err(close) = check_names(&context.limits, topics().map(|topic| 1 + topic.partitions.len()).sum()) {
+        return close;
+    }
+    if context.node.log_dirs().len() == 1 {
+        return alter(&context.node, &request, &body);
+    }
+    let node = context.node.clone();
+    // It waits for the journal.
+    Outcome::later(async move {
+        let altered = tokio::task::spawn_blocking(move || alter(&node, &request, &body)).await;
+        altered.unwrap_or_else(|error| Outcome::Close(error.to_string().into()))
+    })
+}
+
+fn alter(node: &Node, request: &Request, body: &AlterReplicaLogDirsRequest) -> Outcome {
+    // Of a partition that is named more than once the last directory counts, as in Kafka.
+    let mut asked = BTreeMap::new();
+    // Letter for letter as DescribeLogDirs tells them, as in Kafka.
+    let own: Vec<_> = node.log_dirs().iter().map(|dir| (dir.whole_path(), dir)).collect();
+    for dir in &body.dirs {
+        let named = own.iter().find(|(path, _)| path.as_os_str() == &*dir.path);
+        let to = named.map(|(_, dir)| *dir);
+        for topic in &dir.topics {
+            asked.extend(topic.partitions.iter().map(|&index| ((&topic.name, index), to)));
+        }
+    }
+    let mut results: BTreeMap<&TopicName, BTreeMap<i32, i16>> = BTreeMap::new();
+    let mut note = |(name, index), error: Option<ResponseError>| {
+        let code = error.map_or(0, |error| error.code());
+        results.entry(name).or_default().insert(index, code);
+    };
+    let (mut names, mut wishes) = (Vec::new(), Vec::new());
+    let (image, has_one) = (node.image().clone(), node.log_dirs().len() == 1);
+    for ((name, partition), to) in asked {
+        let group = image.topic(name).map(|topic| GroupId {
+            topic_id: topic.id,
+            partition,
+        });
+        let unknown = ResponseError::UnknownTopicOrPartition;
+        match (to, group.filter(|group| image.partition(*group).is_some())) {
+            (None, _) => note((name, partition), Some(ResponseError::LogDirNotFound)),
+            _ if has_one => note(
+                (name, partition),
+                node.topics().partition(name, partition).is_none().then_some(unknown),
+            ),
+            (_, None) => note((name, partition), Some(unknown)),
+            (Some(to), Some(group)) => {
+                names.push((name, partition));
+                wishes.push((group, to.clone()));
+            }
+        }
+    }
+    if !wishes.is_empty() {
+        for (name, moved) in names.into_iter().zip(node.move_partitions(&wishes)) {
+            note(name, moved.err().map(error_of));
+        }
+    }
+    let failed = results.values().flat_map(BTreeMap::values).any(|error| *error != 0);
+    let results = results.into_iter().map(|(name, partitions)| {
+        let partitions = partitions.into_iter().map(|(index, error)| {
+            AlterReplicaLogDirPartitionResult::default()
+                .with_partition_index(index)
+                .with_error_code(error)
+        });
+        AlterReplicaLogDirTopicResult::default()
+            .with_topic_name(name.clone())
+            .with_partitions(partitions.collect())
+    });
+    let response = AlterReplicaLogDirsResponse::default().with_results(results.collect());
+    answer(request, &response, failed)
+}
+
+fn error_of(error: MoveError) -> ResponseError {
+    match error {
+        // Kafka's tool asks again, until the reassignment has brought the replica.
+        MoveError::NotHere => ResponseError::ReplicaNotAvailable,
+        MoveError::Cordoned => ResponseError::InvalidReplicaAssignment,
+        MoveError::Storage => ResponseError::KafkaStorageError,
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,90 @@
+//! CreateTopics, versions 2 to 7.
+//!
+//! A topic that is answered as created takes batches at once; Kafka answers a moment before. What is not in force when
+//! `timeout_ms` is over is answered with 7, and may still take place.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
+use kafka_protocol::messages::{ApiKey, CreateTopicsRequest, CreateTopicsResponse};
+use kafka_protocol::protocol::StrBytes;
+use uuid::Uuid;
+use weir_network::connection::{Outcome, Request};
+
+use super::changes::{late, propose, timeout_of};
+use super::guard::Gate;
+use super::throttle::mutations::paid;
+use super::{Context, answer};
+use crate::controller::decide::{ApiError, create_topics};
+
+pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
+    let mut body: CreateTopicsRequest = match request.decode() {
+        Ok(body) => body,
+        Err(error) => return error.into(),
+    };
+    if let Some(error) = late(body.timeout_ms) {
+        let named = |topic: &CreatableTopic| CreatableTopicResult::default().with_name(topic.name.clone());
+        let mut response = CreateTopicsResponse::default().with_topics(body.topics.iter().map(named).collect());
+        fail(&mut response, &error);
+        return answer(&request, &response, true);
+    }
+    let refused = context
+        .gate(&request)
+        .take_refused(&mut body.topics, |gate, topic| gate.topic(&topic.name));
+    let change = propose(context, &request, |decide| {
+        paid(
+            context,
+            &request,
+            decide.image,
+            create_topics(decide, &body, &mut Uuid::new_v4),
+        )
+    });
+    let context = context.clone();
+    Outcome::later(async move {
+        let (mut response, result) = change.settled(&context.node, timeout_of(body.timeout_ms)).await;
+        if let Err(error) = result {
+            fail(&mut response, &error);
+        }
+        restrict(context.gate(&request), &mut response, refused);
+        for topic in &response.topics {
+            context.limits.named_in(topic.error_message.as_deref());
+        }
+        let failed = response.topics.iter().any(|topic| topic.error_code != 0);
+        answer(&request, &response, failed)
+    })
+}
+
+/// Tells what a new topic has only to who may see its settings, and adds the topics that were refused, each once.
+fn restrict(gate: Gate<'_>, response: &mut CreateTopicsResponse, refused: Vec<(CreatableTopic, ResponseError)>) {
+    for topic in response.topics.iter_mut().filter(|topic| topic.error_code == 0) {
+        if let Err(error) = gate.quiet().as_for(ApiKey::DescribeConfigs).topic(&topic.name) {
+            (topic.num_partitions, topic.replication_factor) = (-1, -1);
+            (topic.configs, topic.topic_config_error_code) = (Some(Vec::new()), error.code());
+        }
+    }
+    let refused: BTreeMap<_, _> = refused.into_iter().map(|(topic, error)| (topic.name, error)).collect();
+    response.topics.extend(refused.into_iter().map(|(name, error)| {
+        CreatableTopicResult::default()
+            .with_name(name)
+            .with_error_code(error.code())
+            .with_error_message(Some(StrBytes::from_static_str("Authorization failed.")))
+            .with_configs(Some(Vec::new()))
+    }));
+}
+
+/// Turns what was to be answered as created into an error.
+fn fail(response: &mut CreateTopicsResponse, error: &ApiError) {
+    for topic in response.topics.iter_mut().filter(|topic| topic.error_code == 0) {
+        *topic = CreatableTopicResult::default()
+            .with_name(topic.name.clone())
+            .with_error_code(error.code())
+            .with_error_message(error.text())
+            .with_configs(Some(Vec::new()));
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,26 @@
+//! DescribeClientQuotas, versions 0 and 1 (KIP-546).
+
+use std::sync::Arc;
+
+use kafka_protocol::messages::DescribeClientQuotasRequest;
+use weir_network::connection::{Outcome, Request};
+
+use super::{Context, answer};
+use crate::controller::describe::describe_client_quotas;
+
+/// With more entities than this the answer is built in its turn.
+const FEW: usize = 100;
+
+pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
+    let body: DescribeClientQuotasRequest = match request.decode() {
+        Ok(body) => body,
+        Err(error) => return error.into(),
+    };
+    let quotas = context.node.image().client_quotas().clone();
+    let is_small = quotas.len() <= FEW;
+    let build = move || {
+        let response = describe_client_quotas(&quotas, &body);
+        answer(&request, &response, response.error_code != 0)
+    };
+    if is_small { build() } else { Outcome::large(build) }
+}

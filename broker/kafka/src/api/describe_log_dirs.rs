@@ -1,0 +1,181 @@
+//! DescribeLogDirs, versions 1 to 5 (KIP-113, KIP-827): each data directory, with the size of each partition's
+//! segments. A partition that is not here is left out, as in Kafka; so is the metadata log, which is no topic.
+//!
+//! A partition that is out of service says why, in a tagged field of our own ([`node::trouble`]); the first directory has
+//! that field for the metadata log. Unlike Kafka's, a directory that is offline lists its partitions. The lag of a copy is counted in
+//! whole segments. Another tagged field of the first directory lists the tables that cannot be loaded ([`TABLES_TAG`]).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use client::admin::{TABLES_TAG, TableProblem};
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::describe_log_dirs_response::{
+    DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
+};
+use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, TopicName};
+use kafka_protocol::protocol::StrBytes;
+use node::dirs::LogDir;
+use node::{Node, Trouble, tagged_strays, trouble};
+use tables::Tables;
+use weir_network::broker_context::BrokerContext;
+use weir_network::connection::{Outcome, Request};
+use weir_wire::codec_gaps::describe_log_dirs;
+
+use super::Context;
+use super::answer_budget::check_names;
+
+const LOG_TARGET: &str = "broker::api::describe_log_dirs";
+
+pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
+    let body = match describe_log_dirs::decode(&request.body, request.header.api_version) {
+        Ok(body) => body,
+        Err(error) => return error.into(),
+    };
+    // Whoever asks may do so because the disk does not answer.
+    let context = context.clone();
+    Outcome::large(move || answer(&context, &request, &body))
+}
+
+fn answer(context: &Context, request: &Request, body: &DescribeLogDirsRequest) -> Outcome {
+    let named = body
+        .topics
+        .iter()
+        .flatten()
+        .map(|topic| 1 + topic.partitions.len())
+        .sum();
+    if let Err(close) = check_names(&context.limits, named) {
+        return close;
+    }
+    let mut asked: Option<BTreeMap<&str, BTreeSet<i32>>> = None;
+    for topic in body.topics.iter().flatten() {
+        let partitions = asked.get_or_insert_default().entry(topic.topic.as_str()).or_default();
+        partitions.extend(&topic.partitions);
+    }
+    if body.topics.is_some() {
+        asked.get_or_insert_default();
+    }
+    let node = &context.node;
+    let mut topics = contents(node, asked.as_ref());
+    let describe = |dir: &Arc<LogDir>| describe(node, dir, topics.remove(&Arc::as_ptr(dir)).unwrap_or_default());
+    let mut results: Vec<_> = node.log_dirs().iter().map(describe).collect();
+    let problems = context
+        .tables()
+        .map(|tables| table_problems(&tables))
+        .unwrap_or_default();
+    if let Some(first) = results.first_mut().filter(|_| !problems.is_empty()) {
+        let tagged = TableProblem::encode(&problems);
+        first.unknown_tagged_fields.insert(TABLES_TAG, tagged);
+    }
+    let cordoned: Vec<bool> = node.log_dirs().iter().map(|dir| node.is_cordoned(dir)).collect();
+    let failed = results.iter().any(|result| result.error_code != 0);
+    let response = DescribeLogDirsResponse::default().with_results(results);
+    describe_log_dirs::encode(&request.header, &response, &cordoned)
+        .map(|response| response.failed(failed))
+        .into()
+}
+
+fn table_problems(tables: &Tables) -> Vec<TableProblem> {
+    let memory = tables.memory();
+    let full = memory.is_full().then(|| {
+        let (used, bound) = (memory.used(), memory.bound());
+        let reason = format!("tables take no new keys: they use {used} bytes of weir.tables.memory.bytes={bound}");
+        TableProblem::new(None, reason)
+    });
+    let closed = tables.closed().into_iter();
+    let closed = closed.map(|it| TableProblem::new(Some((it.topic, it.partition)), it.reason));
+    let skipped = tables.skipped().into_iter();
+    let misplaced = skipped.filter(|((_, reason), keys)| *reason == model::SkipReason::WrongPartition && *keys > 0);
+    let misplaced = misplaced.map(|((topic, _), keys)| {
+        let reason = format!("reads do not see {keys} keys that were written to the wrong partition");
+        TableProblem::new(Some((topic.to_string(), TableProblem::MISPLACED_KEYS)), reason)
+    });
+    full.into_iter().chain(closed).chain(misplaced).collect()
+}
+
+/// The partitions in a directory, by the names of their topics.
+type Content = BTreeMap<Arc<str>, Vec<DescribeLogDirsPartition>>;
+
+fn describe(node: &Node, dir: &LogDir, content: Content) -> DescribeLogDirsResult {
+    let path = StrBytes::from_string(dir.whole_path().display().to_string());
+    let result = DescribeLogDirsResult::default().with_log_dir(path);
+    let topics = content.into_iter().map(|(name, partitions)| {
+        DescribeLogDirsTopic::default()
+            .with_name(TopicName(StrBytes::from_string(name.to_string())))
+            .with_partitions(partitions)
+    });
+    let failed = ResponseError::KafkaStorageError.code();
+    let space = match dir.space() {
+        Ok(space) => space,
+        Err(_) if dir.why_offline().is_some() => return result.with_error_code(failed).with_topics(topics.collect()),
+        Err(error) => {
+            tracing::warn!(target: LOG_TARGET, %error, "cannot look at the data directory");
+            return result.with_error_code(failed);
+        }
+    };
+    let mut tagged_dir = tagged(node.metadata_trouble().filter(|_| dir.is_first()).as_ref());
+    tagged_dir.extend(node.meta().place.map(|_| (client::admin::NODE_TAG, Bytes::new())));
+    tagged_dir.extend(tagged_strays(space.strays));
+    result
+        .with_unknown_tagged_fields(tagged_dir)
+        .with_topics(topics.collect())
+        .with_total_bytes(bytes(space.total))
+        .with_usable_bytes(bytes(space.free))
+}
+
+fn bytes(bytes: u64) -> i64 {
+    i64::try_from(bytes).unwrap_or(i64::MAX)
+}
+
+/// What is asked for of each directory.
+fn contents(node: &Node, asked: Option<&BTreeMap<&str, BTreeSet<i32>>>) -> BTreeMap<*const LogDir, Content> {
+    let is_asked =
+        |topic: &str, index| asked.is_none_or(|asked| asked.get(topic).is_some_and(|it| it.contains(&index)));
+    let mut all: BTreeMap<_, Content> = BTreeMap::new();
+    let mut add = |dir: &Arc<LogDir>, topic: &Arc<str>, told| {
+        let content = all.entry(Arc::as_ptr(dir)).or_default();
+        content.entry(topic.clone()).or_default().push(told);
+    };
+    // In this order: a move that ends in between is not told as one that was given up.
+    let (moves, local) = (node.moves(), node.topics().load_full());
+    for partition in local.partitions().filter(|it| is_asked(&it.topic, it.id.partition)) {
+        let reader = partition.reader();
+        let told = || DescribeLogDirsPartition::default().with_partition_index(partition.id.partition);
+        let here = told()
+            .with_partition_size(bytes(reader.size()))
+            .with_offset_lag((reader.high_watermark().offset - reader.end_offset()).max(0))
+            .with_unknown_tagged_fields(tagged(partition.trouble().as_ref()));
+        add(partition.dir(), &partition.topic, here);
+        if let Some(moving) = moves
+            .get(&partition.id)
+            .filter(|it| !Arc::ptr_eq(&it.to, partition.dir()))
+        {
+            let future = told()
+                .with_partition_size(bytes(moving.bytes))
+                .with_offset_lag((reader.end_offset() - moving.offset.max(reader.start_offset())).max(0))
+                .with_is_future_key(true);
+            add(&moving.to, &partition.topic, future);
+        }
+    }
+    // Those that could never be opened yet have no size, and a reason.
+    for (topic, index, trouble) in node.missing_partitions() {
+        if is_asked(&topic, index) {
+            let told = DescribeLogDirsPartition::default()
+                .with_partition_index(index)
+                .with_unknown_tagged_fields(tagged(Some(&trouble)));
+            add(&node.log_dirs()[0], &topic, told);
+        }
+    }
+    all
+}
+
+fn tagged(trouble: Option<&Trouble>) -> BTreeMap<i32, Bytes> {
+    trouble
+        .map(|trouble| (trouble::TAG, trouble.tagged()))
+        .into_iter()
+        .collect()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,53 @@
+//! DescribeTopicPartitions, version 0.
+
+use std::sync::Arc;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::DescribeTopicPartitionsRequest;
+use kafka_protocol::messages::describe_topic_partitions_response::DescribeTopicPartitionsResponseTopic;
+use kafka_protocol::protocol::StrBytes;
+use security::acl::ResourceType;
+use weir_network::connection::{Outcome, Request};
+
+use super::{Context, answer, view};
+use crate::controller::describe::describe_some_topic_partitions;
+
+pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
+    let body: DescribeTopicPartitionsRequest = match request.decode() {
+        Ok(body) => body,
+        Err(error) => return error.into(),
+    };
+    let limit = context.config.load().network.max_request_partition_size_limit;
+    let limit = i32::try_from(limit).unwrap_or(i32::MAX);
+    let (gate, mut refused) = (context.gate(&request), Vec::new());
+    let is_told = |name: &str| {
+        if body.topics.is_empty() {
+            return gate.quiet().topic(name).is_ok();
+        }
+        let error = gate.topic(name).err();
+        refused.extend(error.map(|error| {
+            DescribeTopicPartitionsResponseTopic::default()
+                .with_error_code(error.code())
+                .with_name(Some(StrBytes::from_string(name.to_owned()).into()))
+        }));
+        error.is_none()
+    };
+    let mut response = view::describe(context, &request, |view| {
+        describe_some_topic_partitions(view, &body, limit, is_told)
+    });
+    for topic in &mut response.topics {
+        if let Some(name) = topic
+            .name
+            .as_ref()
+            .filter(|_| topic.error_code != ResponseError::InvalidRequest.code())
+        {
+            topic.topic_authorized_operations = gate.operations(ResourceType::Topic, name);
+        }
+    }
+    response.topics.extend(refused);
+    let failed = response.topics.iter().any(|topic| topic.error_code != 0);
+    answer(&request, &response, failed)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,130 @@
+//! ElectLeaders, versions 0 to 2 (KIP-183, KIP-460). Any broker takes it: it asks the leaders to hand over, and answers when they
+//! have, or when the request's time is over.
+
+mod recover;
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};
+use tokio::time::{Instant, timeout_at};
+use weir_network::connection::{Outcome, Request};
+
+use super::answer_budget::check_names;
+use super::{Context, answer, view};
+use crate::controller::describe::{Election, Elections, elect_leaders};
+
+/// Before this version an answer has no error of its own.
+const ERROR_CODE_FROM: i16 = 1;
+/// A leader is asked again after this time: it may have changed, or the hand-over failed.
+const ASKED_EACH: Duration = Duration::from_millis(500);
+
+pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
+    let body: ElectLeadersRequest = match request.decode() {
+        Ok(body) => body,
+        Err(error) => return error.into(),
+    };
+    let topics = body.topic_partitions.iter().flatten();
+    if let Err(close) = check_names(&context.limits, topics.map(|topic| 1 + topic.partitions.len()).sum()) {
+        return close;
+    }
+    if body.unknown_tagged_fields.contains_key(&client::admin::SURVIVOR_TAG) {
+        return super::forward::forward(context, request, recover::handle);
+    }
+    let Elections { mut response, wanted } = view::describe(context, &request, |view| elect_leaders(view, &body));
+    if wanted.is_empty() {
+        return finish(&request, response);
+    }
+    let until = Instant::now() + Duration::from_millis(body.timeout_ms.max(0) as u64);
+    let context = context.clone();
+    Outcome::later(async move {
+        let late = hand_over(&context, wanted, until).await;
+        tell_late(&mut response, &late);
+        finish(&request, response)
+    })
+}
+
+/// Has the preferred replicas lead; those that do not in time.
+async fn hand_over(context: &Context, mut wanted: Vec<Election>, until: Instant) -> Vec<Election> {
+    let leaders = context.node.peers().leaders();
+    let mut ask_at = Instant::now();
+    loop {
+        let reported = leaders.next_report();
+        wanted.retain(|it| leaders.of(it.group).is_none_or(|leader| leader.node_id != it.preferred));
+        let now = Instant::now();
+        if wanted.is_empty() || now >= until {
+            return wanted;
+        }
+        if now >= ask_at {
+            ask_at = now + ASKED_EACH;
+            for election in &wanted {
+                context.node.ask_hand_over(election.group, election.preferred);
+            }
+        }
+        _ = timeout_at(until.min(ask_at), reported).await;
+    }
+}
+
+fn tell_late(response: &mut ElectLeadersResponse, late: &[Election]) {
+    let late: HashSet<(&TopicName, i32)> = late.iter().map(|it| (&it.topic, it.group.partition)).collect();
+    for topic in &mut response.replica_election_results {
+        for partition in &mut topic.partition_result {
+            if partition.error_code == 0 && late.contains(&(&topic.topic, partition.partition_id)) {
+                partition.error_code = ResponseError::RequestTimedOut.code();
+            }
+        }
+    }
+}
+
+fn finish(request: &Request, mut response: ElectLeadersResponse) -> Outcome {
+    let mut partitions = response
+        .replica_election_results
+        .iter()
+        .flat_map(|topic| &topic.partition_result);
+    let failed = response.error_code != 0 || partitions.any(|partition| partition.error_code != 0);
+    if request.header.api_version < ERROR_CODE_FROM {
+        // Its partitions say what is wrong.
+        response.error_code = 0;
+    }
+    answer(request, &response, failed)
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
+    use kafka_protocol::protocol::Encodable;
+
+    use super::*;
+    use crate::api::test_node::{TestNode, name};
+
+    #[tokio::test]
+    async fn a_refusal_is_answered_at_every_version() {
+        let node = TestNode::start(&[]);
+        for version in 0..=2 {
+            let request = ElectLeadersRequest::default().with_timeout_ms(0);
+            let response = node.call(version, &request).await;
+            assert_eq!(
+                response.error_code != 0,
+                version >= ERROR_CODE_FROM,
+                "version {version}"
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn an_answer_does_not_repeat_the_name_at_every_partition() {
+        let node = TestNode::start(&[]);
+        let topic = TopicPartitions::default()
+            .with_topic(name(&"x".repeat(30_000)))
+            .with_partitions((0..1_000).collect());
+        let request = ElectLeadersRequest::default()
+            .with_timeout_ms(1_000)
+            .with_topic_partitions(Some(vec![topic]));
+        let response = node.call(2, &request).await;
+        let results = &response.replica_election_results[0].partition_result;
+        assert!(results.iter().all(|result| result.error_code == 3) && results.len() == 1_000);
+        assert!(response.compute_size(2).unwrap() < 100_000);
+    }
+}

@@ -1,0 +1,72 @@
+//! ElectLeaders with [`SURVIVOR_TAG`], as `weir cluster recover` sends it: the controller founds partitions anew whose majority is lost.
+//! Without that field no election ever loses a record.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use client::admin::SURVIVOR_TAG;
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
+use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
+use node::Node;
+use node::metadata::decide::MAX_RECORDS_PER_OPERATION;
+use node::metadata::image::Image;
+use storage::journal::GroupId;
+use weir_network::connection::{Outcome, Request};
+
+use super::finish;
+use crate::api::Context;
+use crate::api::changes::{DEFAULT_TIMEOUT, propose};
+use crate::controller::decide::{ApiError, Decision};
+
+pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
+    let body: ElectLeadersRequest = match request.decode() {
+        Ok(body) => body,
+        Err(error) => return error.into(),
+    };
+    let refused = |code| ElectLeadersResponse::default().with_error_code(code);
+    let count: usize = body
+        .topic_partitions
+        .iter()
+        .flatten()
+        .map(|it| it.partitions.len())
+        .sum();
+    let field = body.unknown_tagged_fields.get(&SURVIVOR_TAG);
+    let survivor = field
+        .and_then(|field| field[..].try_into().ok())
+        .map(i32::from_be_bytes);
+    let Some(survivor) = survivor.filter(|_| (1..=MAX_RECORDS_PER_OPERATION).contains(&count)) else {
+        return finish(&request, refused(ResponseError::InvalidRequest.code()));
+    };
+    let change = propose(context, &request, |it| decide(&context.node, it.image, &body, survivor));
+    let context = context.clone();
+    Outcome::later(async move {
+        let (response, result) = change.settled(&context.node, DEFAULT_TIMEOUT).await;
+        finish(
+            &request,
+            result.map_or_else(|error| refused(error.code()), |()| response),
+        )
+    })
+}
+
+fn decide(node: &Node, image: &Image, body: &ElectLeadersRequest, survivor: i32) -> Decision<ElectLeadersResponse> {
+    let (mut records, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut response = ElectLeadersResponse::default();
+    for topic in body.topic_partitions.iter().flatten() {
+        let topic_id = image.topic(&topic.topic).map(|known| known.id).unwrap_or_default();
+        let mut results = ReplicaElectionResult::default().with_topic(topic.topic.clone());
+        for &partition in &topic.partitions {
+            let group = GroupId { topic_id, partition };
+            let mut result = PartitionResult::default()
+                .with_partition_id(partition)
+                .with_error_message(None);
+            match node.recover(image, group, survivor).map_err(ApiError::from) {
+                Ok(record) => records.extend(seen.insert(group).then_some(record)),
+                Err(error) => (result.error_code, result.error_message) = (error.code(), error.text()),
+            }
+            results.partition_result.push(result);
+        }
+        response.replica_election_results.push(results);
+    }
+    Decision { records, response }
+}

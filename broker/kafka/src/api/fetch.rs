@@ -1,0 +1,620 @@
+//! Fetch, versions 4 to 18.
+//!
+//! Records are not read here: the answer names file ranges, which go to the socket with `sendfile`. A fetch that finds
+//! fewer than `min_bytes` waits, until a high watermark moves or `max_wait_ms` is over. A whole batch is answered even
+//! where it begins before the asked offset or exceeds the limits, if it is the first. `records` is empty, never null.
+//!
+//! With read_committed the records end at the last stable offset, and the answer names the aborted transactions that they may be part
+//! of. Kafka, which looks up their end in a sparse index, may name later ones, too.
+//!
+//! Bytes are counted as in Kafka, which fills the asked size with the first bytes of one more batch: they are not sent, but
+//! count as read. So limits act alike, and a consumer whose `min_bytes` are as many as it takes does not wait in vain.
+//!
+//! An error or a divergence that reading a partition finds is answered at once. Partitions that do not exist are put
+//! aside, as in Kafka: they get their error when the others have theirs, so that a consumer of a topic that is gone does
+//! not ask without pause. So are those that the rules refuse. Where all are put aside, there is nothing to wait for.
+//!
+//! Records that the consumer's quota has no room for are left out with all else: the answer says how long to pause, and a session stays
+//! as it was.
+
+mod near;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::FetchRequest;
+use kafka_protocol::protocol::StrBytes;
+use node::{Isolation, Located, Locator, Node, Partition, TopicKey, Visible};
+use security::quota::Kind;
+use storage::log::{Fetched, LogError};
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
+use weir_coordinator::error_codes as errors;
+use weir_network::connection::limits::SMALL_FRAME;
+use weir_network::connection::{ConnectionInfo, Outcome, Request};
+use weir_network::quotas::Client;
+use weir_wire::fetch_response::{
+    AbortedTransaction, EpochEndOffset, FetchPartition, FetchResponse, FetchTopic, LeaderIdAndEpoch, NodeEndpoint,
+};
+use weir_wire::{Part, RequestHeader};
+
+use super::epochs::{check_current_epoch, check_followed_epoch, is_beginning};
+use super::group_answer::detached;
+use super::guard::Gate;
+use super::located::{self, here, isolation_of};
+use super::patience::Waiting;
+use super::{Context, leader_hints};
+use crate::fetch_session::{Asked, FetchKey, Fetching, Told};
+use near::Near;
+
+const LOG_TARGET: &str = "broker::api::fetch";
+
+/// From this version on topics come by id.
+const TOPIC_IDS_FROM: i16 = 13;
+/// From this version on a client that has an old epoch, or asks the wrong broker, is told the leader (KIP-951).
+const LEADERS_FROM: i16 = 16;
+/// From this version on an unfit epoch may be answered with where the logs diverge.
+const DIVERGENCE_FROM: i16 = 12;
+/// From this version on the broker that asks is named apart.
+const REPLICA_STATE_FROM: i16 = 15;
+
+/// The code of OFFSET_NOT_AVAILABLE.
+const NOT_AVAILABLE: i16 = 78;
+
+/// So long the other replicas may take to confirm a leader.
+const CONFIRMED_WITHIN: Duration = Duration::from_secs(1);
+
+/// The longest that a fetch waits, whatever it asks: what waits for ever is held for ever.
+const MAX_WAIT: Duration = Duration::from_secs(600);
+
+pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
+    let version = request.header.api_version;
+    let mut body: FetchRequest = match request.decode() {
+        Ok(body) => body,
+        Err(error) => return error.into(),
+    };
+    let Some(isolation) = isolation_of(body.isolation_level) else {
+        return refuse(&request.header, &body, ResponseError::UnknownServerError);
+    };
+    let now = context.node.clock().monotonic_ms();
+    let locator = context.node.locator();
+    let (gate, principal) = (context.gate(&request), &request.connection.identity().principal);
+    if gate.is_on() && !context.fetch_sessions.is_of(body.session_id, principal) {
+        // It can neither go on with another's session, nor end it.
+        body.session_id = 0;
+    }
+    let exists = |key: &FetchKey| {
+        locate(&locator, key, version).exists() && gate.quiet().topic_by(topic_key(key, version)).is_ok()
+    };
+    let began = context
+        .fetch_sessions
+        .begin(&body, version, now, exists, rand::random::<i32>);
+    drop(locator);
+    let fetching = match began {
+        Ok(fetching) => fetching,
+        Err(error) => {
+            let response = FetchResponse {
+                error_code: error.code(),
+                ..FetchResponse::default()
+            };
+            return response.into_response(&request.header).into();
+        }
+    };
+    let by_replica = replica_id(&body, version) >= 0;
+    let mut barred = Vec::new();
+    if gate.is_on() {
+        fetching.claim(principal);
+        barred = bar(gate, &fetching.asked, version, by_replica);
+    }
+    let metered = context.metered(&request).map(Box::new);
+    let most = metered.as_ref().map_or(u64::MAX, |client| client.most_read());
+    let fetch = Fetch {
+        barred,
+        metered,
+        connection: request.connection.clone(),
+        header: request.header,
+        limits: Limits {
+            min_bytes: most.min(body.min_bytes.max(0) as u64),
+            max_bytes: most
+                .min(body.max_bytes.max(0) as u64)
+                .min(context.config.load().network.fetch_max_bytes as u64),
+        },
+        isolation,
+        by_replica,
+        near: if by_replica {
+            Near::default()
+        } else {
+            Near::of(context, &body, version)
+        },
+        fetching,
+    };
+    if !fetch.may_read_from_disk(context) {
+        let found = fetch.read(context);
+        let is_over = body.max_wait_ms <= 0 || fetch.is_enough(&found, &put_aside(&found));
+        if is_over && !resets_among_others(&found) {
+            return fetch.answer(context, found);
+        }
+    }
+    let max_wait = Duration::from_millis(body.max_wait_ms.max(0) as u64);
+    let deadline = Instant::now() + max_wait.min(MAX_WAIT);
+    let patience = context.patience.wait(request.body.len() > SMALL_FRAME);
+    let context = context.clone();
+    let fetch = Arc::new(Fetch {
+        header: detached(&fetch.header),
+        ..fetch
+    });
+    Outcome::later(async move {
+        let mut found = fetch.wait(&context, deadline, patience).await;
+        if resets_among_others(&found) {
+            confirm_resets(&mut found).await;
+        }
+        fetch.answer(&context, found)
+    })
+}
+
+/// What the rules say of each partition, at every request of a session. Who claims to be a replica needs the right of brokers.
+fn bar(gate: Gate<'_>, asked: &[Asked], version: i16, by_replica: bool) -> Vec<Option<ResponseError>> {
+    if by_replica {
+        return vec![gate.cluster().err().map(|_| ResponseError::TopicAuthorizationFailed); asked.len()];
+    }
+    let mut barred = Vec::with_capacity(asked.len());
+    for of_topic in asked.chunk_by(|a, b| (&a.key.topic, a.key.topic_id) == (&b.key.topic, b.key.topic_id)) {
+        let error = gate.topic_by(topic_key(&of_topic[0].key, version)).err();
+        barred.resize(barred.len() + of_topic.len(), error);
+    }
+    barred
+}
+
+/// Whether consumers would go elsewhere by this answer, of partitions that other nodes have, too: one of those may lead by now, and
+/// have what is asked for.
+fn resets_among_others(found: &[Found]) -> bool {
+    found.iter().any(|found| found.reset_by.is_some())
+}
+
+/// Lets only those be told that an offset is not there whom a majority confirms as leaders.
+async fn confirm_resets(found: &mut [Found]) {
+    let until = Instant::now() + CONFIRMED_WITHIN;
+    let asked = found.iter_mut().filter_map(|found| {
+        let told = found.reset_by.take()?.confirm_lead();
+        Some((found, told))
+    });
+    for (found, told) in asked.collect::<Vec<_>>() {
+        if !matches!(timeout_at(until, told).await, Ok(Ok(()))) {
+            found.answer = refused(found.answer.index, ResponseError::NotLeaderOrFollower);
+        }
+    }
+}
+
+/// The broker that asks; negative: a consumer.
+fn replica_id(request: &FetchRequest, version: i16) -> i32 {
+    if version >= REPLICA_STATE_FROM {
+        request.replica_state.replica_id.0
+    } else {
+        request.replica_id.0
+    }
+}
+
+/// Which of the partitions do not exist: they end no waiting.
+fn put_aside(found: &[Found]) -> Vec<bool> {
+    found.iter().map(|found| !found.exists).collect()
+}
+
+/// Answers a request that is refused as a whole; before version 13 each partition has the error, too.
+fn refuse(header: &RequestHeader, body: &FetchRequest, error: ResponseError) -> Outcome {
+    let mut response = FetchResponse {
+        error_code: error.code(),
+        session_id: body.session_id,
+        ..FetchResponse::default()
+    };
+    if header.api_version < TOPIC_IDS_FROM {
+        let topics = body.topics.iter().map(|topic| FetchTopic {
+            name: StrBytes::clone(&topic.topic),
+            id: topic.topic_id,
+            partitions: topic
+                .partitions
+                .iter()
+                .map(|partition| FetchPartition::error(partition.partition, error.code()))
+                .collect(),
+        });
+        response.topics = topics.collect();
+    }
+    response.into_response(header).into()
+}
+
+struct Limits {
+    min_bytes: u64,
+    max_bytes: u64,
+}
+
+struct Fetch {
+    header: RequestHeader,
+    connection: Arc<ConnectionInfo>,
+    limits: Limits,
+    isolation: Isolation,
+    /// Whether it is a broker that asks, to replicate.
+    by_replica: bool,
+    near: Near,
+    fetching: Fetching,
+    /// For each partition, why the rules refuse it. Empty without an authorizer.
+    barred: Vec<Option<ResponseError>>,
+    /// The consumer, if it has quotas.
+    metered: Option<Box<Client>>,
+}
+
+/// What one partition has to answer.
+struct Found {
+    key: FetchKey,
+    answer: FetchPartition,
+    /// Whether there is such a partition.
+    exists: bool,
+    /// The partition, where it answers that the offset is out of range, and other nodes have replicas.
+    reset_by: Option<Arc<Partition>>,
+    room: Room,
+}
+
+/// How much a partition gives of what is asked.
+#[derive(Default)]
+struct Room {
+    /// Bytes that count against the request's limit.
+    used: u64,
+    /// Bytes that the partition alone could give.
+    there: u64,
+    /// Whether the log has been continued in another segment.
+    is_older: bool,
+}
+
+impl Fetch {
+    /// Reads again whenever a partition moves, until there is enough, or the deadline or the patience is over.
+    async fn wait(self: &Arc<Self>, context: &Arc<Context>, deadline: Instant, mut patience: Waiting) -> Vec<Found> {
+        let mut aside = None;
+        loop {
+            let moved = Arc::new(Notify::new());
+            for partition in self.partitions(context) {
+                partition.watch(moved.clone());
+            }
+            // After the watch is set: what moved before it is seen here, what moves after it wakes.
+            let found = self.read_apart(context).await;
+            let aside = aside.get_or_insert_with(|| put_aside(&found));
+            if self.is_enough(&found, aside) || Instant::now() >= deadline {
+                return found;
+            }
+            tokio::select! {
+                () = moved.notified() => {}
+                () = tokio::time::sleep_until(deadline) => return found,
+                () = patience.over() => return found,
+            }
+        }
+    }
+
+    /// Reads, on a thread that may wait for the disk where that may be needed.
+    async fn read_apart(self: &Arc<Self>, context: &Arc<Context>) -> Vec<Found> {
+        if !self.may_read_from_disk(context) {
+            return self.read(context);
+        }
+        let (fetch, node) = (self.clone(), context.clone());
+        let read = tokio::task::spawn_blocking(move || fetch.read(&node));
+        match read.await {
+            Ok(found) => found,
+            Err(_) => self.read(context),
+        }
+    }
+
+    /// Whether finding the records may have to wait for the disk. Sending them is the connection's affair.
+    fn may_read_from_disk(&self, context: &Context) -> bool {
+        let locator = context.node.locator();
+        self.fetching.asked.iter().any(|asked| {
+            locate(&locator, &asked.key, self.header.api_version)
+                .here()
+                .is_some_and(|partition| {
+                    let from = asked.fetch_offset;
+                    partition.fetch_may_wait(from)
+                        || self.isolation == Isolation::Committed && partition.reader().aborted_may_wait(from)
+                })
+        })
+    }
+
+    fn partitions(&self, context: &Context) -> Vec<Arc<Partition>> {
+        let locator = context.node.locator();
+        self.fetching
+            .asked
+            .iter()
+            .filter_map(|asked| locate(&locator, &asked.key, self.header.api_version).here().cloned())
+            .collect()
+    }
+
+    fn read(&self, context: &Context) -> Vec<Found> {
+        let locator = context.node.locator();
+        let mut left = self.limits.max_bytes;
+        let mut is_first = true;
+        let mut found = Vec::with_capacity(self.fetching.asked.len());
+        for (place, asked) in self.fetching.asked.iter().enumerate() {
+            if let Some(Some(error)) = self.barred.get(place) {
+                found.push(Found {
+                    key: asked.key.clone(),
+                    answer: FetchPartition::error(asked.key.partition, error.code()),
+                    exists: false,
+                    reset_by: None,
+                    room: Room::default(),
+                });
+                continue;
+            }
+            let located = locate(&locator, &asked.key, self.header.api_version);
+            let topic = topic_key(&asked.key, self.header.api_version);
+            let partition = here(located, topic);
+            let exists = located.exists();
+            let mut room = Room::default();
+            let mut answer = match partition {
+                Ok(partition) => {
+                    let mut answer = self.read_partition(&context.node, partition, asked, left, is_first, &mut room);
+                    let failed = ResponseError::KafkaStorageError;
+                    if answer.error_code == failed.code() {
+                        answer.error_code = errors::unless_deleted(failed, &context.node, partition.id.topic_id).code();
+                    }
+                    answer
+                }
+                Err(error) => FetchPartition::error(asked.key.partition, error.code()),
+            };
+            if !self.by_replica && leader_hints::is_of_leader(answer.error_code) {
+                let hint = leader_hints::hint(context, &self.connection, topic, asked.key.partition);
+                let hint = hint.filter(|_| self.header.api_version >= LEADERS_FROM);
+                answer.current_leader = hint.map(|leader| LeaderIdAndEpoch {
+                    leader_id: leader.node_id,
+                    leader_epoch: leader.epoch,
+                });
+            }
+            let is_reset = answer.error_code == ResponseError::OffsetOutOfRange.code();
+            let reset_by = located.here().filter(|it| is_reset && it.has_company()).cloned();
+            left = left.saturating_sub(room.used);
+            is_first &= room.used == 0;
+            found.push(Found {
+                key: asked.key.clone(),
+                answer,
+                exists,
+                reset_by,
+                room,
+            });
+        }
+        found
+    }
+
+    fn read_partition(
+        &self,
+        node: &Node,
+        partition: &Partition,
+        asked: &Asked,
+        left: u64,
+        is_first: bool,
+        room: &mut Room,
+    ) -> FetchPartition {
+        let index = asked.key.partition;
+        let reader = partition.reader();
+        // Kafka takes any negative epoch for none here, and only here.
+        let claimed = asked.current_leader_epoch.max(-1);
+        let (checked, follows) = match check_current_epoch(partition, claimed) {
+            Err(ResponseError::NotLeaderOrFollower) if self.near.may_follow => {
+                (check_followed_epoch(partition, claimed), true)
+            }
+            checked => (checked, false),
+        };
+        let epoch = match checked {
+            Ok(epoch) => epoch,
+            Err(error) => return refused(index, error),
+        };
+        if self.by_replica {
+            // Replicas here follow by Raft: no partition has any that asks.
+            return refused(index, ResponseError::NotLeaderOrFollower);
+        }
+        // Before all that is told of the log's end: it is not where the damage begins.
+        if reader.check_damage(asked.fetch_offset).is_err() {
+            return refused(index, ResponseError::KafkaStorageError);
+        }
+        let visible = Visible::of(reader);
+        let limit = visible.end(self.isolation);
+        let mut answer = FetchPartition::error(index, 0);
+        answer.high_watermark = visible.committed.offset;
+        answer.last_stable_offset = visible.stable.offset;
+        let start = partition.start_offset();
+        answer.log_start_offset = start;
+        answer.aborted_transactions = (self.isolation == Isolation::Committed).then(Vec::new);
+        let is_there = (start..=visible.committed.offset).contains(&asked.fetch_offset);
+        if follows && !is_there {
+            // The leader knows whether there is such an offset.
+            return refused(index, ResponseError::OffsetNotAvailable);
+        }
+        if !follows
+            && is_there
+            && let Some(replica) = self.near.replica(node, partition, asked.fetch_offset)
+        {
+            answer.preferred_read_replica = replica;
+            return answer;
+        }
+        if !follows && self.header.api_version >= DIVERGENCE_FROM && asked.last_fetched_epoch >= 0 {
+            // The current epoch may have no batch yet.
+            let (known, end) = if asked.last_fetched_epoch == epoch {
+                (epoch, reader.end_offset())
+            } else {
+                reader.end_offset_for_epoch(asked.last_fetched_epoch)
+            };
+            if known < 0 || end < 0 || asked.fetch_offset < start {
+                return refused(index, ResponseError::OffsetOutOfRange);
+            }
+            if known < asked.last_fetched_epoch || end < asked.fetch_offset {
+                answer.diverging_epoch = Some(EpochEndOffset {
+                    epoch: known,
+                    end_offset: end,
+                });
+                answer.aborted_transactions = None;
+                return answer;
+            }
+        }
+        if asked.fetch_offset < start {
+            return refused(index, ResponseError::OffsetOutOfRange);
+        }
+        let max = left.min(asked.max_bytes.max(0) as u64);
+        match partition.fetch_isolated(asked.fetch_offset, (limit, self.isolation), max) {
+            Ok(None) if asked.fetch_offset > visible.committed.offset && partition.out_of_service().is_some() => {
+                // What was written there is never committed.
+                refused(index, ResponseError::KafkaStorageError)
+            }
+            Ok(Some(fetched)) => {
+                let Fetched {
+                    slice,
+                    available,
+                    is_older,
+                    aborted,
+                    ..
+                } = fetched;
+                room.there = available.min(asked.max_bytes.max(0) as u64);
+                room.is_older = is_older;
+                if slice.len <= max || is_first {
+                    room.used = slice.len.max(available.min(max));
+                    if let Some(told) = &mut answer.aborted_transactions {
+                        told.extend(aborted.iter().map(|aborted| AbortedTransaction {
+                            producer_id: aborted.producer_id,
+                            first_offset: aborted.first_offset,
+                        }));
+                    }
+                    answer.records = vec![Part::File {
+                        file: reader.watched(slice.file),
+                        position: slice.position,
+                        len: slice.len,
+                    }];
+                } else if max > 0 {
+                    // There is a batch, and not enough room for it: then Kafka says nothing of transactions either.
+                    answer.aborted_transactions = None;
+                }
+                answer
+            }
+            Ok(None) => answer,
+            // What is committed is only being found out: to reset a consumer would be rash.
+            Err(LogError::OutOfRange { .. }) if asked.fetch_offset >= start && is_beginning(partition) => answer,
+            Err(error) => {
+                let code = errors::of_log(&error);
+                // What the disk refuses is noted, and told once.
+                if code == ResponseError::KafkaStorageError
+                    && reader.refused().is_none()
+                    && let Some(repeated) = node.may_say("a fetch", &error)
+                {
+                    tracing::warn!(target: LOG_TARGET, %partition, %error, repeated, "a fetch failed");
+                }
+                refused(index, code)
+            }
+        }
+    }
+
+    /// Whether the answer goes out at once: enough bytes, an error, a divergence, or nothing to wait for. `aside` says
+    /// which partitions did not exist at first.
+    fn is_enough(&self, found: &[Found], aside: &[bool]) -> bool {
+        let sum = |of: fn(&Room) -> u64| found.iter().map(|found| of(&found.room)).sum::<u64>();
+        sum(|room| room.used).max(sum(|room| room.there)) >= self.limits.min_bytes
+            || found.iter().any(|found| found.room.is_older)
+            || aside.iter().all(|aside| *aside)
+            || found.iter().zip(aside).any(|(found, aside)| {
+                let answer = &found.answer;
+                // What a follower lacks may be on its way.
+                let has_failed = !matches!(answer.error_code, 0 | NOT_AVAILABLE);
+                !aside && (has_failed || answer.diverging_epoch.is_some() || answer.preferred_read_replica >= 0)
+            })
+    }
+
+    fn answer(&self, context: &Context, found: Vec<Found>) -> Outcome {
+        let mut response = FetchResponse::default();
+        if let Some(client) = &self.metered
+            && let bytes @ 1.. = found
+                .iter()
+                .flat_map(|it| &it.answer.records)
+                .map(Part::len)
+                .sum::<u64>()
+        {
+            let verdict = client.ask(Kind::Consume, bytes as f64);
+            response.throttle_time_ms = i32::try_from(verdict.pause_ms).unwrap_or(i32::MAX);
+            if !verdict.is_granted {
+                response.session_id = context.fetch_sessions.withhold(&self.fetching);
+                return response.into_response(&self.header).into();
+            }
+        }
+        let mut found = found;
+        // What does not exist stands last, as in Kafka, ids that nobody knows before partitions that there are not.
+        let unknown_id = ResponseError::UnknownTopicId.code();
+        found.sort_by_key(|found| (!found.exists, found.answer.error_code != unknown_id));
+        if let Some((id, session)) = &self.fetching.session {
+            response.session_id = *id;
+            let mut session = session.lock();
+            let news: Vec<_> = found
+                .iter()
+                .map(|Found { key, answer, .. }| (key.clone(), told(answer), gave(answer)))
+                .collect();
+            if self.fetching.incremental {
+                found.retain(|found| {
+                    gave(&found.answer)
+                        || told(&found.answer).is_none_or(|told| session.is_news(&found.key, told))
+                        || found.answer.diverging_epoch.is_some()
+                        || found.answer.preferred_read_replica >= 0
+                });
+            }
+            session.tell(&news, self.fetching.incremental);
+        }
+        let leaders = found.iter().filter_map(|found| found.answer.current_leader);
+        let named = leaders.map(|leader| leader.leader_id).collect();
+        response.node_endpoints =
+            leader_hints::endpoints(context, &self.connection.listener, named, |broker, endpoint| {
+                NodeEndpoint {
+                    node_id: broker.id,
+                    host: StrBytes::from_string(endpoint.host.clone()),
+                    port: endpoint.port.into(),
+                    rack: broker.rack.clone().map(StrBytes::from_string),
+                }
+            });
+        response.topics = by_topic(found);
+        response.into_response(&self.header).into()
+    }
+}
+
+/// Where the partition is that a request of this version names so.
+fn locate<'t>(locator: &'t Locator<'_>, key: &FetchKey, version: i16) -> Located<'t> {
+    locator.find(topic_key(key, version), key.partition)
+}
+
+fn topic_key(key: &FetchKey, version: i16) -> TopicKey<'_> {
+    located::key(&key.topic, key.topic_id, version >= TOPIC_IDS_FROM)
+}
+
+/// A partition that is here, and answers nothing but an error.
+fn refused(index: i32, error: ResponseError) -> FetchPartition {
+    let mut answer = FetchPartition::error(index, error.code());
+    // Nothing was read: unlike for a partition that does not exist, Kafka then says nothing of transactions.
+    answer.aborted_transactions = None;
+    answer
+}
+
+fn gave(answer: &FetchPartition) -> bool {
+    !answer.records.is_empty()
+}
+
+fn told(answer: &FetchPartition) -> Option<Told> {
+    (answer.error_code == 0).then_some(Told {
+        high_watermark: answer.high_watermark,
+        log_start_offset: answer.log_start_offset,
+    })
+}
+
+/// Groups partitions of one topic that stand beside each other.
+fn by_topic(found: Vec<Found>) -> Vec<FetchTopic> {
+    let mut topics: Vec<FetchTopic> = Vec::new();
+    for Found { key, answer, .. } in found {
+        let FetchKey { topic, topic_id, .. } = key;
+        match topics.last_mut() {
+            Some(last) if last.name == topic && last.id == topic_id => last.partitions.push(answer),
+            _ => topics.push(FetchTopic {
+                name: StrBytes::clone(&topic),
+                id: topic_id,
+                partitions: vec![answer],
+            }),
+        }
+    }
+    topics
+}
+
+#[cfg(test)]
+mod tests;

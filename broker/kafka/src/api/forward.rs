@@ -1,0 +1,206 @@
+//! What only the controller answers: another broker passes it on, and gives the answer to the client.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Instant;
+
+use bytes::{Bytes, BytesMut};
+use futures_util::future::BoxFuture;
+use kafka_protocol::messages::{ApiKey, IncrementalAlterConfigsRequest, InitProducerIdRequest};
+use node::metadata::features::knows_security;
+use weir_config::BrokerConfig;
+use weir_network::connection::{ConnectionInfo, Outcome, Request, Service};
+use weir_network::peers::{Asker, Cluster, Forwarded, ForwardedRequests};
+use weir_wire::{Part, RequestHeader, Response};
+
+use super::{Api, Context, Handler};
+
+/// The APIs that change the metadata, or are answered of what only the controller knows.
+const OF_CONTROLLER: [ApiKey; 18] = [
+    ApiKey::CreateTopics,
+    ApiKey::DeleteTopics,
+    ApiKey::CreatePartitions,
+    ApiKey::CreateAcls,
+    ApiKey::DeleteAcls,
+    ApiKey::AlterConfigs,
+    ApiKey::IncrementalAlterConfigs,
+    ApiKey::AlterClientQuotas,
+    ApiKey::UpdateFeatures,
+    ApiKey::AlterPartitionReassignments,
+    ApiKey::ListPartitionReassignments,
+    ApiKey::DescribeQuorum,
+    ApiKey::InitProducerId,
+    ApiKey::UnregisterBroker,
+    ApiKey::AlterUserScramCredentials,
+    ApiKey::CreateDelegationToken,
+    ApiKey::RenewDelegationToken,
+    ApiKey::ExpireDelegationToken,
+];
+/// The APIs that are acknowledged only when their change is in force on every broker.
+const IN_FORCE_EVERYWHERE: [ApiKey; 7] = [
+    ApiKey::AlterClientQuotas,
+    ApiKey::AlterUserScramCredentials,
+    ApiKey::ExpireDelegationToken,
+    ApiKey::CreateAcls,
+    ApiKey::DeleteAcls,
+    ApiKey::AlterConfigs,
+    ApiKey::IncrementalAlterConfigs,
+];
+/// Where what is passed on has arrived.
+const NOWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+/// Kafka's number of a broker's loggers, which are its own.
+const BROKER_LOGGER: i8 = 8;
+
+impl Context {
+    /// The cluster, where another node decides on the metadata.
+    pub(super) fn controlled_by_other(&self) -> Option<&Arc<Cluster>> {
+        self.cluster.as_ref().filter(|_| !self.node.is_controller())
+    }
+
+    /// Has the controller answer the same request, for what it makes of that, where something is to be made; this broker answers it
+    /// afterwards. Without a controller it does not wait for one, because other requests share the connection.
+    pub(super) async fn pass_on_if(&self, is_missing: bool, request: &Request) {
+        let should_forward = is_missing && !self.node.lacks_controller();
+        if let Some(cluster) = self.controlled_by_other().filter(|_| should_forward) {
+            let _ = cluster.forward(Asker::on(&request.connection), frame(request)).await;
+        }
+    }
+}
+
+/// Has a request answered: by the controller if it is for that, else by its handler here.
+pub(super) fn where_it_belongs(context: &Arc<Context>, request: Request, handler: Handler) -> Outcome {
+    let must_propagate = |_: &&Arc<Cluster>| {
+        IN_FORCE_EVERYWHERE.iter().any(|key| request.header.api.is(*key)) && !is_passed_on(&request)
+    };
+    let cluster = context.cluster.as_ref().filter(must_propagate);
+    let propagation = cluster.map(|cluster| (cluster.clone(), *context.node.applied().borrow()));
+    let outcome = match is_for_other(context, &request) {
+        true => forward(context, request, handler),
+        false => handler(context, request),
+    };
+    match propagation {
+        Some((cluster, before)) => Outcome::later(once_in_force(context.clone(), cluster, before, outcome)),
+        None => outcome,
+    }
+}
+
+/// Delays a response until the other brokers have what was applied here after the metadata offset `before`.
+async fn once_in_force(context: Arc<Context>, cluster: Arc<Cluster>, before: i64, mut outcome: Outcome) -> Outcome {
+    while let Outcome::Later(later) | Outcome::Detached(later) = outcome {
+        outcome = later.await;
+    }
+    let applied = *context.node.applied().borrow();
+    if applied > before {
+        cluster.await_applied_by_others(applied).await;
+    }
+    outcome
+}
+
+/// Whether a request has come by another broker, and not by a connection.
+pub(super) fn is_passed_on(request: &Request) -> bool {
+    request.connection.local == NOWHERE
+}
+
+/// Whether this request is for the controller, which is elsewhere.
+fn is_for_other(context: &Context, request: &Request) -> bool {
+    let of_controller = |_| OF_CONTROLLER.iter().find(|key| request.header.api.is(**key));
+    let Some(key) = context.controlled_by_other().and_then(of_controller) else {
+        return false;
+    };
+    let is_of_loggers = || {
+        let body = request.decode::<IncrementalAlterConfigsRequest>();
+        body.is_ok_and(|body| {
+            body.resources
+                .iter()
+                .any(|resource| resource.resource_type == BROKER_LOGGER)
+        })
+    };
+    match key {
+        ApiKey::IncrementalAlterConfigs => !is_of_loggers(),
+        // One with a transactional id is for its coordinator.
+        ApiKey::InitProducerId if context.node.lacks_controller() => false,
+        ApiKey::InitProducerId => {
+            let body = request.decode::<InitProducerIdRequest>();
+            body.is_ok_and(|body| body.transactional_id.is_none())
+        }
+        _ => true,
+    }
+}
+
+/// Passes a request on. Where no controller is known the broker's own handler says so, in the words of its API.
+pub(super) fn forward(context: &Arc<Context>, request: Request, handler: Handler) -> Outcome {
+    let context = context.clone();
+    Outcome::later(async move {
+        let Some(cluster) = context.controlled_by_other() else {
+            return handler(&context, request);
+        };
+        match cluster.forward(Asker::on(&request.connection), frame(&request)).await {
+            Forwarded::Answered(response) => Response::whole(response).into(),
+            Forwarded::NotSent => handler(&context, request),
+            // A controller of an earlier release hangs up on these. This node can say why.
+            Forwarded::Unknown if is_new(&request) && !knows_security(&context.node.image()) => {
+                handler(&context, request)
+            }
+            Forwarded::Unknown => Outcome::Close("nobody knows what the controller has made of the request".into()),
+        }
+    })
+}
+
+fn is_new(request: &Request) -> bool {
+    let new = [ApiKey::AlterClientQuotas, ApiKey::AlterUserScramCredentials];
+    new.into_iter().any(|key| request.header.api.is(key))
+}
+
+fn frame(request: &Request) -> Bytes {
+    let mut frame = BytesMut::with_capacity(request.body.len() + 64);
+    request.header.encode(&mut frame);
+    frame.extend_from_slice(&request.body);
+    frame.freeze()
+}
+
+impl ForwardedRequests for Api {
+    fn config(&self) -> Arc<BrokerConfig> {
+        self.context.config.load_full()
+    }
+
+    fn handle<'a>(&'a self, asker: &'a Asker, frame: Bytes) -> BoxFuture<'a, Result<Bytes, String>> {
+        Box::pin(self.answer_forwarded(asker, frame))
+    }
+}
+
+impl Api {
+    async fn answer_forwarded(&self, asker: &Asker, mut frame: Bytes) -> Result<Bytes, String> {
+        let header = RequestHeader::decode(&mut frame).map_err(|error| error.to_string())?;
+        let client = asker.client.parse().unwrap_or(NOWHERE);
+        let connection = ConnectionInfo::new(0, client, NOWHERE, asker.listener.as_str().into());
+        let request = Request {
+            header,
+            body: frame,
+            connection: Arc::new(connection.of(asker.identity())),
+            received_at: Instant::now(),
+        };
+        let mut outcome = self.call(request);
+        loop {
+            outcome = match outcome {
+                Outcome::Ready(response) => return Ok(whole_frame(response)),
+                Outcome::Later(later) | Outcome::Detached(later) => later.await,
+                Outcome::Large(build) => tokio::task::spawn_blocking(build)
+                    .await
+                    .map_err(|error| error.to_string())?,
+                Outcome::Silent => return Err("it has no answer".to_owned()),
+                Outcome::Close(reason) => return Err(reason.into_owned()),
+            };
+        }
+    }
+}
+
+fn whole_frame(response: Response) -> Bytes {
+    let mut bytes = BytesMut::with_capacity(response.len() as usize);
+    for part in response.into_parts() {
+        // What the controller answers has no files in it.
+        if let Part::Bytes(part) = part {
+            bytes.extend_from_slice(&part);
+        }
+    }
+    bytes.freeze()
+}

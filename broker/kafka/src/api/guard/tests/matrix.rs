@@ -1,0 +1,707 @@
+//! Every API in each version, asked without a rule, with rules for something else, for reading, with all that it needs but one, and with
+//! all. What it needs is said here once more, apart from the table.
+
+use std::collections::BTreeSet;
+use std::fmt::Debug;
+
+use client::streams::{StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest};
+use kafka_protocol::messages::*;
+use kafka_protocol::protocol::Request as CodecRequest;
+use security::acl::Operation::*;
+use security::acl::Permission;
+use security::acl::ResourceType::{Cluster, Group, Topic, TransactionalId as Txn};
+use storage::compression::Codec;
+use storage::record_batch::BatchBuilder;
+
+use super::{Client, Right, creation, id_of, message, rules, start};
+use crate::api::guard::table::{ROWS, row};
+use crate::api::served;
+use crate::api::test_node::{TestNode, name, text};
+
+const ELSEWHERE: &[Right] = &[(All, Topic, "u"), (All, Group, "h"), (All, Txn, "y")];
+const READING: &[Right] = &[
+    (Read, Topic, "*"),
+    (Read, Group, "*"),
+    (Describe, Txn, "*"),
+    (Describe, Cluster, ""),
+];
+const MEMBER: Right = (Read, Group, "g");
+const SEES_GROUP: Right = (Describe, Group, "g");
+const READS: Right = (Read, Topic, "t");
+const SEES: Right = (Describe, Topic, "t");
+const TRANSACTS: Right = (Write, Txn, "x");
+const BROKER: Right = (ClusterAction, Cluster, "");
+const ADMIN: Right = (Alter, Cluster, "");
+const ONLOOKER: Right = (Describe, Cluster, "");
+/// Those that refuse nothing: all may ask them, they leave out what may not be seen, or a token says who may.
+const NEVER_REFUSED: [ApiKey; 12] = [
+    ApiKey::SaslHandshake,
+    ApiKey::SaslAuthenticate,
+    ApiKey::ApiVersions,
+    ApiKey::GetTelemetrySubscriptions,
+    ApiKey::PushTelemetry,
+    ApiKey::ListGroups,
+    ApiKey::ListTransactions,
+    ApiKey::DescribeCluster,
+    ApiKey::CreateDelegationToken,
+    ApiKey::RenewDelegationToken,
+    ApiKey::ExpireDelegationToken,
+    ApiKey::DescribeDelegationToken,
+];
+
+struct Matrix<'a> {
+    node: &'a TestNode,
+    asked: BTreeSet<i16>,
+    wrong: Vec<String>,
+}
+
+impl Matrix<'_> {
+    async fn check<R: CodecRequest<Response: Debug>>(&mut self, needs: &[Right], request: impl Fn(i16) -> R) {
+        self.check_some(needs, |version| Some(request(version))).await;
+    }
+
+    /// `needs` are in the order in which they are refused; `request` gives none for a version that this is not about.
+    async fn check_some<R: CodecRequest<Response: Debug>>(
+        &mut self,
+        needs: &[Right],
+        request: impl Fn(i16) -> Option<R>,
+    ) {
+        let Some(api) = served().find(|api| api.key == R::KEY) else {
+            return;
+        };
+        self.asked.insert(R::KEY);
+        let but_one = (0..needs.len()).map(|lacking| [&needs[..lacking], &needs[lacking + 1..]].concat());
+        let others = [ELSEWHERE.to_vec(), READING.to_vec(), needs.to_vec()];
+        for rights in [Vec::new()].into_iter().chain(but_one).chain(others) {
+            let has = |(needed, resource, name): &Right| {
+                let fits = |(_, on, of): &&Right| on == resource && (of == name || *of == "*");
+                rights
+                    .iter()
+                    .filter(fits)
+                    .any(|(given, ..)| given == needed || given.implies(*needed))
+            };
+            let expected = needs
+                .iter()
+                .find(|need| !has(need))
+                .map(|(_, resource, _)| match resource {
+                    // As in Kafka, for who claims to be a replica.
+                    Cluster if api.is(ApiKey::Fetch) => 29,
+                    Topic => 29,
+                    Group => 30,
+                    Cluster => 31,
+                    _ => 53,
+                });
+            let client = Client::with(self.node, &format!("{rights:?}"), &rights).await;
+            for version in api.min..=api.max.min(R::VERSIONS.max) {
+                let Some(request) = request(version) else { continue };
+                let answer = format!("{:?}", client.call(version, &request).await);
+                let is_told = |code: &i16| {
+                    answer
+                        .replace("config_error_code", "")
+                        .contains(&format!("error_code: {code},"))
+                };
+                let told: Vec<i16> = [29, 30, 31, 53].into_iter().filter(is_told).collect();
+                if told != Vec::from_iter(expected) {
+                    self.wrong.push(format!(
+                        "{} {version} with {rights:?}: {told:?}, not {expected:?}",
+                        api.name
+                    ));
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn every_api_that_is_served_has_one_row() {
+    let lacking: Vec<_> = served()
+        .filter(|api| row(api.key).is_none())
+        .map(|api| api.name)
+        .collect();
+    assert_eq!(lacking, [""; 0]);
+    assert!(ROWS.windows(2).all(|pair| pair[0].key < pair[1].key));
+    assert!(
+        ROWS.iter()
+            .all(|row| row.refusal.is_none() || row.on(Cluster).is_some())
+    );
+}
+
+#[tokio::test]
+async fn an_api_without_a_row_is_not_served() {
+    let node = TestNode::start(&[]);
+    let handler = crate::api::api_versions::handle;
+    assert!(crate::api::guard::before(&node.context, ApiKey::Vote as i16, handler).is_none());
+}
+
+#[tokio::test]
+async fn each_api_refuses_what_it_should_and_no_more() {
+    let node = start(&[]).await;
+    let mut matrix = Matrix {
+        node: &node,
+        asked: BTreeSet::new(),
+        wrong: Vec::new(),
+    };
+    Box::pin(records(&mut matrix)).await;
+    Box::pin(groups(&mut matrix)).await;
+    Box::pin(share_groups(&mut matrix)).await;
+    Box::pin(transactions(&mut matrix)).await;
+    Box::pin(settings(&mut matrix)).await;
+    Box::pin(cluster(&mut matrix)).await;
+    Box::pin(what_makes_and_removes(&mut matrix)).await;
+    assert!(matrix.wrong.is_empty(), "{}", matrix.wrong.join("\n"));
+    let is_left = |key: i16| !matrix.asked.contains(&key) && !NEVER_REFUSED.iter().any(|it| *it as i16 == key);
+    let left: Vec<_> = served().filter(|api| is_left(api.key)).map(|api| api.name).collect();
+    assert_eq!(left, [""; 0], "these are not in the matrix");
+}
+
+fn group() -> GroupId {
+    text("g").into()
+}
+
+fn transaction() -> TransactionalId {
+    text("x").into()
+}
+
+async fn records(m: &mut Matrix<'_>) {
+    let id = id_of(m.node, "t");
+    let produce = |is_transactional: bool| {
+        let mut batch = BatchBuilder::new(Codec::None);
+        batch.push(0, None, Some(b"v"), &[]);
+        let mut bytes = batch.build().to_vec();
+        // The attributes: the rules are asked before the checksum is.
+        bytes[22] |= u8::from(is_transactional) << 4;
+        let data = message!(produce_request::PartitionProduceData {
+            records: Some(bytes.into())
+        });
+        let topic = message!(produce_request::TopicProduceData {
+            name: name("t"),
+            topic_id: id,
+            partition_data: vec![data]
+        });
+        message!(ProduceRequest {
+            acks: 1,
+            topic_data: vec![topic],
+            transactional_id: Some(transaction())
+        })
+    };
+    m.check(&[(Write, Topic, "t")], |_| produce(false)).await;
+    m.check(&[TRANSACTS, (Write, Topic, "t")], |_| produce(true)).await;
+    let topic = message!(fetch_request::FetchTopic {
+        topic: name("t"),
+        topic_id: id,
+        partitions: vec![Default::default()]
+    });
+    let fetch = message!(FetchRequest { topics: vec![topic] });
+    m.check(&[READS], |_| fetch.clone()).await;
+    m.check(&[BROKER], |version| match version {
+        15.. => fetch
+            .clone()
+            .with_replica_state(message!(fetch_request::ReplicaState { replica_id: 2.into() })),
+        _ => fetch.clone().with_replica_id(2.into()),
+    })
+    .await;
+    let topic = message!(list_offsets_request::ListOffsetsTopic {
+        name: name("t"),
+        partitions: vec![Default::default()]
+    });
+    m.check(&[SEES], |_| {
+        message!(ListOffsetsRequest {
+            topics: vec![topic.clone()]
+        })
+    })
+    .await;
+    let topic = message!(offset_for_leader_epoch_request::OffsetForLeaderTopic {
+        topic: name("t"),
+        partitions: vec![Default::default()]
+    });
+    m.check(&[SEES], |_| {
+        message!(OffsetForLeaderEpochRequest {
+            topics: vec![topic.clone()]
+        })
+    })
+    .await;
+    let topic = message!(delete_records_request::DeleteRecordsTopic {
+        name: name("t"),
+        partitions: vec![Default::default()]
+    });
+    m.check(&[(Delete, Topic, "t")], |_| {
+        message!(DeleteRecordsRequest {
+            topics: vec![topic.clone()]
+        })
+    })
+    .await;
+    let topic = message!(describe_producers_request::TopicRequest {
+        name: name("t"),
+        partition_indexes: vec![0]
+    });
+    m.check(&[READS], |_| {
+        message!(DescribeProducersRequest {
+            topics: vec![topic.clone()]
+        })
+    })
+    .await;
+    let topic = message!(metadata_request::MetadataRequestTopic { name: Some(name("t")) });
+    m.check(&[SEES], |_| {
+        message!(MetadataRequest {
+            topics: Some(vec![topic.clone()])
+        })
+    })
+    .await;
+    let topic = message!(describe_topic_partitions_request::TopicRequest { name: name("t") });
+    m.check(&[SEES], |_| {
+        message!(DescribeTopicPartitionsRequest {
+            topics: vec![topic.clone()]
+        })
+    })
+    .await;
+}
+
+async fn groups(m: &mut Matrix<'_>) {
+    m.check(&[MEMBER], |_| message!(JoinGroupRequest { group_id: group() }))
+        .await;
+    m.check(&[MEMBER], |_| message!(HeartbeatRequest { group_id: group() }))
+        .await;
+    m.check(&[MEMBER], |_| message!(LeaveGroupRequest { group_id: group() }))
+        .await;
+    let protocol = || Some(text("p"));
+    m.check(&[MEMBER], |_| {
+        message!(SyncGroupRequest {
+            group_id: group(),
+            protocol_type: protocol(),
+            protocol_name: protocol()
+        })
+    })
+    .await;
+    m.check(&[SEES_GROUP], |_| {
+        message!(DescribeGroupsRequest { groups: vec![group()] })
+    })
+    .await;
+    m.check(&[SEES_GROUP], |_| {
+        message!(ConsumerGroupDescribeRequest {
+            group_ids: vec![group()]
+        })
+    })
+    .await;
+    m.check(&[(Delete, Group, "g")], |_| {
+        message!(DeleteGroupsRequest {
+            groups_names: vec![group()]
+        })
+    })
+    .await;
+    let topic = message!(offset_commit_request::OffsetCommitRequestTopic {
+        name: name("t"),
+        partitions: vec![Default::default()]
+    });
+    m.check(&[MEMBER, READS], |_| {
+        message!(OffsetCommitRequest {
+            group_id: group(),
+            topics: vec![topic.clone()]
+        })
+    })
+    .await;
+    let topics = || Some(vec![name("t")]);
+    m.check(&[MEMBER, SEES], |_| {
+        message!(ConsumerGroupHeartbeatRequest {
+            group_id: group(),
+            subscribed_topic_names: topics()
+        })
+    })
+    .await;
+    let describe = StreamsGroupDescribeRequest {
+        group_ids: vec!["g".into()],
+        include_authorized_operations: false,
+    };
+    m.check(&[SEES_GROUP], |_| describe.clone()).await;
+    let part = client::streams::Subtopology {
+        subtopology_id: "0".into(),
+        source_topics: vec!["t".into()],
+        ..Default::default()
+    };
+    let heartbeat = StreamsGroupHeartbeatRequest {
+        group_id: "g".into(),
+        member_id: "m".into(),
+        process_id: Some("p".into()),
+        rebalance_timeout_ms: 1_000,
+        topology: Some(client::streams::Topology {
+            epoch: 0,
+            subtopologies: vec![part],
+        }),
+        active_tasks: Some(Vec::new()),
+        standby_tasks: Some(Vec::new()),
+        warmup_tasks: Some(Vec::new()),
+        ..Default::default()
+    };
+    m.check(&[MEMBER, SEES], |_| heartbeat.clone()).await;
+}
+
+async fn share_groups(m: &mut Matrix<'_>) {
+    let (id, member) = (id_of(m.node, "t"), || Some(text("m")));
+    let topics = || Some(vec![name("t")]);
+    m.check(&[MEMBER, SEES], |_| {
+        message!(ShareGroupHeartbeatRequest {
+            group_id: group(),
+            subscribed_topic_names: topics()
+        })
+    })
+    .await;
+    m.check(&[SEES_GROUP], |_| {
+        message!(ShareGroupDescribeRequest {
+            group_ids: vec![group()]
+        })
+    })
+    .await;
+    // A partition that there is not is answered without a wait.
+    let partition = message!(share_fetch_request::FetchPartition { partition_index: 7 });
+    let topic = message!(share_fetch_request::FetchTopic {
+        topic_id: id,
+        partitions: vec![partition]
+    });
+    let fetch = message!(ShareFetchRequest {
+        group_id: Some(group()),
+        member_id: member(),
+        max_records: 1,
+        topics: vec![topic]
+    });
+    m.check(&[MEMBER, READS], |_| fetch.clone()).await;
+    m.check(&[MEMBER], |_| {
+        message!(ShareAcknowledgeRequest {
+            group_id: Some(group()),
+            member_id: member()
+        })
+    })
+    .await;
+    use describe_share_group_offsets_request::*;
+    let topic = message!(DescribeShareGroupOffsetsRequestTopic {
+        topic_name: name("none"),
+        partitions: vec![0]
+    });
+    let asked = message!(DescribeShareGroupOffsetsRequestGroup {
+        group_id: group(),
+        topics: Some(vec![topic])
+    });
+    m.check(&[SEES_GROUP, (Describe, Topic, "none")], |_| {
+        message!(DescribeShareGroupOffsetsRequest {
+            groups: vec![asked.clone()]
+        })
+    })
+    .await;
+    macro_rules! of_brokers {
+        ($($request:ident $topic:ty),*) => {$(
+            let topic = message!($topic { topic_id: id, partitions: vec![Default::default()] });
+            m.check(&[BROKER], |_| message!($request { group_id: text("g"), topics: vec![topic.clone()] })).await;
+        )*};
+    }
+    of_brokers!(
+        InitializeShareGroupStateRequest initialize_share_group_state_request::InitializeStateData,
+        ReadShareGroupStateRequest read_share_group_state_request::ReadStateData,
+        WriteShareGroupStateRequest write_share_group_state_request::WriteStateData,
+        DeleteShareGroupStateRequest delete_share_group_state_request::DeleteStateData,
+        ReadShareGroupStateSummaryRequest read_share_group_state_summary_request::ReadStateSummaryData
+    );
+}
+
+async fn transactions(m: &mut Matrix<'_>) {
+    m.check(&[TRANSACTS], |_| {
+        message!(InitProducerIdRequest {
+            transactional_id: Some(transaction())
+        })
+    })
+    .await;
+    m.check(&[TRANSACTS], |_| {
+        message!(EndTxnRequest {
+            transactional_id: transaction()
+        })
+    })
+    .await;
+    m.check(&[TRANSACTS, MEMBER], |_| {
+        message!(AddOffsetsToTxnRequest {
+            transactional_id: transaction(),
+            group_id: group()
+        })
+    })
+    .await;
+    m.check(&[(Describe, Txn, "x")], |_| {
+        message!(DescribeTransactionsRequest {
+            transactional_ids: vec![transaction()]
+        })
+    })
+    .await;
+    let topic = message!(add_partitions_to_txn_request::AddPartitionsToTxnTopic {
+        name: name("t"),
+        partitions: vec![0]
+    });
+    let add = message!(AddPartitionsToTxnRequest {
+        v3_and_below_transactional_id: transaction(),
+        v3_and_below_topics: vec![topic]
+    });
+    m.check_some(&[TRANSACTS, (Write, Topic, "t")], |version| {
+        (version < 4).then(|| add.clone())
+    })
+    .await;
+    m.check_some(&[BROKER], |version| {
+        (version >= 4).then(AddPartitionsToTxnRequest::default)
+    })
+    .await;
+    let topic = message!(txn_offset_commit_request::TxnOffsetCommitRequestTopic {
+        name: name("t"),
+        partitions: vec![Default::default()]
+    });
+    let commit = message!(TxnOffsetCommitRequest {
+        transactional_id: transaction(),
+        group_id: group(),
+        topics: vec![topic]
+    });
+    m.check(&[TRANSACTS, MEMBER, READS], |_| commit.clone()).await;
+    let topic = message!(write_txn_markers_request::WritableTxnMarkerTopic {
+        name: name("t"),
+        partition_indexes: vec![7]
+    });
+    let marker = message!(write_txn_markers_request::WritableTxnMarker { topics: vec![topic] });
+    for need in [BROKER, ADMIN] {
+        m.check(&[need], |_| {
+            message!(WriteTxnMarkersRequest {
+                markers: vec![marker.clone()]
+            })
+        })
+        .await;
+    }
+}
+
+async fn settings(m: &mut Matrix<'_>) {
+    for (kind, resource, of) in [
+        (2, Topic, "t"),
+        (32, Group, "g"),
+        (4, Cluster, ""),
+        (8, Cluster, ""),
+        (16, Cluster, ""),
+    ] {
+        let asked = message!(describe_configs_request::DescribeConfigsResource {
+            resource_type: kind,
+            resource_name: text(of)
+        });
+        m.check(&[(DescribeConfigs, resource, of)], |_| {
+            message!(DescribeConfigsRequest {
+                resources: vec![asked.clone()]
+            })
+        })
+        .await;
+        let asked = message!(alter_configs_request::AlterConfigsResource {
+            resource_type: kind,
+            resource_name: text(of)
+        });
+        m.check(&[(AlterConfigs, resource, of)], |_| {
+            message!(AlterConfigsRequest {
+                resources: vec![asked.clone()]
+            })
+        })
+        .await;
+        let asked = message!(incremental_alter_configs_request::AlterConfigsResource {
+            resource_type: kind,
+            resource_name: text(of)
+        });
+        m.check(&[(AlterConfigs, resource, of)], |_| {
+            message!(IncrementalAlterConfigsRequest {
+                resources: vec![asked.clone()]
+            })
+        })
+        .await;
+    }
+    let (letters, topic) = (text(weir_coordinator::share::DEAD_LETTER_TOPIC), Some(text(" t")));
+    let needs = [(AlterConfigs, Group, "g"), (Write, Topic, "t")];
+    let set = message!(alter_configs_request::AlterableConfig {
+        name: letters.clone(),
+        value: topic.clone()
+    });
+    let asked = message!(alter_configs_request::AlterConfigsResource {
+        resource_type: 32,
+        resource_name: text("g"),
+        configs: vec![set]
+    });
+    m.check(&needs, |_| {
+        message!(AlterConfigsRequest {
+            resources: vec![asked.clone()]
+        })
+    })
+    .await;
+    use incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+    let set = message!(AlterableConfig {
+        name: letters,
+        value: topic
+    });
+    let asked = message!(AlterConfigsResource {
+        resource_type: 32,
+        resource_name: text("g"),
+        configs: vec![set]
+    });
+    m.check(&needs, |_| {
+        message!(IncrementalAlterConfigsRequest {
+            resources: vec![asked.clone()]
+        })
+    })
+    .await;
+    m.check(&[(DescribeConfigs, Cluster, "")], |_| {
+        ListConfigResourcesRequest::default()
+    })
+    .await;
+    m.check(&[(DescribeConfigs, Cluster, "")], |_| {
+        DescribeClientQuotasRequest::default()
+    })
+    .await;
+    m.check(&[(AlterConfigs, Cluster, "")], |_| {
+        message!(AlterClientQuotasRequest {
+            entries: vec![Default::default()]
+        })
+    })
+    .await;
+}
+
+async fn cluster(m: &mut Matrix<'_>) {
+    m.check(&[ONLOOKER], |_| rules::all()).await;
+    m.check(&[ADMIN], |_| {
+        message!(CreateAclsRequest {
+            creations: vec![creation("nobody", Permission::Deny, READS)]
+        })
+    })
+    .await;
+    m.check(&[ADMIN], |_| {
+        message!(DeleteAclsRequest {
+            filters: vec![rules::of_topic(Some("unnamed"))]
+        })
+    })
+    .await;
+    m.check(&[ONLOOKER], |_| DescribeUserScramCredentialsRequest::default())
+        .await;
+    m.check(&[ADMIN], |_| {
+        message!(AlterUserScramCredentialsRequest {
+            deletions: vec![Default::default()]
+        })
+    })
+    .await;
+    m.check_some(&[ONLOOKER], |version| {
+        (version >= 3).then(DescribeLogDirsRequest::default)
+    })
+    .await;
+    let topic = message!(alter_replica_log_dirs_request::AlterReplicaLogDirTopic {
+        name: name("t"),
+        partitions: vec![0]
+    });
+    let dir = message!(alter_replica_log_dirs_request::AlterReplicaLogDir { topics: vec![topic] });
+    m.check(&[ADMIN], |_| {
+        message!(AlterReplicaLogDirsRequest {
+            dirs: vec![dir.clone()]
+        })
+    })
+    .await;
+    let topic = message!(elect_leaders_request::TopicPartitions {
+        topic: name("t"),
+        partitions: vec![0]
+    });
+    m.check(&[ADMIN], |_| {
+        message!(ElectLeadersRequest {
+            topic_partitions: Some(vec![topic.clone()])
+        })
+    })
+    .await;
+    m.check(&[ADMIN], |_| AlterPartitionReassignmentsRequest::default())
+        .await;
+    m.check(&[ONLOOKER], |_| ListPartitionReassignmentsRequest::default())
+        .await;
+    m.check(&[ONLOOKER], |_| DescribeQuorumRequest::default()).await;
+    m.check(&[ADMIN], |_| UpdateFeaturesRequest::default()).await;
+    m.check(&[ADMIN], |_| message!(UnregisterBrokerRequest { broker_id: 9.into() }))
+        .await;
+}
+
+/// Last, for afterwards there are coordinators, and no topic `t`.
+async fn what_makes_and_removes(m: &mut Matrix<'_>) {
+    for (key_type, since, need) in [(0, 0, SEES_GROUP), (1, 1, (Describe, Txn, "x")), (2, 6, BROKER)] {
+        let find = message!(FindCoordinatorRequest { key_type: key_type });
+        m.check_some(&[need], |version| match version {
+            _ if version < since => None,
+            4.. => Some(find.clone().with_coordinator_keys(vec![text(need.2)])),
+            _ => Some(find.clone().with_key(text(need.2))),
+        })
+        .await;
+    }
+    use offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics};
+    let topic = message!(OffsetFetchRequestTopics {
+        name: name("t"),
+        partition_indexes: vec![0]
+    });
+    let asked = message!(OffsetFetchRequestGroup {
+        group_id: group(),
+        topics: Some(vec![topic])
+    });
+    let topic = message!(OffsetFetchRequestTopic {
+        name: name("t"),
+        partition_indexes: vec![0]
+    });
+    m.check(&[SEES_GROUP, SEES], |version| match version {
+        8.. => message!(OffsetFetchRequest {
+            groups: vec![asked.clone()]
+        }),
+        _ => message!(OffsetFetchRequest {
+            group_id: group(),
+            topics: Some(vec![topic.clone()])
+        }),
+    })
+    .await;
+    // Topics are only answered where the group is there; those are tested apart.
+    m.check(&[(Delete, Group, "g")], |_| {
+        message!(OffsetDeleteRequest { group_id: group() })
+    })
+    .await;
+    m.check(&[(Delete, Group, "g")], |_| {
+        message!(DeleteShareGroupOffsetsRequest { group_id: group() })
+    })
+    .await;
+    m.check(&[MEMBER], |_| {
+        message!(AlterShareGroupOffsetsRequest { group_id: group() })
+    })
+    .await;
+    let topic = message!(create_partitions_request::CreatePartitionsTopic { name: name("t") });
+    m.check(&[(Alter, Topic, "t")], |_| {
+        message!(CreatePartitionsRequest {
+            topics: vec![topic.clone()]
+        })
+    })
+    .await;
+    for (need, new) in [((Create, Topic, "new"), "new"), ((Create, Cluster, ""), "other")] {
+        let topic = message!(create_topics_request::CreatableTopic {
+            name: name(new),
+            num_partitions: 1,
+            replication_factor: 1
+        });
+        let create = message!(CreateTopicsRequest {
+            topics: vec![topic],
+            timeout_ms: 10_000
+        });
+        match need.1 {
+            Topic => m.check(&[need], |_| create.clone()).await,
+            _ => assert_eq!(
+                Client::with(m.node, "maker", &[need])
+                    .await
+                    .call(7, &create)
+                    .await
+                    .topics[0]
+                    .error_code,
+                0
+            ),
+        }
+    }
+    let topic = message!(delete_topics_request::DeleteTopicState {
+        name: None,
+        topic_id: id_of(m.node, "t")
+    });
+    m.check(&[(Delete, Topic, "t")], |version| match version {
+        6.. => message!(DeleteTopicsRequest {
+            topics: vec![topic.clone()],
+            timeout_ms: 10_000
+        }),
+        _ => message!(DeleteTopicsRequest {
+            topic_names: vec![name("t")],
+            timeout_ms: 10_000
+        }),
+    })
+    .await;
+}

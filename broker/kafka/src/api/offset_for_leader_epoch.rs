@@ -1,0 +1,117 @@
+//! OffsetForLeaderEpoch, versions 2 to 4: where a leader epoch ends (KIP-320).
+
+use std::sync::Arc;
+
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;
+use kafka_protocol::messages::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult};
+use kafka_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
+use node::TopicKey;
+use weir_coordinator::error_codes as errors;
+use weir_network::connection::limits::LARGE_REQUEST;
+use weir_network::connection::{Outcome, Request};
+use weir_wire::Response;
+
+use super::Context;
+use super::epochs::check_current_epoch;
+use super::located::here;
+
+/// In its turn, as in Kafka: a Fetch before it may still wait. With an end below what that one brings, librdkafka takes the log for cut,
+/// goes on at that end, and drops the records that it had not handed out yet.
+pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
+    let context = context.clone();
+    Outcome::later(async move {
+        match request.body.len() > LARGE_REQUEST {
+            true => Outcome::large(move || answer(&context, &request)),
+            false => answer(&context, &request),
+        }
+    })
+}
+
+fn answer(context: &Context, request: &Request) -> Outcome {
+    let body: OffsetForLeaderEpochRequest = match request.decode() {
+        Ok(body) => body,
+        Err(error) => return error.into(),
+    };
+    let mut response = OffsetForLeaderEpochResponse::default();
+    let (mut failed, mut refused) = (false, Vec::new());
+    for topic in &body.topics {
+        let mut result = OffsetForLeaderTopicResult::default().with_topic(topic.topic.clone());
+        let allowed = context.gate(request).topic(&topic.topic);
+        for asked in &topic.partitions {
+            let found = allowed.and_then(|()| end_offset(context, &topic.topic, asked));
+            failed |= found.is_err();
+            result.partitions.push(match found {
+                Ok((epoch, offset)) => EpochEndOffset::default()
+                    .with_partition(asked.partition)
+                    .with_leader_epoch(epoch)
+                    .with_end_offset(offset),
+                Err(error) => EpochEndOffset::default()
+                    .with_partition(asked.partition)
+                    .with_error_code(error.code())
+                    .with_leader_epoch(-1)
+                    .with_end_offset(-1),
+            });
+        }
+        match allowed {
+            Ok(()) => response.topics.push(result),
+            Err(_) => refused.push(result),
+        }
+    }
+    response.topics.append(&mut refused);
+    Response::encode(&request.header, &response)
+        .map(|response| response.failed(failed))
+        .into()
+}
+
+fn end_offset(context: &Context, topic: &str, asked: &OffsetForLeaderPartition) -> Result<(i32, i64), ResponseError> {
+    let (locator, topic) = (context.node.locator(), TopicKey::Name(topic));
+    let partition = here(locator.find(topic, asked.partition), topic)?;
+    let current = check_current_epoch(partition, asked.current_leader_epoch)?;
+    let reader = partition.reader();
+    let (epoch, end) = match asked.leader_epoch == current {
+        true => (current, reader.end_offset()),
+        false => reader.end_offset_for_epoch(asked.leader_epoch),
+    };
+    // A log that is damaged does not end where the damage begins: who believed that would cut off its own.
+    reader.check_damage(end).map_err(|error| errors::of_log(&error))?;
+    Ok((epoch, end))
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::messages::ApiKey;
+    use kafka_protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderTopic;
+    use weir_network::connection::Service;
+
+    use super::*;
+    use crate::api::test_node::{TestNode, batch, decode, name, request};
+
+    #[tokio::test]
+    async fn the_end_is_that_of_the_time_when_earlier_requests_are_answered() {
+        const VERSION: i16 = 4;
+        let node = TestNode::start(&[]);
+        node.create_topic("t", 1, &[]).await;
+        let partition = node.context.node.topics().partition("t", 0).unwrap();
+        let asked = OffsetForLeaderPartition::default().with_leader_epoch(partition.leader_epoch().unwrap());
+        let topic = OffsetForLeaderTopic::default()
+            .with_topic(name("t"))
+            .with_partitions(vec![asked]);
+        let body = OffsetForLeaderEpochRequest::default().with_topics(vec![topic]);
+        let called = node
+            .api()
+            .call(request(ApiKey::OffsetForLeaderEpoch as i16, VERSION, &body));
+        let Outcome::Later(in_turn) = called else {
+            panic!("{called:?}")
+        };
+        node.context
+            .node
+            .append(&partition, &batch(b"fetched meanwhile"))
+            .unwrap();
+        let Outcome::Ready(response) = in_turn.await else {
+            panic!("it is answered")
+        };
+        let answer: OffsetForLeaderEpochResponse = decode(response, VERSION);
+        assert_eq!(answer.topics[0].partitions[0].end_offset, 1);
+    }
+}

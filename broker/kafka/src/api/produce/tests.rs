@@ -1,0 +1,179 @@
+use bytes::Bytes;
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_protocol::messages::produce_response::PartitionProduceResponse;
+use kafka_protocol::messages::{IncrementalAlterConfigsRequest, ProduceRequest, ProduceResponse};
+use storage::compression::Codec;
+use storage::record_batch::BatchBuilder;
+use weir_network::connection::Outcome;
+
+use crate::api::test_node::{self, TestNode, batch, name, text};
+
+pub(super) fn request(topics: &[(&str, &[(i32, Bytes)])]) -> ProduceRequest {
+    let topics = topics.iter().map(|(topic, partitions)| {
+        let data = partitions.iter().map(|(index, records)| {
+            PartitionProduceData::default()
+                .with_index(*index)
+                .with_records(Some(records.clone()))
+        });
+        TopicProduceData::default()
+            .with_name(name(topic))
+            .with_partition_data(data.collect())
+    });
+    ProduceRequest::default()
+        .with_acks(-1)
+        .with_timeout_ms(10_000)
+        .with_topic_data(topics.collect())
+}
+
+async fn produce(node: &TestNode, topics: &[(&str, &[(i32, Bytes)])]) -> Vec<(String, PartitionProduceResponse)> {
+    let response = node.call(9, &request(topics)).await;
+    let answers = response.responses.into_iter().flat_map(|topic| {
+        let name = topic.name.to_string();
+        let partitions = topic.partition_responses.into_iter();
+        partitions.map(move |partition| (name.clone(), partition))
+    });
+    answers.collect()
+}
+
+#[tokio::test]
+async fn the_brokers_own_topics_take_no_client_s_records() {
+    let node = TestNode::start(&[]);
+    let internal = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
+    for topic in internal {
+        let answer = produce(&node, &[(topic, &[(0, batch(b"v").bytes)])]).await;
+        assert_eq!(answer[0].1.error_code, 3, "{topic} is not there yet");
+        node.create_topic(topic, 1, &[]).await;
+        let answer = produce(&node, &[(topic, &[(0, batch(b"v").bytes)])]).await;
+        assert_eq!((answer[0].1.error_code, answer[0].1.base_offset), (17, -1), "{topic}");
+        let partition = node.context.node.topics().partition(topic, 0).unwrap();
+        assert_eq!(partition.reader().end_offset(), 0, "{topic}");
+    }
+}
+
+#[tokio::test]
+async fn a_partition_that_is_named_twice_takes_what_is_said_last() {
+    let node = TestNode::start(&[]);
+    node.create_topic("a", 2, &[]).await;
+    let (first, last) = (batch(b"first").bytes, batch(b"last").bytes);
+    let asked: &[(&str, &[(i32, Bytes)])] = &[
+        ("a", &[(0, first.clone())]),
+        ("none", &[(0, first.clone())]),
+        ("a", &[(0, first.clone()), (1, first), (0, last.clone())]),
+    ];
+    let answers = produce(&node, asked).await;
+    let mut answers: Vec<_> = answers
+        .iter()
+        .map(|(topic, answer)| (topic.as_str(), answer.index, answer.error_code, answer.base_offset))
+        .collect();
+    answers.sort_unstable();
+    assert_eq!(answers, [("a", 0, 0, 0), ("a", 1, 0, 0), ("none", 0, 3, -1)]);
+    let partition = node.context.node.topics().partition("a", 0).unwrap();
+    assert_eq!(partition.reader().size(), last.len() as u64);
+}
+
+#[tokio::test]
+async fn an_answer_names_each_topic_once_and_none_without_partitions() {
+    let node = TestNode::start(&[]);
+    node.create_topic("a", 2, &[]).await;
+    let records = batch(b"v").bytes;
+    let asked: &[(&str, &[(i32, Bytes)])] = &[("a", &[(1, records.clone())]), ("empty", &[]), ("a", &[(0, records)])];
+    let response = node.call::<ProduceRequest>(9, &request(asked)).await;
+    let named: Vec<_> = response.responses.iter().map(|topic| topic.name.as_str()).collect();
+    assert_eq!(named, ["a"]);
+    assert_eq!(response.responses[0].partition_responses.len(), 2);
+}
+
+#[tokio::test]
+async fn a_transactional_batch_needs_a_transactional_id() {
+    let node = TestNode::start(&[]);
+    node.create_topic("a", 1, &[]).await;
+    let mut records = batch(b"v").bytes.to_vec();
+    records[22] |= 1 << 4;
+    let answers = produce(
+        &node,
+        &[("a", &[(0, records.into())]), ("none", &[(0, batch(b"v").bytes)])],
+    )
+    .await;
+    let codes: Vec<_> = answers.iter().map(|(_, answer)| answer.error_code).collect();
+    assert_eq!(codes, [53, 53]);
+}
+
+#[tokio::test]
+async fn most_refusals_say_where_the_log_starts() {
+    let node = TestNode::start(&[]);
+    node.create_topic("a", 1, &[]).await;
+    let mut bad_crc = batch(b"v").bytes.to_vec();
+    *bad_crc.last_mut().unwrap() ^= 1;
+    let answers = produce(&node, &[("a", &[(0, bad_crc.into())])]).await;
+    assert_eq!((answers[0].1.error_code, answers[0].1.log_start_offset), (2, -1));
+    let mut foreign = batch(b"v").bytes.to_vec();
+    foreign[..8].copy_from_slice(&5i64.to_be_bytes());
+    let answers = produce(&node, &[("a", &[(0, foreign.into())])]).await;
+    assert_eq!((answers[0].1.error_code, answers[0].1.log_start_offset), (87, 0));
+    let twice = [batch(b"v").bytes, batch(b"v").bytes].concat();
+    let answers = produce(&node, &[("a", &[(0, twice.into())])]).await;
+    assert_eq!((answers[0].1.error_code, answers[0].1.log_start_offset), (87, -1));
+}
+
+#[tokio::test]
+async fn a_repeat_from_before_its_topic_was_a_table_is_answered_as_one() {
+    let node = TestNode::start(&[]);
+    node.create_topic("t", 1, &[("cleanup.policy", "compact")]).await;
+    let no_row = |sequence| {
+        let mut batch = BatchBuilder::new(Codec::None).producer(7, 0, sequence);
+        batch.push(0, Some(b"k"), Some(b"no JSON"), &[]);
+        batch.build()
+    };
+    let send = async |sequence| {
+        let answer = produce(&node, &[("t", &[(0, no_row(sequence))])]).await;
+        (answer[0].1.error_code, answer[0].1.base_offset)
+    };
+    assert_eq!(send(0).await, (0, 0));
+    let enable = AlterableConfig::default()
+        .with_name(text("kv.enable"))
+        .with_value(Some(text("true")));
+    let topic = AlterConfigsResource::default()
+        .with_resource_type(2)
+        .with_resource_name(text("t"))
+        .with_configs(vec![enable]);
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![topic]);
+    assert_eq!(node.call(1, &request).await.responses[0].error_code, 0);
+    assert_eq!(send(0).await, (0, 0));
+    assert_eq!(send(1).await, (ResponseError::InvalidRecord.code(), -1));
+}
+
+#[tokio::test]
+async fn a_batch_behind_one_that_was_turned_away_is_told_the_same() {
+    let node = TestNode::start(&[]);
+    node.create_topic("t", 1, &[]).await;
+    let sent = |sequence| {
+        let mut batch = BatchBuilder::new(Codec::None).producer(7, 0, sequence);
+        batch.push(0, None, Some(b"v"), &[]);
+        test_node::request(0, 9, &request(&[("t", &[(0, batch.build())])]))
+    };
+    let (ours, other) = (sent(0).connection, sent(0).connection);
+    let not_leader = ResponseError::NotLeaderOrFollower.code();
+    let gap = ResponseError::OutOfOrderSequenceNumber.code();
+    let first = &weir_wire::produce::decode(&sent(0).body, 9).unwrap().topics[0];
+    ours.sequence
+        .note_refused(first, &first.partitions[0], ResponseError::NotLeaderOrFollower);
+    for (connection, sequence, code) in [
+        // It would be taken as the producer's first.
+        (&ours, 1, not_leader),
+        (&other, 0, 0),
+        (&ours, 2, not_leader),
+        (&other, 2, gap),
+        (&ours, 1, 0),
+        (&ours, 3, gap),
+    ] {
+        let mut request = sent(sequence);
+        request.connection = connection.clone();
+        let Outcome::Ready(response) = node.settled(request).await else {
+            panic!("batch {sequence} is not answered");
+        };
+        let response: ProduceResponse = test_node::decode(response, 9);
+        assert_eq!(response.responses[0].partition_responses[0].error_code, code);
+    }
+}

@@ -1,0 +1,121 @@
+//! What lets the batches of a transaction in: the word of its coordinator, for each partition in which it is not open yet.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::protocol::StrBytes;
+use node::Partition;
+use node::metadata::topic_name::is_internal_topic;
+use storage::journal::GroupId;
+use storage::record_batch::{Admitted, BatchHeader};
+use weir_coordinator::transaction::Producer;
+use weir_wire::produce::{ProducePartition, ProduceTopic};
+
+use super::{Refusal, TOPIC_IDS_FROM};
+use crate::api::guard::Gate;
+use crate::api::transactions::enlist::{Manner, Recruit, Verdict};
+use crate::api::{Context, located};
+
+/// From this version on clients add no partitions themselves.
+const BUMPING_FROM: i16 = 12;
+
+/// The verdicts of the partitions that have a transactional batch in a request.
+#[derive(Debug, Default)]
+pub(super) struct Verdicts(BTreeMap<GroupId, Verdict>);
+
+/// The transactional batches of a request.
+pub(super) struct Transactional {
+    recruit: Recruit,
+    /// Those of their partitions that are here.
+    partitions: Vec<Arc<Partition>>,
+}
+
+fn producer_of(produced: &ProducePartition) -> Option<Producer> {
+    let header = BatchHeader::parse(produced.records.as_ref()?).ok()?;
+    (header.has_producer() && header.attributes.is_transactional()).then_some(Producer {
+        id: header.producer_id,
+        epoch: header.producer_epoch,
+    })
+}
+
+impl Transactional {
+    /// `None` where there are none. They have to be of one producer.
+    pub(super) fn of(
+        context: &Context,
+        gate: Gate<'_>,
+        transactional_id: StrBytes,
+        topics: &[ProduceTopic],
+        version: i16,
+    ) -> Result<Option<Self>, (ResponseError, Option<String>)> {
+        gate.transactional_id(&transactional_id)
+            .map_err(|error| (error, None))?;
+        let locator = context.node.locator();
+        let (mut first, mut partitions) = (None, Vec::new());
+        for topic in topics {
+            let key = located::key(&topic.name, topic.id, version >= TOPIC_IDS_FROM);
+            // What is refused later does not become part of the transaction.
+            let is_allowed = gate.quiet().topic_by(key).is_ok();
+            for produced in &topic.partitions {
+                let Some(producer) = producer_of(produced) else {
+                    continue;
+                };
+                if *first.get_or_insert(producer) != producer {
+                    let message = "The transactional batches of a request have to be of one producer id and epoch.";
+                    return Err((ResponseError::InvalidProducerIdMapping, Some(message.to_owned())));
+                }
+                let here = locator.find(key, produced.index).here();
+                partitions.extend(here.filter(|it| is_allowed && !is_internal_topic(&it.topic)).cloned());
+            }
+        }
+        Ok(first.map(|producer| Transactional {
+            recruit: Recruit {
+                transactional_id,
+                producer,
+                manner: Manner::of(version, BUMPING_FROM),
+            },
+            partitions,
+        }))
+    }
+
+    /// The verdicts, where nobody has to be asked for any.
+    pub(super) fn known(&self, context: &Context) -> Option<Verdicts> {
+        let known = |partition: &Arc<Partition>| Some((partition.id, self.recruit.known(context, partition)?));
+        self.partitions.iter().map(known).collect::<Option<_>>().map(Verdicts)
+    }
+
+    /// The verdicts.
+    pub(super) async fn ask(&self, context: &Context) -> Verdicts {
+        let verdicts = self.recruit.enlist(context, &self.partitions).await;
+        Verdicts(self.partitions.iter().map(|it| it.id).zip(verdicts).collect())
+    }
+}
+
+impl Verdicts {
+    /// What lets a partition's batch in.
+    pub(super) fn of(&self, partition: &Partition, produced: &ProducePartition) -> Result<Admitted, Refusal> {
+        let refusal = |error: ResponseError, message: Option<&str>| Refusal {
+            message: message.map(str::to_owned),
+            of_request: true,
+            ..error.into()
+        };
+        match self.0.get(&partition.id) {
+            // The partition was opened after its coordinator could have been asked.
+            None if !is_internal_topic(&partition.topic) && producer_of(produced).is_some() => {
+                Err(refusal(ResponseError::NotLeaderOrFollower, None))
+            }
+            None => Ok(Admitted::IfOpen),
+            Some(Ok(admitted)) => Ok(*admitted),
+            // All producers send again after this one.
+            Some(Err(ResponseError::CoordinatorNotAvailable)) => Err(refusal(
+                ResponseError::NotEnoughReplicas,
+                Some("The transaction's coordinator cannot be asked at the moment."),
+            )),
+            Some(Err(error @ (ResponseError::InvalidTxnState | ResponseError::TransactionAbortable))) => Err(refusal(
+                *error,
+                Some("The partition is not part of an open transaction."),
+            )),
+            Some(Err(error)) => Err(refusal(*error, None)),
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Initialize-, Read-, Write- and DeleteShareGroupState, and ReadShareGroupStateSummary: what brokers ask a share coordinator.
+//!
+//! A request without a group, or with a topic without partitions, is answered with nothing, as in Kafka.
+//!
+//! Deviation: a write never moves the start offset back, nor makes available what is settled.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::ApiKey;
+use weir_coordinator::codec::share_state::{self, Told};
+use weir_coordinator::group::MAX_NAME_BYTES;
+use weir_coordinator::share::state::{Ask, Span};
+use weir_coordinator::share::{Key, Refused};
+use weir_network::connection::{Outcome, Request};
+use weir_wire::{Part, Response};
+
+use crate::api::Context;
+use crate::api::answer_budget::{AnswerBudget, NO_ROOM, NO_ROOM_TEXT, check_names, keys_with};
+use crate::api::group_answer::detached;
+
+/// So long a record may take to be committed, or a coordinator to learn that it is one still.
+const ANSWERED_WITHIN: Duration = Duration::from_secs(5);
+
+pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
+    let header = detached(&request.header);
+    let key = ApiKey::try_from(header.api.key).expect("the codec knows the keys of these APIs");
+    let (group, mut topics) = match share_state::decode_request(key, header.api_version, &request.body) {
+        Ok(decoded) => decoded,
+        Err(error) => return error.into(),
+    };
+    let count = topics.iter().map(|(_, all)| all.len()).sum();
+    if let Err(close) = check_names(&context.limits, keys_with(&group, count)) {
+        return close;
+    }
+    if group.is_empty() || topics.iter().any(|(_, partitions)| partitions.is_empty()) {
+        topics.clear();
+    }
+    let allowed = context.gate(&request).cluster();
+    let asked = topics.into_iter().map(|(topic_id, partitions)| {
+        let asked = partitions.into_iter().map(|(partition, question)| {
+            let key = Key {
+                group: group.clone(),
+                topic_id,
+                partition,
+            };
+            let asked = allowed.map(|()| ask(context, &key, question));
+            async move { (partition, async { asked?.await }.await) }
+        });
+        let told = join_all(asked);
+        async move { (topic_id, told.await) }
+    });
+    let (told, limits) = (join_all(asked), context.limits.clone());
+    Outcome::later(async move {
+        let mut topics = told.await;
+        let (mut budget, mut failed) = (AnswerBudget::new(&limits), false);
+        for (_, told) in topics.iter_mut().flat_map(|(_, partitions)| partitions) {
+            budget.take(told.as_ref().map_or(0, |it| it.spans.len() * size_of::<Span>()));
+            if budget.is_spent() {
+                *told = Err(Refused::new(NO_ROOM, NO_ROOM_TEXT));
+            }
+            failed |= told.is_err();
+        }
+        let body = share_state::encode_response(key, header.api_version, &topics);
+        let response = Response::from_parts(&header, vec![Part::Bytes(body)]);
+        response.map(|response| response.failed(failed)).into()
+    })
+}
+
+/// Hands a request to the coordinator of a key on this node, at once; its answer comes later.
+pub(super) fn ask(context: &Context, key: &Key, ask: Ask) -> impl Future<Output = Told> + use<> {
+    let asked = (|| {
+        let coordinator = context.coordinators.shares.find(&key.to_string())?;
+        if key.partition < 0 || key.group.len() > MAX_NAME_BYTES {
+            return Err(ResponseError::InvalidRequest);
+        }
+        let image = context.node.image();
+        let exists = image
+            .topic_by_id(key.topic_id)
+            .and_then(|topic| topic.partition(key.partition))
+            .is_some();
+        let is_stored = coordinator.read(|shard| shard.get(key).is_some())?;
+        let needs_partition = match ask.plain() {
+            Ask::Read { .. } | Ask::Write(_) => is_stored,
+            // What a deleted topic has left behind can go.
+            Ask::Delete => !is_stored,
+            _ => true,
+        };
+        if needs_partition && !exists {
+            return Err(ResponseError::UnknownTopicOrPartition);
+        }
+        Ok((coordinator.ask_about(key, ask)?, coordinator))
+    })();
+    let told = async move {
+        let (answer, coordinator) = asked?;
+        let reply = answer.await.map_err(|_| ResponseError::NotCoordinator)?;
+        // One that was deposed would give a leader a state without what was settled since.
+        if !reply.is_written {
+            coordinator.confirm().await.map_err(|_| ResponseError::NotCoordinator)?;
+        }
+        reply.result
+    };
+    async move {
+        let told = tokio::time::timeout(ANSWERED_WITHIN, told).await;
+        told.unwrap_or_else(|_| Err(ResponseError::CoordinatorNotAvailable.into()))
+    }
+}

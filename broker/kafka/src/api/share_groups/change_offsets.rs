@@ -1,0 +1,141 @@
+//! AlterShareGroupOffsets and DeleteShareGroupOffsets, both at version 0, and the part of DeleteGroups that is about share groups.
+//!
+//! A group changes its states one order at a time: a request waits a while for the one that is under way.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::alter_share_group_offsets_response::{
+    AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
+};
+use kafka_protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
+use kafka_protocol::messages::{
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsRequest,
+    DeleteShareGroupOffsetsResponse, GroupId,
+};
+use tokio::time::{Instant, sleep};
+use weir_coordinator::coordinator::Coordinator;
+use weir_coordinator::group::{Refusal, Response};
+use weir_network::connection::{Outcome, Request};
+
+use super::check_feature;
+use crate::api::Context;
+use crate::api::answer_budget::check_names;
+use crate::api::group_answer::{check_group_id, detached, encode, received};
+use crate::api::guard::words;
+
+/// So long a request waits for its turn; then it is told to try again.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// So often it looks whether its turn has come.
+const LOOK_EVERY: Duration = Duration::from_millis(10);
+
+pub(in crate::api) fn alter(context: &Arc<Context>, request: Request) -> Outcome {
+    let mut body: AlterShareGroupOffsetsRequest = match request.decode() {
+        Ok(body) => body,
+        Err(error) => return error.into(),
+    };
+    let names = body.topics.iter().map(|topic| topic.partitions.len().max(1)).sum();
+    if let Err(close) = check_names(&context.limits, names) {
+        return close;
+    }
+    let image = Arc::clone(&context.node.image());
+    let (coordinator, header) = (find(context, &request, &body.group_id), detached(&request.header));
+    let refused = context
+        .gate(&request)
+        .take_refused(&mut body.topics, |gate, topic| gate.topic(&topic.topic_name));
+    Outcome::later(async move {
+        let answer = in_turn(coordinator, &body.group_id).await.and_then(|coordinator| {
+            coordinator.call_for(&body.group_id, |shard, token, now| {
+                shard.alter_share_group_offsets(token, &body, now);
+            })
+        });
+        let mut response: AlterShareGroupOffsetsResponse = match received(answer).await {
+            Ok(Response::AlterShareGroupOffsets(response)) => response,
+            Ok(other) => unreachable!("an AlterShareGroupOffsets is not answered by {other:?}"),
+            Err(error) => in_words(error).into(),
+        };
+        for (topic, error) in refused.into_iter().filter(|_| response.error_code == 0) {
+            let partitions = topic.partitions.iter().map(|partition| {
+                AlterShareGroupOffsetsResponsePartition::default()
+                    .with_partition_index(partition.partition_index)
+                    .with_error_code(error.code())
+                    .with_error_message(Some(words(error)))
+            });
+            let refused = AlterShareGroupOffsetsResponseTopic::default().with_partitions(partitions.collect());
+            let id = image.topic(&topic.topic_name).map(|known| known.id);
+            response.responses.push(
+                refused
+                    .with_topic_id(id.unwrap_or_default())
+                    .with_topic_name(topic.topic_name),
+            );
+        }
+        let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+        let failed = response.error_code != 0 || partitions.any(|it| it.error_code != 0);
+        encode(&header, &response, failed)
+    })
+}
+
+pub(in crate::api) fn delete(context: &Arc<Context>, request: Request) -> Outcome {
+    let mut body: DeleteShareGroupOffsetsRequest = match request.decode() {
+        Ok(body) => body,
+        Err(error) => return error.into(),
+    };
+    if let Err(close) = check_names(&context.limits, body.topics.len()) {
+        return close;
+    }
+    let (coordinator, header) = (find(context, &request, &body.group_id), detached(&request.header));
+    let refused = context
+        .gate(&request)
+        .take_refused(&mut body.topics, |gate, topic| gate.topic(&topic.topic_name));
+    Outcome::later(async move {
+        let answer = in_turn(coordinator, &body.group_id).await.and_then(|coordinator| {
+            coordinator.call(|shard, token, now| shard.delete_share_group_offsets(token, &body, now))
+        });
+        let mut response: DeleteShareGroupOffsetsResponse = match received(answer).await {
+            Ok(Response::DeleteShareGroupOffsets(response)) => response,
+            Ok(other) => unreachable!("a DeleteShareGroupOffsets is not answered by {other:?}"),
+            Err(error) => in_words(error).into(),
+        };
+        for (topic, error) in refused.into_iter().filter(|_| response.error_code == 0) {
+            let refused = DeleteShareGroupOffsetsResponseTopic::default()
+                .with_error_code(error.code())
+                .with_error_message(Some(words(error)));
+            response.responses.push(refused.with_topic_name(topic.topic_name));
+        }
+        let failed = response.error_code != 0 || response.responses.iter().any(|it| it.error_code != 0);
+        encode(&header, &response, failed)
+    })
+}
+
+/// Deletes a share group, with its states.
+pub(in crate::api) async fn delete_group(
+    coordinator: Arc<Coordinator>,
+    group_id: &GroupId,
+) -> Result<Response, ResponseError> {
+    let coordinator = in_turn(Ok(coordinator), group_id).await?;
+    received(coordinator.call(|shard, token, now| shard.delete_share_group(token, group_id, now))).await
+}
+
+fn find(context: &Context, request: &Request, group_id: &str) -> Result<Arc<Coordinator>, ResponseError> {
+    check_feature(context)?;
+    context.gate(request).group(group_id)?;
+    check_group_id(group_id)?;
+    context.coordinators.find(group_id)
+}
+
+async fn in_turn(
+    coordinator: Result<Arc<Coordinator>, ResponseError>,
+    group_id: &str,
+) -> Result<Arc<Coordinator>, ResponseError> {
+    let (coordinator, deadline) = (coordinator?, Instant::now() + PATIENCE);
+    while coordinator.read(|shard| shard.is_changing_states(group_id))? && Instant::now() < deadline {
+        sleep(LOOK_EVERY).await;
+    }
+    Ok(coordinator)
+}
+
+/// These answers carry words for every error.
+fn in_words(error: ResponseError) -> Refusal {
+    Refusal::new(error, error.to_string())
+}

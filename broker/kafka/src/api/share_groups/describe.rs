@@ -1,0 +1,57 @@
+//! ShareGroupDescribe, version 1. Each group is described by its own coordinator, in the order of the request.
+
+use std::sync::Arc;
+
+use kafka_protocol::messages::share_group_describe_response::{DescribedGroup, Member};
+use kafka_protocol::messages::{GroupId, ShareGroupDescribeRequest, ShareGroupDescribeResponse};
+use kafka_protocol::protocol::StrBytes;
+use security::acl::ResourceType;
+use weir_network::connection::{Outcome, Request};
+
+use super::check_feature;
+use crate::api::Context;
+use crate::api::answer_budget::encoded_len;
+use crate::api::group_answer::encode;
+use crate::api::group_descriptions::{HIDDEN_TOPICS, describe_each, look_at};
+
+pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
+    let body: ShareGroupDescribeRequest = match request.decode() {
+        Ok(body) => body,
+        Err(error) => return error.into(),
+    };
+    let is_on = check_feature(context);
+    let gate = context.gate(&request);
+    let describe = |id: &GroupId| {
+        is_on
+            .and_then(|()| gate.group(id))
+            .and_then(|()| look_at(context, id, |shard| shard.describe_share_group(id)))
+    };
+    let refused = |group_id: &GroupId, error_code, message: Option<&'static str>| {
+        DescribedGroup::default()
+            .with_group_id(group_id.clone())
+            .with_error_code(error_code)
+            .with_error_message(message.map(StrBytes::from_static_str))
+    };
+    let bytes = |group: &DescribedGroup| {
+        let in_memory = size_of::<DescribedGroup>() + group.members.len() * size_of::<Member>();
+        in_memory + 2 * encoded_len(group, request.header.api_version)
+    };
+    let mut groups = match describe_each(context, &body.group_ids, describe, refused, bytes) {
+        Ok(groups) => groups,
+        Err(close) => return close,
+    };
+    for group in &mut groups {
+        let assigned = group.members.iter().flat_map(|it| &it.assignment.topic_partitions);
+        let topics = assigned.map(|it| it.topic_name.as_str());
+        if let Err(error) = gate.topics(topics) {
+            *group = refused(&group.group_id, error.code(), Some(HIDDEN_TOPICS));
+        }
+    }
+    if body.include_authorized_operations {
+        let described = groups.iter_mut().filter(|group| group.error_code == 0);
+        described.for_each(|group| group.authorized_operations = gate.operations(ResourceType::Group, &group.group_id));
+    }
+    let failed = groups.iter().any(|group| group.error_code != 0);
+    let response = ShareGroupDescribeResponse::default().with_groups(groups);
+    encode(&request.header, &response, failed)
+}

@@ -1,0 +1,151 @@
+//! DescribeShareGroupOffsets, versions 0 and 1: where a group's delivery of each partition begins and, from version 1 on, its lag.
+//!
+//! Partitions that a request names are described by any broker. Only for "all of them" it has to be the group's coordinator. As in Kafka,
+//! a partition without a state, or whose state cannot be read, has the offset −1 and no error.
+
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::TopicName;
+use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup as Asked;
+use kafka_protocol::protocol::StrBytes;
+use uuid::Uuid;
+use weir_coordinator::share::Key;
+use weir_metrics::Limit;
+use weir_network::connection::{Outcome, Request};
+use weir_wire::codec_gaps::describe_share_group_offsets::{self as codec, Group, Partition, Topic};
+
+use super::{STATES_AT_A_TIME, check_feature};
+use crate::api::Context;
+use crate::api::answer_budget::{MAX_NAMES, NO_ROOM, check_names, keys_with};
+use crate::api::group_answer::detached;
+use crate::api::guard::{Gate, words};
+use crate::api::share::states;
+
+/// The version from which on the answer has the lag.
+const LAG_VERSION: i16 = 1;
+
+pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
+    let body = match codec::decode(&request.body) {
+        Ok(body) => body,
+        Err(error) => return error.into(),
+    };
+    let keys_of = |group: &Asked| {
+        let topics = group.topics.iter().flatten();
+        keys_with(&group.group_id, topics.map(|topic| topic.partitions.len().max(1)).sum())
+    };
+    let names = body.groups.iter().map(keys_of).fold(0, usize::saturating_add);
+    if let Err(close) = check_names(&context.limits, names.max(body.groups.len())) {
+        return close;
+    }
+    let (context, header) = (Arc::clone(context), detached(&request.header));
+    let connection = request.connection;
+    Outcome::later(async move {
+        let mut room = MAX_NAMES;
+        let mut groups = Vec::with_capacity(body.groups.len());
+        for asked in &body.groups {
+            let mut topics = list(&context, context.gate_on(&connection, header.api), asked, &mut room);
+            if let Ok(topics) = &mut topics {
+                fill_in(
+                    &context,
+                    asked.group_id.as_str(),
+                    topics,
+                    header.api_version >= LAG_VERSION,
+                )
+                .await;
+            }
+            let id = asked.group_id.clone();
+            groups.push(Group { id, topics });
+        }
+        let response = codec::encode(&header, &groups);
+        let failed = groups.iter().any(Group::has_failed);
+        response.map(|response| response.failed(failed)).into()
+    })
+}
+
+/// The partitions to describe, with nothing known of them. They are taken from `room`. Unknown topics come last.
+fn list(context: &Context, gate: Gate<'_>, asked: &Asked, room: &mut usize) -> Result<Vec<Topic>, ResponseError> {
+    check_feature(context)?;
+    gate.group(&asked.group_id)?;
+    let image = context.node.image();
+    let topic = |name: TopicName, id: Uuid, indexes: &[i32]| Topic {
+        name,
+        id,
+        partitions: indexes.iter().map(|&index| Partition::unknown(index)).collect(),
+    };
+    let mut topics = Vec::new();
+    if let Some(named) = &asked.topics {
+        for it in named {
+            let barred = gate.topic(&it.topic_name).err();
+            let known = image.topic(&it.topic_name).filter(|_| barred.is_none());
+            let mut topic = topic(
+                it.topic_name.clone(),
+                known.map_or(Uuid::nil(), |it| it.id),
+                &it.partitions,
+            );
+            for partition in &mut topic.partitions {
+                partition.error = barred.map(|error| (error, words(error).to_string()));
+            }
+            topics.push(topic);
+        }
+        topics.sort_by_key(|topic| topic.id.is_nil());
+    } else if *room > 0 {
+        let coordinator = context.coordinators.find(&asked.group_id)?;
+        for (id, indexes) in coordinator.read(|shard| shard.share_partitions(&asked.group_id))? {
+            if let Some(known) = image
+                .topic_by_id(id)
+                .filter(|known| gate.quiet().topic(&known.name).is_ok())
+            {
+                *room = room.saturating_sub(indexes.len());
+                topics.push(topic(
+                    StrBytes::from_string(known.name.to_string()).into(),
+                    id,
+                    &indexes,
+                ));
+            }
+        }
+    } else {
+        context.limits.reached(Limit::Answer);
+        return Err(NO_ROOM);
+    }
+    Ok(topics)
+}
+
+async fn fill_in(context: &Arc<Context>, group_id: &str, topics: &mut [Topic], with_lag: bool) {
+    let group: Arc<str> = group_id.into();
+    let mut wanted = Vec::new();
+    for topic in topics.iter_mut().filter(|topic| !topic.id.is_nil()) {
+        wanted.extend(topic.partitions.iter_mut().map(|partition| (topic.id, partition)));
+    }
+    for some in wanted.chunks_mut(STATES_AT_A_TIME) {
+        let mut asked = Vec::with_capacity(some.len());
+        for (topic_id, partition) in some {
+            let key = Key {
+                group: Arc::clone(&group),
+                topic_id: *topic_id,
+                partition: partition.index,
+            };
+            asked.push(describe(context, key, partition, with_lag));
+        }
+        join_all(asked).await;
+    }
+}
+
+async fn describe(context: &Arc<Context>, key: Key, partition: &mut Partition, with_lag: bool) {
+    let Ok(summary) = states::summary(context, &key).await else {
+        return;
+    };
+    // Kafka says 0 of a state that no leader has read.
+    (partition.start_offset, partition.leader_epoch) = (summary.start_offset, summary.leader_epoch.max(0));
+    if !with_lag || summary.start_offset == -1 || summary.delivery_complete_count == -1 {
+        return;
+    }
+    match states::end_offset(context, key.topic_id, key.partition).await {
+        Ok(end) => {
+            let behind = end.saturating_sub(summary.start_offset);
+            partition.lag = behind.saturating_sub(summary.delivery_complete_count.into());
+        }
+        Err(refused) => partition.error = Some((refused.error, refused.message)),
+    }
+}

@@ -1,0 +1,40 @@
+//! ShareGroupHeartbeat, version 1.
+
+use std::sync::Arc;
+
+use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
+use weir_coordinator::group::{CheckedShareHeartbeat, Refusal, Response, Shard};
+use weir_network::connection::{Outcome, Request};
+
+use super::check_feature;
+use crate::api::Context;
+use crate::api::group_answer::{detached, encode, respond};
+use crate::api::group_members::{Sender, heartbeat_response};
+
+pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
+    let body: ShareGroupHeartbeatRequest = match request.decode() {
+        Ok(body) => body,
+        Err(error) => return error.into(),
+    };
+    let sender = Sender::of(&request);
+    let gate = context.gate(&request);
+    let topics = body.subscribed_topic_names.iter().flatten().map(|name| name.as_str());
+    let allowed = check_feature(context)
+        .and_then(|()| gate.group(&body.group_id))
+        .and_then(|()| gate.topics(topics));
+    let checked = match allowed
+        .map_err(Refusal::from)
+        .and_then(|()| CheckedShareHeartbeat::new(&body, sender.client()))
+    {
+        Ok(checked) => checked,
+        Err(refusal) => return encode(&request.header, &ShareGroupHeartbeatResponse::from(refusal), true),
+    };
+    let handle = |shard: &mut Shard, token, now| shard.share_group_heartbeat(token, &checked, now);
+    let coordinator = context.coordinators.find(&body.group_id);
+    let answer = coordinator.and_then(|it| it.call_for_member(&body.group_id, body.member_epoch, handle));
+    let response = heartbeat_response(context, |answer| match answer {
+        Response::ShareGroupHeartbeat(response) => (response.error_code, response),
+        other => unreachable!("a ShareGroupHeartbeat is not answered by {other:?}"),
+    });
+    respond(detached(&request.header), answer, response)
+}

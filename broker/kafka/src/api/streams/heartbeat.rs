@@ -1,0 +1,73 @@
+//! StreamsGroupHeartbeat, version 0. Internal topics that the group lacks are made afterwards; the answer does not wait for that.
+
+use std::sync::Arc;
+
+use client::streams::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+use kafka_protocol::ResponseError;
+use weir_coordinator::coordinator::Answer;
+use weir_coordinator::group::{CheckedStreamsHeartbeat, Now, Response, Shard};
+use weir_network::connection::{Outcome, Request};
+
+use super::internal_topics::Order;
+use super::{check_protocol, topics_of};
+use crate::api::Context;
+use crate::api::group_answer::{encode, respond_detached};
+use crate::api::group_members::{Sender, heartbeat_response};
+
+pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
+    let body: StreamsGroupHeartbeatRequest = match request.decode() {
+        Ok(body) => body,
+        Err(error) => return error.into(),
+    };
+    let sender = Sender::of(&request);
+    let check = |()| {
+        let gate = context.gate(&request);
+        gate.group(&body.group_id)?;
+        let checked = CheckedStreamsHeartbeat::new(&body, sender.client())?;
+        gate.topics(body.topology.iter().flat_map(|it| &it.subtopologies).flat_map(|it| {
+            topics_of(
+                [&it.source_topics, &it.repartition_sink_topics],
+                [&it.repartition_source_topics, &it.state_changelog_topics],
+            )
+        }))?;
+        Ok(checked)
+    };
+    let answer = match check_protocol(context).and_then(check) {
+        Ok(checked) => ask(context, &request, &body, &checked),
+        Err(refusal) => return encode(&request.header, &StreamsGroupHeartbeatResponse::from(refusal), true),
+    };
+    let response = heartbeat_response(context, |answer| match answer {
+        Response::StreamsGroupHeartbeat(response) => (response.error_code, response),
+        other => unreachable!("a StreamsGroupHeartbeat is not answered by {other:?}"),
+    });
+    respond_detached(&request.header, answer, response)
+}
+
+fn ask(
+    context: &Arc<Context>,
+    request: &Request,
+    body: &StreamsGroupHeartbeatRequest,
+    checked: &CheckedStreamsHeartbeat<'_>,
+) -> Result<Answer, ResponseError> {
+    let coordinator = context.coordinators.find(&body.group_id)?;
+    let mut missing = None;
+    let handle = |shard: &mut Shard, token, now: Now| {
+        shard.streams_group_heartbeat(token, checked, now);
+        // Where too many are under way, a later heartbeat begins it.
+        if let Ok(place) = Arc::clone(&context.creation_places).try_acquire_owned() {
+            let topics = shard.take_missing_topics(&body.group_id, now);
+            missing = (!topics.is_empty()).then_some((topics, place));
+        }
+    };
+    let answer = coordinator.call_for_member(&body.group_id, body.member_epoch, handle);
+    if let Some((topics, place)) = missing {
+        let order = Order::new(request, topics);
+        let (context, group_id) = (Arc::clone(context), Arc::clone(&body.group_id));
+        tokio::spawn(async move {
+            let refusal = order.carry_out(context).await.err();
+            coordinator.missing_topics_tried(&group_id, refusal.as_deref());
+            drop(place);
+        });
+    }
+    answer
+}

@@ -1,0 +1,72 @@
+//! A streams group's internal topics are made as if its member had sent CreateTopics to this broker: by the controller, with its
+//! checks and limits, whatever `auto.create.topics.enable` says.
+
+use std::sync::Arc;
+
+use bytes::BytesMut;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::{ApiKey, CreateTopicsRequest, CreateTopicsResponse};
+use kafka_protocol::protocol::{Decodable, Encodable};
+use weir_network::connection::{ConnectionInfo, Request};
+use weir_wire::{RequestHeader, schema, versions};
+
+use crate::api::{Api, Context};
+
+const KEY: i16 = ApiKey::CreateTopics as i16;
+const VERSION: i16 = 7;
+const TIMEOUT_MS: i32 = 30_000;
+/// What stands before the body of an answer: its size, the correlation id, and no tagged fields.
+const HEAD_BYTES: usize = 9;
+
+/// Topics to be made, and for whom.
+pub(super) struct Order {
+    header: RequestHeader,
+    connection: Arc<ConnectionInfo>,
+    body: CreateTopicsRequest,
+}
+
+impl Order {
+    /// It holds nothing of the heartbeat's frame.
+    pub(super) fn new(heartbeat: &Request, topics: Vec<CreatableTopic>) -> Self {
+        let client_id = heartbeat.header.client_id.as_deref();
+        Self {
+            header: RequestHeader {
+                api: versions::by_key(KEY).expect("it is served"),
+                api_version: VERSION,
+                correlation_id: 0,
+                client_id: client_id.map(|id| id.to_owned().into()),
+            },
+            connection: Arc::clone(&heartbeat.connection),
+            body: CreateTopicsRequest::default()
+                .with_topics(topics)
+                .with_timeout_ms(TIMEOUT_MS),
+        }
+    }
+
+    /// # Errors
+    /// Why the first that is not made is not.
+    pub(super) async fn carry_out(self, context: Arc<Context>) -> Result<(), String> {
+        let mut frame = BytesMut::new();
+        self.header.encode(&mut frame);
+        self.body
+            .encode(&mut frame, VERSION)
+            .map_err(|error| error.to_string())?;
+        let (api, asker) = (Api::new(context), weir_network::peers::Asker::on(&self.connection));
+        let answer = api.answer_forwarded(&asker, frame.freeze());
+        let answer = answer.await?;
+        let mut body = answer.slice(HEAD_BYTES.min(answer.len())..);
+        schema::check_response(KEY, VERSION, &body).map_err(|error| error.to_string())?;
+        let response = CreateTopicsResponse::decode(&mut body, VERSION).map_err(|error| error.to_string())?;
+        let refusal = response.topics.iter().find_map(|topic| {
+            let error = ResponseError::try_from_code(topic.error_code);
+            let error = error.filter(|error| *error != ResponseError::TopicAlreadyExists)?;
+            let why = topic
+                .error_message
+                .as_deref()
+                .map_or_else(|| error.to_string(), str::to_owned);
+            Some(format!("{}: {why}", topic.name.as_str()))
+        });
+        refusal.map_or(Ok(()), Err)
+    }
+}

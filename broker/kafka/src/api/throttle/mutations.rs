@@ -1,0 +1,138 @@
+//! `controller_mutation_rate`: partitions that a client makes or deletes (KIP-599).
+//!
+//! What was decided is paid for topic by topic. Versions that know THROTTLING_QUOTA_EXCEEDED get that for the topics that come while the
+//! bucket is overdrawn; earlier ones are served, and pause afterwards. What is only validated costs nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
+use kafka_protocol::messages::{ApiKey, CreatePartitionsResponse, CreateTopicsResponse, DeleteTopicsResponse};
+use kafka_protocol::protocol::StrBytes;
+use node::metadata::image::Image;
+use node::metadata::record::Record;
+use security::quota::Kind;
+use uuid::Uuid;
+use weir_network::connection::Request;
+use weir_network::quotas::Client;
+
+use crate::api::Context;
+use crate::controller::decide::{CreatedTopic, Decision};
+
+const EXCEEDED: i16 = ResponseError::ThrottlingQuotaExceeded.code();
+const WHY: StrBytes = StrBytes::from_static_str(
+    "This client makes or deletes partitions faster than its controller_mutation_rate: try again later.",
+);
+
+/// An answer to a request that makes or deletes partitions.
+pub(in crate::api) trait Mutating {
+    /// Says that these topics stay as they were, and how long to pause.
+    fn throttle(&mut self, refused: &BTreeSet<String>, pause_ms: i32);
+}
+
+/// The decision, as far as the client of this request can pay for it.
+pub(in crate::api) fn paid<R: Mutating>(
+    context: &Context,
+    request: &Request,
+    image: &Image,
+    mut decision: Decision<R>,
+) -> Decision<R> {
+    let Some(client) = context.metered(request) else {
+        return decision;
+    };
+    let refuses_from = match ApiKey::try_from(request.header.api.key) {
+        Ok(ApiKey::CreateTopics) => 6,
+        Ok(ApiKey::DeleteTopics) => 5,
+        Ok(ApiKey::CreatePartitions) => 3,
+        _ => 0,
+    };
+    let topics = topics_of(image, &decision.records);
+    let (refused, pause_ms) = pay(&client, &topics, request.header.api_version >= refuses_from);
+    let mut topics = topics.iter();
+    let mut is_kept = || topics.next().is_none_or(|(topic, _)| !refused.contains(topic));
+    decision.records.retain(|_| is_kept());
+    decision
+        .response
+        .throttle(&refused, i32::try_from(pause_ms).unwrap_or(i32::MAX));
+    decision
+}
+
+/// For each record its topic, and how many partitions it makes or deletes.
+fn topics_of(image: &Image, records: &[Record]) -> Vec<(String, usize)> {
+    let mut made: BTreeMap<Uuid, &str> = BTreeMap::new();
+    let known = |id| {
+        image
+            .topic_by_id(id)
+            .map_or(("", 0), |it| (&*it.name, it.partitions.len()))
+    };
+    let mut topics = Vec::with_capacity(records.len());
+    for record in records {
+        let (topic, partitions) = match record {
+            Record::Topic(it) => (*made.entry(it.topic_id).or_insert(&it.name), 0),
+            Record::Partition(it) => (made.get(&it.topic_id).copied().unwrap_or(known(it.topic_id).0), 1),
+            Record::Config(it) => (&*it.resource_name, 0),
+            Record::RemoveTopic(it) => known(it.topic_id),
+            _ => ("", 0),
+        };
+        topics.push((topic.to_owned(), partitions));
+    }
+    topics
+}
+
+/// The topics that are refused, and the pause. A topic's records stand together.
+fn pay(client: &Client, topics: &[(String, usize)], may_refuse: bool) -> (BTreeSet<String>, u64) {
+    let (mut refused, mut pause_ms) = (BTreeSet::new(), 0);
+    for of_topic in topics.chunk_by(|(one, _), (next, _)| one == next) {
+        let partitions = of_topic.iter().map(|(_, partitions)| partitions).sum::<usize>() as f64;
+        if !may_refuse {
+            pause_ms = client.charge(Kind::Mutation, partitions);
+            continue;
+        }
+        let verdict = client.ask(Kind::Mutation, partitions);
+        if !verdict.is_granted {
+            refused.insert(of_topic[0].0.clone());
+            pause_ms = verdict.pause_ms;
+        }
+    }
+    (refused, pause_ms)
+}
+
+impl Mutating for CreateTopicsResponse {
+    fn throttle(&mut self, refused: &BTreeSet<String>, pause_ms: i32) {
+        self.throttle_time_ms = pause_ms;
+        for topic in self.topics.iter_mut().filter(|it| refused.contains(it.name.as_str())) {
+            *topic = CreatableTopicResult::default()
+                .with_name(topic.name.clone())
+                .with_error_code(EXCEEDED)
+                .with_error_message(Some(WHY))
+                .with_configs(Some(Vec::new()));
+        }
+    }
+}
+
+impl Mutating for CreatePartitionsResponse {
+    fn throttle(&mut self, refused: &BTreeSet<String>, pause_ms: i32) {
+        self.throttle_time_ms = pause_ms;
+        for topic in self.results.iter_mut().filter(|it| refused.contains(it.name.as_str())) {
+            (topic.error_code, topic.error_message) = (EXCEEDED, Some(WHY));
+        }
+    }
+}
+
+impl Mutating for DeleteTopicsResponse {
+    fn throttle(&mut self, refused: &BTreeSet<String>, pause_ms: i32) {
+        self.throttle_time_ms = pause_ms;
+        for topic in self.responses.iter_mut().filter(|it| it.error_code == 0) {
+            if topic.name.as_ref().is_some_and(|name| refused.contains(name.as_str())) {
+                (topic.error_code, topic.error_message) = (EXCEEDED, Some(WHY));
+            }
+        }
+    }
+}
+
+/// Of topics that are made because a client asks for them: one that is refused is unknown, and its client asks again.
+impl Mutating for Vec<CreatedTopic> {
+    fn throttle(&mut self, refused: &BTreeSet<String>, _: i32) {
+        self.retain(|topic| !refused.contains(topic.name.as_str()));
+    }
+}

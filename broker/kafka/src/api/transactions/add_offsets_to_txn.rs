@@ -1,0 +1,53 @@
+//! AddOffsetsToTxn, versions 0 to 4: the group's partition of `__consumer_offsets` becomes part of the transaction.
+
+use std::sync::Arc;
+
+use kafka_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
+use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, offsets_partition};
+use weir_coordinator::transaction::{Ask, Partitions, Producer};
+use weir_network::connection::{Outcome, Request};
+
+use super::{ask, code_of};
+use crate::api::Context;
+use crate::api::group_answer::{detached, encode};
+
+/// From this version on clients know PRODUCER_FENCED.
+const FENCED_VERSION: i16 = 2;
+
+pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
+    let body: AddOffsetsToTxnRequest = match request.decode() {
+        Ok(body) => body,
+        Err(error) => return error.into(),
+    };
+    let gate = context.gate(&request);
+    if let Err(error) = gate
+        .transactional_id(&body.transactional_id)
+        .and_then(|()| gate.group(&body.group_id))
+    {
+        return encode(
+            &request.header,
+            &AddOffsetsToTxnResponse::default().with_error_code(error.code()),
+            true,
+        );
+    }
+    // The topic is made when the producer looks for the group's coordinator, which it does next.
+    let to_be = || offsets_partition(&body.group_id, context.config.load().offsets.topic_num_partitions);
+    let index = context.coordinators.groups.partition_of(&body.group_id);
+    let add = Ask::Add {
+        producer: Producer {
+            id: body.producer_id.0,
+            epoch: body.producer_epoch,
+        },
+        partitions: Partitions::from([(CONSUMER_OFFSETS_TOPIC.into(), index.unwrap_or_else(to_be))]),
+        bumps_epoch: false,
+    };
+    let (header, added) = (detached(&request.header), ask(context, &body.transactional_id, add));
+    Outcome::later(async move {
+        let code = code_of(&added.await, header.api_version >= FENCED_VERSION);
+        encode(
+            &header,
+            &AddOffsetsToTxnResponse::default().with_error_code(code),
+            code != 0,
+        )
+    })
+}

@@ -1,0 +1,64 @@
+//! DescribeTransactions, version 0.
+
+use std::sync::Arc;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::describe_transactions_response::{TopicData, TransactionState};
+use kafka_protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse, TransactionalId};
+use kafka_protocol::protocol::StrBytes;
+use weir_coordinator::transaction::{Transaction, by_topic};
+use weir_network::connection::{Outcome, Request};
+
+use crate::api::answer_budget::{AnswerBudget, NO_ROOM, check_names, encoded_len};
+use crate::api::{Context, answer};
+
+pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
+    let body: DescribeTransactionsRequest = match request.decode() {
+        Ok(body) => body,
+        Err(error) => return error.into(),
+    };
+    if let Err(close) = check_names(&context.limits, body.transactional_ids.len()) {
+        return close;
+    }
+    let mut budget = AnswerBudget::new(&context.limits);
+    let gate = context.gate(&request);
+    let state_of = |id: TransactionalId| {
+        let found = if budget.is_spent() {
+            Err(NO_ROOM)
+        } else {
+            gate.transactional_id(&id).and_then(|()| find(context, &id))
+        };
+        let mut state = found.unwrap_or_else(|error| TransactionState::default().with_error_code(error.code()));
+        state.topics.retain(|topic| gate.quiet().topic(&topic.topic).is_ok());
+        budget.take(encoded_len(&state, request.header.api_version));
+        state.with_transactional_id(id)
+    };
+    let states: Vec<_> = body.transactional_ids.into_iter().map(state_of).collect();
+    let failed = states.iter().any(|state| state.error_code != 0);
+    let response = DescribeTransactionsResponse::default().with_transaction_states(states);
+    answer(&request, &response, failed)
+}
+
+fn find(context: &Context, id: &str) -> Result<TransactionState, ResponseError> {
+    if id.is_empty() {
+        return Err(ResponseError::InvalidRequest);
+    }
+    let coordinator = context.coordinators.transactions.find(id)?;
+    let found = coordinator.read(|shard| shard.get(id).map(describe))?;
+    found.ok_or(ResponseError::TransactionalIdNotFound)
+}
+
+fn describe(stored: &Transaction) -> TransactionState {
+    let topics = by_topic(&stored.partitions).into_iter().map(|(topic, indexes)| {
+        TopicData::default()
+            .with_topic(StrBytes::from_string(topic.to_string()).into())
+            .with_partitions(indexes)
+    });
+    TransactionState::default()
+        .with_transaction_state(StrBytes::from_static_str(stored.status.name()))
+        .with_transaction_timeout_ms(stored.timeout_ms)
+        .with_transaction_start_time_ms(stored.started_ms)
+        .with_producer_id(stored.producer.id.into())
+        .with_producer_epoch(stored.producer.epoch)
+        .with_topics(topics.collect())
+}

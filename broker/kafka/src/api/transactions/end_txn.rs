@@ -1,0 +1,48 @@
+//! EndTxn, versions 0 to 5.
+//!
+//! Answered when the decision is committed; the markers follow. In version 5 the answer has the producer's next epoch.
+
+use std::sync::Arc;
+
+use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse};
+use weir_coordinator::transaction::{Ask, Producer};
+use weir_network::connection::{Outcome, Request};
+
+use super::{ask, code_of};
+use crate::api::Context;
+use crate::api::group_answer::{detached, encode};
+
+/// From this version on clients know PRODUCER_FENCED.
+const FENCED_VERSION: i16 = 2;
+/// From this version on each transaction has an epoch of its own.
+const BUMPING_VERSION: i16 = 5;
+
+pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
+    let body: EndTxnRequest = match request.decode() {
+        Ok(body) => body,
+        Err(error) => return error.into(),
+    };
+    let header = detached(&request.header);
+    if let Err(error) = context.gate(&request).transactional_id(&body.transactional_id) {
+        return encode(&header, &EndTxnResponse::default().with_error_code(error.code()), true);
+    }
+    let bumps_epoch = header.api_version >= BUMPING_VERSION;
+    let end = Ask::End {
+        producer: Producer {
+            id: body.producer_id.0,
+            epoch: body.producer_epoch,
+        },
+        commits: body.committed,
+        bumps_epoch,
+    };
+    let ended = ask(context, &body.transactional_id, end);
+    Outcome::later(async move {
+        let ended = ended.await;
+        let mut response =
+            EndTxnResponse::default().with_error_code(code_of(&ended, header.api_version >= FENCED_VERSION));
+        if let Some(granted) = ended.as_ref().ok().filter(|_| bumps_epoch) {
+            (response.producer_id.0, response.producer_epoch) = (granted.producer.id, granted.producer.epoch);
+        }
+        encode(&header, &response, ended.is_err())
+    })
+}

@@ -1,0 +1,67 @@
+//! UnregisterBroker, version 0: the data directory of a broker that has stopped is given up. One that holds nothing leaves the
+//! cluster; else the next empty directory with its id takes its replicas over.
+
+use std::sync::Arc;
+
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
+use node::metadata::decide::{GivenUp, give_up};
+use weir_network::connection::{Outcome, Request};
+
+use super::changes::{DEFAULT_TIMEOUT, propose};
+use super::{Context, answer};
+use crate::controller::decide::{ApiError, Decision};
+
+pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
+    let body: UnregisterBrokerRequest = match request.decode() {
+        Ok(body) => body,
+        Err(error) => return error.into(),
+    };
+    let node_id = body.broker_id.0;
+    let refusal = context.node.refuses_to_give_up(node_id);
+    let change = propose(context, &request, |decide| match refusal {
+        Some(refusal) => Decision::without_records(Err(ApiError::from(refusal))),
+        None => {
+            let decision = give_up(decide.image, node_id);
+            let response = match decision.response {
+                GivenUp::Left | GivenUp::ToBeReplaced => Ok(()),
+                GivenUp::Unknown => Err(ApiError::new(
+                    ResponseError::BrokerIdNotRegistered,
+                    format!("Broker ID {node_id} is not currently registered."),
+                )),
+            };
+            Decision {
+                records: decision.records,
+                response,
+            }
+        }
+    });
+    let context = context.clone();
+    Outcome::later(async move {
+        let (decided, result) = change.settled(&context.node, DEFAULT_TIMEOUT).await;
+        let response = match decided.and(result) {
+            Ok(()) => UnregisterBrokerResponse::default().with_error_message(None),
+            Err(error) => UnregisterBrokerResponse::default()
+                .with_error_code(error.code())
+                .with_error_message(error.text()),
+        };
+        answer(&request, &response, response.error_code != 0)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::test_node::TestNode;
+
+    #[tokio::test]
+    async fn a_broker_that_lives_is_not_given_up() {
+        let node = TestNode::start(&[]);
+        let ask = |id: i32| UnregisterBrokerRequest::default().with_broker_id(id.into());
+        let own = node.call(0, &ask(1)).await;
+        assert_eq!(own.error_code, ResponseError::PolicyViolation.code());
+        assert!(own.error_message.is_some_and(|text| text.contains("stop it first")));
+        let unknown = node.call(0, &ask(77)).await;
+        assert_eq!(unknown.error_code, ResponseError::BrokerIdNotRegistered.code());
+    }
+}

@@ -1,0 +1,45 @@
+//! UpdateFeatures, versions 0 to 2 (KIP-584). Kafka does not look at its timeout; we answer within our own.
+
+use std::sync::Arc;
+
+use kafka_protocol::messages::UpdateFeaturesRequest;
+use node::metadata::features::{WEIR, WEIR_VERSION};
+use weir_network::connection::{Outcome, Request};
+
+use super::answer_budget::check_names;
+use super::changes::{DEFAULT_TIMEOUT, propose};
+use super::{Context, answer};
+use crate::controller::decide::{refuse_features, update_features};
+
+pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
+    let body: UpdateFeaturesRequest = match request.decode() {
+        Ok(body) => body,
+        Err(error) => return error.into(),
+    };
+    if let Err(close) = check_names(&context.limits, body.feature_updates.len()) {
+        return close;
+    }
+    let version = request.header.api_version;
+    let change = propose(context, &request, |decide| {
+        let asked = body.feature_updates.iter().filter(|it| *it.feature == *WEIR_VERSION);
+        let level = asked.map(|it| it.max_version_level).max();
+        let raised = level.filter(|level| (decide.image.feature_level(WEIR_VERSION) + 1..=WEIR.max).contains(level));
+        let among = context.cluster.as_ref().zip(raised);
+        match among.and_then(|(cluster, level)| cluster.holds_back(decide.image, level)) {
+            Some(problem) => refuse_features(WEIR_VERSION, &problem),
+            None => update_features(decide.image, &body, version),
+        }
+    });
+    let context = context.clone();
+    Outcome::later(async move {
+        let (mut response, result) = change.settled(&context.node, DEFAULT_TIMEOUT).await;
+        if let Err(error) = result {
+            response = response
+                .with_error_code(error.code())
+                .with_error_message(error.text())
+                .with_results(Vec::new());
+        }
+        let failed = response.error_code != 0;
+        answer(&request, &response, failed)
+    })
+}

@@ -1,0 +1,271 @@
+//! DescribeAcls, CreateAcls and DeleteAcls (api keys 29 to 31), versions 1 to 3.
+//!
+//! A rule that is there already is made without a record. Numbers without a meaning are taken as in Kafka: such a rule, or filter of a
+//! deletion, is INVALID_REQUEST, and such a filter describes nothing. A rule with a number that only filters have fails the whole request.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::create_acls_request::AclCreation;
+use kafka_protocol::messages::create_acls_response::AclCreationResult;
+use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
+use kafka_protocol::messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
+use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
+use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, DescribeAclsResponse};
+use kafka_protocol::protocol::StrBytes;
+use node::metadata::decide::MAX_RECORDS_PER_OPERATION;
+use node::metadata::features::{NOT_UPGRADED, knows_security};
+use node::metadata::image::Image;
+use node::metadata::record::{MAX_STRING_LEN, Record, RemoveAccessControlEntryRecord};
+use security::acl::{Filter, Names, Operation, Pattern, Permission, ResourceType, Rule};
+use uuid::Uuid;
+use weir_network::authorization::{record_of, rule_of};
+
+use super::{ApiError, Decision};
+
+/// In a filter: whichever.
+const ANY: i8 = 1;
+/// For so many bytes of text a rule counts once more against `weir.max.acls`.
+const BYTES_PER_COUNT: usize = 512;
+/// Filters times rules of one deletion: nothing else is decided meanwhile.
+const MAX_COMPARISONS: usize = 100_000_000;
+/// What the filters of one deletion may match together, counted as against the limit.
+const MAX_MATCHED: usize = 50_000;
+const MEANINGLESS: &str = "Invalid resource type, pattern type, operation or permission type.";
+
+/// Answers a DescribeAcls request, with the resources in order.
+pub fn describe_acls(image: &Image, request: &DescribeAclsRequest) -> DescribeAclsResponse {
+    let same = DeleteAclsFilter::default()
+        .with_resource_type_filter(request.resource_type_filter)
+        .with_resource_name_filter(request.resource_name_filter.clone())
+        .with_pattern_type_filter(request.pattern_type_filter)
+        .with_principal_filter(request.principal_filter.clone())
+        .with_host_filter(request.host_filter.clone())
+        .with_operation(request.operation)
+        .with_permission_type(request.permission_type);
+    let Some(filter) = filter_of(&same) else {
+        return DescribeAclsResponse::default();
+    };
+    let chosen: BTreeSet<Rule> = image
+        .acls()
+        .iter()
+        .filter_map(rule_of)
+        .filter(|rule| filter.chooses(rule))
+        .collect();
+    let mut resources: BTreeMap<_, Vec<AclDescription>> = BTreeMap::new();
+    for rule in chosen {
+        resources
+            .entry((rule.resource, rule.name, rule.pattern))
+            .or_default()
+            .push(
+                AclDescription::default()
+                    .with_principal(rule.principal.into())
+                    .with_host(rule.host.into())
+                    .with_operation(rule.operation.code())
+                    .with_permission_type(rule.permission.code()),
+            );
+    }
+    let resources = resources.into_iter().map(|((resource, name, pattern), acls)| {
+        DescribeAclsResource::default()
+            .with_resource_type(resource.code())
+            .with_resource_name(name.into())
+            .with_pattern_type(pattern.code())
+            .with_acls(acls)
+    });
+    DescribeAclsResponse::default().with_resources(resources.collect())
+}
+
+/// Decides a CreateAcls request. `max_rules` is `weir.max.acls`; `new_id` gives random ids.
+pub fn create_acls(
+    image: &Image,
+    request: &CreateAclsRequest,
+    max_rules: usize,
+    new_id: &mut dyn FnMut() -> Uuid,
+) -> Decision<Vec<AclCreationResult>> {
+    let is_filter = |it: &AclCreation| {
+        [it.resource_type, it.operation, it.permission_type].contains(&ANY)
+            || matches!(
+                Names::from_code(it.resource_pattern_type),
+                Some(Names::Any | Names::Covering)
+            )
+    };
+    if request.creations.iter().any(is_filter) {
+        let failed = AclCreationResult::default().with_error_code(ResponseError::UnknownServerError.code());
+        return Decision::without_records(vec![failed.with_error_message(None); request.creations.len()]);
+    }
+    // Only those that may be the same as a new one are copied.
+    let names: HashSet<&str> = request.creations.iter().map(|it| it.resource_name.as_str()).collect();
+    let alike = image
+        .acls()
+        .iter()
+        .filter(|it| names.contains(it.resource_name.as_str()));
+    let mut known: HashSet<Rule> = alike.filter_map(rule_of).collect();
+    let mut counted: usize = image
+        .acls()
+        .iter()
+        .map(|it| count([&it.resource_name, &it.principal, &it.host]))
+        .sum();
+    let (mut records, is_upgraded) = (Vec::new(), knows_security(image));
+    let mut create = |creation: &AclCreation| {
+        let rule = created_rule(creation).ok_or_else(|| ApiError::invalid_request(MEANINGLESS))?;
+        rule.check()
+            .map_err(|error| ApiError::invalid_request(error.to_string()))?;
+        let texts = [&rule.name, &rule.principal, &rule.host];
+        if texts.iter().any(|text| text.len() > MAX_STRING_LEN) {
+            return Err(ApiError::invalid_request(format!(
+                "A rule's texts have at most {MAX_STRING_LEN} bytes."
+            )));
+        }
+        if !is_upgraded {
+            return Err(ApiError::new(ResponseError::UnsupportedVersion, NOT_UPGRADED));
+        }
+        if known.contains(&rule) {
+            return Ok(());
+        }
+        if counted + count(texts) > max_rules {
+            let message =
+                format!("There are as many rules as weir.max.acls allows ({max_rules}): remove some, or raise it.");
+            return Err(ApiError::new(ResponseError::PolicyViolation, message));
+        }
+        counted += count(texts);
+        records.push(Record::AccessControlEntry(record_of(new_id(), rule.clone())));
+        known.insert(rule);
+        Ok(())
+    };
+    let mut errors: Vec<Option<ApiError>> = request.creations.iter().map(|it| create(it).err()).collect();
+    if records.len() > MAX_RECORDS_PER_OPERATION {
+        errors.fill(Some(ApiError::too_many_records()));
+        records.clear();
+    }
+    let result = |error: Option<ApiError>| match error {
+        None => AclCreationResult::default(),
+        Some(error) => AclCreationResult::default()
+            .with_error_code(error.code())
+            .with_error_message(error.text()),
+    };
+    Decision {
+        records,
+        response: errors.into_iter().map(result).collect(),
+    }
+}
+
+/// Decides a DeleteAcls request. Each filter is answered with all that it matches, also where another does.
+pub fn delete_acls(image: &Image, request: &DeleteAclsRequest) -> Decision<Vec<DeleteAclsFilterResult>> {
+    let failed = |error: ApiError| {
+        DeleteAclsFilterResult::default()
+            .with_error_code(error.code())
+            .with_error_message(error.text())
+    };
+    let too_much = || {
+        let message = format!(
+            "One request removes at most {MAX_RECORDS_PER_OPERATION} rules: give fewer filters, or narrower ones."
+        );
+        Decision::without_records(vec![failed(ApiError::invalid_request(message)); request.filters.len()])
+    };
+    if request.filters.len().saturating_mul(image.acls().len()) > MAX_COMPARISONS {
+        return too_much();
+    }
+    let rules: Vec<(Uuid, Rule)> = image
+        .acls()
+        .iter()
+        .filter_map(|it| Some((it.id, rule_of(it)?)))
+        .collect();
+    let (mut removed, mut matched, mut response) = (BTreeSet::new(), 0, Vec::new());
+    for filter in &request.filters {
+        let Some(filter) = filter_of(filter) else {
+            response.push(failed(ApiError::invalid_request(MEANINGLESS)));
+            continue;
+        };
+        let mut result = DeleteAclsFilterResult::default().with_error_message(None);
+        for (id, rule) in rules.iter().filter(|(_, rule)| filter.chooses(rule)) {
+            removed.insert(*id);
+            matched += count([&rule.name, &rule.principal, &rule.host]);
+            if removed.len() > MAX_RECORDS_PER_OPERATION || matched > MAX_MATCHED {
+                return too_much();
+            }
+            result.matching_acls.push(matching(rule.clone()));
+        }
+        response.push(result);
+    }
+    let records = removed
+        .into_iter()
+        .map(|id| Record::RemoveAccessControlEntry(RemoveAccessControlEntryRecord { id }));
+    Decision {
+        records: records.collect(),
+        response,
+    }
+}
+
+/// The rule that a request asks for, if its numbers have a meaning.
+pub fn created_rule(creation: &AclCreation) -> Option<Rule> {
+    let texts = [&creation.resource_name, &creation.principal, &creation.host];
+    rule(
+        texts,
+        [
+            creation.resource_type,
+            creation.resource_pattern_type,
+            creation.operation,
+            creation.permission_type,
+        ],
+    )
+}
+
+/// The rule that an answer tells as removed.
+pub fn removed_rule(told: &DeleteAclsMatchingAcl) -> Option<Rule> {
+    let texts = [&told.resource_name, &told.principal, &told.host];
+    rule(
+        texts,
+        [
+            told.resource_type,
+            told.pattern_type,
+            told.operation,
+            told.permission_type,
+        ],
+    )
+}
+
+/// The filter of a request, if its numbers have a meaning.
+pub fn filter_of(filter: &DeleteAclsFilter) -> Option<Filter> {
+    fn or_any<T>(code: i8, read: fn(i8) -> Option<T>) -> Option<Option<T>> {
+        if code == ANY { Some(None) } else { read(code).map(Some) }
+    }
+    let text = |text: &Option<StrBytes>| text.as_deref().map(str::to_owned);
+    Some(Filter {
+        resource: or_any(filter.resource_type_filter, ResourceType::from_code)?,
+        name: text(&filter.resource_name_filter),
+        names: Names::from_code(filter.pattern_type_filter)?,
+        principal: text(&filter.principal_filter),
+        host: text(&filter.host_filter),
+        operation: or_any(filter.operation, Operation::from_code)?,
+        permission: or_any(filter.permission_type, Permission::from_code)?,
+    })
+}
+
+fn rule([name, principal, host]: [&StrBytes; 3], [resource, pattern, operation, permission]: [i8; 4]) -> Option<Rule> {
+    Some(Rule {
+        resource: ResourceType::from_code(resource)?,
+        name: name.to_string(),
+        pattern: Pattern::from_code(pattern)?,
+        principal: principal.to_string(),
+        host: host.to_string(),
+        operation: Operation::from_code(operation)?,
+        permission: Permission::from_code(permission)?,
+    })
+}
+
+fn matching(rule: Rule) -> DeleteAclsMatchingAcl {
+    DeleteAclsMatchingAcl::default()
+        .with_error_message(None)
+        .with_resource_type(rule.resource.code())
+        .with_resource_name(rule.name.into())
+        .with_pattern_type(rule.pattern.code())
+        .with_principal(rule.principal.into())
+        .with_host(rule.host.into())
+        .with_operation(rule.operation.code())
+        .with_permission_type(rule.permission.code())
+}
+
+/// What a rule with these texts counts as.
+fn count(texts: [&String; 3]) -> usize {
+    1 + texts.iter().map(|text| text.len()).sum::<usize>() / BYTES_PER_COUNT
+}

@@ -1,0 +1,13 @@
+//! The Kafka request handlers ([`api`]), and the controller's decisions on admin requests ([`controller`]).
+//!
+//! Log targets start with `broker::`, because operators set log levels by those names.
+
+#![forbid(unsafe_code)]
+
+pub mod api;
+pub mod controller;
+pub mod fetch_session;
+pub mod loggers;
+pub mod settings;
+pub mod telemetry;
+pub mod users;

@@ -1,0 +1,303 @@
+//! Writes responses: bytes gathered into few system calls, file ranges by `sendfile` unless they are encrypted.
+//!
+//! Invariant: parts leave in the order in which they were pushed, each whole; when that is impossible (a file cannot be
+//! read, or has become shorter) the connection must end, because a frame's size has been promised already.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::io::{self, IoSlice};
+use std::os::fd::OwnedFd;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use bytes::{Buf, Bytes};
+use rustix::io::Errno;
+use storage::disk::DiskFile;
+use tokio::io::{AsyncWrite, Interest};
+use tokio::net::TcpStream;
+use weir_metrics::NetworkMetrics;
+use weir_wire::{Part, Response};
+
+use super::fault_in::{FaultIn, Reading};
+use super::sending::{send_file, send_some};
+use super::stream::{BATCH, Encrypted, Stream};
+
+/// Parts that one write gathers.
+const GATHERED: usize = 64;
+
+/// Bytes of a file that are checked to be in memory, and then sent, at a time.
+const FILE_STEP: u64 = 512 * 1024;
+
+/// Bytes copied at a time from a file that has no descriptor.
+const COPY_STEP: u64 = 64 * 1024;
+
+/// So far into its buffer a file is read that is to be encrypted. TLS copies it behind a head of five bytes, in blocks that begin with
+/// a page, as that buffer does; and AMD's processors copy many times slower to a place in a page that lies just behind the source's.
+const SHIFT: usize = 2048;
+
+thread_local! {
+    /// What is read of a file to be encrypted.
+    static READ: RefCell<Vec<u8>> = RefCell::new(vec![0; SHIFT + BATCH]);
+}
+
+#[derive(Default)]
+pub(super) struct Output {
+    parts: VecDeque<Part>,
+    /// Bytes in memory among `parts`.
+    memory: u64,
+    /// Up to which position the file at the front is in memory.
+    warm_to: u64,
+    /// The descriptor of the file at the front, once asked for; `None` in it where there is none.
+    descriptor: Option<Option<Arc<OwnedFd>>>,
+    reading: Option<Reading>,
+    written: u64,
+    /// The stream has some of it still.
+    is_unsent: bool,
+}
+
+impl Output {
+    pub(super) fn push(&mut self, response: Response) {
+        for part in response.into_parts().filter(|part| !part.is_empty()) {
+            if let Part::Bytes(bytes) = &part {
+                self.memory += bytes.len() as u64;
+            }
+            self.parts.push_back(part);
+        }
+    }
+
+    /// Bytes that are no frame.
+    pub(super) fn push_bytes(&mut self, bytes: Bytes) {
+        self.memory += bytes.len() as u64;
+        self.parts.push_back(Part::Bytes(bytes));
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.parts.is_empty() && !self.is_unsent
+    }
+
+    /// Bytes in memory that wait to be written.
+    pub(super) fn memory(&self) -> u64 {
+        self.memory
+    }
+
+    /// Bytes written since this was last asked.
+    pub(super) fn take_written(&mut self) -> u64 {
+        std::mem::take(&mut self.written)
+    }
+
+    /// Writes until nothing is left (`Ready`), or the socket or a device has to be waited for.
+    pub(super) fn poll_write(
+        &mut self,
+        stream: &mut Stream,
+        fault_in: &FaultIn,
+        metrics: &NetworkMetrics,
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<()>> {
+        let mut wrote = self.poll_write_parts(stream, fault_in, metrics, cx)?;
+        if let Stream::Encrypted(encrypted) = stream
+            && encrypted.poll_send(cx)?.is_pending()
+        {
+            wrote = Poll::Pending;
+        }
+        self.is_unsent = !stream.has_sent_all();
+        wrote.map(Ok)
+    }
+
+    fn poll_write_parts(
+        &mut self,
+        stream: &mut Stream,
+        fault_in: &FaultIn,
+        metrics: &NetworkMetrics,
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<()>> {
+        loop {
+            match self.parts.front() {
+                None => return Poll::Ready(Ok(())),
+                Some(Part::Bytes(_)) => {
+                    let n = ready!(self.poll_write_bytes(stream, cx))?;
+                    self.advance_bytes(n);
+                }
+                Some(Part::File { file, position, len }) => {
+                    let (file, position, len) = (file.clone(), *position, *len);
+                    ready!(self.poll_warm(&file, position, len, fault_in, metrics, cx))?;
+                    let step = len.min(self.warm_to - position);
+                    ready!(match stream {
+                        Stream::Plain(socket) => self.poll_write_file(socket, file, position, step, cx),
+                        Stream::Encrypted(encrypted) => self.poll_encrypt_file(encrypted, &*file, position, step, cx),
+                    })?;
+                }
+            }
+        }
+    }
+
+    fn poll_write_bytes(&self, stream: &mut Stream, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        let mut slices = [IoSlice::new(&[]); GATHERED];
+        let mut count = 0;
+        for (slice, part) in slices.iter_mut().zip(&self.parts) {
+            let Part::Bytes(bytes) = part else { break };
+            *slice = IoSlice::new(bytes);
+            count += 1;
+        }
+        let slices = &slices[..count];
+        match stream {
+            Stream::Plain(socket) if self.parts.len() == count => Pin::new(socket).poll_write_vectored(cx, slices),
+            Stream::Plain(socket) => poll_io(socket, cx, |socket| Ok(send_some(socket, slices)?)),
+            Stream::Encrypted(encrypted) => {
+                ready!(encrypted.poll_room(cx))?;
+                Poll::Ready(encrypted.put(slices))
+            }
+        }
+    }
+
+    fn advance_bytes(&mut self, mut n: usize) {
+        self.written += n as u64;
+        self.memory -= n as u64;
+        while n > 0 {
+            let Some(Part::Bytes(bytes)) = self.parts.front_mut() else {
+                return;
+            };
+            if n < bytes.len() {
+                bytes.advance(n);
+                return;
+            }
+            n -= bytes.len();
+            self.parts.pop_front();
+        }
+    }
+
+    /// Sees to it that the next step of the file at the front is in memory.
+    fn poll_warm(
+        &mut self,
+        file: &Arc<dyn DiskFile>,
+        position: u64,
+        len: u64,
+        fault_in: &FaultIn,
+        metrics: &NetworkMetrics,
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<()>> {
+        if let Some(reading) = &mut self.reading {
+            ready!(reading.as_mut().poll(cx))?;
+            self.reading = None;
+        } else if self.warm_to <= position {
+            let step = len.min(FILE_STEP);
+            self.warm_to = position + step;
+            if !file.is_resident(position, step as usize).unwrap_or(false) {
+                metrics.cold_reads.increment(1);
+                let mut reading = fault_in.read(file.clone(), position, step);
+                if let Poll::Ready(result) = reading.as_mut().poll(cx) {
+                    return Poll::Ready(result);
+                }
+                self.reading = Some(reading);
+                return Poll::Pending;
+            }
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_write_file(
+        &mut self,
+        stream: &mut TcpStream,
+        file: Arc<dyn DiskFile>,
+        position: u64,
+        step: u64,
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<()>> {
+        let descriptor = match &self.descriptor {
+            Some(descriptor) => descriptor.clone(),
+            None => {
+                let descriptor = file.descriptor()?;
+                self.descriptor = Some(descriptor.clone());
+                descriptor
+            }
+        };
+        let Some(descriptor) = descriptor else {
+            return Poll::Ready(self.copy_in(&*file, position, step));
+        };
+        let mut offset = position;
+        let sent = ready!(poll_io(stream, cx, |stream| {
+            match send_file(stream, &descriptor, &mut offset, step as usize) {
+                // A filesystem that cannot: copied instead.
+                Err(Errno::INVAL | Errno::NOSYS) => Ok(None),
+                result => Ok(Some(result?)),
+            }
+        }))?;
+        match sent {
+            None => {
+                self.descriptor = Some(None);
+                Poll::Ready(Ok(()))
+            }
+            Some(0) => Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into())),
+            Some(n) => {
+                self.written += n as u64;
+                self.advance_file(n as u64);
+                Poll::Ready(Ok(()))
+            }
+        }
+    }
+
+    /// Encrypts the next bytes of the file at the front, which are in memory.
+    fn poll_encrypt_file(
+        &mut self,
+        encrypted: &mut Encrypted,
+        file: &dyn DiskFile,
+        position: u64,
+        step: u64,
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<()>> {
+        ready!(encrypted.poll_room(cx))?;
+        let taken = READ.with_borrow_mut(|buffer| {
+            let buffer = &mut buffer[SHIFT..][..BATCH.min(step as usize)];
+            match file.read_at(buffer, position)? {
+                0 => Err(io::ErrorKind::UnexpectedEof.into()),
+                read => encrypted.put(&[IoSlice::new(&buffer[..read])]),
+            }
+        })?;
+        self.written += taken as u64;
+        self.advance_file(taken as u64);
+        Poll::Ready(Ok(()))
+    }
+
+    /// Puts the next bytes of the file at the front, which are in memory, before it as a part of their own.
+    fn copy_in(&mut self, file: &dyn DiskFile, position: u64, step: u64) -> io::Result<()> {
+        let mut buffer = vec![0; step.min(COPY_STEP) as usize];
+        let n = file.read_at(&mut buffer, position)?;
+        if n == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        buffer.truncate(n);
+        self.advance_file(n as u64);
+        self.memory += n as u64;
+        self.parts.push_front(Part::Bytes(Bytes::from(buffer)));
+        Ok(())
+    }
+
+    /// Takes sent bytes off the file at the front.
+    fn advance_file(&mut self, n: u64) {
+        let Some(Part::File { position, len, .. }) = self.parts.front_mut() else {
+            return;
+        };
+        *position += n;
+        *len -= n;
+        if *len == 0 {
+            self.parts.pop_front();
+            self.warm_to = 0;
+            self.descriptor = None;
+        }
+    }
+}
+
+/// Tries an operation on the socket until it works, fails, or the socket has to be waited for.
+fn poll_io<T>(
+    stream: &TcpStream,
+    cx: &mut Context<'_>,
+    mut operation: impl FnMut(&TcpStream) -> io::Result<T>,
+) -> Poll<io::Result<T>> {
+    loop {
+        ready!(stream.poll_write_ready(cx))?;
+        match stream.try_io(Interest::WRITABLE, || operation(stream)) {
+            Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {}
+            result => return Poll::Ready(result),
+        }
+    }
+}

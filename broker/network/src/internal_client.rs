@@ -1,0 +1,87 @@
+//! The broker as a client of its own cluster: for the doors that show or keep what lies on any node.
+//!
+//! Invariant: these connections are a node's, to which everything is allowed. Who uses one for a visitor asks
+//! [`Rights`](weir_gateways::Rights) first, and tells the visitor nothing of a topic or group that is not his to see.
+
+use std::fmt;
+use std::io;
+use std::net::Ipv4Addr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use client::{ClientError, Options, Way};
+use security::client::{Settings, Stream};
+use tokio::net::{TcpListener, TcpStream};
+use weir_config::HostPort;
+
+use crate::peers::Cluster;
+
+/// Connections to this node and to the others. On them one speaks as clients do: Kafka's protocol, or that of a door that is open.
+pub struct Inside {
+    node_id: i32,
+    cluster: Option<Arc<Cluster>>,
+    door: Box<dyn Fn(std::net::TcpStream) + Send + Sync>,
+}
+
+impl Inside {
+    /// `door` takes a connection as one of a node.
+    pub fn new(
+        node_id: i32,
+        cluster: Option<Arc<Cluster>>,
+        door: impl Fn(std::net::TcpStream) + Send + Sync + 'static,
+    ) -> Arc<Self> {
+        let door = Box::new(door);
+        Arc::new(Inside { node_id, cluster, door })
+    }
+
+    /// A Kafka client of its own, which has `timeout` for each question.
+    pub async fn kafka(self: &Arc<Self>, name: &str, timeout: Duration) -> Result<Arc<client::Cluster>, ClientError> {
+        let here = HostPort {
+            host: "localhost".to_owned(),
+            port: 0,
+        };
+        let options = Options {
+            bootstrap: vec![here],
+            timeout,
+            client_id: name.to_owned(),
+            security: Settings::default(),
+            on_delay: None,
+        };
+        client::Cluster::connect_by(options, Some(self.clone())).await
+    }
+
+    /// A connection to this node.
+    pub async fn here(&self) -> io::Result<Stream> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+        let near = TcpStream::connect(listener.local_addr()?).await?;
+        let own = near.local_addr()?;
+        // Whoever else has found the port in this moment is hung up on.
+        let far = loop {
+            match listener.accept().await? {
+                (far, peer) if peer == own => break far,
+                _ => {}
+            }
+        };
+        near.set_nodelay(true)?;
+        (self.door)(far.into_std()?);
+        Ok(Stream::Plain(near))
+    }
+}
+
+impl Way for Inside {
+    fn reach(&self, id: Option<i32>) -> Pin<Box<dyn Future<Output = io::Result<Stream>> + Send + '_>> {
+        Box::pin(async move {
+            match (id, &self.cluster) {
+                (Some(id), Some(cluster)) if id != self.node_id => cluster.reach(id).await,
+                _ => self.here().await,
+            }
+        })
+    }
+}
+
+impl fmt::Debug for Inside {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Inside")
+    }
+}

@@ -1,0 +1,397 @@
+//! A node's part in its cluster: how it comes in, whom it knows, and what it answers the others.
+
+mod answer;
+mod ask;
+mod hearsay;
+mod join;
+mod leave;
+mod releases;
+mod renew;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::thread::Builder;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use node::metadata::decide::is_out;
+use node::metadata::features::WEIR;
+use node::metadata::record::Directory;
+use node::{DataDirError, Node};
+use parking_lot::{Condvar, Mutex};
+use security::tls::TlsError;
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+use uuid::Uuid;
+use weir_config::{ClusterConfig, HostPort, TransferRates};
+
+use super::ForwardedRequests;
+use super::founding::Told;
+use super::hello::Identity;
+use super::keys::Keys;
+use super::listen::Streams;
+use super::relay::Relayed;
+use super::secret::{self, SecretError};
+use super::{brokers, clients, dial, files, listen};
+
+const LOG_TARGET: &str = "broker::peers::cluster";
+
+/// Between two rounds of questions.
+const ROUND: Duration = Duration::from_millis(300);
+/// So many requests are passed on at once.
+const MAX_PASSED_ON: usize = 24;
+/// Under this name the metadata has where a node listens for the others.
+pub const PEER_LISTENER: &str = "WEIR-PEER";
+
+/// Why a node does not come into its cluster.
+#[derive(Debug, thiserror::Error)]
+pub enum ClusterError {
+    /// The secret.
+    #[error(transparent)]
+    Secret(#[from] SecretError),
+    /// The stores for TLS.
+    #[error("the nodes speak TLS with each other, as the listener {listener} does: {source}")]
+    Tls {
+        /// Whose settings they are.
+        listener: String,
+        /// What is wrong with them.
+        source: TlsError,
+    },
+    /// The data directory.
+    #[error(transparent)]
+    DataDir(#[from] DataDirError),
+    /// The socket for other nodes.
+    #[error("cannot listen for other nodes on {address}: {source}: choose another with --peer-listen")]
+    Listen {
+        /// The address.
+        address: String,
+        /// The system's answer.
+        source: std::io::Error,
+    },
+    /// It has been in another one.
+    #[error(
+        "{dir} belongs to cluster {ours}, and the node at {address} to cluster {theirs}: nodes that have been apart cannot join. \
+         Start this one with an empty --data-dir, or as it was started before"
+    )]
+    OfAnother {
+        /// The data directory.
+        dir: PathBuf,
+        /// Its cluster.
+        ours: String,
+        /// The other node.
+        address: String,
+        /// That one's cluster.
+        theirs: String,
+    },
+    /// The others do not take it.
+    #[error("the cluster does not admit this node: {0}")]
+    Refused(String),
+    /// Threads.
+    #[error("cannot start threads: {0}")]
+    Threads(std::io::Error),
+}
+
+/// That this node belongs to a cluster.
+#[derive(Debug)]
+pub struct Joined(());
+
+/// What has become of a request that was passed on.
+#[derive(Debug)]
+pub enum Forwarded {
+    /// The whole frame of the answer.
+    Answered(Bytes),
+    /// No other node is known to be the controller, and nobody has it.
+    NotSent,
+    /// Nobody knows.
+    Unknown,
+}
+
+/// A node's part in its cluster.
+pub struct Cluster {
+    config: ClusterConfig,
+    pub(super) keys: Keys,
+    pub(super) node_id: i32,
+    life: Uuid,
+    listener: TcpListener,
+    /// Where this node listens for the others.
+    own_address: Mutex<HostPort>,
+    /// For each request that is passed on.
+    passed_on: Semaphore,
+    /// Held while a table is changed for a client of this node.
+    changing_tables: tokio::sync::Mutex<()>,
+    /// Empty before it belongs to one.
+    cluster_id: ArcSwap<String>,
+    node: OnceLock<Arc<Node>>,
+    api: OnceLock<Arc<dyn ForwardedRequests>>,
+    /// The number of partitions of each topic when this node began to serve.
+    partitions_at_start: OnceLock<BTreeMap<Uuid, usize>>,
+    /// Where the other nodes listen, as far as the list or they themselves have said it.
+    addresses: Mutex<BTreeMap<i32, HostPort>>,
+    streams: Streams,
+    departures: Mutex<leave::Departures>,
+    pub(super) relayed: Relayed,
+    pub(super) transfers: files::Transfers,
+    runtime: Handle,
+    /// What is served to clients, whom other nodes' clients are like.
+    pub(super) served: clients::Served,
+    pub(super) brokers: brokers::Brokers,
+    ending: AtomicBool,
+    ended: (Mutex<()>, Condvar),
+}
+
+impl std::fmt::Debug for Cluster {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Cluster({} of {})", self.node_id, self.cluster_id())
+    }
+}
+
+impl Cluster {
+    /// Listens for the other nodes.
+    pub fn new(config: &ClusterConfig, node_id: i32, data_dir: &Path) -> Result<Arc<Self>, ClusterError> {
+        let keys =
+            Keys::new(secret::load(config, data_dir)?, config.tls.as_ref()).map_err(|source| ClusterError::Tls {
+                listener: config.tls.iter().map(|tls| tls.listener.as_str()).collect(),
+                source,
+            })?;
+        let listen_on = &config.peer_listen;
+        let host = if listen_on.host.is_empty() {
+            "::"
+        } else {
+            &listen_on.host
+        };
+        let failed = |source| ClusterError::Listen {
+            address: listen_on.to_string(),
+            source,
+        };
+        let listener = TcpListener::bind((host, listen_on.port)).map_err(failed)?;
+        let port = listener.local_addr().map_err(failed)?.port();
+        let own = config.founders.iter().find(|founder| founder.id == Some(node_id));
+        let own_address = own.map_or_else(
+            || HostPort {
+                port,
+                ..listen_on.clone()
+            },
+            |own| own.address.clone(),
+        );
+        let known = config
+            .founders
+            .iter()
+            .filter_map(|it| Some((it.id?, it.address.clone())));
+        let cluster = Arc::new(Cluster {
+            keys,
+            node_id,
+            life: Uuid::new_v4(),
+            listener: listener.try_clone().map_err(failed)?,
+            own_address: Mutex::new(own_address),
+            passed_on: Semaphore::new(MAX_PASSED_ON),
+            changing_tables: tokio::sync::Mutex::default(),
+            cluster_id: ArcSwap::from_pointee(String::new()),
+            node: OnceLock::new(),
+            api: OnceLock::new(),
+            partitions_at_start: OnceLock::new(),
+            addresses: Mutex::new(known.collect()),
+            streams: Streams::default(),
+            departures: Mutex::default(),
+            relayed: Relayed::default(),
+            transfers: files::Transfers::default(),
+            runtime: Handle::current(),
+            served: clients::Served::default(),
+            brokers: brokers::Brokers::default(),
+            ending: AtomicBool::new(false),
+            ended: (Mutex::new(()), Condvar::new()),
+            config: config.clone(),
+        });
+        let listening = cluster.clone();
+        let thread = Builder::new().name("weir-peers".to_owned());
+        let run = move || listen::run(&listening, &listener);
+        thread.spawn(run).map_err(ClusterError::Threads)?;
+        cluster.keep_tls_fresh().map_err(ClusterError::Threads)?;
+        Ok(cluster)
+    }
+
+    /// What this node says of itself.
+    fn told(&self) -> Told {
+        let addresses: BTreeSet<String> = self.config.founders.iter().map(|it| it.address.to_string()).collect();
+        let list: Vec<String> = addresses.into_iter().collect();
+        let cluster_id = self.cluster_id();
+        Told {
+            node_id: self.node_id,
+            cluster_id: (!cluster_id.is_empty()).then_some(cluster_id),
+            list: list.join(","),
+        }
+    }
+
+    /// The node is open: connects it with the others.
+    pub fn connect(self: &Arc<Self>, node: &Arc<Node>) -> Result<(), ClusterError> {
+        _ = self.node.set(node.clone());
+        node.sessions().set_timeout(self.config.session_timeout_ms);
+        for (number, lane) in files::LANES.into_iter().enumerate() {
+            let (cluster, node) = (self.clone(), node.clone());
+            let thread = Builder::new().name(format!("weir-install-{number}"));
+            let take_over = move || files::take_over_all(&cluster, &node, lane);
+            thread.spawn(take_over).map_err(ClusterError::Threads)?;
+        }
+        let (cluster, node) = (self.clone(), node.clone());
+        let look_for_others = move || {
+            let mut dialled = BTreeSet::new();
+            while !cluster.is_ending() {
+                if !cluster.knows_all() {
+                    _ = cluster.ask_all();
+                }
+                for id in cluster.others() {
+                    if dialled.contains(&id) {
+                        continue;
+                    }
+                    let (cluster, node) = (cluster.clone(), node.clone());
+                    let thread = Builder::new().name(format!("weir-to-{id}"));
+                    match thread.spawn(move || dial::run(&cluster, &node, id)) {
+                        Ok(_) => _ = dialled.insert(id),
+                        Err(error) => {
+                            tracing::warn!(target: LOG_TARGET, %error, "no thread for a connection to another node")
+                        }
+                    }
+                }
+                cluster.pause(ROUND);
+            }
+        };
+        let thread = Builder::new().name("weir-nodes".to_owned());
+        thread.spawn(look_for_others).map_err(ClusterError::Threads)?;
+        let (cluster, thread) = (self.clone(), Builder::new().name("weir-hearsay".to_owned()));
+        let ask_about_unheard = move || cluster.ask_about_unheard();
+        thread.spawn(ask_about_unheard).map_err(ClusterError::Threads)?;
+        Ok(())
+    }
+
+    /// Whether it is known who answers at each address of the list, which may have none of their ids.
+    fn knows_all(&self) -> bool {
+        self.config.founders.iter().all(|founder| founder.id.is_some())
+            || self.addresses.lock().len() + 1 >= self.config.founders.len()
+    }
+
+    /// The other nodes that the metadata or the list names.
+    fn others(&self) -> BTreeSet<i32> {
+        let mut others: BTreeSet<i32> = self.addresses.lock().keys().copied().collect();
+        if let Some(node) = self.node() {
+            others.extend(node.image().brokers().map(|broker| broker.id));
+        }
+        others.remove(&self.node_id);
+        others
+    }
+
+    /// What answers the requests that other nodes pass on.
+    pub fn serve(&self, api: &Arc<impl ForwardedRequests + 'static>) {
+        _ = self.api.set(api.clone());
+        if let Some(node) = self.node() {
+            let image = node.image();
+            let counts = image.topics().map(|topic| (topic.id, topic.partitions.len()));
+            _ = self.partitions_at_start.set(counts.collect());
+        }
+    }
+
+    /// The number of partitions that a topic had when this node began to serve. They may have had leaders that it never heard of.
+    pub fn partitions_at_start(&self, topic_id: Uuid) -> usize {
+        let counts = self.partitions_at_start.get();
+        counts.and_then(|counts| counts.get(&topic_id)).copied().unwrap_or(0)
+    }
+
+    /// As requests have set them, once the node takes requests.
+    pub(super) fn transfer_rates(&self) -> TransferRates {
+        let config = self.api.get().map(|api| api.config());
+        let config = config.as_ref().and_then(|config| config.cluster.as_ref());
+        config.unwrap_or(&self.config).transfer_rates
+    }
+
+    pub(super) fn say_refused(&self, from: &str, error: &std::io::Error) {
+        match self.node() {
+            Some(node) => {
+                if let Some(repeated) = node.may_say(&format!("a node at {from}"), error) {
+                    tracing::warn!(target: LOG_TARGET, from, %error, repeated, "a connection to the port between nodes was refused");
+                }
+            }
+            None => {
+                tracing::warn!(target: LOG_TARGET, from, %error, "a connection to the port between nodes was refused")
+            }
+        }
+    }
+
+    pub(super) fn identity(&self) -> Identity {
+        let place = self.node().and_then(|node| node.meta().place);
+        let none = Directory {
+            id: Uuid::nil(),
+            epoch: 0,
+        };
+        Identity {
+            node_id: self.node_id,
+            life: self.life,
+            directory: place.map_or(none, |place| Directory {
+                id: place.directory,
+                epoch: (place.own >> 32) as u32,
+            }),
+            cluster_id: self.cluster_id(),
+            level: WEIR.max,
+        }
+    }
+
+    /// Why the node that has greeted does not belong to this cluster, if that is so as far as is known here.
+    pub(super) fn is_out(&self, peer: &Identity) -> Option<String> {
+        if peer.cluster_id != self.cluster_id() {
+            let (theirs, ours) = (&peer.cluster_id, self.cluster_id());
+            return Some(format!(
+                "node {} belongs to cluster {theirs}, and this one to {ours}",
+                peer.node_id
+            ));
+        }
+        if let Some(reason) = self.is_too_old(peer) {
+            return Some(reason);
+        }
+        let image = self.node()?.image().clone();
+        let is_known = image.broker(peer.node_id).is_some();
+        is_known.then(|| is_out(&image, peer.node_id, peer.directory)).flatten()
+    }
+
+    pub(super) fn cluster_id(&self) -> String {
+        String::clone(&self.cluster_id.load())
+    }
+
+    pub(super) fn node(&self) -> Option<Arc<Node>> {
+        self.node.get().cloned()
+    }
+
+    pub(super) fn config(&self) -> &ClusterConfig {
+        &self.config
+    }
+
+    pub(super) fn streams(&self) -> &Streams {
+        &self.streams
+    }
+
+    /// Where another node listens: as it has registered, or as the list says.
+    pub(super) fn address_of(&self, node_id: i32) -> Option<HostPort> {
+        let registered = self.node().and_then(|node| {
+            let image = node.image();
+            let endpoint = image.broker(node_id)?.endpoint(PEER_LISTENER)?.clone();
+            Some(HostPort {
+                host: endpoint.host,
+                port: endpoint.port,
+            })
+        });
+        let listed = || self.addresses.lock().get(&node_id).cloned();
+        listed().or(registered)
+    }
+
+    pub(super) fn is_ending(&self) -> bool {
+        self.ending.load(Ordering::Acquire)
+    }
+
+    /// Waits, or until the end.
+    pub(super) fn pause(&self, pause: Duration) {
+        let mut nothing = self.ended.0.lock();
+        if !self.is_ending() {
+            self.ended.1.wait_for(&mut nothing, pause);
+        }
+    }
+}

@@ -1,0 +1,306 @@
+//! How a node comes into its cluster: its data directory gets its place, and its broker registers.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread::Builder;
+use std::time::{Duration, Instant};
+
+use consensus::{FOUNDER, member_of};
+use node::metadata::decide::Registration;
+use node::metadata::image::Image;
+use node::metadata::record::{BrokerEndpoint, Directory};
+use node::{DataDirError, Meta, Node, Place, read_meta, topic_id, write_meta};
+use storage::disk::{Disk, read_file, replace_file};
+use uuid::Uuid;
+use weir_config::HostPort;
+
+use super::{Cluster, ClusterError, Joined, PEER_LISTENER, ROUND};
+use crate::peers::call::{Answer, Endpoint, Question};
+use crate::peers::founding::{Decision, decide};
+
+const LOG_TARGET: &str = "broker::peers::cluster::join";
+
+/// How long a restarted broker waits for a controller before it serves without one.
+const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(10);
+/// So long a start waits to hear who leads: the others connect anew, and may have to elect.
+const LEADERS_HEARD_WITHIN: Duration = Duration::from_secs(3);
+/// Between two looks at that.
+const LEADERS_LOOK: Duration = Duration::from_millis(10);
+/// So many different reasons are said why other nodes are not met.
+const MAX_REFUSALS: usize = 32;
+
+impl Cluster {
+    /// Sees to it that the data directory belongs to the cluster: one that does is opened as it is, an empty one joins the others,
+    /// or founds the cluster with them. Waits for as long as that takes.
+    pub fn join(&self, disk: &dyn Disk, data_dir: &Path) -> Result<Joined, ClusterError> {
+        if let Some(meta) = read_meta(disk, data_dir)? {
+            self.cluster_id.store(Arc::new(meta.cluster_id.clone()));
+            if meta.node_id != self.node_id {
+                return Err(ClusterError::DataDir(DataDirError::OtherNode {
+                    dir: data_dir.to_owned(),
+                    found: meta.node_id,
+                    configured: self.node_id,
+                }));
+            }
+            let (answers, _) = self.ask_all();
+            let others = answers
+                .into_iter()
+                .filter_map(|(address, told)| Some((address, told?.cluster_id?)));
+            if let Some((address, theirs)) = others.into_iter().find(|(_, theirs)| *theirs != meta.cluster_id) {
+                return Err(ClusterError::OfAnother {
+                    dir: data_dir.to_owned(),
+                    ours: meta.cluster_id,
+                    address,
+                    theirs,
+                });
+            }
+            if meta.place.is_none() {
+                // It was alone until now.
+                self.write_place(disk, data_dir, &meta.cluster_id, None)?;
+            }
+            return Ok(Joined(()));
+        }
+        let (mut said, mut refusals) = (String::new(), BTreeSet::new());
+        loop {
+            let (answers, is_listed) = self.ask_all();
+            let reason = match decide(&self.told(), is_listed, &answers) {
+                Decision::Found => {
+                    let cluster_id = topic_id::encode(Uuid::new_v4());
+                    self.write_place(disk, data_dir, &cluster_id, None)?;
+                    self.cluster_id.store(Arc::new(cluster_id.clone()));
+                    tracing::info!(target: LOG_TARGET, cluster_id, "founding a cluster");
+                    return Ok(Joined(()));
+                }
+                Decision::Join(cluster_id) => {
+                    let directory = directory_id(disk, data_dir)?;
+                    let question = Question::Join {
+                        node_id: self.node_id,
+                        directory,
+                    };
+                    match self.ask_controller(&question) {
+                        Some(Answer::Joined {
+                            cluster_id: of,
+                            first,
+                            own,
+                        }) if of == cluster_id => {
+                            let place = Place { directory, first, own };
+                            self.write_place(disk, data_dir, &cluster_id, Some(place))?;
+                            self.cluster_id.store(Arc::new(cluster_id.clone()));
+                            tracing::info!(target: LOG_TARGET, cluster_id, "joining a cluster");
+                            return Ok(Joined(()));
+                        }
+                        Some(Answer::Refused(reason)) => return Err(ClusterError::Refused(reason)),
+                        _ => format!("cluster {cluster_id} has no controller that could admit this node"),
+                    }
+                }
+                Decision::Wait(reason) => reason,
+            };
+            if let Some(error) = self
+                .keys
+                .refusal
+                .lock()
+                .take()
+                .filter(|_| refusals.len() < MAX_REFUSALS)
+                && refusals.insert(error.clone())
+            {
+                tracing::warn!(target: LOG_TARGET, error, "cannot connect to another node");
+            }
+            if said != reason {
+                tracing::info!(target: LOG_TARGET, reason, "waiting for the other nodes");
+                said = reason;
+            }
+            self.pause(ROUND);
+        }
+    }
+
+    /// Without a place the node is the first one.
+    fn write_place(
+        &self,
+        disk: &dyn Disk,
+        dir: &Path,
+        cluster_id: &str,
+        place: Option<Place>,
+    ) -> Result<(), ClusterError> {
+        let founder = member_of(self.node_id, FOUNDER);
+        let place = place.unwrap_or_else(|| Place {
+            directory: Uuid::new_v4(),
+            first: founder,
+            own: founder,
+        });
+        let meta = Meta {
+            cluster_id: cluster_id.to_owned(),
+            node_id: self.node_id,
+            place: Some(place),
+        };
+        Ok(write_meta(disk, dir, &meta)?)
+    }
+
+    /// Registers this broker with the addresses that clients are told, and waits until all nodes that found the cluster have done
+    /// so, and enough of them keep the metadata: until then new topics would get too few replicas, and a node that dies could take
+    /// the cluster with it.
+    ///
+    /// Without a controller, a broker that is registered with the same addresses returns after [`CONTROLLER_TIMEOUT`], because its
+    /// partitions need it. It registers when there is a controller again.
+    pub fn register(self: &Arc<Self>, mut registration: Registration) -> Result<(), ClusterError> {
+        let Some(node) = self.node() else { return Ok(()) };
+        let own_address = self.reachable_address();
+        registration.endpoints.push(BrokerEndpoint {
+            name: PEER_LISTENER.to_owned(),
+            host: own_address.host,
+            port: own_address.port,
+            security_protocol: 0,
+        });
+        let (tell, registered) = mpsc::channel();
+        let (cluster, own, wanted) = (self.clone(), node.clone(), registration.clone());
+        let thread = Builder::new().name("weir-register".to_owned());
+        let register = move || _ = tell.send(cluster.register_with_controller(&own, &wanted));
+        thread.spawn(register).map_err(ClusterError::Threads)?;
+        let begun = Instant::now();
+        let registered_until = loop {
+            match registered.recv_timeout(ROUND) {
+                Ok(applied) => break applied,
+                Err(error) => assert_eq!(
+                    error,
+                    RecvTimeoutError::Timeout,
+                    "registration ends only with an answer"
+                ),
+            }
+            if begun.elapsed() < CONTROLLER_TIMEOUT || !node.lacks_controller() {
+                continue;
+            }
+            // A node that no other one connects to may have been replaced.
+            if is_registered(&node.image(), &registration) && !node.heard_and_unheard().0.is_empty() {
+                tracing::warn!(target: LOG_TARGET, "there is no controller: serving with the metadata on this node's disk");
+                return Ok(());
+            }
+            // Clients cannot reach it, so it must not lead.
+            node.hand_over(&mut node.begin_hand_over());
+        };
+        let mut applied = node.applied();
+        _ = self
+            .runtime
+            .block_on(applied.wait_for(|applied| *applied >= registered_until));
+        let has_registered = |broker: &&node::metadata::image::Broker| !broker.endpoints.is_empty();
+        let wanted = self.config.founders.len();
+        let is_given_up = |broker: &node::metadata::image::Broker| broker.directory.is_some_and(|it| it.is_given_up());
+        let mut said = false;
+        loop {
+            let image = node.image().clone();
+            let known = image
+                .brokers()
+                .filter(|broker| has_registered(broker) || is_given_up(broker));
+            let known = known.count();
+            if image.topic_count() > 0 || (known >= wanted && node.has_metadata_voters()) {
+                self.await_leaders(&node);
+                return Ok(());
+            }
+            if !std::mem::replace(&mut said, true) {
+                tracing::info!(
+                    target: LOG_TARGET,
+                    known,
+                    wanted,
+                    "waiting until all nodes of the list are there: one that has left is to be taken off the list"
+                );
+            }
+            self.pause(ROUND);
+        }
+    }
+
+    /// Asks until a controller has registered this broker. Returns the metadata offset below which that is recorded.
+    fn register_with_controller(&self, node: &Node, registration: &Registration) -> i64 {
+        let question = question_of(registration, self.identity().directory, node.further_dirs());
+        let mut said = false;
+        loop {
+            let here = || self.register_here(registration, node.further_dirs());
+            let answer = match node.is_controller() {
+                _ if self.is_ending() => return 0,
+                true => Some(self.runtime.block_on(here())),
+                false => self.ask_controller(&question),
+            };
+            match answer {
+                Some(Answer::Done { applied }) => return applied,
+                Some(Answer::Refused(reason)) if node.may_say("registering", &reason).is_some() => {
+                    tracing::error!(target: LOG_TARGET, reason, "the cluster's controller refuses this node");
+                }
+                _ => {}
+            }
+            if !std::mem::replace(&mut said, true) {
+                tracing::info!(target: LOG_TARGET, "waiting for the cluster's controller");
+            }
+            self.pause(ROUND);
+        }
+    }
+
+    /// So that the first clients are told the leaders.
+    fn await_leaders(&self, node: &Node) {
+        let begun = Instant::now();
+        while !node.has_heard_all_leaders() && begun.elapsed() < LEADERS_HEARD_WITHIN && !self.is_ending() {
+            self.pause(LEADERS_LOOK);
+        }
+    }
+
+    /// Where the others reach this node: the address of the list that leads here, where it listens on every address.
+    fn reachable_address(&self) -> HostPort {
+        let mut said = false;
+        loop {
+            let own = self.own_address.lock().clone();
+            if !matches!(own.host.as_str(), "" | "0.0.0.0" | "::" | "[::]") || self.ask_all().1 {
+                return self.own_address.lock().clone();
+            }
+            if !std::mem::replace(&mut said, true) {
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    "the other nodes need an address of this one, and none of the list leads here: set --peer-listen HOST:PORT"
+                );
+            }
+            self.pause(ROUND);
+        }
+    }
+}
+
+/// Whether clients of other brokers are already told these addresses, and there is something to serve.
+fn is_registered(image: &Image, registration: &Registration) -> bool {
+    let known = image.broker(registration.node_id);
+    image.topic_count() > 0 && known.is_some_and(|known| known.endpoints == registration.endpoints)
+}
+
+/// The id of this data directory, which is on the disk before anybody is asked to admit it: who is killed before the answer comes
+/// asks for the same again.
+fn directory_id(disk: &dyn Disk, data_dir: &Path) -> Result<Uuid, DataDirError> {
+    let path = data_dir.join("directory.id");
+    let known = match read_file(disk, &path) {
+        Ok(content) => std::str::from_utf8(&content).ok().and_then(|text| text.parse().ok()),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
+        Err(source) => return Err(DataDirError::Io { path, source }),
+    };
+    if let Some(known) = known {
+        return Ok(known);
+    }
+    let new = Uuid::new_v4();
+    let written = disk
+        .create_dir_all(data_dir)
+        .and_then(|()| replace_file(disk, &path, new.to_string().as_bytes()));
+    match written {
+        Ok(()) => Ok(new),
+        Err(source) => Err(DataDirError::Io { path, source }),
+    }
+}
+
+fn question_of(registration: &Registration, directory: Directory, further_dirs: u32) -> Question {
+    let endpoint = |endpoint: &BrokerEndpoint| Endpoint {
+        name: endpoint.name.clone(),
+        host: endpoint.host.clone(),
+        port: endpoint.port,
+        security_protocol: endpoint.security_protocol,
+    };
+    Question::Register {
+        node_id: registration.node_id,
+        directory: (directory.id, directory.epoch),
+        life: registration.incarnation_id,
+        endpoints: registration.endpoints.iter().map(endpoint).collect(),
+        rack: registration.rack.clone(),
+        further_dirs,
+    }
+}

@@ -1,0 +1,124 @@
+//! The secret that the nodes of a cluster have in common.
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use weir_config::ClusterConfig;
+
+/// The file in the data directory.
+const FILE: &str = "cluster.secret";
+/// Bytes of one that is made here.
+const LEN: usize = 32;
+/// The fewest bytes that one may have.
+const LEAST: usize = 16;
+
+/// Why there is no secret.
+#[derive(Debug, thiserror::Error)]
+pub enum SecretError {
+    /// Nobody has given one.
+    #[error(
+        "the nodes of a cluster need a common secret, and there is none: make one with `openssl rand -base64 32 > {FILE}`, copy \
+         that file to each node, readable for this user alone, and name it with --cluster-secret-file"
+    )]
+    Missing,
+    /// The file cannot be read.
+    #[error("the cluster's secret cannot be read from {path}: {source}")]
+    Io {
+        /// The file.
+        path: PathBuf,
+        /// The system's answer.
+        source: io::Error,
+    },
+    /// It is none.
+    #[error("{0} has fewer than {LEAST} bytes, which can be guessed: make a longer secret")]
+    Short(PathBuf),
+}
+
+/// The secret: of the file that is named, of the data directory, or, where all nodes are on this machine, one that the first of
+/// them makes.
+pub(super) fn load(config: &ClusterConfig, data_dir: &Path) -> Result<Vec<u8>, SecretError> {
+    if let Some(path) = &config.secret_file {
+        return read(path);
+    }
+    let own = data_dir.join(FILE);
+    if own.exists() {
+        return read(&own);
+    }
+    let is_local = |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback());
+    let all_here = config.founders.iter().all(|founder| is_local(&founder.address.host));
+    match all_here.then(state_dir).flatten() {
+        Some(dir) => shared_here(&dir),
+        None => Err(SecretError::Missing),
+    }
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, SecretError> {
+    let content = fs::read(path).map_err(|source| SecretError::Io {
+        path: path.to_owned(),
+        source,
+    })?;
+    let secret = content.trim_ascii().to_vec();
+    match secret.len() {
+        LEAST.. => Ok(secret),
+        _ => Err(SecretError::Short(path.to_owned())),
+    }
+}
+
+/// The user's folder for what programs remember.
+fn state_dir() -> Option<PathBuf> {
+    let named = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from);
+    let home = || Some(PathBuf::from(std::env::var_os("HOME")?).join(".local/state"));
+    let dir = named.filter(|dir| dir.is_absolute()).or_else(home)?;
+    Some(dir.join("weir"))
+}
+
+/// The one that the nodes on this machine share, made by the first of them.
+fn shared_here(dir: &Path) -> Result<Vec<u8>, SecretError> {
+    let path = dir.join(FILE);
+    let failed = |source| SecretError::Io {
+        path: path.clone(),
+        source,
+    };
+    if path.exists() {
+        return read(&path);
+    }
+    fs::create_dir_all(dir).map_err(failed)?;
+    let secret = BASE64_STANDARD.encode(rand::random::<[u8; LEN]>());
+    // Whole, or not there: another node may look for it at the same time.
+    let draft = dir.join(format!("{FILE}.{}", std::process::id()));
+    let mut file = OpenOptions::new()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(&draft)
+        .map_err(failed)?;
+    file.write_all(secret.as_bytes()).map_err(failed)?;
+    // The first one stays.
+    let linked = fs::hard_link(&draft, &path);
+    _ = fs::remove_file(&draft);
+    match linked {
+        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(failed(error)),
+        _ => read(&path),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nodes_on_one_machine_share_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let one = shared_here(dir.path()).unwrap();
+        assert_eq!(shared_here(dir.path()).unwrap(), one);
+        assert!(one.len() > 40);
+        let path = dir.path().join("short");
+        fs::write(&path, "secret\n").unwrap();
+        assert!(matches!(read(&path), Err(SecretError::Short(_))));
+    }
+}

@@ -1,0 +1,99 @@
+//! Traces of slow requests, for an OpenTelemetry collector: OTLP over HTTP.
+//!
+//! Invariant: no connection waits for the collector. What is slow is sampled ([`sample`]), put into a bounded queue or dropped, and
+//! taken from there by one task ([`export`]). Without `weir.traces.slow.ms` nothing of this exists.
+//!
+//! Kafka's protocol carries no trace context, so each request is a trace of its own: a span with one for each phase ([`watch`]).
+
+mod config;
+mod encode;
+mod export;
+mod sample;
+mod watch;
+
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use tokio::sync::mpsc;
+use weir_config::BrokerConfig;
+use weir_metrics::{Collector, Kind, TextWriter};
+
+use config::TraceConfig;
+pub use config::TraceError;
+use export::Exporter;
+use sample::Sampler;
+use watch::Trace;
+
+/// Traces that wait to be sent; further ones are dropped.
+const MAX_QUEUED: usize = 2048;
+
+/// Takes the requests that were slow.
+#[derive(Debug)]
+pub struct Traces {
+    slow: Duration,
+    sampler: Mutex<Sampler>,
+    queue: mpsc::Sender<Trace>,
+    counts: Arc<Counts>,
+}
+
+/// What has become of slow requests.
+#[derive(Debug, Default)]
+struct Counts {
+    sent: AtomicU64,
+    not_sampled: AtomicU64,
+    dropped: AtomicU64,
+    failed: AtomicU64,
+}
+
+impl Traces {
+    /// Starts the task that sends traces, where the configuration asks for them.
+    pub fn start(config: &BrokerConfig, host_name: &str) -> Result<Option<Arc<Self>>, TraceError> {
+        let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+        let Some(config) = TraceConfig::new(config.settings(), config.node_id, host_name, variable)? else {
+            return Ok(None);
+        };
+        let (traces, queued) = Traces::new(&config);
+        tokio::spawn(Exporter::new(config, traces.counts.clone())?.run(queued));
+        Ok(Some(traces))
+    }
+
+    fn new(config: &TraceConfig) -> (Arc<Self>, mpsc::Receiver<Trace>) {
+        let (queue, queued) = mpsc::channel(MAX_QUEUED);
+        let traces = Traces {
+            slow: config.slow,
+            sampler: Mutex::new(Sampler::new(config.ratio, config.per_second, Instant::now())),
+            queue,
+            counts: Arc::default(),
+        };
+        (Arc::new(traces), queued)
+    }
+
+    /// Queues the trace of a slow request, if it is sampled and there is room.
+    fn offer(&self, now: Instant, trace: impl FnOnce() -> Trace) {
+        if !self.sampler.lock().takes(now, rand::random()) {
+            self.counts.not_sampled.fetch_add(1, Relaxed);
+        } else if self.queue.try_send(trace()).is_err() {
+            self.counts.dropped.fetch_add(1, Relaxed);
+        }
+    }
+}
+
+impl Collector for Traces {
+    fn collect(&self, out: &mut TextWriter) {
+        let help = "Slow requests, by what has become of their traces.";
+        out.family("weir_traces_total", Kind::Counter, help);
+        for (outcome, count) in [
+            ("sent", &self.counts.sent),
+            ("not_sampled", &self.counts.not_sampled),
+            ("dropped", &self.counts.dropped),
+            ("failed", &self.counts.failed),
+        ] {
+            out.sample(&[("outcome", outcome)], count.load(Relaxed));
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! The registry's paths on the admin listener.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::{Body, HttpBody};
+use axum::extract::{Request, State};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::any;
+use schemas::registry::{self, Code, MAX_BODY_BYTES, ROOTS, Refusal};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+use weir_network::authentication::Visitor;
+use weir_network::host_check::{self, Guard};
+
+use super::{Registry, failed};
+
+/// The types of bodies, the API's own first. A web page's form can send none of them.
+const TYPES: [&str; 4] = [
+    "application/vnd.schemaregistry.v1+json",
+    "application/vnd.schemaregistry+json",
+    "application/json",
+    "application/octet-stream",
+];
+/// Bytes of the bodies of all requests that are under way; further ones wait.
+const BODIES_BYTES: usize = 64 << 20;
+/// So long a body may take to come.
+const SENT_WITHIN: Duration = Duration::from_secs(30);
+
+struct Door {
+    registry: Arc<Registry>,
+    guard: Guard,
+    is_open: bool,
+    bodies: Semaphore,
+}
+
+/// The paths. A request has its [`Visitor`] among its extensions where the port has a login or rules. `is_open`: one without may
+/// do anything, as he could at a listener for clients.
+pub fn router(registry: Arc<Registry>, guard: Guard, is_open: bool) -> Router {
+    let bodies = Semaphore::new(BODIES_BYTES);
+    let paths = ROOTS
+        .iter()
+        .flat_map(|root| [format!("/{root}"), format!("/{root}/"), format!("/{root}/{{*rest}}")]);
+    let router = paths.fold(Router::new(), |router, path| router.route(&path, any(serve)));
+    router.with_state(Arc::new(Door {
+        registry,
+        guard,
+        is_open,
+        bodies,
+    }))
+}
+
+async fn serve(State(door): State<Arc<Door>>, request: Request) -> Response {
+    let of_answer = type_of_answer(request.headers());
+    let (origin, outcome) = match door.guard.check(request.headers()) {
+        Ok(origin) if request.method() == Method::OPTIONS => return host_check::preflight(origin.as_ref()),
+        Ok(origin) => (origin, door.answer(request).await),
+        Err(reason) => (None, Err(Code::Denied.because(reason))),
+    };
+    let (status, body) = outcome.map_or_else(|refusal| (refusal.status(), refusal.body()), |body| (200, body));
+    let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    let headers = [
+        (header::CONTENT_TYPE, of_answer),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+    ];
+    let mut response = (status, headers, body).into_response();
+    host_check::allow(&mut response, origin);
+    response
+}
+
+impl Door {
+    async fn answer(&self, request: Request) -> Result<String, Refusal> {
+        let (mut head, body) = request.into_parts();
+        let visitor = head.extensions.remove::<Visitor>();
+        if visitor.is_none() && !self.is_open {
+            return Err(Code::Denied.because(
+                "This port asks nobody who he is: give it the login and the rules of a listener with weir.admin.listener.name. \
+                 On a broker without logins and rules, weir.schema.registry.open=true lets in all who reach the port",
+            ));
+        }
+        let most = body
+            .size_hint()
+            .upper()
+            .map_or(MAX_BODY_BYTES, |bytes| bytes.min(MAX_BODY_BYTES as u64) as usize);
+        let _room = self.bodies.acquire_many(most as u32).await.map_err(failed)?;
+        let body = whole(body).await?;
+        if !body.is_empty() && !head.headers.get(header::CONTENT_TYPE).is_none_or(is_taken) {
+            return Err(
+                Code::NoSuchMediaType.because(format!("Send the header Content-Type: {}, or {}", TYPES[0], TYPES[2]))
+            );
+        }
+        let target = head.uri.path_and_query().map_or("", |target| target.as_str());
+        let request = registry::Request::new(head.method.as_str(), target, body)?;
+        self.registry.clone().answer(request, visitor).await
+    }
+}
+
+async fn whole(body: Body) -> Result<Vec<u8>, Refusal> {
+    match timeout(SENT_WITHIN, axum::body::to_bytes(body, MAX_BODY_BYTES)).await {
+        Ok(Ok(bytes)) => Ok(bytes.into()),
+        Ok(Err(_)) => Err(Code::BodyTooLarge.because(format!(
+            "The body is broken off, or has more than {MAX_BODY_BYTES} bytes"
+        ))),
+        Err(_) => Err(Code::BadRequest.because("The body has not come in time")),
+    }
+}
+
+fn is_taken(said: &HeaderValue) -> bool {
+    let said = said.to_str().unwrap_or_default().split(';').next().unwrap_or_default();
+    TYPES.iter().any(|taken| taken.eq_ignore_ascii_case(said.trim()))
+}
+
+/// The first that the client names, else the API's own.
+fn type_of_answer(headers: &HeaderMap) -> &'static str {
+    let accepted = headers
+        .get(header::ACCEPT)
+        .and_then(|said| said.to_str().ok())
+        .unwrap_or_default();
+    TYPES[..3]
+        .iter()
+        .find(|known| accepted.contains(**known))
+        .unwrap_or(&TYPES[0])
+}
