@@ -8,12 +8,13 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::cluster::status::{self, Status};
+use super::cluster::status;
 use super::cluster_args::{ClusterArgs, block_on};
 use super::error::ToolError;
 use super::output::OutputArgs;
 use super::signals::stopped;
 use weir_config::HostPort;
+use weir_health::Status;
 
 /// The nodes listen for each other so far behind the ports for clients.
 const PEER_PORTS: u16 = 200;

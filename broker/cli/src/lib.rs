@@ -69,11 +69,10 @@ use kafka_options::with_habits;
 use leading::LeadingArgs;
 
 // What the console shows, too.
-pub use cluster::health::facts_of;
-pub use cluster::judge::{Facts, Finding, Severity, judge, told_together};
-pub use cluster::status::{Node as NodeStatus, Status};
-pub use cluster::tables::table_findings;
-pub use group::progress::{Offset as GroupOffset, Reached, lag_of};
+pub use weir_health::{
+    Facts, Finding, GroupOffset, GroupProgress as Reached, NodeStatus, Severity, Status, cluster_findings as judge,
+    facts_of, group_by_cause as told_together, lag_of, table_findings,
+};
 
 pub use self::adopt::AdoptArgs;
 pub use self::backup::{BackupArgs, RestoreArgs};

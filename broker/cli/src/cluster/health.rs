@@ -1,22 +1,20 @@
 //! `weir cluster health`: whether somebody has to act, and how.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use super::judge::{Facts, Finding, Severity, judge, told_together};
 use super::{links, ready};
 use crate::cluster_args::{ClusterArgs, block_on};
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report};
 use crate::signals::stopped;
 use crate::time::show_time;
-use client::admin::{OffsetSpec, TopicPartition};
-use client::{ClientError, Cluster};
+use client::Cluster;
 use weir_config::HostPort;
+use weir_health::{Facts, Finding, Severity, cluster_findings, facts_of, group_by_cause, table_findings};
 
 #[derive(Debug, Args)]
 pub(super) struct HealthArgs {
@@ -70,7 +68,7 @@ impl Report for Health {
             Some(_) => Cell::bad(line),
             None => Cell::good(line),
         });
-        for (subject, finding) in told_together(&self.findings) {
+        for (subject, finding) in group_by_cause(&self.findings) {
             let text = format!("{subject}: {}", finding.detail);
             page.line(match finding.severity {
                 Severity::Problem => Cell::bad(format!("problem  {text}")),
@@ -155,7 +153,7 @@ pub(crate) struct Told {
 /// What is found, the worst first.
 pub(crate) async fn told(cluster: &Cluster, place: &ClusterArgs) -> Result<Vec<Told>, ToolError> {
     let findings = look(cluster, place).await?.findings;
-    let told = told_together(&findings).into_iter().map(|(subject, finding)| Told {
+    let told = group_by_cause(&findings).into_iter().map(|(subject, finding)| Told {
         is_problem: finding.severity == Severity::Problem,
         kind: finding.kind.clone(),
         subject,
@@ -167,8 +165,8 @@ pub(crate) async fn told(cluster: &Cluster, place: &ClusterArgs) -> Result<Vec<T
 
 async fn look(cluster: &Cluster, place: &ClusterArgs) -> Result<Health, ToolError> {
     let facts = facts(cluster, place).await?;
-    let mut findings = judge(&facts);
-    findings.extend(super::tables::table_findings(cluster, &facts).await);
+    let mut findings = cluster_findings(&facts);
+    findings.extend(table_findings(cluster, &facts).await);
     findings.sort();
     Ok(Health {
         healthy: findings.iter().all(|finding| finding.severity == Severity::Warning),
@@ -189,43 +187,4 @@ async fn facts(cluster: &Cluster, place: &ClusterArgs) -> Result<Facts, ToolErro
     let all = links::ask_each(place, answering.filter(|_| facts.disks.are_of_nodes)).await?;
     let status = links::best_informed(all);
     Ok(Facts { status, ..facts })
-}
-
-/// What a cluster tells over Kafka's protocol: all but how its nodes stand.
-pub async fn facts_of(cluster: &Cluster) -> Result<Facts, ClientError> {
-    let topics = cluster.topics().await?;
-    let info = cluster.describe().await?;
-    let disks = cluster.disks().await?;
-    // Each leader is asked for the end of what it leads: whether it answers for it is what counts.
-    let led = topics.iter().flat_map(|topic| {
-        let partitions = topic.partitions.iter().filter(|partition| partition.leader.is_some());
-        partitions.map(|partition| ((topic.name.clone(), partition.index), OffsetSpec::Latest))
-    });
-    let led: Vec<(TopicPartition, OffsetSpec)> = led.collect();
-    let ends = cluster.offsets_at_hand(&led).await?;
-    let unanswered: BTreeMap<_, _> = ends
-        .into_iter()
-        .filter_map(|(it, end)| Some((it, end.err()?)))
-        .collect();
-    let short = topics
-        .iter()
-        .filter(|topic| topic.partitions.iter().any(|it| it.isr.len() < it.replicas.len()));
-    let short: Vec<&str> = short.map(|topic| topic.name.as_str()).collect();
-    // Who may not see the settings still sees which replicas are out of sync.
-    let settings = cluster
-        .setting_of_topics(&short, "min.insync.replicas")
-        .await
-        .unwrap_or_default();
-    let min_isr = settings
-        .into_iter()
-        .filter_map(|(topic, value)| Some((topic, value.parse().ok()?)));
-    Ok(Facts {
-        status: None,
-        topics,
-        nodes: info.nodes,
-        controller: info.controller,
-        disks,
-        unanswered,
-        min_isr: min_isr.collect(),
-    })
 }

@@ -5,8 +5,9 @@ use std::time::Duration;
 use client::cluster::Node;
 use futures_util::future::join_all;
 use tokio::time::timeout;
+use weir_health::status::{RelayedLink, Status};
 
-use super::status::{self, Relayed, Status};
+use super::status;
 use crate::cluster_args::ClusterArgs;
 use crate::door::Door;
 use crate::error::ToolError;
@@ -28,7 +29,7 @@ pub(super) async fn ask_each<'n>(
 }
 
 /// The relayed links of all nodes that can be asked.
-pub(super) async fn relayed(place: &ClusterArgs) -> Vec<Relayed> {
+pub(super) async fn relayed(place: &ClusterArgs) -> Vec<RelayedLink> {
     let all = async {
         let nodes = place.connect().await?.describe().await?.nodes;
         ask_each(place, nodes.iter()).await

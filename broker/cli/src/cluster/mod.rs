@@ -1,20 +1,14 @@
 //! `weir cluster`, and whether it is in health.
 
 mod drain;
-#[doc(hidden)]
 pub(super) mod health;
-#[doc(hidden)]
-pub(super) mod judge;
 mod links;
 mod ready;
 mod recover;
 mod replace;
 mod replicate;
 mod spare;
-#[doc(hidden)]
 pub(super) mod status;
-#[doc(hidden)]
-pub(super) mod tables;
 mod upgrade;
 
 use clap::{Args, Subcommand};

@@ -3,9 +3,10 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use weir_health::status::{RelayedLink, Status};
 
 use super::links;
-use super::status::{self, Relayed, Status, named};
+use super::status::{self, named};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 
@@ -63,7 +64,7 @@ impl SpareArgs {
                             spared_since = None;
                             continue;
                         }
-                        Some(Relayed { from, to, .. }) => {
+                        Some(RelayedLink { from, to, .. }) => {
                             format!("node {id} relays between nodes {from} and {to}\n  repair their link first")
                         }
                     }

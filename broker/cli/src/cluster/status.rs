@@ -1,7 +1,7 @@
 //! `weir cluster status`: how each node stands, and whether it may be stopped or replaced now.
 
 use clap::Args;
-use serde::{Deserialize, Serialize};
+use weir_health::status::{DegradedPartition, NodeStatus, Status};
 
 use super::spare::SpareArgs;
 use crate::cluster_args::{ClusterArgs, block_on};
@@ -22,68 +22,10 @@ pub(super) struct StatusArgs {
     output: OutputArgs,
 }
 
-/// How a cluster stands, as one of its nodes says.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct Status {
-    pub controller: Option<i32>,
-    pub nodes: Vec<Node>,
-    pub lacking: Vec<Lacking>,
-    #[serde(default)]
-    pub relayed: Vec<Relayed>,
-    /// Pairs of running nodes of which the second does not hear the first. Known only if several nodes were asked.
-    #[serde(skip)]
-    pub unheard: Vec<(i32, i32)>,
-}
-
-/// A link between two nodes that does not work, and the node that relays for it.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct Relayed {
-    pub from: i32,
-    pub to: i32,
-    pub through: i32,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub struct Node {
-    pub id: i32,
-    pub lives: bool,
-    pub to_be_replaced: bool,
-    pub leads: usize,
-    pub replicas: usize,
-    pub needed_by: Vec<String>,
-    pub not_spread: Vec<String>,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub struct Lacking {
-    pub(super) topic: String,
-    pub(super) partition: i32,
-    pub(super) leader: Option<i32>,
-    pub(super) replicas: Vec<i32>,
-    in_sync: Vec<i32>,
-    moving: bool,
-    /// The replicas that cannot go on, the one that has most first.
-    #[serde(default)]
-    pub(super) stranded: Vec<Stranded>,
-}
-
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(super) struct Stranded {
-    pub(super) node: i32,
-    pub(super) end: i64,
-    pub(super) damaged: bool,
-}
-
-impl Lacking {
-    pub(super) fn name(&self) -> String {
-        format!("{}-{}", self.topic, self.partition)
-    }
-
-    fn remark(&self) -> Cell {
-        match self.stranded.iter().find(|it| it.damaged) {
-            Some(damaged) => Cell::bad(format!("damaged on node {}", damaged.node)),
-            None => Cell::plain(if self.moving { "replicas move" } else { "" }),
-        }
+fn remark(partition: &DegradedPartition) -> Cell {
+    match partition.stranded.iter().find(|it| it.damaged) {
+        Some(damaged) => Cell::bad(format!("damaged on node {}", damaged.node)),
+        None => Cell::plain(if partition.moving { "replicas move" } else { "" }),
     }
 }
 
@@ -101,22 +43,20 @@ pub(crate) fn named(names: &[String]) -> String {
     }
 }
 
-impl Node {
-    fn state(&self) -> Cell {
-        match (self.lives, self.to_be_replaced) {
-            (true, _) => Cell::good("alive"),
-            (false, true) => Cell::bad("waits for an empty node"),
-            (false, false) => Cell::bad("not heard"),
-        }
+fn state(node: &NodeStatus) -> Cell {
+    match (node.lives, node.to_be_replaced) {
+        (true, _) => Cell::good("alive"),
+        (false, true) => Cell::bad("waits for an empty node"),
+        (false, false) => Cell::bad("not heard"),
     }
+}
 
-    /// Whether the cluster goes on without it.
-    fn may_go(&self) -> Cell {
-        match (&self.needed_by[..], &self.not_spread[..]) {
-            ([], []) => Cell::good("yes"),
-            ([], alone) => Cell::plain(format!("yes, but for {}", named(alone))),
-            (needed, _) => Cell::bad(format!("no: {}", named(needed))),
-        }
+/// Whether the cluster goes on without it.
+fn safe_to_stop(node: &NodeStatus) -> Cell {
+    match (&node.needed_by[..], &node.not_spread[..]) {
+        ([], []) => Cell::good("yes"),
+        ([], alone) => Cell::plain(format!("yes, but for {}", named(alone))),
+        (needed, _) => Cell::bad(format!("no: {}", named(needed))),
     }
 }
 
@@ -124,23 +64,23 @@ impl Report for Status {
     fn draw(&self, page: &mut Page) {
         page.facts([("controller", Cell::some(self.controller))]);
         page.heading("nodes");
-        let row = |it: &Node| {
+        let row = |it: &NodeStatus| {
             let (leads, replicas) = (Cell::plain(it.leads), Cell::plain(it.replicas));
-            vec![Cell::strong(it.id), it.state(), leads, replicas, it.may_go()]
+            vec![Cell::strong(it.id), state(it), leads, replicas, safe_to_stop(it)]
         };
         let columns = [">id", "state", ">leads", ">replicas", "can be spared"];
         page.table(&columns, self.nodes.iter().map(row).collect());
         if !self.lacking.is_empty() {
             page.heading("partitions that lack something");
             let list = |ids: &[i32]| ids.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
-            let row = |it: &Lacking| {
+            let row = |it: &DegradedPartition| {
                 let leader = it.leader.map_or_else(|| Cell::bad("none"), Cell::plain);
                 vec![
                     Cell::strong(it.name()),
                     leader,
                     Cell::plain(list(&it.replicas)),
                     Cell::plain(list(&it.in_sync)),
-                    it.remark(),
+                    remark(it),
                 ]
             };
             let columns = ["partition", "leader", "replicas", "in sync", ""];

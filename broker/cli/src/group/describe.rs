@@ -8,7 +8,6 @@ use clap_complete::ArgValueCompleter;
 use serde::Serialize;
 
 use super::list::state_cell;
-use super::progress::{Offset, Reached, lag_of};
 use super::{SHARE, with_group_hint};
 use crate::cluster_args::ClusterArgs;
 use crate::complete;
@@ -17,6 +16,7 @@ use crate::output::{Cell, OutputArgs, Page, Report};
 use crate::partitions::offsets_at_hand;
 use client::Cluster;
 use client::admin::{OffsetSpec, TopicPartition};
+use weir_health::{GroupOffset, GroupProgress, lag_of};
 
 #[derive(Debug, Args)]
 pub(super) struct DescribeArgs {
@@ -38,7 +38,7 @@ struct Described {
     /// Records between what is committed and the end, over all partitions.
     lag: Option<i64>,
     members: Vec<Member>,
-    offsets: Vec<Offset>,
+    offsets: Vec<GroupOffset>,
 }
 
 #[derive(Debug, Serialize)]
@@ -85,7 +85,7 @@ impl Report for AllDescribed {
             };
             let columns = ["member", "instance", "client", "host", ">partitions"];
             page.table(&columns, group.members.iter().map(row).collect());
-            let row = |it: &Offset| {
+            let row = |it: &GroupOffset| {
                 vec![
                     Cell::strong(&it.topic),
                     Cell::plain(it.partition),
@@ -122,7 +122,7 @@ async fn describe(cluster: &Arc<Cluster>, name: &str, output: &OutputArgs) -> Re
         Ok(group) => group,
         Err(problem) => return Err(with_group_hint(cluster, name, problem).await),
     };
-    let reached = Reached::ask(cluster, name, group.kind).await?;
+    let reached = GroupProgress::ask(cluster, name, group.kind).await?;
     let assigned = group.members.iter().flat_map(|member| &member.partitions);
     let partitions: BTreeSet<&TopicPartition> = reached.partitions().chain(assigned).collect();
     // A topic that was deleted has no end, and what was committed for it may still be there.

@@ -3,8 +3,6 @@
 mod delete;
 mod describe;
 mod list;
-#[doc(hidden)]
-pub(super) mod progress;
 mod reset;
 
 use clap::{Args, Subcommand};

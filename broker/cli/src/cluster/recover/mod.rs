@@ -11,11 +11,12 @@ use clap::Args;
 use node::metadata::decide::MAX_RECORDS_PER_OPERATION;
 use serde::Serialize;
 
-use super::status::{self, Lacking, Status, Stranded, named};
+use super::status::{self, named};
 use crate::cluster_args::{ClusterArgs, block_on};
 use crate::error::ToolError;
 use crate::log::KeyArgs;
 use crate::output::{Cell, OutputArgs, Page, Report};
+use weir_health::status::{DegradedPartition, OfflineReplica, Status};
 
 /// Nodes say within this time that their replicas find no leader, and that they have one again.
 const TOLD_WITHIN: Duration = Duration::from_secs(15);
@@ -56,7 +57,7 @@ struct Step {
     topic: String,
     partition: i32,
     /// The replica that it goes on with.
-    survivor: Option<Stranded>,
+    survivor: Option<OfflineReplica>,
     /// Nodes that run, and have not said what they have.
     silent: Vec<i32>,
 }
@@ -105,19 +106,19 @@ impl Report for Plan {
     }
 }
 
-fn is_named(partition: &Lacking, name: &str) -> bool {
+fn is_named(partition: &DegradedPartition, name: &str) -> bool {
     partition.topic == name || partition.name() == name
 }
 
-fn leaderless(status: &Status) -> impl Iterator<Item = &Lacking> {
+fn leaderless(status: &Status) -> impl Iterator<Item = &DegradedPartition> {
     status.lacking.iter().filter(|it| it.leader.is_none())
 }
 
 /// What each partition goes on with. None is chosen while a node that runs may have more.
 fn plan(status: &Status, names: &[String], node: Option<i32>) -> Vec<Step> {
-    let is_meant = |it: &&Lacking| names.is_empty() || names.iter().any(|name| is_named(it, name));
+    let is_meant = |it: &&DegradedPartition| names.is_empty() || names.iter().any(|name| is_named(it, name));
     let may_be = |id: i32| node.is_none_or(|node| node == id);
-    let step = |it: &Lacking| {
+    let step = |it: &DegradedPartition| {
         let running = status.nodes.iter().filter(|node| node.lives).map(|node| node.id);
         let is_silent =
             |id: &i32| may_be(*id) && it.replicas.contains(id) && it.stranded.iter().all(|told| told.node != *id);
@@ -161,7 +162,7 @@ async fn carry_out(cluster: &ClusterArgs, steps: &[Step]) -> Result<Vec<String>,
         }
     }
     let left = |status: &Status| {
-        let without: BTreeSet<String> = leaderless(status).map(Lacking::name).collect();
+        let without: BTreeSet<String> = leaderless(status).map(DegradedPartition::name).collect();
         steps.iter().filter(move |step| without.contains(&step.name()))
     };
     let is_over = |status: &Status| left(status).all(|step| step.survivor.is_none_or(|it| it.damaged));

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use client::Cluster;
 use client::admin::TableProblem;
 
-use super::judge::{Facts, Finding, Severity};
+use crate::{Facts, Finding, Severity};
 
 const MORE_MEMORY: &str = "raise weir.tables.memory.bytes and restart the broker, or delete rows, indexes or tables";
 const RETRY: &str =

@@ -1,48 +1,52 @@
-//! How far a group has come in each partition, and how far that is behind.
+//! A group's committed offsets and lag.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use super::SHARE;
 use client::admin::{Committed, GroupMember, ShareOffset, TopicPartition};
 use client::{ClientError, Cluster};
 
-/// How a group stands in a partition.
+/// A group's position in one partition.
 #[derive(Debug, Serialize)]
-pub struct Offset {
+pub struct GroupOffset {
+    /// The topic.
     pub topic: String,
+    /// The partition.
     pub partition: i32,
     /// The next offset to read, or the first that a share group is not done with; absent if there is none.
     pub committed: Option<i64>,
+    /// The end offset, if known.
     pub latest: Option<i64>,
+    /// The number of unread offsets, if known.
     pub lag: Option<i64>,
     /// The member that reads it; the first of them, where several do.
     pub member: Option<String>,
     /// In a share group: all that read it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub members: Option<Vec<String>>,
+    /// The metadata of the commit.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub metadata: String,
 }
 
-/// What a group's coordinator keeps of its partitions.
+/// The offsets that a group's coordinator has stored.
 #[derive(Debug)]
-pub struct Reached {
+pub struct GroupProgress {
     is_share: bool,
     committed: BTreeMap<TopicPartition, Committed>,
     shared: BTreeMap<TopicPartition, ShareOffset>,
 }
 
-impl Reached {
+impl GroupProgress {
     /// Of the group with this name, which is of this kind.
     pub async fn ask(cluster: &Cluster, name: &str, kind: &str) -> Result<Self, ClientError> {
-        let is_share = kind == SHARE;
+        let is_share = kind == "share";
         let (committed, shared) = match is_share {
             true => (BTreeMap::new(), cluster.share_offsets(name).await?),
             false => (cluster.committed(name).await?, BTreeMap::new()),
         };
-        Ok(Reached {
+        Ok(GroupProgress {
             is_share,
             committed,
             shared,
@@ -55,7 +59,7 @@ impl Reached {
     }
 
     /// These, and those that members have, in order; `latest` has their ends.
-    pub fn offsets(&self, members: &[GroupMember], latest: &BTreeMap<TopicPartition, i64>) -> Vec<Offset> {
+    pub fn offsets(&self, members: &[GroupMember], latest: &BTreeMap<TopicPartition, i64>) -> Vec<GroupOffset> {
         let mut owners: BTreeMap<&TopicPartition, Vec<String>> = self.partitions().map(|it| (it, Vec::new())).collect();
         for member in members {
             for partition in &member.partitions {
@@ -73,7 +77,7 @@ impl Reached {
                     committed.and_then(|it| behind(it.offset)),
                 ),
             };
-            Offset {
+            GroupOffset {
                 topic: partition.0.clone(),
                 partition: partition.1,
                 committed: reached,
@@ -90,9 +94,9 @@ impl Reached {
 
 /// How much the group has not read; `None` where it has not committed how far it is in a partition that has records, or nobody
 /// knows where one of those that are there ends.
-pub fn lag_of(offsets: &[Offset], there: &BTreeSet<TopicPartition>) -> Option<i64> {
-    let is_gone = |offset: &Offset| !there.contains(&(offset.topic.clone(), offset.partition));
-    let is_known = |offset: &Offset| offset.lag.is_some() || offset.latest == Some(0) || is_gone(offset);
+pub fn lag_of(offsets: &[GroupOffset], there: &BTreeSet<TopicPartition>) -> Option<i64> {
+    let is_gone = |offset: &GroupOffset| !there.contains(&(offset.topic.clone(), offset.partition));
+    let is_known = |offset: &GroupOffset| offset.lag.is_some() || offset.latest == Some(0) || is_gone(offset);
     let is_whole = !offsets.is_empty() && offsets.iter().all(is_known);
     is_whole.then(|| {
         let lags = offsets.iter().filter_map(|offset| offset.lag);
@@ -102,13 +106,13 @@ pub fn lag_of(offsets: &[Offset], there: &BTreeSet<TopicPartition>) -> Option<i6
 
 #[cfg(test)]
 mod tests {
-    use super::{BTreeSet, Offset};
+    use super::{BTreeSet, GroupOffset};
 
     #[test]
     fn a_lag_that_nobody_knows_is_not_0() {
         let there = BTreeSet::from([("t".to_owned(), 0)]);
-        let lag_of = |offsets: &[Offset]| super::lag_of(offsets, &there);
-        let offset = |committed: Option<i64>, latest: Option<i64>| Offset {
+        let lag_of = |offsets: &[GroupOffset]| super::lag_of(offsets, &there);
+        let offset = |committed: Option<i64>, latest: Option<i64>| GroupOffset {
             topic: "t".to_owned(),
             partition: 0,
             committed,
@@ -125,7 +129,7 @@ mod tests {
         assert_eq!(lag_of(&[offset(Some(1), Some(3)), offset(None, Some(0))]), Some(2));
         // It is out of service, or was deleted.
         assert_eq!(lag_of(&[offset(Some(5), None)]), None);
-        let deleted = Offset {
+        let deleted = GroupOffset {
             partition: 1,
             ..offset(Some(5), None)
         };

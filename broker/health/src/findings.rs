@@ -1,16 +1,14 @@
-//! From what a cluster says of itself to what somebody has to do. Pure.
+//! The health checks: turns cluster state into findings. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::Serialize;
-
-use super::status::{self, Relayed, Status};
-use crate::error::advice;
-use crate::output::human_bytes;
-use client::admin::{Disks, Partition, Topic, TopicPartition};
-use client::cluster::Node;
+use client::admin::{Disks, Partition};
 use client::{ClientError, ErrorCode};
 use node::METADATA_TOPIC;
+use serde::Serialize;
+
+use crate::status::{NodeStatus, RelayedLink, Status};
+use crate::{Facts, advice, human_bytes};
 
 /// Free bytes below which a disk is full, whatever its size: Weir refuses records below half of it.
 const FULL_BYTES: u64 = 128 << 20;
@@ -22,21 +20,6 @@ const LOW: (u64, u64) = (10, 10 << 30);
 const MAX_ALIKE: usize = 4;
 /// Partitions that a line names.
 const MAX_NAMED: usize = 8;
-
-/// What a cluster says of itself.
-#[derive(Debug, Default)]
-pub struct Facts {
-    pub topics: Vec<Topic>,
-    pub nodes: Vec<Node>,
-    pub controller: Option<i32>,
-    pub disks: Disks,
-    /// Partitions whose leader does not tell their end.
-    pub unanswered: BTreeMap<TopicPartition, ClientError>,
-    /// `min.insync.replicas` of topics, where it is known.
-    pub min_isr: BTreeMap<String, usize>,
-    /// How the nodes stand, in a cluster of Weir.
-    pub status: Option<Status>,
-}
 
 /// Whether somebody has to act.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -51,13 +34,17 @@ pub enum Severity {
 /// Something that is not as it should be.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Finding {
+    /// Whether an operator must act.
     pub severity: Severity,
     /// A word for programs.
     pub kind: String,
+    /// The affected topic.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub topic: Option<String>,
+    /// The affected partitions.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub partitions: Vec<i32>,
+    /// The affected broker.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub broker: Option<i32>,
     /// What is wrong.
@@ -95,8 +82,8 @@ impl Finding {
     }
 }
 
-/// Findings of many topics that have one cause, told in one line: what they are about, and one of them.
-pub fn told_together(findings: &[Finding]) -> Vec<(String, &Finding)> {
+/// Collapses the findings of many topics with one cause into one line: its subject, and the first of them.
+pub fn group_by_cause(findings: &[Finding]) -> Vec<(String, &Finding)> {
     let key = |finding: &Finding| (finding.severity, finding.kind.clone(), finding.cause.clone());
     let mut alike: BTreeMap<_, Vec<&Finding>> = BTreeMap::new();
     for finding in findings.iter().filter(|it| !it.cause.is_empty()) {
@@ -118,8 +105,8 @@ pub fn told_together(findings: &[Finding]) -> Vec<(String, &Finding)> {
     lines.collect()
 }
 
-/// What is not as it should be, the worst first.
-pub fn judge(facts: &Facts) -> Vec<Finding> {
+/// Runs the checks. The most severe findings come first.
+pub fn cluster_findings(facts: &Facts) -> Vec<Finding> {
     let mut findings = of_brokers(facts);
     let is_told = |id| findings.iter().any(|it| it.broker == Some(id));
     let of_nodes = facts
@@ -232,7 +219,7 @@ fn bring_back(node: i32, is_given_up: bool) -> String {
 /// What only the nodes know of each other, of those of which nothing else is told.
 fn of_nodes(status: &Status, disks: &Disks, is_told: impl Fn(i32) -> bool) -> Vec<Finding> {
     let all_live = status.nodes.iter().all(|node| node.lives);
-    let of_node = |node: &status::Node| {
+    let of_node = |node: &NodeStatus| {
         let found =
             |severity, kind, detail: &str, step| of_broker(severity, kind, Some(node.id), detail.to_owned(), step);
         if !node.lives {
@@ -254,7 +241,7 @@ fn of_nodes(status: &Status, disks: &Disks, is_told: impl Fn(i32) -> bool) -> Ve
         })
     };
     let untold = status.nodes.iter().filter(|node| !is_told(node.id));
-    let relayed = status.relayed.iter().map(|&Relayed { from, to, through }| {
+    let relayed = status.relayed.iter().map(|&RelayedLink { from, to, through }| {
         let detail = format!("it cannot connect to broker {to}; broker {through} relays their traffic");
         let step = format!("repair the network between them before you stop broker {through}");
         of_broker(Severity::Problem, "link_down", Some(from), detail, step)
@@ -413,7 +400,8 @@ fn is_told_elsewhere(problem: &ClientError) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use client::admin::LogDir;
+    use client::admin::{LogDir, Topic};
+    use client::cluster::Node;
     use node::trouble::{Trouble, TroubleKind};
     use weir_config::HostPort;
 
@@ -452,7 +440,7 @@ mod tests {
     }
 
     fn kinds(facts: &Facts) -> Vec<(Severity, String, String)> {
-        let all = judge(facts);
+        let all = cluster_findings(facts);
         all.iter()
             .map(|it| (it.severity, it.kind.clone(), it.subject()))
             .collect()
@@ -543,7 +531,7 @@ mod tests {
     #[test]
     fn what_the_nodes_say_of_each_other_counts() {
         let mut facts = sound(vec![partition(0, 1, &[1], &[1])]);
-        let node = |id, lives| status::Node {
+        let node = |id, lives| NodeStatus {
             id,
             lives,
             to_be_replaced: !lives,
@@ -561,7 +549,7 @@ mod tests {
         };
         facts.status = Some(Status {
             controller: None,
-            relayed: vec![Relayed {
+            relayed: vec![RelayedLink {
                 from: 2,
                 to: 1,
                 through: 3,
@@ -581,7 +569,7 @@ mod tests {
         // It has no replica, and clients are still told of it.
         facts.status = Some(status(false));
         assert_eq!(kinds(&facts), [problem("broker_missing", "broker 3")]);
-        assert!(judge(&facts)[0].step.contains("empty data directory"));
+        assert!(cluster_findings(&facts)[0].step.contains("empty data directory"));
         facts.disks.dirs = vec![LogDir {
             broker: 3,
             path: "/d".to_owned(),
@@ -590,12 +578,15 @@ mod tests {
             strays: 0,
             metadata_trouble: None,
         }];
-        assert_eq!(judge(&facts)[0].step, "look at the network between the nodes");
+        assert_eq!(
+            cluster_findings(&facts)[0].step,
+            "look at the network between the nodes"
+        );
         facts.nodes.pop();
         facts.topics[0].partitions = vec![partition(0, -1, &[3], &[3])];
         let found = [problem("broker_missing", "broker 3"), problem("no_leader", "t-0")];
         assert_eq!(kinds(&facts), found);
-        let findings = judge(&facts);
+        let findings = cluster_findings(&facts);
         assert!(findings[0].step.contains("empty data directory") && findings[1].step.contains("recover"));
     }
 
@@ -614,10 +605,10 @@ mod tests {
             }
             facts.topics.push(Topic { name, ..topic.clone() });
         }
-        let findings = judge(&facts);
+        let findings = cluster_findings(&facts);
         assert_eq!(findings.len(), 40);
         assert_eq!(findings[0].partitions, [0, 1]);
-        let [(subject, told)] = &told_together(&findings)[..] else {
+        let [(subject, told)] = &group_by_cause(&findings)[..] else {
             panic!("one line")
         };
         assert_eq!(subject, "80 partitions of 40 topics, as t0, partitions 0, 1");
@@ -639,7 +630,7 @@ mod tests {
                 reason: "sync /d: Input/output error".to_owned(),
             }),
         }];
-        let findings = judge(&facts);
+        let findings = cluster_findings(&facts);
         assert_eq!(kinds(&facts), [problem("no_controller", "the cluster")]);
         assert!(findings[0].detail.contains("sync /d") && findings[0].step.contains("restart"));
         facts.controller = Some(1);

@@ -1,0 +1,67 @@
+//! Collects the cluster state that the health checks read.
+
+use std::collections::BTreeMap;
+
+use client::admin::{Disks, OffsetSpec, Topic, TopicPartition};
+use client::cluster::Node;
+use client::{ClientError, Cluster};
+
+use crate::Status;
+
+/// The state that a cluster reports.
+#[derive(Debug, Default)]
+pub struct Facts {
+    /// All topics.
+    pub topics: Vec<Topic>,
+    /// The brokers in the Metadata response.
+    pub nodes: Vec<Node>,
+    /// The controller in the Metadata response.
+    pub controller: Option<i32>,
+    /// The log directories of all brokers.
+    pub disks: Disks,
+    /// Partitions whose leader did not return their end offset.
+    pub unanswered: BTreeMap<TopicPartition, ClientError>,
+    /// `min.insync.replicas` by topic, if known.
+    pub min_isr: BTreeMap<String, usize>,
+    /// The node status, in a Weir cluster.
+    pub status: Option<Status>,
+}
+
+/// Collects everything but the node status, which the Kafka protocol does not carry.
+pub async fn facts_of(cluster: &Cluster) -> Result<Facts, ClientError> {
+    let topics = cluster.topics().await?;
+    let info = cluster.describe().await?;
+    let disks = cluster.disks().await?;
+    // Each leader is asked for the end of what it leads: whether it answers for it is what counts.
+    let led = topics.iter().flat_map(|topic| {
+        let partitions = topic.partitions.iter().filter(|partition| partition.leader.is_some());
+        partitions.map(|partition| ((topic.name.clone(), partition.index), OffsetSpec::Latest))
+    });
+    let led: Vec<(TopicPartition, OffsetSpec)> = led.collect();
+    let ends = cluster.offsets_at_hand(&led).await?;
+    let unanswered: BTreeMap<_, _> = ends
+        .into_iter()
+        .filter_map(|(it, end)| Some((it, end.err()?)))
+        .collect();
+    let short = topics
+        .iter()
+        .filter(|topic| topic.partitions.iter().any(|it| it.isr.len() < it.replicas.len()));
+    let short: Vec<&str> = short.map(|topic| topic.name.as_str()).collect();
+    // Who may not see the settings still sees which replicas are out of sync.
+    let settings = cluster
+        .setting_of_topics(&short, "min.insync.replicas")
+        .await
+        .unwrap_or_default();
+    let min_isr = settings
+        .into_iter()
+        .filter_map(|(topic, value)| Some((topic, value.parse().ok()?)));
+    Ok(Facts {
+        status: None,
+        topics,
+        nodes: info.nodes,
+        controller: info.controller,
+        disks,
+        unanswered,
+        min_isr: min_isr.collect(),
+    })
+}

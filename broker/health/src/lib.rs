@@ -1,0 +1,32 @@
+//! Cluster health, node status and consumer group lag, as a client sees them. The command line and the console share this
+//! crate, so it parses no arguments and prints nothing.
+
+#![forbid(unsafe_code)]
+
+mod advice;
+mod facts;
+mod findings;
+mod group_lag;
+pub mod status;
+mod tables;
+
+pub use advice::{SECURITY_ADVICE, advice};
+pub use facts::{Facts, facts_of};
+pub use findings::{Finding, Severity, cluster_findings, group_by_cause};
+pub use group_lag::{GroupOffset, GroupProgress, lag_of};
+pub use status::{NodeStatus, Status};
+pub use tables::table_findings;
+
+/// Formats a size: `1.5 MiB`.
+pub fn human_bytes(bytes: u64) -> String {
+    const UNITS: [&str; 6] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
+    let (mut value, mut unit) = (bytes as f64, 0);
+    while value >= 1024.0 && unit + 1 < UNITS.len() {
+        value /= 1024.0;
+        unit += 1;
+    }
+    match unit {
+        0 => format!("{bytes} B"),
+        _ => format!("{value:.1} {}", UNITS[unit]),
+    }
+}

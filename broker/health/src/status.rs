@@ -1,0 +1,88 @@
+//! The response of `GET /cluster`: nodes, degraded partitions and broken links.
+
+use serde::{Deserialize, Serialize};
+
+/// The cluster's status, as one node sees it.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Status {
+    /// The controller's node id.
+    pub controller: Option<i32>,
+    /// All nodes, reachable or not.
+    pub nodes: Vec<NodeStatus>,
+    /// Partitions that are not fully healthy.
+    pub lacking: Vec<DegradedPartition>,
+    /// Broken links whose traffic a third node relays.
+    #[serde(default)]
+    pub relayed: Vec<RelayedLink>,
+    /// Pairs of running nodes of which the second does not hear the first. Known only if several nodes were asked.
+    #[serde(skip)]
+    pub unheard: Vec<(i32, i32)>,
+}
+
+/// A broken link between two nodes.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct RelayedLink {
+    /// The node that cannot connect.
+    pub from: i32,
+    /// The node that it cannot reach.
+    pub to: i32,
+    /// The node that relays their traffic.
+    pub through: i32,
+}
+
+/// One node of a [`Status`].
+#[derive(Debug, Serialize, Deserialize)]
+pub struct NodeStatus {
+    /// Its `node.id`.
+    pub id: i32,
+    /// Whether the reporting node hears from it.
+    pub lives: bool,
+    /// Whether `weir cluster replace` has discarded its data.
+    pub to_be_replaced: bool,
+    /// The number of partitions that it leads.
+    pub leads: usize,
+    /// The number of replicas that it holds.
+    pub replicas: usize,
+    /// Partitions that would lose their majority if it stopped now.
+    pub needed_by: Vec<String>,
+    /// Partitions with too few replicas ever to tolerate its loss.
+    pub not_spread: Vec<String>,
+}
+
+/// A partition that has no leader, has replicas out of sync, or is being reassigned.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct DegradedPartition {
+    /// The topic.
+    pub topic: String,
+    /// The partition.
+    pub partition: i32,
+    /// The leader's node id.
+    pub leader: Option<i32>,
+    /// The nodes with a replica.
+    pub replicas: Vec<i32>,
+    /// The nodes with an in-sync replica.
+    pub in_sync: Vec<i32>,
+    /// Whether a reassignment is in progress.
+    pub moving: bool,
+    /// The offline replicas, longest log first.
+    #[serde(default)]
+    pub stranded: Vec<OfflineReplica>,
+}
+
+/// A replica that is corrupt or finds no leader.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct OfflineReplica {
+    /// The node that holds it.
+    pub node: i32,
+    /// Its end offset.
+    pub end: i64,
+    /// Whether it is corrupt.
+    pub damaged: bool,
+}
+
+impl DegradedPartition {
+    /// `topic-partition`.
+    pub fn name(&self) -> String {
+        format!("{}-{}", self.topic, self.partition)
+    }
+}
