@@ -9,7 +9,7 @@ use weir_coordinator::coordinator::{Coordinators, Service};
 use weir_coordinator::machine::Machine;
 use weir_gateways::admin_http::{Readiness, ReadinessReport, TroubledPartition};
 
-use crate::{group, transaction};
+use weir_coordinator::{group, transaction};
 
 /// How long a node of a cluster waits after its start for all of its partitions to have a leader.
 const STARTUP_GRACE: Duration = Duration::from_secs(10);

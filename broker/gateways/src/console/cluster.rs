@@ -2,7 +2,7 @@
 
 use node::METADATA_TOPIC;
 use serde_json::{Value, json};
-use weir_cli::{NodeStatus, Severity, told_together};
+use weir_health::{NodeStatus, Severity, group_by_cause};
 use weir_network::authorization::{CLUSTER, Operation, ResourceType};
 
 use super::refusal::Refusal;
@@ -19,7 +19,7 @@ pub(super) async fn get(visit: &Visit) -> Result<Value, Refusal> {
     let survey = survey::get(&visit.console, &visit.client).await?;
     let seen = (survey.findings.iter()).filter(|it| it.topic.as_ref().is_none_or(|topic| visit.sees_topic(topic)));
     let seen: Vec<_> = seen.cloned().collect();
-    let told = told_together(&seen);
+    let told = group_by_cause(&seen);
     let findings = told.iter().take(MAX_FINDINGS).map(|(subject, it)| {
         json!({ "severity": it.severity, "subject": subject, "topic": it.topic, "detail": it.detail, "step": it.step })
     });

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use client::admin::{GroupMember, OffsetSpec};
 use serde_json::{Value, json};
-use weir_cli::{Reached, lag_of};
+use weir_health::{GroupProgress, lag_of};
 use weir_network::authorization::{Operation, ResourceType};
 
 use super::asked::Asked;
@@ -69,7 +69,7 @@ pub(super) async fn get(visit: &Visit, asked: &Asked) -> Result<Value, Refusal> 
     let mut group = client.group(name).await?;
     let is_seen = |it: &GroupMember| it.partitions.iter().all(|(topic, _)| visit.sees_topic(topic));
     group.members.retain(is_seen);
-    let reached = Reached::ask(client, name, group.kind).await?;
+    let reached = GroupProgress::ask(client, name, group.kind).await?;
     let assigned = group.members.iter().flat_map(|it| &it.partitions);
     let there = lag::existing(console, reached.partitions().chain(assigned));
     let ends = offsets(client, there.iter().cloned(), OffsetSpec::Latest).await?;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use client::admin::{ListedGroup, OffsetSpec, TopicPartition};
 use client::{ClientError, Cluster};
 use futures_util::StreamExt;
-use weir_cli::{GroupOffset, Reached, lag_of};
+use weir_health::{GroupOffset, GroupProgress, lag_of};
 
 use super::Console;
 use super::survey::offsets;
@@ -57,10 +57,10 @@ async fn find(console: &Console, client: &Cluster, before: Option<&Lags>) -> Res
     let groups = client.groups().await?;
     let asked = groups.iter().take(MAX_GROUPS).map(|group| {
         let kind = group.kind.as_deref().unwrap_or_default().to_lowercase();
-        async move { Reached::ask(client, &group.name, &kind).await.ok() }
+        async move { GroupProgress::ask(client, &group.name, &kind).await.ok() }
     });
     let reached: Vec<_> = futures_util::stream::iter(asked).buffered(AT_ONCE).collect().await;
-    let there = existing(console, reached.iter().flatten().flat_map(Reached::partitions));
+    let there = existing(console, reached.iter().flatten().flat_map(GroupProgress::partitions));
     let ends = offsets(client, there.iter().cloned(), OffsetSpec::Latest).await?;
     let behind = groups.into_iter().enumerate().map(|(place, group)| {
         let topics = match reached.get(place) {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use client::admin::{OffsetSpec, Topic, TopicPartition};
 use client::{ClientError, Cluster};
-use weir_cli::{Facts, Finding, Status, facts_of, judge, table_findings};
+use weir_health::{Facts, Finding, Status, cluster_findings, facts_of, table_findings};
 
 use super::Console;
 use crate::http::standing_as_json;
@@ -108,7 +108,7 @@ async fn take(console: &Console, client: &Cluster, before: Option<Arc<Survey>>) 
         (None, status)
     };
     facts.status = judged;
-    let mut findings = judge(&facts);
+    let mut findings = cluster_findings(&facts);
     findings.extend(table_findings(client, &facts).await);
     findings.sort();
     // Tools are told of advertised addresses, by which nodes do not reach each other.
