@@ -15,7 +15,7 @@ use weir_gateways::sql::Sql;
 use weir_kafka::api::{Api, Context};
 use weir_network::internal_client::Inside;
 use weir_network::server::Server;
-use weir_registry::{self, Registry};
+use weir_registry::Registry;
 
 use super::listen::{self, Bound};
 
@@ -90,7 +90,7 @@ impl Doors<'_> {
             self.guard(),
             self.admin,
         );
-        registry::router(registry.clone(), self.guard(), is_open).merge(console.router())
+        weir_registry::router(registry.clone(), self.guard(), is_open).merge(console.router())
     }
 
     /// With gRPC, whose calls are requests of that door.

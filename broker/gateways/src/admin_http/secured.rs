@@ -21,7 +21,6 @@ use tokio::net::{TcpListener, TcpStream};
 use weir_network::authentication::{Entrance, Guest, Port, TurnedAway};
 use weir_network::connection::ConnectionInfo;
 use weir_network::connection::stream::Stream;
-use weir_registry;
 
 use super::first_bytes::ACCEPT_BACK_OFF;
 use crate::Rights;
@@ -84,7 +83,9 @@ async fn answer(
         None => (StatusCode::BAD_REQUEST, "This port speaks TLS: use https://.\n").into_response(),
         Some(login) => match login.visitor(request.headers()).await {
             None => Login::challenge((StatusCode::UNAUTHORIZED, format!("{}\n", Login::ASKED)).into_response()),
-            Some(visitor) if registry::is_path(request.uri().path()) || console::has_path(request.uri().path()) => {
+            Some(visitor)
+                if weir_registry::is_path(request.uri().path()) || console::has_path(request.uri().path()) =>
+            {
                 request.extensions_mut().insert(visitor);
                 return router.call(request).await;
             }

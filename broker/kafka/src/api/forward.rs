@@ -169,7 +169,7 @@ impl ForwardedRequests for Api {
 }
 
 impl Api {
-    async fn answer_forwarded(&self, asker: &Asker, mut frame: Bytes) -> Result<Bytes, String> {
+    pub(super) async fn answer_forwarded(&self, asker: &Asker, mut frame: Bytes) -> Result<Bytes, String> {
         let header = RequestHeader::decode(&mut frame).map_err(|error| error.to_string())?;
         let client = asker.client.parse().unwrap_or(NOWHERE);
         let connection = ConnectionInfo::new(0, client, NOWHERE, asker.listener.as_str().into());

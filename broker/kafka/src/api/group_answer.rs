@@ -6,7 +6,7 @@ use tokio::sync::oneshot::error::TryRecvError;
 use weir_coordinator::coordinator::Answer;
 use weir_coordinator::group::Response;
 use weir_network::connection::Outcome;
-use weir_wire::{self, RequestHeader};
+use weir_wire::RequestHeader;
 
 /// The header of a request whose answer may take minutes, without what holds the memory of its frame.
 pub(super) fn detached(header: &RequestHeader) -> RequestHeader {
@@ -66,6 +66,6 @@ pub(super) fn respond<R: Encodable>(
 
 /// Encodes an answer, marked if it carries an error code at some level.
 pub(super) fn encode(header: &RequestHeader, body: &impl Encodable, failed: bool) -> Outcome {
-    let response = wire::Response::encode(header, body);
+    let response = weir_wire::Response::encode(header, body);
     response.map(|response| response.failed(failed)).into()
 }

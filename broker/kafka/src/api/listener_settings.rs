@@ -35,7 +35,7 @@ struct Resource {
 pub(super) fn changed_by(context: &Context, request: &Request) -> Option<Change> {
     // What another broker passes on it has tried.
     let change = Change::read(request).filter(|_| !forward::is_passed_on(request))?;
-    let cluster = access::ResourceType::Cluster;
+    let cluster = authorization::ResourceType::Cluster;
     let may = || (context.access).may(&request.connection, Operation::AlterConfigs, cluster, CLUSTER);
     let is_of_listeners = change.brokers().next().is_some();
     // The paths are looked at last: a request may have millions.

@@ -16,7 +16,7 @@ use node::Clock;
 use parking_lot::Mutex;
 use security::acl::{Operation, ResourceType, Verdict};
 use weir_config::{AccessConfig, AuditTarget};
-use weir_metrics::{self, Collector, TextWriter};
+use weir_metrics::{Collector, TextWriter};
 
 use crate::connection::ConnectionInfo;
 use line::Line;
@@ -162,7 +162,7 @@ impl Collector for Audit {
             let queue = self.queue.lock();
             (Kind::ALL.map(|kind| (kind, queue.counts(kind))), queue.failures)
         };
-        let counter = metrics::Kind::Counter;
+        let counter = weir_metrics::Kind::Counter;
         out.family(
             "weir_audit_events_total",
             counter,

@@ -83,6 +83,7 @@ pub struct ResponseShare {
 }
 
 impl ResponseShare {
+    /// The share of a new connection from `address`.
     pub fn new(all: Arc<ResponseMemory>, address: IpAddr) -> Self {
         let new = || {
             Arc::new(OfAddress {

@@ -28,7 +28,7 @@ pub struct Sequence {
 }
 
 /// A partition with other replicas, and the epoch in which this node leads it.
-pub type Lead = (GroupId, i32);
+pub(crate) type Lead = (GroupId, i32);
 
 impl Sequence {
     /// The error for a batch that follows one which was turned away, or lost with an earlier lead. `leaves_gap` says, by its

@@ -9,7 +9,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use kafka_protocol::protocol::{Encodable, Request as CodecRequest};
 use security::Identity;
-use weir_wire::{self, DecodeError, EncodeError, RequestHeader, Response};
+use weir_wire::{DecodeError, EncodeError, RequestHeader, Response};
 
 use super::{Astray, Muting, Sequence};
 
@@ -43,7 +43,7 @@ pub struct Request {
 impl Request {
     /// Decodes the body with the codec (not for Produce, OffsetCommit, OffsetFetch, ListOffsets: see [`wire`]).
     pub fn decode<T: CodecRequest>(&self) -> Result<T, DecodeError> {
-        wire::request::decode(&self.body, self.header.api_version)
+        weir_wire::request::decode(&self.body, self.header.api_version)
     }
 
     /// Answers with a codec message.

@@ -5,7 +5,6 @@ use kafka_protocol::messages::*;
 use node::metadata::image::ResourceType;
 use weir_coordinator::transaction::by_topic;
 use weir_network::connection::Request;
-use weir_wire::codec_gaps;
 
 use super::{Acts, deed, listed, of_parts, on_topic, only, setting, told, whole};
 use crate::api::Context;
@@ -91,7 +90,7 @@ pub(in crate::api::guard) fn delete_records(_: &Context, request: &Request) -> O
 }
 
 pub(in crate::api::guard) fn write_txn_markers(_: &Context, request: &Request) -> Option<Acts> {
-    let all = codec_gaps::write_txn_markers::decode(&request.body, request.header.api_version).ok()?;
+    let all = weir_coordinator::codec::write_txn_markers::decode(&request.body, request.header.api_version).ok()?;
     let deeds = all.iter().flat_map(|markers| {
         let (producer, ending) = (
             markers.marker.producer_id,
