@@ -28,12 +28,13 @@ part_ship_install() {
     outside=$(mktemp -d)
     trap 'rm -rf "$outside"' EXIT
     time in_folder "$outside" cargo install --locked --root "$outside" --git "file://$root" weir-broker
-    tests/docs/run.py --weir "$outside/bin/weir" README.md docs/getting-started/install.md docs/tables/overview.md
+    tests/docs/run.py --weir "$outside/bin/weir" README.md docs/getting-started/install.md \
+        docs/tables/{overview,http-api,indexes,transactions,ttl}.md
 }
 
 # Builds the manual's first Rust program outside the checkout, with the manual's `cargo add` commands and no lock file.
 part_ship_embedded() {
-    local manual=$root/docs/tables/overview.md
+    local manual=$root/docs/tables/rust.md
     outside=$(mktemp -d)
     trap 'rm -rf "$outside"' EXIT
     cd "$outside"
