@@ -80,7 +80,7 @@ def _way(above: str, line: int) -> Way:
         return Way.ANOTHER_TERMINAL
     if comment["text"].startswith("not run: "):
         return Way.NOT
-    raise ValueError(f"line {line}: the comment above the block says nothing known: {comment['text']}")
+    raise ValueError(f"line {line}: unknown comment above the block: {comment['text']}")
 
 
 def prints_it(expected: str, output: str) -> bool:

@@ -29,11 +29,11 @@ def main() -> int:
     """Runs the pages that were asked for, or all."""
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0] if __doc__ else None)
     parser.add_argument("--weir", type=Path, default=PROJECT / "target" / "release" / "weir", help="the binary to run")
-    parser.add_argument("--feature", action="append", default=[], help="one that the binary has: pages that need it are run, too")
-    parser.add_argument("pages", nargs="*", type=Path, help="pages, in place of all")
+    parser.add_argument("--feature", action="append", default=[], help="a feature of the binary; pages that need it run too")
+    parser.add_argument("pages", nargs="*", type=Path, help="the pages to run (default: all)")
     options = parser.parse_args()
     if not options.weir.exists():
-        print(f"there is no {options.weir}: build it with cargo build --release", file=sys.stderr)
+        print(f"{options.weir} does not exist: run `cargo build --release`, or pass --weir", file=sys.stderr)
         return 2
     pages = options.pages or [PROJECT / "README.md", *sorted((PROJECT / "docs").rglob("*.md"))]
     failed = 0
@@ -44,7 +44,8 @@ def main() -> int:
         problem = _run(found, options.weir.resolve())
         failed += problem is not None
         ran = sum(block.way is not Way.NOT for block in found)
-        print(f"{'FAIL' if problem else 'ok':4} {page.parent.name}/{page.name}: {ran} blocks, {time.monotonic() - begin:.1f} s", flush=True)
+        seconds = time.monotonic() - begin
+        print(f"{'FAIL' if problem else 'ok':4} {page.parent.name}/{page.name}: {ran} blocks, {seconds:.1f} s", flush=True)
         if problem:
             print(problem, flush=True)
     print(f"{len(pages) - failed} passed, {failed} failed")
@@ -106,8 +107,8 @@ def _problem(found: list[Block], folder: Path, ended: bool) -> str | None:
         if not path.with_name(f"{path.name}.done").exists():
             return f"line {block.line} failed:\n{_indented(block.commands)}\nprinted:\n{_indented(output)}"
         if block.prints is not None and not prints_it(block.prints, output):
-            return f"line {block.line} is said to print:\n{_indented(block.prints)}\nand printed:\n{_indented(output)}"
-    return None if ended else "the page's shell did not end in order"
+            return f"line {block.line} should print:\n{_indented(block.prints)}\nbut printed:\n{_indented(output)}"
+    return None if ended else "the page's shell failed or timed out"
 
 
 def _indented(text: str) -> str:

@@ -29,9 +29,13 @@ part_compat() {
     check mypy --follow-imports silent --python-executable target/compat/grpc/venv/bin/python kv-layer/clients/python/weir_kv
 }
 
+part_reference() {
+    check in_folder tests/docs python3 -B -m unittest -q
+    check tests/docs/reference.py --weir "$weir"
+}
+
 part_docs() {
     need jq
-    check in_folder tests/docs python3 -B -m unittest -q
     check in_folder bench python3 -B -m unittest -q
     check tests/docs/run.py --weir "$optimized_weir"
 }

@@ -13,6 +13,7 @@ part_lint() {
     # Packages are also built with an older Python than the tests need.
     check mypy --python-version 3.10 broker/package/*.py
     check mypy bench/two_builds.py
+    MYPYPATH=tests/released check mypy tests/docs/reference.py tests/docs/run.py
     check lint_shell
     check format_go
     check lint_go
