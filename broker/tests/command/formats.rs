@@ -100,7 +100,7 @@ fn documented(command: &str) -> BTreeSet<String> {
             .nth(1)
             .is_some_and(|commands| commands.contains(&format!("`{command}`")))
     };
-    let (_, table) = manual.split_once("## What programs get").unwrap();
+    let (_, table) = manual.split_once("## JSON and YAML output").unwrap();
     let row = table.lines().filter(|line| line.starts_with("| `")).find(is_of);
     let row = row.unwrap_or_else(|| panic!("docs/reference/cli.md has no row for {command}"));
     let fields = row.split('|').nth(2).unwrap();
@@ -158,7 +158,7 @@ fn the_manuals_metrics_are_there() {
     weir.ok(&["topic", "create", "t"], "");
     let metrics = weir.metrics();
     let manual = include_str!("../../../docs/operating/monitoring.md");
-    let (_, table) = manual.split_once("\n## Metrics\n").unwrap();
+    let (_, table) = manual.split_once("\n## Key metrics\n").unwrap();
     let (table, _) = table.split_once("\n#").unwrap();
     let is_name = |word: &&str| word.starts_with("weir_") || word.starts_with("process_");
     let words = table.split(|it: char| !it.is_ascii_alphanumeric() && it != '_');
