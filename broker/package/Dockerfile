@@ -1,8 +1,8 @@
-# The same image as image.py writes, for those who have a container engine and no Rust:
+# Builds the same image as image.py, without a local Rust toolchain. From the repository root:
 #
 #   docker build -t weir -f broker/package/Dockerfile .
 #
-# at the top of the project. The build needs 10 GB of memory.
+# The build needs 10 GB of memory.
 FROM rust:1.95-slim-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends python3
 WORKDIR /source

@@ -1,10 +1,10 @@
-# Three brokers. The programs of this file reach them at weir-0:29092, weir-1:29092 and weir-2:29092, those on the host at
+# Three brokers. Services in this file connect to weir-0:29092, weir-1:29092 and weir-2:29092; clients on the host connect to
 # localhost:9092, 9093 and 9094.
 #
 #   export WEIR_CLUSTER_SECRET=$(openssl rand -base64 32)
 #   docker compose -f broker/package/compose-cluster.yaml up -d --wait
 #
-# The image is that of compose.yaml, or of `broker/package/image.py`.
+# Build the image first, with compose.yaml or `broker/package/image.py`.
 name: weir-cluster
 
 x-broker: &broker
@@ -19,7 +19,7 @@ x-settings: &settings
   KAFKA_LISTENERS: INSIDE://:29092,OUTSIDE://:9092
   KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: INSIDE:PLAINTEXT,OUTSIDE:PLAINTEXT
   KAFKA_DEFAULT_REPLICATION_FACTOR: "3"
-  # For the tools in a container, to which localhost is that container alone.
+  # For tools run inside a container, where localhost does not reach the other brokers.
   WEIR_BOOTSTRAP: weir-0:29092,weir-1:29092,weir-2:29092
 
 services:

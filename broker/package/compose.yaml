@@ -1,8 +1,8 @@
-# One broker for the programs of this file, which reach it at weir:29092, and for those on the host, at localhost:9092.
+# One broker. Services in this file connect to weir:29092; clients on the host connect to localhost:9092.
 #
 #   docker compose -f broker/package/compose.yaml up -d --wait
 #
-# builds the image where there is none; `broker/package/image.py` and `docker load` make one without that.
+# This builds the image if it is missing. To skip that build, use `broker/package/image.py` and `docker load`.
 services:
   weir:
     image: weir

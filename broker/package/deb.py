@@ -105,15 +105,15 @@ def write(package: Path, binary: Path, version: str, when: int) -> None:
 
 def main() -> None:
     """The command line."""
-    parser = argparse.ArgumentParser(description="Writes a Debian package of a built binary.")
-    parser.add_argument("binary", type=Path, help="as `cargo build --release -p weir-broker --features sql` makes it")
+    parser = argparse.ArgumentParser(description="Builds a Debian package from a weir binary.")
+    parser.add_argument("binary", type=Path, help="the output of `cargo build --release -p weir-broker --features sql`")
     parser.add_argument("package", type=Path, help="where to write the package, a .deb for `apt install`")
-    parser.add_argument("--version", help="the package's version [default: the binary's, and when the project was changed last]")
+    parser.add_argument("--version", help="the package's version [default: the binary's version and the last change's time]")
     args = parser.parse_args()
     if not args.binary.is_file():
-        sys.exit(f"deb: {args.binary} is not there: build it first, with `cargo build --release -p weir-broker --features sql`")
+        sys.exit(f"deb: {args.binary} does not exist: build it with `cargo build --release -p weir-broker --features sql`")
     if not shutil.which("dpkg-shlibdeps"):
-        sys.exit("deb: dpkg-shlibdeps is missing: install Debian's package dpkg-dev")
+        sys.exit("deb: dpkg-shlibdeps is missing: install dpkg-dev")
     when = int(os.environ.get("SOURCE_DATE_EPOCH") or last_commit())
     version = args.version or "{}+{:%Y%m%d%H%M}".format(
         output([args.binary, "--version"]).split()[1], datetime.fromtimestamp(when, timezone.utc))

@@ -91,7 +91,7 @@ def licence(library: Path) -> tuple[str, bytes]:
         if found.returncode == 0:
             package = found.stdout.split(":")[0]
             return package, Path(f"/usr/share/doc/{package}/copyright").read_bytes()
-    raise SystemExit(f"image: no package has {library}, so its licence is unknown: build the image on Debian or Ubuntu")
+    raise SystemExit(f"image: no package provides {library}, so its licence is unknown: build the image on Debian or Ubuntu")
 
 
 def stripped(binary: Path) -> bytes:
@@ -196,14 +196,14 @@ def last_commit() -> int:
 
 def main() -> None:
     """The command line."""
-    parser = argparse.ArgumentParser(description="Writes a container image of a built binary.")
-    parser.add_argument("binary", type=Path, help="as `cargo build --release -p weir-broker --features sql` makes it")
+    parser = argparse.ArgumentParser(description="Builds a container image from a weir binary.")
+    parser.add_argument("binary", type=Path, help="the output of `cargo build --release -p weir-broker --features sql`")
     parser.add_argument("archive", type=Path, help="where to write the image, a .tar for `docker load`")
     parser.add_argument("--tag", default="weir:latest", help="the image's name and tag [default: %(default)s]")
-    parser.add_argument("--files-only", action="store_true", help="write only what is in the image, for the Dockerfile")
+    parser.add_argument("--files-only", action="store_true", help="write only the image's files, for the Dockerfile")
     args = parser.parse_args()
     if not args.binary.is_file():
-        sys.exit(f"image: {args.binary} is not there: build it first, with `cargo build --release -p weir-broker --features sql`")
+        sys.exit(f"image: {args.binary} does not exist: build it with `cargo build --release -p weir-broker --features sql`")
     when = int(os.environ.get("SOURCE_DATE_EPOCH") or last_commit())
     if args.files_only:
         args.archive.write_bytes(layer(args.binary, when))

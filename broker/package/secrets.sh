@@ -1,13 +1,14 @@
 #!/bin/sh
-# Makes what a secured broker needs, in a new folder: `secrets.sh FOLDER HOST…`, with the names or addresses by which clients reach it.
+# Generates the secrets of a secured broker in a new directory: `secrets.sh FOLDER HOST…`. Each HOST is a name or IP address that
+# clients connect to.
 #
-#   broker.pem        the broker's key, and a certificate for those names that holds for a year, or for $DAYS
-#   ca.pem            the authority that has signed it, for clients to trust; its key is thrown away
-#   admin.password    that of the first user
-#   admin.properties  for tools that log in as that user where the folder is /run/secrets/weir, or $AT
-#   cluster.secret    what the nodes of a cluster have in common
+#   broker.pem        the broker's key and a certificate for those hosts, valid for $DAYS days (default: 365)
+#   ca.pem            the CA certificate for clients to trust; its key is discarded
+#   admin.password    the password of the first user
+#   admin.properties  client properties for that user; they expect this directory at $AT (default: /run/secrets/weir)
+#   cluster.secret    the shared secret of a cluster's nodes
 #
-# Where you have an authority of your own, put its broker.pem and ca.pem in the place of these.
+# If you have your own CA, replace broker.pem and ca.pem.
 set -eu
 if [ $# -lt 2 ]; then
     echo "usage: $0 FOLDER HOST…" >&2

@@ -1,5 +1,5 @@
-# Settings for weir.yaml without TLS and users: every pod that reaches the brokers may do everything.
-# Each line is a property of the brokers: KAFKA_NUM_PARTITIONS is num.partitions.
+# Settings for weir.yaml without TLS or authentication: any pod that can reach the brokers has full access.
+# Each entry is a broker setting: KAFKA_NUM_PARTITIONS sets num.partitions.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -7,5 +7,5 @@ metadata:
   labels: {app.kubernetes.io/name: weir}
 data:
   KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: CLIENTS:PLAINTEXT
-  # Without it a topic that is made while a broker is away would get one replica.
+  # Otherwise, a topic created while a broker is down would get one replica.
   KAFKA_DEFAULT_REPLICATION_FACTOR: "3"

@@ -1,5 +1,5 @@
-# Settings for weir.yaml with TLS, also between the nodes, with users and with access rules. docs/operating/kubernetes.md says what the
-# Secret has to hold. Each line is a property of the brokers: KAFKA_NUM_PARTITIONS is num.partitions.
+# Settings for weir.yaml with TLS (also between nodes), authentication and ACLs. docs/operating/kubernetes.md lists the contents
+# of the Secret. Each entry is a broker setting: KAFKA_NUM_PARTITIONS sets num.partitions.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -16,7 +16,7 @@ data:
   KAFKA_AUTHORIZER_CLASS_NAME: org.apache.kafka.metadata.authorizer.StandardAuthorizer
   KAFKA_WEIR_ADMIN_USER: admin
   KAFKA_WEIR_ADMIN_PASSWORD_FILE: /run/secrets/weir/admin.password
-  # Without it a topic that is made while a broker is away would get one replica.
+  # Otherwise, a topic created while a broker is down would get one replica.
   KAFKA_DEFAULT_REPLICATION_FACTOR: "3"
-  # No property: how the tools in a pod log in, the hook before a stop among them.
+  # Not a broker setting: the credentials of tools run inside a pod, including the preStop hook.
   WEIR_COMMAND_CONFIG: /run/secrets/weir/admin.properties

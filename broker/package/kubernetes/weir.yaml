@@ -1,9 +1,9 @@
-# Three brokers, for Kubernetes 1.28 and newer. They need the Secret `weir` and one of the two files of settings beside this one:
-# docs/operating/kubernetes.md has the commands.
+# Three brokers, for Kubernetes 1.28 or later. They need the Secret `weir` and either settings-open.yaml or settings-secured.yaml.
+# See docs/operating/kubernetes.md.
 apiVersion: v1
 kind: Service
 metadata:
-  # Clients begin here, at weir:9092, and are then told each broker's own name.
+  # The bootstrap address, weir:9092. Clients then connect to each broker by its own name.
   name: weir
   labels: {app.kubernetes.io/name: weir}
 spec:
@@ -14,12 +14,12 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  # Gives each pod its name: weir-0.weir-nodes.
+  # Gives each pod a DNS name, such as weir-0.weir-nodes.
   name: weir-nodes
   labels: {app.kubernetes.io/name: weir}
 spec:
   clusterIP: None
-  # No node is ready before it has found the others.
+  # A node must reach its peers before it can become ready.
   publishNotReadyAddresses: true
   selector: {app.kubernetes.io/name: weir}
   ports:
@@ -45,7 +45,7 @@ metadata:
 spec:
   serviceName: weir-nodes
   replicas: 3
-  # They found the cluster together. Updates still go one pod at a time.
+  # The pods must start together to bootstrap the cluster. Updates still replace one pod at a time.
   podManagementPolicy: Parallel
   updateStrategy: {type: RollingUpdate}
   minReadySeconds: 10
@@ -57,7 +57,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # What the hook below may wait, and the broker's stop.
+      # Covers the preStop hook and the broker's shutdown.
       terminationGracePeriodSeconds: 330
       securityContext:
         runAsNonRoot: true
@@ -66,7 +66,7 @@ spec:
         fsGroup: 1000
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
-      # Two on one machine would be a majority that goes with it. To try it on one machine, take this out.
+      # A machine with two pods would take down the majority if it failed. Remove this to test on one machine.
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -81,7 +81,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: weir}
       containers:
         - name: weir
-          # Where you have pushed it: see docs/getting-started/install.md.
+          # Replace with the image in your registry; see docs/getting-started/install.md.
           image: weir
           imagePullPolicy: IfNotPresent
           envFrom:
@@ -92,20 +92,20 @@ spec:
             - name: NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - {name: DOMAIN, value: "weir-nodes.$(NAMESPACE).svc"}
-            # The nodes that found the cluster: the same list at every start.
+            # The nodes that bootstrap the cluster. The list must be the same at every start.
             - name: KAFKA_CONTROLLER_QUORUM_VOTERS
               value: "0@weir-0.$(DOMAIN):9093,1@weir-1.$(DOMAIN):9093,2@weir-2.$(DOMAIN):9093"
             - {name: KAFKA_WEIR_PEER_LISTEN, value: "0.0.0.0:9093"}
             - {name: KAFKA_WEIR_CLUSTER_SECRET_FILE, value: /run/secrets/weir/cluster.secret}
             - {name: KAFKA_LISTENERS, value: "CLIENTS://:9092"}
             - {name: KAFKA_ADVERTISED_LISTENERS, value: "CLIENTS://weir-$(KAFKA_NODE_ID).$(DOMAIN):9092"}
-            # For the tools in the pod.
+            # For tools run inside the pod.
             - {name: WEIR_BOOTSTRAP, value: "weir-$(KAFKA_NODE_ID).$(DOMAIN):9092"}
           ports:
             - {name: kafka, containerPort: 9092}
             - {name: nodes, containerPort: 9093}
             - {name: admin, containerPort: 9644}
-          # Nothing answers while a node reads its logs after a crash, or waits for the others: that may take an hour.
+          # A node does not respond during crash recovery or while it waits for its peers. Allow an hour.
           startupProbe:
             httpGet: {path: /livez, port: admin}
             periodSeconds: 2
@@ -118,14 +118,14 @@ spec:
             httpGet: {path: /readyz, port: admin}
             periodSeconds: 5
             timeoutSeconds: 3
-          # A pod is ready before its replicas have caught up. So the next one is not stopped until the cluster can spare it.
+          # A pod becomes ready before its replicas have caught up, so the next pod waits until it is safe to stop.
           lifecycle:
             preStop:
               exec:
                 command: [weir, cluster, status, --spare, --wait, "300"]
           resources:
             requests: {cpu: 500m, memory: 2Gi}
-            # The page cache counts, too: more lets consumers fall further behind before they read from the disk.
+            # The limit includes the page cache. With more memory, consumers can lag further before they read from disk.
             limits: {memory: 2Gi}
           securityContext:
             allowPrivilegeEscalation: false
@@ -136,7 +136,7 @@ spec:
             - {name: secrets, mountPath: /run/secrets/weir, readOnly: true}
       volumes:
         - name: secrets
-          # The mode is 0440.
+          # 288 is mode 0440.
           secret: {secretName: weir, defaultMode: 288}
   volumeClaimTemplates:
     - metadata: {name: data}

@@ -1,7 +1,7 @@
-# Alerts for Prometheus: name this file under rule_files. docs/operating/monitoring.md says more.
+# Prometheus alerting rules: list this file under rule_files. See docs/operating/monitoring.md.
 #
-# Each cluster, and each broker that runs alone, is a job whose name begins with "weir". At severity "critical" clients are
-# refused or data is in danger; a "warning" can wait for the morning.
+# Give each cluster or single broker a job whose name starts with "weir". "critical" means that client requests fail or data is
+# at risk; a "warning" can wait until morning.
 groups:
   - name: weir-node
     rules:
@@ -10,82 +10,82 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          description: Look whether it runs, and at its log. It answers only once its start is over.
+          summary: "{{ $labels.instance }} is down"
+          description: Check the process and its log. A broker does not serve metrics until startup has finished.
       - alert: WeirRestarts
         expr: changes(process_start_time_seconds{job=~"weir.*"}[1h]) > 2
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has started {{ $value }} times within an hour"
-          description: Its log, or the kernel's where it lacked memory, says why it ended.
+          summary: "{{ $labels.instance }} restarted {{ $value }} times in the last hour"
+          description: Check the broker's log for the cause, and the kernel log for out-of-memory kills.
       - alert: WeirPartitionsOutOfService
         expr: weir_partitions_out_of_service > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} does not serve {{ $value }} partitions"
-          description: "`weir cluster health` names them, with the step that helps."
+          summary: "{{ $value }} partitions are out of service on {{ $labels.instance }}"
+          description: Run `weir cluster health` to see the partitions and how to restore them.
       - alert: WeirSyncFailed
         expr: increase(weir_sync_failures_total[15m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "The disk of {{ $labels.instance }} has failed a sync"
-          description: Look at the disk and the kernel's log, then restart the broker.
+          summary: "A disk sync failed on {{ $labels.instance }}"
+          description: Check the disk and the kernel log, then restart the broker.
       - alert: WeirDamageFound
         expr: increase(weir_scrub_damages_total[1h]) + increase(weir_cleaner_damages_total[1h]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has found damage in a log"
-          description: A cluster makes the replica anew; a broker that runs alone needs a repair or a backup. Check the disk.
+          summary: "{{ $labels.instance }} found a corrupt log"
+          description: Check the disk. A cluster rebuilds the replica; a single broker needs a repair or a restore from backup.
       - alert: WeirDiskLow
         expr: weir_disk_free_bytes / weir_disk_size_bytes < 0.1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The disk of {{ $labels.instance }} has {{ $value | humanizePercentage }} free"
-          description: Make room, or shorten the retention of the largest topics (`weir topic list`).
+          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} free disk space"
+          description: Free disk space, or shorten the retention of the largest topics (`weir topic list`).
       - alert: WeirDiskFull
         expr: weir_disk_free_bytes < 268435456
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The disk of {{ $labels.instance }} has {{ $value | humanize1024 }}B free"
-          description: At 64 MiB records are refused. Make room; no restart is needed.
+          summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of free disk space"
+          description: At 64 MiB the broker rejects writes. Free disk space; no restart is needed.
       - alert: WeirDiskFillsUp
         expr: predict_linear(weir_disk_free_bytes[6h], 24 * 3600) < 0
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "At this rate the disk of {{ $labels.instance }} is full within a day"
-          description: Make room, or shorten the retention of the largest topics (`weir topic list`).
+          summary: "The disk of {{ $labels.instance }} will be full within a day at the current rate"
+          description: Free disk space, or shorten the retention of the largest topics (`weir topic list`).
       - alert: WeirOpenFilesHigh
         expr: process_open_fds{job=~"weir.*"} / process_max_fds > 0.8
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its limit of open files"
-          description: Raise the limit (LimitNOFILE=), or find the client that opens so many connections.
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its open file limit"
+          description: Raise the limit (LimitNOFILE=), or find the client that opens too many connections.
       - alert: WeirTablesMemoryHigh
         expr: weir_tables_memory_bytes / weir_tables_memory_max_bytes > 0.9
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Tables take {{ $value | humanizePercentage }} of their memory on {{ $labels.instance }}"
-          description: At all of it rows with new keys are refused. Raise weir.tables.memory.bytes.
+          summary: "Tables use {{ $value | humanizePercentage }} of their memory limit on {{ $labels.instance }}"
+          description: At the limit, tables reject new keys. Raise weir.tables.memory.bytes.
       - alert: WeirLimitReached
         expr: rate(weir_limit_reached_total{limit!="connections.max.idle.ms"}[5m]) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} keeps reaching {{ $labels.limit }}"
-          description: Clients wait or are refused there. docs/operating/configuration.md says what the limit is for.
+          summary: "{{ $labels.instance }} keeps reaching the limit {{ $labels.limit }}"
+          description: Clients are delayed or rejected. docs/operating/configuration.md describes the limit.
       - alert: WeirProduceSlow
         expr: histogram_quantile(0.99, rate(weir_request_duration_seconds_bucket{api="Produce"}[5m])) > 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "One produce in a hundred takes over a second on {{ $labels.instance }}"
-          description: "`weir doctor` on that machine measures its disk."
+          summary: "The p99 produce latency on {{ $labels.instance }} is above one second"
+          description: Run `weir doctor` on that machine to measure its disk.
       - alert: WeirRequestsFail
         expr: >-
           rate(weir_request_errors_total{api=~"Produce|Fetch|OffsetCommit"}[5m])
@@ -94,28 +94,28 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanizePercentage }} of {{ $labels.api }} requests fail on {{ $labels.instance }}"
-          description: Ask `weir cluster health`; the clients' logs name the error.
+          description: Run `weir cluster health`, and check the client logs for the error.
       - alert: WeirUncleanablePartitions
         expr: weir_cleaner_uncleanable_partitions > 0
         for: 3h
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot compact {{ $value }} partitions"
-          description: They grow meanwhile. The broker's log says why.
+          description: These partitions keep growing. Check the broker's log for the cause.
       - alert: WeirTransactionHangs
         expr: weir_transaction_oldest_seconds > 1200
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "A transaction has been open for {{ $value | humanizeDuration }} on {{ $labels.instance }}"
-          description: Readers of committed records wait for it. Ask `weir transaction list`.
+          description: It blocks read_committed consumers. Run `weir transaction list`.
       - alert: WeirGroupFallsBehind
         expr: sum by (job, group, topic) (deriv(weir_group_lag[15m])) > 1
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "Group {{ $labels.group }} keeps falling behind in {{ $labels.topic }}"
-          description: "`weir group describe` shows its members, and which partitions lag."
+          summary: "The lag of group {{ $labels.group }} on {{ $labels.topic }} keeps growing"
+          description: Run `weir group describe` to see its members and the lag of each partition.
 
   - name: weir-secured
     rules:
@@ -123,27 +123,27 @@ groups:
         expr: (weir_tls_certificate_expiry_timestamp_seconds - time()) / 86400 < 30
         labels: {severity: warning}
         annotations:
-          summary: "The certificate of {{ $labels.listener }} on {{ $labels.instance }} ends within 30 days"
-          description: Put a new one into the file of its key store; no restart is needed.
+          summary: "The certificate of {{ $labels.listener }} on {{ $labels.instance }} expires within 30 days"
+          description: Replace the certificate in the key store file; no restart is needed.
       - alert: WeirCertificateEnds
         expr: (weir_tls_certificate_expiry_timestamp_seconds - time()) / 86400 < 3
         labels: {severity: critical}
         annotations:
-          summary: "The certificate of {{ $labels.listener }} on {{ $labels.instance }} ends within three days, or has ended"
-          description: Put a new one into the file of its key store; no restart is needed.
+          summary: "The certificate of {{ $labels.listener }} on {{ $labels.instance }} expires within 3 days, or has expired"
+          description: Replace the certificate in the key store file; no restart is needed.
       - alert: WeirLoginsRefused
         expr: rate(weir_logins_total{outcome="refused"}[5m]) > 0.1
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} keeps refusing logins"
-          description: A client has an old password, or somebody guesses. The broker's log names address and user.
+          summary: "Authentication keeps failing on {{ $labels.instance }}"
+          description: A client has an outdated password, or someone is guessing passwords. The broker logs the address and user.
       - alert: WeirAuditLinesLeftOut
         expr: increase(weir_audit_left_out_total{kind="act"}[10m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "The audit log of {{ $labels.instance }} lacks acts of admins"
-          description: There were more than weir.audit.lines.per.second allows. Its last lines say whose they were.
+          summary: "The audit log of {{ $labels.instance }} dropped administrative events"
+          description: The rate exceeded weir.audit.lines.per.second. The last lines of the audit log name the users.
 
   - name: weir-cluster
     rules:
@@ -152,47 +152,47 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }} has {{ $value }} controllers"
-          description: No topic or setting can be changed. Bring nodes back; `weir cluster status` says which are missing.
+          summary: "{{ $labels.job }} has {{ $value }} active controllers"
+          description: Topics and settings cannot be changed. Restart the nodes that `weir cluster status` reports as missing.
       - alert: WeirPartitionsWithoutLeader
         expr: max by (job) (weir_partitions_without_leader) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} partitions of {{ $labels.job }} have no leader"
-          description: Nobody can read or write them. Bring nodes back; `weir cluster status` says which are missing.
+          description: They cannot be read or written. Restart the nodes that `weir cluster status` reports as missing.
       - alert: WeirPartitionsUnderMinIsr
         expr: sum by (job) (weir_partitions_under_min_isr) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} partitions of {{ $labels.job }} refuse acks=all"
-          description: Fewer replicas are in sync than min.insync.replicas asks for. Ask `weir cluster health`.
+          summary: "{{ $value }} partitions of {{ $labels.job }} reject writes with acks=all"
+          description: They have fewer in-sync replicas than min.insync.replicas. Run `weir cluster health`.
       - alert: WeirPartitionsUnderReplicated
         expr: sum by (job) (weir_partitions_under_replicated) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} partitions of {{ $labels.job }} lack a replica"
-          description: Stop no further node. `weir cluster status` says which one is behind.
+          summary: "{{ $value }} partitions of {{ $labels.job }} are under-replicated"
+          description: Do not stop another node. Run `weir cluster status` to see which node is behind.
       - alert: WeirPeerDisconnected
         expr: weir_peer_connected == 0 or weir_peer_relayed == 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has no direct connection to node {{ $labels.node }}"
-          description: If that node runs, look at the network between the two, and at both logs.
+          description: If that node is running, check the network between the two nodes and both logs.
       - alert: WeirReplicaFallsBehind
         expr: sum by (job, node) (deriv(weir_replication_lag_batches[10m])) > 1
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Node {{ $labels.node }} of {{ $labels.job }} does not keep up"
-          description: "`weir doctor` on that machine measures its disk."
+          summary: "The replication lag of node {{ $labels.node }} in {{ $labels.job }} keeps growing"
+          description: Run `weir doctor` on that machine to measure its disk.
       - alert: WeirElectionsGoOn
         expr: max by (job) (increase(weir_leader_elections_total[5m])) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: "Partitions of {{ $labels.job }} keep electing leaders"
-          description: Unless nodes are being restarted, the network or a disk stalls.
+          description: Unless nodes are being restarted, the network or a disk is stalling.

@@ -22,7 +22,7 @@ ALERTS = PACKAGE / "monitoring/alerts.yml"
 DASHBOARD = json.loads((PACKAGE / "monitoring/dashboard.json").read_text())
 ALONE, CLUSTER = "weir-alone", "weir-cluster"
 # The rows of the dashboard and the groups of alerts that are not for every broker.
-JOBS = {"Cluster": [CLUSTER], "weir-cluster": [CLUSTER], "TLS and logins": [ALONE], "weir-secured": [ALONE]}
+JOBS = {"Cluster": [CLUSTER], "weir-cluster": [CLUSTER], "TLS and authentication": [ALONE], "weir-secured": [ALONE]}
 # They tell of the machine that the test runs on, or take the first seconds of a cluster for a trend.
 BY_CHANCE = {"WeirDiskLow", "WeirDiskFillsUp", "WeirProduceSlow", "WeirRequestsFail", "WeirElectionsGoOn",
              "WeirReplicaFallsBehind", "WeirGroupFallsBehind"}

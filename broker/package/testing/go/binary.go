@@ -20,12 +20,12 @@ var carried embed.FS
 // findBinary gives the one asked for, the one that WEIR_BIN names, the one in this package, or the one on PATH.
 func findBinary(binary string) (string, error) {
 	for _, place := range []struct{ source, path string }{
-		{"the path that was given", binary},
+		{"the given path", binary},
 		{"WEIR_BIN", os.Getenv("WEIR_BIN")},
 	} {
 		if place.path != "" {
 			if info, err := os.Stat(place.path); err != nil || !info.Mode().IsRegular() {
-				return "", fmt.Errorf("%s is %q, and there is no such file", place.source, place.path)
+				return "", fmt.Errorf("%s is %q, which does not exist", place.source, place.path)
 			}
 			return filepath.Abs(place.path)
 		}
@@ -54,7 +54,7 @@ func unpack(name string) (string, error) {
 	if folder, problem := ownTemporaryFolder(); problem == nil {
 		return unpackTo(folder, name)
 	}
-	return "", fmt.Errorf("cannot unpack the broker's binary: %w: set WEIR_BIN to the path of one", err)
+	return "", fmt.Errorf("cannot unpack the broker's binary: %w: set WEIR_BIN to a weir binary", err)
 }
 
 func unpackTo(folder, name string) (string, error) {
@@ -78,7 +78,7 @@ func ownTemporaryFolder() (string, error) {
 	}
 	owner, known := info.Sys().(*syscall.Stat_t)
 	if !known || int(owner.Uid) != os.Getuid() || info.Mode().Perm()&0o022 != 0 {
-		return "", fmt.Errorf("%s belongs to somebody else", folder)
+		return "", fmt.Errorf("%s belongs to another user", folder)
 	}
 	return folder, nil
 }

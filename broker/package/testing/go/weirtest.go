@@ -139,10 +139,10 @@ func (b *Broker) awaitReady() error {
 			return nil
 		}
 		if hasEnded {
-			return fmt.Errorf("weir ended before it served: %v\n%s", b.process.ProcessState, log)
+			return fmt.Errorf("weir exited during startup: %v\n%s", b.process.ProcessState, log)
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("weir does not serve after %v:\n%s", startTimeout, log)
+			return fmt.Errorf("weir is not ready after %v:\n%s", startTimeout, log)
 		}
 	}
 }

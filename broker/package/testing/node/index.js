@@ -60,7 +60,7 @@ function startWeir({ settings = {}, binary, timeoutMs = 30_000, until } = {}) {
     child = spawn(command, ['serve', '--ephemeral', '--stop-with-stdin', ...set], options)
     child.on('error', () => {}) // told below, by the missing number of the process
     if (child.pid === undefined) {
-      throw new Error(`cannot start ${command}: check that it is a program for this machine`)
+      throw new Error(`cannot start ${command}: check that it is an executable for this platform`)
     }
     const ready = waitUntilReady(child.pid, output, timeoutMs)
     // The broker keeps no test from ending.
@@ -84,7 +84,7 @@ function findBinary(binary) {
   for (const [source, file] of [['binary', binary], ['WEIR_BIN', process.env.WEIR_BIN]]) {
     if (file) {
       if (!isFile(file)) {
-        throw new Error(`${source} is ${JSON.stringify(file)}, and there is no such file`)
+        throw new Error(`${source} is ${JSON.stringify(file)}, which does not exist`)
       }
       return path.resolve(file)
     }
@@ -129,10 +129,10 @@ function waitUntilReady(pid, output, timeoutMs) {
       return Object.fromEntries(line[0].split(' ').map((word) => word.split(/=(.*)/s, 2)))
     }
     if (hasEnded) {
-      throw new Error(`weir ended before it served:\n${text}`)
+      throw new Error(`weir exited during startup:\n${text}`)
     }
     if (performance.now() > deadline) {
-      throw new Error(`weir does not serve after ${timeoutMs} ms:\n${text}`)
+      throw new Error(`weir is not ready after ${timeoutMs} ms:\n${text}`)
     }
     Atomics.wait(pause, 0, 0, 1)
   }

@@ -35,7 +35,7 @@ test('a record comes back', async () => {
 })
 
 test('a start that fails shows the log', () => {
-  assert.throws(() => startWeir({ settings: { 'num.partitions': 'many' } }), /ended.*num\.partitions/s)
+  assert.throws(() => startWeir({ settings: { 'num.partitions': 'many' } }), /exited.*num\.partitions/s)
 })
 
 test('a missing binary is named', () => {

@@ -8,14 +8,14 @@ use crate::StartError;
 /// The one asked for, the one that `WEIR_BIN` names, the one in this package, or the one on `PATH`.
 pub(crate) fn find(binary: Option<&Path>) -> Result<PathBuf, StartError> {
     if let Some(path) = binary {
-        return existing("the path that was given", path);
+        return existing("the given path", path);
     }
     if let Some(path) = env::var_os("WEIR_BIN").filter(|path| !path.is_empty()) {
         return existing("WEIR_BIN", Path::new(&path));
     }
     #[cfg(carries_broker)]
     return carried::unpack().map_err(|error| {
-        let text = format!("cannot unpack the broker's binary: {error}: set WEIR_BIN to the path of one");
+        let text = format!("cannot unpack the broker's binary: {error}: set WEIR_BIN to a weir binary");
         StartError::NoBinary(text)
     });
     #[cfg(not(carries_broker))]
@@ -31,7 +31,7 @@ fn existing(source: &str, path: &Path) -> Result<PathBuf, StartError> {
     if path.is_file() {
         return Ok(path.to_owned());
     }
-    let text = format!("{source} is {}, and there is no such file", path.display());
+    let text = format!("{source} is {}, which does not exist", path.display());
     Err(StartError::NoBinary(text))
 }
 
@@ -83,7 +83,7 @@ mod carried {
         let _ = DirBuilder::new().mode(0o700).create(&folder);
         let about = metadata(&folder)?;
         if about.uid() != user || about.mode() & 0o022 != 0 {
-            let text = format!("{} belongs to somebody else", folder.display());
+            let text = format!("{} belongs to another user", folder.display());
             return Err(io::Error::other(text));
         }
         Ok(folder)

@@ -123,8 +123,8 @@ impl Display for StartError {
         match self {
             StartError::NoBinary(text) => f.write_str(text),
             StartError::System(error) => write!(f, "cannot start the broker: {error}"),
-            StartError::Ended(status, log) => write!(f, "weir ended before it served: {status}\n{log}"),
-            StartError::Late(log) => write!(f, "weir does not serve after {START_TIMEOUT:?}:\n{log}"),
+            StartError::Ended(status, log) => write!(f, "weir exited during startup: {status}\n{log}"),
+            StartError::Late(log) => write!(f, "weir is not ready after {START_TIMEOUT:?}:\n{log}"),
         }
     }
 }

@@ -19,7 +19,7 @@ def find(binary: str | os.PathLike[str] | None) -> str:
     for source, path in (("binary", binary), ("WEIR_BIN", os.environ.get("WEIR_BIN"))):
         if path:
             if not Path(path).is_file():
-                raise BinaryNotFoundError(f"{source} is {os.fspath(path)!r}, and there is no such file")
+                raise BinaryNotFoundError(f"{source} is {os.fspath(path)!r}, which does not exist")
             return str(Path(path).absolute())
     if CARRIED.is_file():
         if not os.access(CARRIED, os.X_OK):

@@ -112,9 +112,9 @@ def _wait_until_ready(process: subprocess.Popen[bytes], output: IO[bytes], timeo
             if line.startswith("weir ready ") and line.endswith("\n"):
                 return dict(word.split("=", 1) for word in line.split() if "=" in word)
         if has_ended:
-            raise StartError(f"weir ended with status {process.returncode} before it served:\n{text}")
+            raise StartError(f"weir exited with status {process.returncode} during startup:\n{text}")
         if time.monotonic() > deadline:
-            raise StartError(f"weir does not serve after {timeout} s:\n{text}")
+            raise StartError(f"weir is not ready after {timeout} s:\n{text}")
         time.sleep(_PAUSE_SECONDS)
 
 

@@ -22,7 +22,7 @@ final class Binary {
     /** The one asked for, the one that WEIR_BIN names, the one in this jar, or the one on PATH. */
     static Path find(Path binary) {
         if (binary != null) {
-            return existing("the path that was given", binary);
+            return existing("the given path", binary);
         }
         String named = System.getenv("WEIR_BIN");
         if (named != null && !named.isEmpty()) {
@@ -44,7 +44,7 @@ final class Binary {
 
     private static Path existing(String source, Path binary) {
         if (!Files.isRegularFile(binary)) {
-            throw new IllegalStateException(source + " is " + binary + ", and there is no such file");
+            throw new IllegalStateException(source + " is " + binary + ", which does not exist");
         }
         return binary.toAbsolutePath();
     }
@@ -58,7 +58,7 @@ final class Binary {
                 return unpackedIn(ownTemporaryFolder());
             } catch (IOException e) {
                 e.addSuppressed(noCache);
-                throw new UncheckedIOException("cannot unpack the broker's binary: set WEIR_BIN to the path of one", e);
+                throw new UncheckedIOException("cannot unpack the broker's binary: set WEIR_BIN to a weir binary", e);
             }
         }
     }
@@ -83,7 +83,7 @@ final class Binary {
         boolean isSet = cache != null && !cache.isEmpty();
         Path home = Path.of(System.getProperty("user.home"));
         if (!isSet && !home.isAbsolute()) {
-            throw new IOException("the user has no home");
+            throw new IOException("the user has no home directory");
         }
         return (isSet ? Path.of(cache) : home.resolve(".cache")).resolve("weir");
     }
@@ -97,7 +97,7 @@ final class Binary {
         }
         boolean isOwn = user.equals(Files.getAttribute(folder, "unix:uid"));
         if (!isOwn || PosixFilePermissions.toString(Files.getPosixFilePermissions(folder)).matches("....w....|.......w.")) {
-            throw new IOException(folder + " belongs to somebody else");
+            throw new IOException(folder + " belongs to another user");
         }
         return folder;
     }

@@ -104,16 +104,16 @@ public final class Weir implements AutoCloseable {
                 }
                 if (hasEnded) {
                     throw new IllegalStateException(
-                        "weir ended with status " + process.exitValue() + " before it served:\n" + text);
+                        "weir exited with status " + process.exitValue() + " during startup:\n" + text);
                 }
                 if (System.nanoTime() > deadline) {
-                    throw new IllegalStateException("weir does not serve after " + START_TIMEOUT + ":\n" + text);
+                    throw new IllegalStateException("weir is not ready after " + START_TIMEOUT + ":\n" + text);
                 }
                 Thread.sleep(1);
             }
         } catch (InterruptedException e) {
             Thread.currentThread().interrupt();
-            throw new IllegalStateException("interrupted while weir started", e);
+            throw new IllegalStateException("interrupted while weir was starting", e);
         } finally {
             if (!isReady) {
                 process.destroyForcibly();
