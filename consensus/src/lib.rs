@@ -20,7 +20,10 @@ pub use error::{AppendError, MembershipError, ReplicaError};
 pub use member::{FOUNDER, epoch_of, member_of, node_of};
 pub use raft_log::{CatchUp, CaughtUp};
 pub use replica::{
-    Append, Confirmation, Durability, Follower, Heartbeat, IdleTimers, Leadership, Membership, MembershipChange, Offer,
-    OpenReplica, Outbound, PeerMessage, Reach, Readiness, Replica, ReplicaFlush, RingFlush, Role, TERMS_SKIPPED,
-    has_other_voters, is_member, sole_voter,
+    Append, Confirmation, Durability, Follower, Heartbeat, IdleTimers, Leadership, LogProgress, Membership,
+    MembershipChange, Offer, OpenReplica, Outbound, PeerMessage, Readiness, Replica, ReplicaFlush, RingFlush, Role,
+    TERMS_SKIPPED, has_other_voters, is_member, sole_voter,
 };
+
+// Released names.
+pub use LogProgress as Reach;

@@ -1,60 +1,99 @@
-//! A node of Weir without sockets: its partitions, their journal and flusher, and the cluster's metadata as it knows it.
+//! A Weir node without sockets: its partitions, their journal and flusher, and its copy of the cluster metadata.
 //!
-//! Synchronous but for the waiting, which needs no particular runtime: a broker drives it, and so does the simulation, which
-//! calls the same methods in an order of its own, with its own disk and clock.
+//! The code is synchronous, and its futures need no particular runtime. A broker drives it, and so does the simulation, which
+//! calls the same methods in its own order, with its own disk and clock.
+//!
+//! # Layers
+//!
+//! Each top-level module uses only those listed before it.
+//!
+//! 1. `base`: clock, ids, logging and the limits of the host.
+//! 2. `data_dir`: the files that identify a data directory, and the names of partition directories.
+//! 3. [`metadata`]: metadata records, the image that they produce, and the decisions that create them.
+//! 4. [`config`]: the table of settings, and the settings of a partition that follow from it.
+//! 5. `transport`: the frames that nodes exchange, and the outbox for each peer.
+//! 6. `store`: partitions, log directories, the flusher and the write-ahead ring.
+//! 7. `maintenance`: retention, compaction, scrubbing and disk space.
+//! 8. `reconciler`: reads the metadata log, and opens and removes partitions to match it.
+//! 9. `node`: [`Node`], which combines these: appends, moves between directories, and its work in a cluster.
+//! 10. `lifecycle`: start, threads, periodic work and shutdown.
 
 #![forbid(unsafe_code)]
 
-mod clock;
+mod base;
 pub mod config;
-pub mod dirs;
-mod flush;
-mod follow;
-mod ground;
+mod data_dir;
+mod lifecycle;
+mod maintenance;
 pub mod metadata;
 mod node;
-mod partition;
-pub mod peers;
-mod repeats;
-mod ring;
-mod say;
-mod start;
-mod threads;
-pub mod topic_id;
-pub mod trouble;
-mod upkeep;
+mod reconciler;
+mod store;
+mod transport;
 
 #[cfg(test)]
 mod fixture;
 #[cfg(test)]
 mod tests;
 
-pub use clock::watch::{ClockWatch, SettledClock};
-pub use clock::{Clock, SystemClock};
-pub use dirs::find::check_first;
-pub use flush::{FlushCounters, FlushPass, Flusher, WakeRelay};
-pub use follow::{Errand, Errands, Follower};
+pub use base::clock::watch::{ClockWatch, SettledClock};
+pub use base::clock::{Clock, SystemClock};
+pub use base::log_limiter::LogLimiter;
+pub use base::{METADATA_TOPIC, METADATA_TOPIC_ID, host_limits, topic_id};
+pub use config::partition_settings::{CatchUpRules, InSyncRules, PartitionSettings, RowCheck, TopicSettings};
+pub use data_dir::new_dir::{NewDir, NewDirError};
+pub use data_dir::partition_dir::{count_strays, is_partition_name, strays_of, tagged_strays, topic_id_of};
+pub use data_dir::{
+    ClusterIdentity, DataDirError, FORMAT, META, Meta, note_encryption, read as read_meta, write as write_meta,
+};
+pub use lifecycle::start::seed::{Seed, SeedError, SeedLog, SeedTopic};
+pub use lifecycle::start::{OpenNode, RecoverMetadata, StartError, stop_kind};
+pub use lifecycle::threads::NodeThreads;
+pub use maintenance::{
+    CleanRound, Cleaner, CleanerCounters, CleanerSettings, DeleteRecordsError, ScrubCounters, Scrubber,
+};
 pub use metadata::lease::METADATA_LEASE_MS;
-pub use metadata::log::{
-    MetadataError, Proposal, TOPIC as METADATA_TOPIC, TOPIC_ID as METADATA_TOPIC_ID, replay_files,
+pub use node::Node;
+pub use reconciler::TopicObserver;
+pub use reconciler::locator::{Leader, Located, Locator, TopicKey};
+pub use reconciler::metadata_log::{MetadataError, Proposal, replay_files};
+pub use store::dirs::discovery::check_first;
+pub use store::fault;
+pub use store::fault::{FaultKind, PartitionFault};
+pub use store::flush::{FlushCounters, FlushPass, Flusher, WakeRelay};
+pub use store::follow::{Errand, Errands, Follower};
+pub use store::partition::finish_move::future_of;
+pub use store::partition::{
+    Commit, Committed, Gate, Isolation, LocalTopic, Partition, SeenFollower, TopicMap, Topics, Visible,
 };
-pub use node::{Node, TopicObserver, TopicSettings};
-pub use partition::arrival::future_of;
-pub use partition::directory::{count_strays, is_partition_name, strays_of, tagged_strays, topic_id_of};
-pub use partition::{
-    CatchUpRules, Commit, Committed, Gate, InSyncRules, Isolation, Leader, LocalTopic, Located, Locator, Partition,
-    PartitionSettings, RowCheck, SeenFollower, TopicKey, TopicMap, Topics, Visible,
-};
-pub use repeats::Repeats;
-pub use ring::offline::{StoppedRing, read_rings};
-pub use ring::{RingCounters, RingSettings};
-pub use start::data_dir::{
-    DataDirError, FORMAT, META, Meta, Place, note_encryption, read as read_meta, write as write_meta,
-};
-pub use start::host_limits;
-pub use start::new_dir::{NewDir, NewDirError};
-pub use start::seed::{Seed, SeedError, SeedLog, SeedTopic};
-pub use start::{OpenNode, RecoverMetadata, StartError, stop_kind};
-pub use threads::NodeThreads;
-pub use trouble::{Trouble, TroubleKind};
-pub use upkeep::{CleanRound, Cleaner, CleanerCounters, CleanerSettings, DeleteRecordsError, ScrubCounters, Scrubber};
+pub use store::ring::offline::{StoppedRing, read_rings};
+pub use store::ring::{RingCounters, RingSettings};
+
+// Released names.
+pub use fault as trouble;
+pub use {ClusterIdentity as Place, FaultKind as TroubleKind, LogLimiter as Repeats, PartitionFault as Trouble};
+
+/// The log directories of a node (`log.dirs`).
+pub mod dirs {
+    pub use crate::data_dir::{roster, whole};
+    pub use crate::metadata::image::config::are_all_named;
+    pub use crate::node::dirs::moves::{Move, MoveError};
+    pub use crate::store::dirs::{FurtherDirs, LogDir, Space, names_dir};
+}
+
+/// The other nodes of the cluster: the frames exchanged with them, and their status.
+pub mod peers {
+    pub use crate::node::cluster::{
+        ClusterStatus, InstallError, LeaderTransfer, NodeStatus, PartitionName, PartitionStatus, QuorumMember, Session,
+        Sessions, Source,
+    };
+    pub use crate::transport::{
+        Courier, Frame, KnownLeader, LENGTH, LeaderReport, Leaders, MAX_FRAME, Manifest, OfflineReplica, Outbox, Peers,
+    };
+
+    // Released names.
+    pub use {
+        ClusterStatus as Standing, LeaderReport as Led, LeaderTransfer as HandOver, NodeStatus as NodeStanding,
+        OfflineReplica as Stranded, PartitionStatus as PartitionStanding,
+    };
+}

@@ -51,7 +51,7 @@ async fn a_replica_that_panicked_is_opened_anew() {
 async fn releases_without_transactions_are_kept_out_once_there_may_be_some() {
     let mut node = TestNode::start();
     let disk = node.disk.clone();
-    let meta = node.node.ground.data_dir.join("weir.meta");
+    let meta = node.node.context.data_dir.join("weir.meta");
     let says = |format: &[u8]| storage::disk::read_file(&disk, &meta).unwrap().starts_with(format);
     node.create_topic("t", 1, &[]).await;
     assert!(says(b"format=1\n"));

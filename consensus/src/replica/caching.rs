@@ -1,7 +1,7 @@
 //! Batches that count once they are written ([`Durability::Written`]), in a group of several.
 //!
 //! Invariant: the journal says so, synced, before the first one is reported, and until the last one is synced: so a start after a
-//! power cut knows whether it may lack any, and [`doubt`](super::doubt) follows from that. Raft's own entries count only when all
+//! power cut knows whether it may lack any, and [`unsynced_loss`](super::unsynced_loss) follows from that. Raft's own entries count only when all
 //! before them is synced, and while members change all batches do. What can be lost, then, are the last batches of one term, and
 //! none but the voters have them.
 

@@ -17,7 +17,7 @@ pub struct ReplicaFlush {
 }
 
 /// How far a flush that was taken makes the log durable.
-pub(super) struct Flight {
+pub(super) struct FlushInFlight {
     number: u64,
     written: u64,
     end: LogPosition,
@@ -169,7 +169,7 @@ impl Core {
         let flight = self.next_flight;
         self.next_flight += 1;
         let (written, end) = (self.written_index, self.node.store().log.end());
-        self.flights.push_back(Flight {
+        self.flights.push_back(FlushInFlight {
             number: flight,
             written,
             end,

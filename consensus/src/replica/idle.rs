@@ -237,7 +237,7 @@ impl Core {
             && self.flights.is_empty()
             && self.outbound.is_empty()
             && self.by_vote.is_empty()
-            && self.haste.is_none()
+            && self.fast_election.is_none()
             && !self.cache.noted.is_on
             && !self.needs_flush()
     }

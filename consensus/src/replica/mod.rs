@@ -14,10 +14,10 @@
 
 mod caching;
 mod clean;
-mod doubt;
+mod election_timeout;
+mod fast_election;
 mod flush;
 mod followers;
-mod haste;
 mod idle;
 mod lead;
 mod leadership;
@@ -25,13 +25,13 @@ mod log_start;
 mod membership;
 mod offer;
 mod outbound;
-mod patience;
 mod peer;
-mod reading;
+mod read_index;
 mod ready;
-mod refound;
 mod ring;
-mod turns;
+mod stall_timeout;
+mod unclean_recovery;
+mod unsynced_loss;
 
 #[cfg(test)]
 mod tests;
@@ -45,7 +45,7 @@ use bytes::Bytes;
 use raft::eraftpb::{ConfState, Message};
 use raft::{Config, RawNode, StateRole};
 use storage::journal::{GroupId, GroupState, Journal, JournalPosition, Record, SyncedMark};
-use storage::log::{Damage, Log, LogPosition, LogReader, Recovered, StopKind};
+use storage::log::{Corruption, Log, LogPosition, LogReader, Recovered, StopKind};
 
 pub use clean::Readiness;
 pub use flush::ReplicaFlush;
@@ -57,21 +57,21 @@ pub use membership::{Confirmation, Membership, MembershipChange, has_other_voter
 pub use offer::Offer;
 pub use outbound::Outbound;
 pub use peer::PeerMessage;
-pub use refound::{Reach, TERMS_SKIPPED};
 pub use ring::RingFlush;
+pub use unclean_recovery::{LogProgress, TERMS_SKIPPED};
 
 use crate::error::ReplicaError;
 use crate::raft_log::RaftLog;
 use caching::Cache;
-use doubt::Ballot;
-use flush::Flight;
-use haste::Haste;
+use election_timeout::ElectionTimeout;
+use fast_election::FastElection;
+use flush::FlushInFlight;
 use idle::Idleness;
 use log_start::LogStart;
 use membership::decode_membership;
-use patience::Patience;
-use reading::Reading;
-use turns::Turns;
+use read_index::ReadIndexRounds;
+use stall_timeout::StallTimeout;
+use unsynced_loss::Ballot;
 
 /// When a replica counts as having a batch (`write.caching`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -128,7 +128,7 @@ pub struct Replica {
 
 enum State {
     Up(Box<Core>),
-    Quarantined(Damage),
+    Quarantined(Corruption),
     Failed(ReplicaError),
 }
 
@@ -176,12 +176,12 @@ pub(crate) struct Core {
     vote: JournalPosition,
     /// When the last peer's message came.
     heard_at_ms: i64,
-    patience: Patience,
+    stall_timeout: StallTimeout,
     log_start: LogStart,
-    turns: Turns,
-    haste: Option<Haste>,
+    turns: ElectionTimeout,
+    fast_election: Option<FastElection>,
     idleness: Idleness,
-    reading: Reading,
+    reading: ReadIndexRounds,
     applied: u64,
     /// The commit index that the journal was told with the last of Raft's own entries.
     commit_beside_entries: u64,
@@ -190,7 +190,7 @@ pub(crate) struct Core {
     uncommitted_bytes: u64,
     max_uncommitted_bytes: u64,
     /// Flushes that are taken and not reported, in order.
-    flights: VecDeque<Flight>,
+    flights: VecDeque<FlushInFlight>,
     next_flight: u64,
     /// The mark that the journal was last given.
     marked: Option<(u64, LogPosition, u64)>,
@@ -357,12 +357,12 @@ impl Replica {
             by_vote: Vec::new(),
             vote: barrier,
             heard_at_ms: 0,
-            patience: Patience::default(),
+            stall_timeout: StallTimeout::default(),
             log_start,
-            turns: Turns::default(),
-            haste: None,
+            turns: ElectionTimeout::default(),
+            fast_election: None,
             idleness: Idleness::default(),
-            reading: Reading::new(RandomState::new().build_hasher().finish()),
+            reading: ReadIndexRounds::new(RandomState::new().build_hasher().finish()),
             applied,
             commit_beside_entries: 0,
             idle_ticks: 0,
@@ -424,7 +424,7 @@ impl Replica {
     }
 
     /// The damage that keeps it out of service.
-    pub fn damage(&self) -> Option<&Damage> {
+    pub fn damage(&self) -> Option<&Corruption> {
         match &self.state {
             State::Quarantined(damage) => Some(damage),
             _ => None,
@@ -452,7 +452,7 @@ impl Replica {
     /// One tick of Raft's clock. A follower or candidate that has not persisted all it has is not ticked.
     pub fn tick(&mut self) -> Result<(), ReplicaError> {
         self.run(|core| {
-            core.lose_patience()?;
+            core.check_stalls()?;
             core.tick_cache();
             core.release_if_idle();
             core.tries_refused = true;
@@ -515,7 +515,7 @@ impl Replica {
     }
 
     /// Damage was found in the log while it served: from now on it is only read, up to `end`, where the good batches end.
-    pub fn quarantine(&mut self, damage: Damage, end: LogPosition) {
+    pub fn quarantine(&mut self, damage: Corruption, end: LogPosition) {
         if let State::Up(core) = &mut self.state {
             tracing::error!(group = ?self.group, %damage, "the partition is quarantined");
             let committed = self.reader.high_watermark();

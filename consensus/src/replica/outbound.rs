@@ -12,7 +12,7 @@ use storage::record_batch::{BatchHeader, HEADER_LEN};
 use super::idle::offer_coalescing;
 use super::membership::in_own_form;
 use super::peer::{PeerMessage, is_batch, names};
-use super::reading::to_be_sent;
+use super::read_index::to_be_sent;
 use super::{Core, Replica, State};
 use crate::descriptor::Descriptor;
 use crate::error::ReplicaError;

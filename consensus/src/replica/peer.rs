@@ -10,7 +10,7 @@ use storage::record_batch::{BatchHeader, verify_crc};
 
 use super::log_start::is_start;
 use super::membership;
-use super::reading::{as_raft_has_it, is_of_reading};
+use super::read_index::{as_raft_has_it, is_of_reading};
 use super::{Core, Replica};
 use crate::descriptor::Descriptor;
 use crate::error::ReplicaError;

@@ -11,7 +11,9 @@ use super::filter::{Filter, Filtered, LOOKED_UP_AT_ONCE, LastBatch};
 use super::keep::is_kept;
 use super::transactions::Begun;
 use super::{Choice, KeyHash, OffsetMap, SegmentSize, group};
-use crate::log::{BatchReader, CleanedWriter, Damage, LogError, LogPosition, LogReader, Met, Replacement, Segment};
+use crate::log::{
+    BatchReader, CleanedWriter, Corruption, LogError, LogPosition, LogReader, NextBatch, Replacement, Segment,
+};
 use crate::planted::{Bug, is_planted};
 use crate::record_batch::{BatchError, BatchHeader, HEADER_LEN, KeyedRecords};
 use crate::txn_index::AbortedSet;
@@ -48,7 +50,7 @@ pub struct CleanOptions {
 pub enum CleanError {
     /// A batch is damaged; the good ones end at the position.
     #[error("{0}")]
-    Damaged(Damage, LogPosition),
+    Damaged(Corruption, LogPosition),
     /// The disk refused.
     #[error(transparent)]
     Log(#[from] LogError),
@@ -283,7 +285,7 @@ impl Clean {
                 }
             };
             match reading.next(&self.reader)? {
-                Met::Batch { header, bytes, .. } => {
+                NextBatch::Batch { header, bytes, .. } => {
                     left = left.saturating_sub(bytes.len() as u64);
                     self.stats.bytes_read += bytes.len() as u64;
                     let first = self.choice.first_dirty;
@@ -308,12 +310,12 @@ impl Clean {
                         source,
                     })?;
                 }
-                Met::End => {
+                NextBatch::End => {
                     self.mapped_until = self.mapped_until.max(end - 1);
                     place += 1;
                     batches = None;
                 }
-                Met::Damaged(damage, end) => return Err(CleanError::Damaged(damage, end)),
+                NextBatch::Damaged(damage, end) => return Err(CleanError::Damaged(damage, end)),
             }
         }
         if place < self.segments.len() && !is_full && !self.stopped_at_kept_record {
@@ -428,9 +430,9 @@ impl Clean {
         let mut left = budget;
         while left > 0 {
             let (header, bytes) = match batches.next(&self.reader)? {
-                Met::Batch { header, bytes, .. } => (header, bytes),
-                Met::Damaged(damage, end) => return Err(CleanError::Damaged(damage, end)),
-                Met::End => {
+                NextBatch::Batch { header, bytes, .. } => (header, bytes),
+                NextBatch::Damaged(damage, end) => return Err(CleanError::Damaged(damage, end)),
+                NextBatch::End => {
                     *place += 1;
                     if *place == group.end {
                         writer.write(out)?;

@@ -93,8 +93,8 @@ struct Scratch {
     records: Vec<u8>,
 }
 
-/// What a look at all records found.
-struct Seen {
+/// The result of a scan of all records.
+struct RecordSummary {
     count: i32,
     max_timestamp: i64,
     has_tombstone: bool,
@@ -160,7 +160,7 @@ impl<'a> Filter<'a> {
             }
         };
         let seen = match discards {
-            true => Seen {
+            true => RecordSummary {
                 count: 0,
                 max_timestamp: -1,
                 has_tombstone: false,
@@ -195,9 +195,9 @@ impl<'a> Filter<'a> {
         records: &[u8],
         is_control: bool,
         runs: &mut Vec<(usize, usize)>,
-    ) -> Result<Seen, BatchError> {
+    ) -> Result<RecordSummary, BatchError> {
         let is_past_horizon = self.is_past_horizon(header);
-        let mut seen = Seen {
+        let mut seen = RecordSummary {
             count: 0,
             max_timestamp: -1,
             has_tombstone: false,
@@ -271,7 +271,7 @@ fn empty(header: &BatchHeader, out: &mut Vec<u8>) -> Result<BatchHeader, BatchEr
 /// timestamps are counted then.
 fn rewrite(
     header: &BatchHeader,
-    seen: &Seen,
+    seen: &RecordSummary,
     horizon: Option<i64>,
     records: &[u8],
     scratch: &mut Scratch,

@@ -35,13 +35,13 @@ const TRUSTED_FOR: u32 = 2;
 /// How many there are.
 static MAPS: AtomicUsize = AtomicUsize::new(0);
 
-/// The place of one among them.
+/// One map's share of the limit.
 #[derive(Debug)]
-struct Place;
+struct MapPermit;
 
-impl Place {
-    fn take() -> io::Result<Place> {
-        let place = Place;
+impl MapPermit {
+    fn take() -> io::Result<MapPermit> {
+        let place = MapPermit;
         match MAPS.fetch_add(1, Ordering::Relaxed) {
             MAX_MAPS.. => Err(io::Error::other("there are as many maps as there may be")),
             _ => Ok(place),
@@ -49,7 +49,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for MapPermit {
     fn drop(&mut self) {
         MAPS.fetch_sub(1, Ordering::Relaxed);
     }
@@ -65,13 +65,13 @@ pub(super) struct Map {
     seen: Box<[AtomicU32]>,
     /// The disk did not give a page: what the map has is not the file any more.
     pub(super) is_lost: AtomicBool,
-    _place: Place,
+    _place: MapPermit,
 }
 
 impl Map {
     /// Maps the bytes of a file from `position` on, a multiple of [`MAP_BYTES`].
     pub(super) fn new(file: BorrowedFd<'_>, position: u64) -> io::Result<Map> {
-        let place = Place::take()?;
+        let place = MapPermit::take()?;
         bus_error::catch()?;
         let mapping = MmapOptions::new()
             .offset(position)

@@ -32,7 +32,7 @@ mod map;
 #[path = "no_map.rs"]
 mod map;
 mod names;
-mod no_room;
+mod no_space;
 #[cfg(test)]
 mod tests;
 #[cfg(all(target_os = "linux", not(weir_portable)))]
@@ -46,9 +46,12 @@ use std::sync::Arc;
 
 pub use descriptors::is_out_of_descriptors;
 pub use lock::{DirLock, LOCK_FILE, LockError};
-pub use no_room::NoRoom;
+pub use no_space::NoSpace;
 pub use real::RealDisk;
 pub use simulated::SimulatedDisk;
+
+// Released names.
+pub use NoSpace as NoRoom;
 
 /// A directory tree on which Weir keeps its data.
 pub trait Disk: Send + Sync + fmt::Debug + 'static {
@@ -156,7 +159,7 @@ pub struct Entry {
 
 /// Whether there is no room for a write.
 pub fn is_full(error: &io::Error) -> bool {
-    NoRoom::of(error).is_some()
+    NoSpace::of(error).is_some()
 }
 
 /// Whether the device, or the filesystem, says that it cannot give what was written there: another try may end as this one.

@@ -6,9 +6,9 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::aborts::Lacking;
-use super::batch_reader::{BatchReader, Met};
-use super::error::{Damage, LogError};
+use super::aborts::UnloadedAborts;
+use super::batch_reader::{BatchReader, NextBatch};
+use super::error::{Corruption, LogError};
 use super::files::{LOG, TXN_INDEX};
 use super::reader::{Fetched, LogPosition, LogReader};
 use super::segment::Segment;
@@ -113,7 +113,7 @@ impl LogReader {
         &self,
         segments: &[Arc<Segment>],
         place: usize,
-        lacking: Lacking,
+        lacking: UnloadedAborts,
         until: i64,
     ) -> Result<Vec<Aborted>, LogError> {
         let (mut finder, mut entries) = (Finder::default(), Vec::new());
@@ -124,9 +124,9 @@ impl LogReader {
             let mut next = segment.base_offset();
             while next < until && batches.position() < segment.size() {
                 let (header, bytes) = match batches.next(self)? {
-                    Met::Batch { header, bytes } => (header, bytes),
-                    Met::End => break,
-                    Met::Damaged(Damage { reason, .. }, bad) => {
+                    NextBatch::Batch { header, bytes } => (header, bytes),
+                    NextBatch::End => break,
+                    NextBatch::Damaged(Corruption { reason, .. }, bad) => {
                         return Err(self.met_damage(segment, bad.position, bad.offset, reason));
                     }
                 };

@@ -50,7 +50,7 @@ struct State {
 
 /// What is known of entries that are not in memory.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Lacking {
+pub(super) struct UnloadedAborts {
     pub(super) lowest_first: i64,
     pub(super) tally: Option<Tally>,
     changes: u64,
@@ -82,7 +82,7 @@ impl Aborts {
     }
 
     /// Adds to `found` those that begin below `until` and have their marker at or behind `from`, if they are in memory.
-    pub(super) fn collect(&self, from: i64, until: i64, found: &mut Vec<Aborted>) -> Result<(), Lacking> {
+    pub(super) fn collect(&self, from: i64, until: i64, found: &mut Vec<Aborted>) -> Result<(), UnloadedAborts> {
         let state = &mut *self.state.lock();
         state.is_used = true;
         let Some(entries) = &state.entries else {
@@ -97,13 +97,13 @@ impl Aborts {
     }
 
     /// What is known of them, unless they are in memory.
-    pub(super) fn lacking(&self) -> Option<Lacking> {
+    pub(super) fn lacking(&self) -> Option<UnloadedAborts> {
         let state = self.state.lock();
         state.entries.is_none().then(|| self.lacking_of(&state))
     }
 
     /// These are the ones that were lacking, unless the writer has been at them since. `is_saved`: the file has them.
-    pub(super) fn supply(&self, lacking: Lacking, entries: Vec<Aborted>, is_saved: bool) {
+    pub(super) fn supply(&self, lacking: UnloadedAborts, entries: Vec<Aborted>, is_saved: bool) {
         let state = &mut *self.state.lock();
         if state.entries.is_none() && state.changes == lacking.changes {
             self.put(state, entries);
@@ -235,8 +235,8 @@ impl Aborts {
         }
     }
 
-    fn lacking_of(&self, state: &State) -> Lacking {
-        Lacking {
+    fn lacking_of(&self, state: &State) -> UnloadedAborts {
+        UnloadedAborts {
             lowest_first: self.lowest_first.load(Ordering::Acquire),
             tally: state.tally,
             changes: state.changes,

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use super::error::{Damage, LogError};
+use super::error::{Corruption, LogError};
 use super::files::{LOG, display_name};
 use super::reader::{LogPosition, LogReader};
 use super::recovery::{Fault, read_batch};
@@ -19,29 +19,29 @@ pub(crate) struct BatchReader {
     segment: Arc<Segment>,
     /// The base offset of the segment after it.
     end_offset: i64,
-    place: Place,
+    place: BatchCursor,
     position: u64,
     chunk: Vec<u8>,
     chunk_start: u64,
     chunk_len: usize,
 }
 
-/// What comes next.
+/// The next item of a scan.
 #[derive(Debug)]
-pub(crate) enum Met<'a> {
+pub(crate) enum NextBatch<'a> {
     /// A good batch.
     Batch { header: BatchHeader, bytes: &'a [u8] },
     /// The segment's end, where it should be.
     End,
     /// What is no good batch, and where the good ones end.
-    Damaged(Damage, LogPosition),
+    Damaged(Corruption, LogPosition),
 }
 
 impl BatchReader {
     /// All batches of a segment that ends where the one at `end_offset` begins; `chunk` bytes are read at once.
     pub(crate) fn whole(segment: Arc<Segment>, end_offset: i64, chunk: usize) -> Self {
         BatchReader {
-            place: Place::at_start(&segment),
+            place: BatchCursor::at_start(&segment),
             segment,
             end_offset,
             position: 0,
@@ -88,10 +88,10 @@ impl BatchReader {
     /// The next batch. What is bad is read again, past the page cache: it is the disk that is judged, not one read of it.
     /// Who began in the middle is given the batches from the segment's beginning on then: where the good ones end shows only
     /// from there.
-    pub(crate) fn next(&mut self, reader: &LogReader) -> Result<Met<'_>, LogError> {
+    pub(crate) fn next(&mut self, reader: &LogReader) -> Result<NextBatch<'_>, LogError> {
         if self.position >= self.segment.size() {
             return match self.place.end(&self.segment, self.end_offset) {
-                None => Ok(Met::End),
+                None => Ok(NextBatch::End),
                 Some(_) if self.begins_anew() => self.next(reader),
                 Some(reason) => Ok(self.damaged(reader, reason)),
             };
@@ -112,7 +112,7 @@ impl BatchReader {
             };
         }
         self.position = position + header.size() as u64;
-        Ok(Met::Batch {
+        Ok(NextBatch::Batch {
             header,
             bytes: &self.chunk[from..from + header.size()],
         })
@@ -160,7 +160,7 @@ impl BatchReader {
         }
     }
 
-    fn judge(&mut self, reader: &LogReader, reason: String) -> Result<Met<'_>, LogError> {
+    fn judge(&mut self, reader: &LogReader, reason: String) -> Result<NextBatch<'_>, LogError> {
         let path = || reader.files().path(self.segment.base_offset(), LOG);
         let again = read_batch(&self.segment, self.position, true);
         let again = again.map_err(|error| LogError::io("read", path(), error))?;
@@ -175,26 +175,26 @@ impl BatchReader {
         Ok(self.damaged(reader, reason))
     }
 
-    fn damaged(&self, reader: &LogReader, reason: String) -> Met<'static> {
+    fn damaged(&self, reader: &LogReader, reason: String) -> NextBatch<'static> {
         let path = reader.files().path(self.segment.base_offset(), LOG);
         let end = LogPosition {
             offset: self.place.offset,
             segment_base: self.segment.base_offset(),
             position: self.position,
         };
-        let damage = Damage {
+        let damage = Corruption {
             file: display_name(&path),
             position: end.position,
             offset: end.offset,
             reason,
         };
-        Met::Damaged(damage, end)
+        NextBatch::Damaged(damage, end)
     }
 }
 
-/// Which batch may come next on a walk through a segment that does not change any more.
+/// Which batch may come next in a scan of a sealed segment.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Place {
+pub(super) struct BatchCursor {
     /// The offset behind the last batch.
     pub(super) offset: i64,
     /// CRC32C of the stamps so far.
@@ -205,10 +205,10 @@ pub(super) struct Place {
     is_part: bool,
 }
 
-impl Place {
+impl BatchCursor {
     /// At the beginning of a segment.
     pub(super) fn at_start(segment: &Segment) -> Self {
-        Place {
+        BatchCursor {
             offset: segment.base_offset(),
             stamps: 0,
             is_known: true,
@@ -218,7 +218,7 @@ impl Place {
 
     /// In the middle of a segment, where `offset` comes next.
     pub(super) fn at(offset: i64) -> Self {
-        Place {
+        BatchCursor {
             offset,
             stamps: 0,
             is_known: true,

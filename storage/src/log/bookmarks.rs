@@ -11,11 +11,11 @@ const PLACES: usize = 8;
 /// The places of one segment.
 #[derive(Debug, Default)]
 pub(super) struct Bookmarks {
-    places: Mutex<Places>,
+    places: Mutex<Positions>,
 }
 
 #[derive(Debug, Default)]
-struct Places {
+struct Positions {
     /// Offsets that are asked for next, each with the byte where the first batch begins that reaches it.
     places: [Option<(i64, u64)>; PLACES],
     /// The one that is forgotten next.
@@ -32,7 +32,7 @@ impl Bookmarks {
 
     /// Forgets all: the segment was cut.
     pub(super) fn clear(&self) {
-        *self.places.lock() = Places::default();
+        *self.places.lock() = Positions::default();
     }
 
     /// A reader stops at `position`, and will ask for `offset`.

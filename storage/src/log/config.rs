@@ -1,7 +1,7 @@
 //! What a topic's configuration says about its logs.
 
 use crate::compaction::CompactionConfig;
-use crate::producer_state::{ProducerRoom, ProducerStates};
+use crate::producer_state::{ProducerBudget, ProducerStates};
 
 /// The settings of one log, under Kafka's names. They may change while the log is open.
 #[derive(Debug, Clone, PartialEq)]
@@ -31,7 +31,7 @@ pub struct LogConfig {
     /// How many producers one log remembers; at the bound only expired ones make room.
     pub max_producers: usize,
     /// What it shares with the node's other logs.
-    pub producer_room: ProducerRoom,
+    pub producer_room: ProducerBudget,
 }
 
 impl LogConfig {
@@ -56,7 +56,7 @@ impl Default for LogConfig {
             file_delete_delay_ms: 60_000,
             producer_expiration_ms: 86_400_000,
             max_producers: 100_000,
-            producer_room: ProducerRoom::default(),
+            producer_room: ProducerBudget::default(),
         }
     }
 }

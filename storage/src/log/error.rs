@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use crate::disk::{NoRoom, is_lost};
+use crate::disk::{NoSpace, is_lost};
 use crate::producer_state::SequenceError;
 
 /// A failed operation on a log.
@@ -25,7 +25,7 @@ pub enum LogError {
         /// The segment's file.
         path: PathBuf,
         /// Which room it is.
-        room: NoRoom,
+        room: NoSpace,
     },
     /// A write failed and could not be cut back, or a sync failed: what the disk holds is in doubt until a restart
     /// verifies it.
@@ -46,7 +46,7 @@ pub enum LogError {
     },
     /// Bytes below the synced mark do not read as they were written.
     #[error("{0}")]
-    Damaged(Damage),
+    Damaged(Corruption),
     /// The log could not be opened, and nothing of it is known to be wrong. It is tried again.
     #[error("{dir} cannot be opened for now, which is tried again: {reason}")]
     Unavailable {
@@ -63,7 +63,7 @@ pub enum LogError {
 /// Where and how a log is damaged. Offsets below `offset` can still be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{file} is damaged at byte {position} (offset {offset}): {reason}")]
-pub struct Damage {
+pub struct Corruption {
     /// The segment's file.
     pub file: String,
     /// The byte in it.
@@ -89,7 +89,7 @@ impl LogError {
     /// brings back what was to be durable.
     pub(crate) fn io(operation: &'static str, path: impl Into<PathBuf>, source: io::Error) -> Self {
         let path = path.into();
-        match NoRoom::of(&source).filter(|_| !operation.starts_with("sync")) {
+        match NoSpace::of(&source).filter(|_| !operation.starts_with("sync")) {
             Some(room) => LogError::Full { path, room },
             None => LogError::Io {
                 operation,

@@ -9,11 +9,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::batch_reader::Place;
-use super::beside::name_beside;
+use super::batch_reader::BatchCursor;
 use super::error::LogError;
 use super::files::{LEADER_EPOCH_CHECKPOINT, LOG, LogFiles, SNAPSHOT, TXN_INDEX, parse_name};
 use super::segment::create_or_empty;
+use super::sibling_dirs::name_beside;
 use crate::disk::{Disk, DiskFile, read_exact_at, write_all_at};
 use crate::journal::{CleanedSegment, EpochStart};
 use crate::leader_epochs::LeaderEpochs;
@@ -106,7 +106,7 @@ struct Current {
     outline: Outline,
     file: Arc<dyn DiskFile>,
     path: PathBuf,
-    place: Place,
+    place: BatchCursor,
     /// Bytes of the batches that were checked.
     checked: u64,
     /// Bytes that the file has, and those of them that are synced.
@@ -199,7 +199,7 @@ impl IncomingLog {
             outline,
             file,
             path,
-            place: Place::at(outline.base_offset),
+            place: BatchCursor::at(outline.base_offset),
             checked: 0,
             written: kept,
             synced: kept,

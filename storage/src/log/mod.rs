@@ -18,21 +18,20 @@ mod aborts;
 mod append;
 mod appended_range;
 mod batch_reader;
-mod beside;
 mod bookmarks;
 mod config;
-mod damage_note;
+mod corruption_marker;
 mod delete_records;
 mod error;
 mod files;
 mod flush;
 mod incoming;
 mod index_file;
+mod io_failures;
 mod lookup;
 mod new_file;
 mod reader;
 mod recovery;
-mod refused;
 pub mod repair;
 mod replace;
 mod replay;
@@ -40,6 +39,7 @@ mod retention;
 mod scrub;
 mod segment;
 mod shared;
+mod sibling_dirs;
 mod truncate;
 mod unstable;
 pub mod verify;
@@ -56,10 +56,9 @@ use parking_lot::RwLock;
 
 pub use append::Appended;
 pub use appended_range::AppendedRange;
-pub(crate) use batch_reader::{BatchReader, Met};
-pub use beside::name_beside;
+pub(crate) use batch_reader::{BatchReader, NextBatch};
 pub use config::LogConfig;
-pub use error::{Damage, LogError};
+pub use error::{Corruption, LogError};
 pub(crate) use files::is_weirs;
 pub use files::{
     CLEANED, DAMAGE, DELETED, ENTRIES, INDEX, KEYS, LEADER_EPOCH_CHECKPOINT, LOG, LogFiles, PARTITION_METADATA,
@@ -75,16 +74,20 @@ pub(crate) use replace::CleanedWriter;
 pub use replace::Replacement;
 pub use scrub::{Scrub, Scrubbed};
 pub use segment::Segment;
+pub use sibling_dirs::name_beside;
 pub use walk::{HeaderWalk, Step};
 
 use crate::disk::DiskFile;
 use crate::leader_epochs::LeaderEpochs;
 use crate::producer_state::{ProducerStates, SequenceCheck};
 use crate::record_batch::BatchHeader;
-use refused::Refused;
+use io_failures::IoFailures;
 use segment::LiveIndex;
 use shared::Shared;
 use unstable::Unstable;
+
+// Released names.
+pub use Corruption as Damage;
 
 /// Between two regular looks for old producers there is less.
 const PRODUCER_EXPIRY_APART_MS: i64 = 60_000;
@@ -235,7 +238,7 @@ impl Log {
             damage: ArcSwapOption::empty(),
             suspected: ArcSwapOption::empty(),
             unavailable: OnceLock::new(),
-            refused: Refused::default(),
+            refused: IoFailures::default(),
         });
         Log {
             files,

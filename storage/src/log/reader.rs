@@ -13,10 +13,10 @@ use parking_lot::RwLock;
 
 pub use by_time::TimestampedOffset;
 
-use super::batch_reader::{BatchReader, Met};
-use super::error::{Damage, LogError};
+use super::batch_reader::{BatchReader, NextBatch};
+use super::error::{Corruption, LogError};
 use super::files::{LOG, LogFiles};
-use super::refused::Refused;
+use super::io_failures::IoFailures;
 use super::segment::Segment;
 use super::walk::{HeaderWalk, Step};
 use crate::disk::{DiskFile, read_exact_at};
@@ -97,7 +97,7 @@ impl Slice {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Suspected {
     /// What it met.
-    pub damage: Damage,
+    pub damage: Corruption,
     /// Where.
     pub at: LogPosition,
 }
@@ -116,11 +116,11 @@ pub struct LogReader {
     /// The high watermark's offset, for who asks at each read. Changes with it.
     pub(super) committed: AtomicI64,
     pub(super) epochs: RwLock<LeaderEpochs>,
-    pub(super) damage: ArcSwapOption<Damage>,
+    pub(super) damage: ArcSwapOption<Corruption>,
     pub(super) suspected: ArcSwapOption<Suspected>,
     /// Why the log could not be opened: nothing of it can be read then.
     pub(super) unavailable: OnceLock<String>,
-    pub(super) refused: Refused,
+    pub(super) refused: IoFailures,
 }
 
 impl LogReader {
@@ -183,7 +183,7 @@ impl LogReader {
     }
 
     /// The damage that was found, if any.
-    pub fn damage(&self) -> Option<Arc<Damage>> {
+    pub fn damage(&self) -> Option<Arc<Corruption>> {
         self.damage.load_full()
     }
 
@@ -199,7 +199,7 @@ impl LogReader {
     }
 
     /// Notes damage found by whoever read there; the lowest stays.
-    pub fn set_damage(&self, damage: Damage) {
+    pub fn set_damage(&self, damage: Corruption) {
         let worse = self
             .damage
             .load()
@@ -307,9 +307,9 @@ impl LogReader {
         let mut batches = BatchReader::at(segment.clone(), *position, end_offset, chunk);
         while batches.position() < position + len {
             match batches.next(self)? {
-                Met::Batch { .. } => {}
-                Met::End => break,
-                Met::Damaged(Damage { reason, .. }, at) => {
+                NextBatch::Batch { .. } => {}
+                NextBatch::End => break,
+                NextBatch::Damaged(Corruption { reason, .. }, at) => {
                     return Err(self.met_damage(segment, at.position, at.offset.max(from), reason));
                 }
             }
@@ -592,7 +592,7 @@ impl LogReader {
     }
 
     fn found_damage(&self, segment: &Segment, position: u64, offset: i64, reason: String) -> LogError {
-        LogError::Damaged(Damage {
+        LogError::Damaged(Corruption {
             file: file_name(&self.files, segment),
             position,
             offset,

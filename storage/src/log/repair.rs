@@ -11,13 +11,13 @@
 //! [`plan`] only reads. [`RepairPlan::apply`] changes the files; then the caller appends [`RepairPlan::records`] to the
 //! journal in one write, and syncs it.
 
-mod given;
 mod records;
+mod unused_offset;
 
 use bytes::Bytes;
 
-use super::batch_reader::Place;
-use super::error::{Damage, LogError};
+use super::batch_reader::BatchCursor;
+use super::error::{Corruption, LogError};
 use super::files::{
     CLEANED, DAMAGE, INDEX, LEADER_EPOCH_CHECKPOINT, LOG, LogFiles, REPAIR, SNAPSHOT, TIME_INDEX, TXN_INDEX, parse_name,
 };
@@ -65,7 +65,7 @@ pub struct RepairPlan {
 
 /// Reads the whole log and says what a repair does; `None` where nothing is damaged. `found` is damage that a start
 /// reported: it can know better, from the journal, than the files alone show.
-pub fn plan(files: &LogFiles, group: &GroupState, found: Option<&Damage>) -> Result<Option<RepairPlan>, LogError> {
+pub fn plan(files: &LogFiles, group: &GroupState, found: Option<&Corruption>) -> Result<Option<RepairPlan>, LogError> {
     plan_with(files, group, found, &RingBatches::default())
 }
 
@@ -73,7 +73,7 @@ pub fn plan(files: &LogFiles, group: &GroupState, found: Option<&Damage>) -> Res
 pub fn plan_with(
     files: &LogFiles,
     group: &GroupState,
-    found: Option<&Damage>,
+    found: Option<&Corruption>,
     ring: &RingBatches,
 ) -> Result<Option<RepairPlan>, LogError> {
     refuse_while_replacing(files, group)?;
@@ -88,7 +88,7 @@ pub fn plan_with(
     let Some(mut reason) = reason else {
         return Ok(lost_beginning(&segments, group, end));
     };
-    let mut given = given::read(files, &segments, group, end)?;
+    let mut given = unused_offset::read(files, &segments, group, end)?;
     if !Defect::RingOffsetsReusedByRepair.is_planted() {
         given.next_offset = given.next_offset.max(ring.end_offset().unwrap_or(0));
     }
@@ -170,7 +170,7 @@ impl RepairPlan {
             .disk
             .create_dir_all(&files.dir)
             .map_err(io("create the directory", &files.dir))?;
-        given::note(files, self.end.offset, self.is_end_certain)?;
+        unused_offset::note(files, self.end.offset, self.is_end_certain)?;
         files.sync_names()?;
         let entries = files.disk.list(&files.dir).map_err(io("list", &files.dir))?;
         for entry in entries {
@@ -338,7 +338,7 @@ fn first_damage(
         let mut walk = HeaderWalk::new(file.clone(), 0, size);
         let mut bytes = Vec::new();
         let cleaned = group.cleaned.get(&base);
-        let mut stamps = Place::at(base);
+        let mut stamps = BatchCursor::at(base);
         loop {
             let (position, header) = match walk.step().map_err(io)? {
                 Step::End => break,
@@ -411,7 +411,7 @@ fn cut_cleaned(
     let path = files.path(end.segment_base, LOG);
     let io = |error| LogError::io("read", &path, error);
     let mut walk = HeaderWalk::new(files.disk.open(&path).map_err(io)?, 0, end.position);
-    let mut stamps = Place::at(end.segment_base);
+    let mut stamps = BatchCursor::at(end.segment_base);
     while let Step::Batch { header, .. } = walk.step().map_err(io)? {
         stamps.pass_header(&header);
     }

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use super::Log;
 use super::aborts::Aborts;
-use super::batch_reader::Place;
+use super::batch_reader::BatchCursor;
 use super::error::LogError;
 use super::files::{CLEANED, INDEX, LOG, LogFiles, SNAPSHOT, TIME_INDEX, TXN_INDEX};
 use super::reader::LogPosition;
@@ -55,7 +55,7 @@ pub(crate) struct CleanedWriter {
     noted: u64,
     index: LiveIndex,
     index_interval: u64,
-    place: Place,
+    place: BatchCursor,
     aborted: Vec<Aborted>,
 }
 
@@ -81,7 +81,7 @@ impl CleanedWriter {
             noted: 0,
             index: LiveIndex::new(base_offset),
             index_interval,
-            place: Place::default(),
+            place: BatchCursor::default(),
             aborted: Vec::new(),
         }))
     }

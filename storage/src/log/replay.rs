@@ -6,7 +6,7 @@
 use std::sync::atomic::Ordering;
 
 use super::aborted::place_of;
-use super::error::{Damage, LogError};
+use super::error::{Corruption, LogError};
 use super::files::{LOG, SNAPSHOT, display_name};
 use super::reader::LogPosition;
 use super::unstable::Unstable;
@@ -18,8 +18,8 @@ use crate::producer_state::{Appendix, ProducerStates};
 use crate::record_batch::{BatchHeader, Marker, verify_crc};
 use crate::txn_index::{Aborted, Witness};
 
-/// What is remembered of the batches below an offset.
-pub(super) struct Remembered {
+/// The state produced by the batches below an offset.
+pub(super) struct ReplayedState {
     pub(super) producers: ProducerStates,
     appendix: Appendix,
     /// The offset.
@@ -36,12 +36,12 @@ impl Log {
     /// The newest whole snapshot at or below `end`; an empty state at the log's start without one. One from before the log's start
     /// does not know of batches that have expired since, nor one from before Raft's start of those that the cleaner has dropped:
     /// without a later one, what the cleaner has kept says what it can.
-    pub(super) fn newest_snapshot(&self, end: i64) -> Result<Remembered, LogError> {
+    pub(super) fn newest_snapshot(&self, end: i64) -> Result<ReplayedState, LogError> {
         let usable = self.first_uncleaned()..=end;
         for &offset in self.snapshots.iter().rev().filter(|&offset| usable.contains(offset)) {
             match self.look_at_snapshot(offset)? {
                 Ok((states, appendix)) => {
-                    return Ok(Remembered {
+                    return Ok(ReplayedState {
                         producers: states.in_room(&self.config.producer_room),
                         appendix,
                         from: offset,
@@ -57,7 +57,7 @@ impl Log {
     }
 
     /// What the batches say that the cleaner has kept below `end`: the last one of each producer is among them.
-    fn remembered_of_cleaned(&self, end: i64) -> Result<Remembered, LogError> {
+    fn remembered_of_cleaned(&self, end: i64) -> Result<ReplayedState, LogError> {
         let (mut producers, mut appendix) = (self.config.no_producers(), Appendix::default());
         // The lowest first offset of a transaction whose marker may be among what cannot be read.
         let mut in_doubt = None;
@@ -84,7 +84,7 @@ impl Log {
             });
             appendix.aborted.extend(witness);
         }
-        Ok(Remembered {
+        Ok(ReplayedState {
             producers,
             appendix,
             from,
@@ -129,8 +129,8 @@ impl Log {
     }
 
     /// At a start: goes back to what is remembered. The batches from there on are to be noted.
-    pub(super) fn resume(&mut self, remembered: Remembered) -> Result<(), LogError> {
-        let Remembered {
+    pub(super) fn resume(&mut self, remembered: ReplayedState) -> Result<(), LogError> {
+        let ReplayedState {
             producers,
             appendix,
             from,
@@ -206,7 +206,7 @@ impl Log {
 
     /// After a cut: makes the producers' state as of `end`. When a producer was last heard of is known better than its batches say.
     pub(super) fn rebuild_producers(&mut self, end: i64) -> Result<(), LogError> {
-        let Remembered {
+        let ReplayedState {
             mut producers, from, ..
         } = self.newest_snapshot(end)?;
         let segments = self.reader.segments();
@@ -285,7 +285,7 @@ fn replay(
     let path = files.path(segment.base_offset(), LOG);
     let io = |error| LogError::io("read", &path, error);
     let damaged = |position, reason| {
-        LogError::Damaged(Damage {
+        LogError::Damaged(Corruption {
             file: display_name(&path),
             position,
             offset: segment.base_offset(),

@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use super::batch_reader::Place;
-use super::error::{Damage, LogError};
+use super::batch_reader::BatchCursor;
+use super::error::{Corruption, LogError};
 use super::files::{LOG, display_name};
 use super::reader::{LogPosition, LogReader};
 use super::recovery::{Fault, read_batch};
@@ -18,7 +18,7 @@ pub struct Scrub {
     /// Where the next batch begins.
     next: LogPosition,
     /// The segment that is being read, and what may come next in it.
-    at: Option<(Arc<Segment>, Place)>,
+    at: Option<(Arc<Segment>, BatchCursor)>,
 }
 
 /// What a step saw.
@@ -29,7 +29,7 @@ pub enum Scrubbed {
     /// This many good bytes, the last that there are.
     End(u64),
     /// The first bad batch, and where the good ones end.
-    Damaged(Damage, LogPosition),
+    Damaged(Corruption, LogPosition),
 }
 
 impl Scrub {
@@ -162,7 +162,7 @@ impl Scrub {
             && self.next.segment_base == segment.base_offset()
             && segment.cleaned().is_none();
         if is_resumed {
-            self.at = Some((segment.clone(), Place::at(self.next.offset)));
+            self.at = Some((segment.clone(), BatchCursor::at(self.next.offset)));
         } else {
             let base = segment.base_offset();
             self.next = LogPosition {
@@ -170,14 +170,14 @@ impl Scrub {
                 segment_base: base,
                 position: 0,
             };
-            self.at = Some((segment.clone(), Place::at_start(segment)));
+            self.at = Some((segment.clone(), BatchCursor::at_start(segment)));
         }
         Some(place)
     }
 }
 
-fn damage(path: &std::path::Path, at: LogPosition, reason: String) -> Damage {
-    Damage {
+fn damage(path: &std::path::Path, at: LogPosition, reason: String) -> Corruption {
+    Corruption {
         file: display_name(path),
         position: at.position,
         offset: at.offset,

@@ -3,12 +3,12 @@
 mod compaction;
 mod damage;
 mod incoming;
+mod io_failures;
 mod lookup;
 mod model;
 mod random;
 mod reader;
 mod recovery;
-mod refused;
 mod retention;
 mod scenario;
 mod transactions;

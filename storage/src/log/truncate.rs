@@ -174,7 +174,7 @@ impl Log {
                 Step::Bad { position, reason } => {
                     let file = super::files::display_name(&path());
                     let offset = segment.base_offset();
-                    return Err(LogError::Damaged(super::Damage {
+                    return Err(LogError::Damaged(super::Corruption {
                         file,
                         position,
                         offset,

@@ -9,8 +9,8 @@ mod journaled;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use super::batch_reader::Place;
-use super::error::{Damage, LogError};
+use super::batch_reader::BatchCursor;
+use super::error::{Corruption, LogError};
 use super::files::{CLEANED, LOG, LogFiles, SNAPSHOT, display_name, parse_name};
 use super::recovery::StopKind;
 use super::recovery::still_damaged;
@@ -40,10 +40,10 @@ pub struct Verified {
     /// The offset after the last good batch.
     pub next_offset: i64,
     /// The first damage. Nothing behind it was read.
-    pub damage: Option<Damage>,
+    pub damage: Option<Corruption>,
     /// What is bad behind the synced mark, where the journal was asked: it was never synced, and the next start cuts it.
     /// Nothing behind it was read.
-    pub torn_tail: Option<Damage>,
+    pub torn_tail: Option<Corruption>,
     /// The damage is a gap between two segments: a file is missing. The first offset that is not there, and the first
     /// that is there again.
     pub gap: Option<(i64, i64)>,
@@ -170,7 +170,7 @@ impl Walk<'_> {
         indexes: &mut Indexes,
     ) -> Result<(), LogError> {
         let base = segment.base_offset();
-        let mut place = Place::at_start(segment);
+        let mut place = BatchCursor::at_start(segment);
         let io = |error| LogError::io("read", path, error);
         let mut walk = HeaderWalk::new(segment.file().clone(), 0, segment.size());
         let mut bytes = Vec::new();
@@ -216,7 +216,7 @@ impl Walk<'_> {
     }
 
     /// At the end of a segment that the cleaner wrote: is it what the journal says? The next one begins where that says.
-    fn end_cleaned(&mut self, path: &Path, cleaned: &CleanedSegment, size: u64, place: &Place) {
+    fn end_cleaned(&mut self, path: &Path, cleaned: &CleanedSegment, size: u64, place: &BatchCursor) {
         let reason = if size != cleaned.size {
             format!("{size} bytes are there, the cleaner wrote {}", cleaned.size)
         } else if place.stamps() != cleaned.stamps {
@@ -315,8 +315,8 @@ fn verify_snapshots(files: &LogFiles, snapshots: &[i64], seen: &mut Verified) {
 
 impl Verified {
     /// Damage behind the last good batch.
-    fn damage_at(&self, path: &Path, position: u64, reason: String) -> Damage {
-        Damage {
+    fn damage_at(&self, path: &Path, position: u64, reason: String) -> Corruption {
+        Corruption {
             file: display_name(path),
             position,
             offset: self.next_offset,

@@ -10,7 +10,7 @@
 //! follower and in recovery, [`ProducerStates::record`] notes it. A cut of the log goes back to the newest snapshot at or
 //! below the cut and replays from there.
 
-mod room;
+mod budget;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -19,11 +19,14 @@ mod transactions;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-pub use room::ProducerRoom;
+pub use budget::ProducerBudget;
 pub use snapshot::{Appendix, SnapshotError};
 
 use crate::record_batch::{BatchHeader, TimestampType};
-use room::Share;
+use budget::Share;
+
+// Released names.
+pub use ProducerBudget as ProducerRoom;
 
 /// Batches of each producer that are kept to recognise repeats; a Java client has at most this many in flight.
 pub const BATCHES_KEPT: usize = 5;
@@ -257,7 +260,7 @@ impl ProducerStates {
         Self {
             producers: BTreeMap::new(),
             max_producers,
-            share: Share::of(ProducerRoom::default()),
+            share: Share::of(ProducerBudget::default()),
             oldest_timestamp: i64::MAX,
             // Not known before the first walk.
             oldest_ended: i64::MIN,
@@ -267,13 +270,13 @@ impl ProducerStates {
 
     /// The same, with its producers counted in this room, which bounds those that [`Self::check`] lets in as well.
     #[must_use]
-    pub fn in_room(mut self, room: &ProducerRoom) -> Self {
+    pub fn in_room(mut self, room: &ProducerBudget) -> Self {
         self.set_room(room);
         self
     }
 
     /// Moves into another room.
-    pub fn set_room(&mut self, room: &ProducerRoom) {
+    pub fn set_room(&mut self, room: &ProducerBudget) {
         if self.share.room() != room {
             self.share = Share::of(room.clone());
             self.share.set(self.producers.len());

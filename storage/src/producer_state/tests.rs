@@ -224,7 +224,7 @@ fn a_full_table_refuses_new_producers_only() {
 
 #[test]
 fn logs_share_a_room_and_a_full_one_refuses_new_producers_only() {
-    let room = ProducerRoom::new(3);
+    let room = ProducerBudget::new(3);
     let mut one = ProducerStates::new(10).in_room(&room);
     let mut other = ProducerStates::new(10).in_room(&room);
     one.record(&header(1, 0, 0, 1, 0), 1000);
@@ -247,7 +247,7 @@ fn logs_share_a_room_and_a_full_one_refuses_new_producers_only() {
     assert_eq!(room.used(), 3);
     other.clear();
     assert_eq!(other.check(&header(3, 0, 0, 1, 0)), Ok(SequenceCheck::New));
-    let moved = one.in_room(&ProducerRoom::default());
+    let moved = one.in_room(&ProducerBudget::default());
     assert_eq!((moved.len(), room.used()), (1, 0));
 }
 

@@ -24,34 +24,34 @@
 //! Invariant: whatever the bytes, nothing here panics, and nothing is allocated because a count or a length in them says
 //! so. A batch that [`validate_produced`] lets through reads back, with offsets that follow each other.
 
-mod admitted;
 mod attributes;
 mod builder;
 mod error;
 mod header;
 mod keyed;
-mod lone;
 mod marker;
 mod record;
 mod records;
 mod scan;
+mod single_record;
 mod source;
 #[cfg(test)]
 mod tests;
 mod validate;
+mod verification;
 
-pub use admitted::{Admission, Admitted, Guard};
 pub use attributes::{Attributes, TimestampType};
 pub use builder::{BatchBuilder, skipping, without_records};
 pub use error::{BatchError, ErrorClass, RecordRejection};
 pub use header::{BatchHeader, MAGIC, prefix, verify_crc};
 pub use keyed::{KeyedRecord, KeyedRecords};
-pub use lone::LoneRecord;
 pub use marker::Marker;
 pub(crate) use record::{put_varlong, varlong_len};
 pub use records::{Record, RecordHeader, Records};
 pub use scan::MAX_REJECTIONS;
+pub use single_record::LoneRecord;
 pub use validate::{ProduceRules, ProducedBatch, TopicCompression, check_front, only_batch, validate_produced};
+pub use verification::{Admission, Admitted, Guard};
 
 /// Base offset, batch length and leader epoch: what the CRC does not cover.
 pub const PREFIX_LEN: usize = 16;

@@ -1,8 +1,10 @@
 //! A configuration with what requests have set while the broker ran.
 
 use super::error::ConfigError;
+use crate::base::log;
 use crate::metadata::image::Overrides;
-use crate::say;
+
+const LOG_TARGET: &str = "broker::node::config::dynamic";
 
 /// `config` with these values in force, cluster-wide ones under the broker's own, whatever was in force before. `with` gives it
 /// new ones. Stored values that this release, or the broker's file, no longer allows are left out, with a warning.
@@ -16,7 +18,7 @@ pub fn with_sound<C: Clone>(
         Ok(config) => return config,
         Err(error) => error,
     };
-    say::warn!(%error, "stored broker configuration cannot be used as it is");
+    log::warn!(%error, "stored broker configuration cannot be used as it is");
     let nothing = Overrides::new();
     let mut kept = (Overrides::new(), Overrides::new());
     let mut best = with(config, &nothing, &nothing).unwrap_or_else(|_| config.clone());
@@ -27,7 +29,7 @@ pub fn with_sound<C: Clone>(
         layer.insert(name.clone(), value.clone());
         match with(config, &more.0, &more.1) {
             Ok(config) => (best, kept) = (config, more),
-            Err(error) => say::warn!(%name, %error, "a stored broker setting has no effect"),
+            Err(error) => log::warn!(%name, %error, "a stored broker setting has no effect"),
         }
     }
     best

@@ -11,15 +11,15 @@ use parking_lot::Mutex;
 use storage::compaction::CompactionConfig;
 use storage::compression::Codec;
 use storage::log::LogConfig;
-use storage::producer_state::ProducerRoom;
+use storage::producer_state::ProducerBudget;
 use storage::record_batch::{ProduceRules, TimestampType, TopicCompression};
 
 use super::dynamic::with_sound;
 use super::node::NodeConfig;
 use super::topic::{CleanupPolicy, Compression, MessageTimestampType, TopicConfig, TopicKind};
+use crate::config::{CatchUpRules, InSyncRules, PartitionSettings, RowCheck, TopicSettings};
 use crate::metadata::image::Overrides;
 use crate::metadata::topic_name::is_internal_topic;
-use crate::{CatchUpRules, InSyncRules, PartitionSettings, RowCheck, TopicSettings};
 
 /// Different sets of overrides whose settings are remembered; when there are more, all are forgotten.
 const MAX_REMEMBERED: usize = 256;
@@ -36,7 +36,7 @@ const SPARED_MS: u64 = 3_600_000;
 pub struct ConfiguredTopics {
     at_start: Arc<NodeConfig>,
     /// What the producers of all partitions may hold together.
-    producers: ProducerRoom,
+    producers: ProducerBudget,
     resolved: Mutex<Resolved>,
 }
 
@@ -55,7 +55,7 @@ impl ConfiguredTopics {
         let at_start = Arc::new(at_start);
         let resolved = Resolved::new(at_start.clone(), Overrides::new());
         ConfiguredTopics {
-            producers: ProducerRoom::new(at_start.producers.max_ids),
+            producers: ProducerBudget::new(at_start.producers.max_ids),
             at_start,
             resolved: Mutex::new(resolved),
         }
@@ -88,7 +88,12 @@ impl Resolved {
         }
     }
 
-    fn settings(&mut self, overrides: &Overrides, kind: TopicKind, producers: &ProducerRoom) -> Arc<PartitionSettings> {
+    fn settings(
+        &mut self,
+        overrides: &Overrides,
+        kind: TopicKind,
+        producers: &ProducerBudget,
+    ) -> Arc<PartitionSettings> {
         let remembered = match kind {
             TopicKind::User => &mut self.users,
             TopicKind::Internal => &mut self.internals,
@@ -135,7 +140,12 @@ pub fn metadata_partition() -> PartitionSettings {
     }
 }
 
-fn settings_of(node: &NodeConfig, topic: &TopicConfig, kind: TopicKind, producers: &ProducerRoom) -> PartitionSettings {
+fn settings_of(
+    node: &NodeConfig,
+    topic: &TopicConfig,
+    kind: TopicKind,
+    producers: &ProducerBudget,
+) -> PartitionSettings {
     let durability = if topic.write_caching {
         Durability::Written
     } else {
@@ -170,7 +180,7 @@ fn settings_of(node: &NodeConfig, topic: &TopicConfig, kind: TopicKind, producer
     }
 }
 
-fn log_config(node: &NodeConfig, topic: &TopicConfig, producers: &ProducerRoom) -> LogConfig {
+fn log_config(node: &NodeConfig, topic: &TopicConfig, producers: &ProducerBudget) -> LogConfig {
     let policy = cleanup_policy(topic);
     LogConfig {
         segment_bytes: positive(topic.segment_bytes.into()),

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use super::likeness::Typed;
 pub use super::property::{Check, Class, ConfigType, Property, Reason, Scope, Update};
+use super::similarity::Typed;
 use super::topic::SYNONYMS;
 
 /// What the name of a broker's property stands for.

@@ -3,8 +3,8 @@
 //! It is one where it is a letter or two off a known name, or abbreviates its unit. All other unknown names are somebody's: a
 //! plug-in's, a distribution's, another release's.
 
-use super::likeness::Typed;
 use super::properties::{self, Scope};
+use super::similarity::Typed;
 
 /// Names of Kafka's clients that are two letters off a broker's.
 const OF_CLIENTS: [&str; 1] = ["fetch.min.bytes"];

@@ -1,16 +1,11 @@
-//! The cluster's metadata on this node: the log of its records, the image that they make, and the partitions that follow from
-//! it.
+//! The cluster metadata as plain data: its records, the image that they produce, and the decisions that create them. No I/O.
 //!
 //! Invariant: an [`image::Image`] is a function of the records applied to it, in order, and of nothing else.
 
 pub mod decide;
 pub mod features;
 pub mod image;
-pub(crate) mod known;
 pub(crate) mod lease;
-pub(crate) mod log;
-mod names;
-pub(crate) mod reconcile;
 pub mod record;
 pub mod topic_name;
 

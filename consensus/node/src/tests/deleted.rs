@@ -9,7 +9,7 @@ use storage::disk::simulated::{CrashOptions, Fault, Keep};
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 
 use crate::fixture::TestNode;
-use crate::flush::Urgency;
+use crate::store::flush::Urgency;
 use crate::{Committed, Node};
 
 fn files(node: &TestNode, dir: &str) -> Vec<String> {

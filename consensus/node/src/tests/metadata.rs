@@ -12,8 +12,8 @@ use super::append;
 use crate::fixture::{NODE_ID, TestNode};
 use crate::metadata::Decision;
 use crate::metadata::record::{Record, TopicRecord};
-use crate::trouble::TroubleKind;
-use crate::{Meta, Place, write_meta};
+use crate::store::fault::FaultKind;
+use crate::{ClusterIdentity, Meta, write_meta};
 
 fn await_that(mut is_so: impl FnMut() -> bool) {
     let begun = Instant::now();
@@ -44,7 +44,7 @@ async fn it_goes_on_once_the_disk_lets_it() {
     node.create_topic("t", 1, &[]).await;
     break_and_fill(&node);
     let trouble = node.node.metadata_trouble().expect("its vote is refused");
-    assert_eq!(trouble.kind, TroubleKind::Unavailable, "{trouble:?}");
+    assert_eq!(trouble.kind, FaultKind::Unavailable, "{trouble:?}");
     node.disk.set_capacity(None);
     await_that(|| {
         node.node.rebuild_metadata();
@@ -61,7 +61,7 @@ fn it_says_that_its_lead_is_over() {
     let meta = Meta {
         cluster_id: "test-cluster".into(),
         node_id: NODE_ID,
-        place: Some(Place {
+        place: Some(ClusterIdentity {
             directory: uuid::Uuid::max(),
             first: own,
             own,

@@ -7,8 +7,8 @@ use crate::fixture::TestNode;
 use crate::metadata::Decision;
 use crate::metadata::decide::admit;
 use crate::metadata::features::{WEIR_VERSION, finalize};
-use crate::metadata::log::MetadataError;
 use crate::metadata::record::{ClientQuotaRecord, Record};
+use crate::reconciler::metadata_log::MetadataError;
 
 fn quota() -> Record {
     Record::ClientQuota(ClientQuotaRecord {
@@ -26,7 +26,7 @@ async fn write(node: &TestNode, records: Vec<Record>) -> Result<(), MetadataErro
 }
 
 fn has_format(node: &TestNode, format: u32) -> bool {
-    let meta = read_file(&node.disk, &node.node.ground.data_dir.join("weir.meta")).unwrap();
+    let meta = read_file(&node.disk, &node.node.context.data_dir.join("weir.meta")).unwrap();
     meta.starts_with(format!("format={format}\n").as_bytes())
 }
 

@@ -9,7 +9,7 @@ use storage::disk::simulated::Fault;
 
 use crate::Node;
 use crate::fixture::{TestNode, batch};
-use crate::flush::Urgency;
+use crate::store::flush::Urgency;
 
 /// Enough for a pass that syncs the filesystem.
 const MANY: i32 = 20;

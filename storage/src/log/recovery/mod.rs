@@ -11,7 +11,7 @@
 //! after it is damage, unless the cache has it whole (then a sync had failed, and the disk never got it).
 
 mod below_mark;
-mod damaged;
+mod corrupt;
 mod failed_sync;
 mod from_ring;
 mod missing;
@@ -20,7 +20,7 @@ mod terms;
 
 use std::sync::Arc;
 
-use super::error::{Damage, LogError};
+use super::error::{Corruption, LogError};
 use super::files::{
     CLEANED, DELETED, FAILED_SYNC, INDEX, KEYS, LEADER_EPOCH_CHECKPOINT, LOG, LogFiles, SNAPSHOT, TEMPORARY,
     TIME_INDEX, TXN_INDEX, display_name, parse_name,
@@ -34,7 +34,7 @@ use crate::leader_epochs::LeaderEpochs;
 use crate::planted::{Bug, is_planted};
 use crate::record_batch::BatchHeader;
 use crate::ring::RingBatches;
-pub use damaged::still_damaged;
+pub use corrupt::still_damaged;
 pub(super) use tail::{Fault, read_batch};
 pub(super) use terms::{Terms, has_dropped, has_synced, log_start, start, synced_mark, term_at};
 
@@ -89,7 +89,7 @@ pub struct Recovered {
     /// The journal's entries, and anchors, from this index on belong to no log that there is: they are to be cut.
     pub drop_entries_from: Option<u64>,
     /// Damage that was found: the partition is quarantined.
-    pub damage: Option<Damage>,
+    pub damage: Option<Corruption>,
     /// Bytes that were cut off the tail.
     pub cut_bytes: u64,
     /// They were written whole, and a sync of them had failed: what counted before its sync is lost as by a power cut.
@@ -328,12 +328,12 @@ impl Recovery<'_> {
     }
 
     /// A cleaned segment is as long as the journal says.
-    fn cut_short(&self, segments: &[Arc<Segment>]) -> Option<(Damage, LogPosition)> {
+    fn cut_short(&self, segments: &[Arc<Segment>]) -> Option<(Corruption, LogPosition)> {
         let is_wrong =
             |segment: &&Arc<Segment>| segment.cleaned().is_some_and(|cleaned| cleaned.size != segment.size());
         let segment = segments.iter().find(is_wrong)?;
         let (base, cleaned) = (segment.base_offset(), segment.cleaned()?);
-        let damage = Damage {
+        let damage = Corruption {
             file: display_name(&self.files.path(base, LOG)),
             position: 0,
             offset: base,
@@ -348,7 +348,7 @@ impl Recovery<'_> {
     }
 
     /// Below Raft's beginning stand the segments that the cleaner wrote, and no others.
-    fn misses_cleaned(&self, listing: &Listing) -> Option<Damage> {
+    fn misses_cleaned(&self, listing: &Listing) -> Option<Corruption> {
         let (from, until) = (log_start(self.group), start(self.group));
         let there = listing.segments.iter().filter(|&&base| from <= base && base < until);
         let lost = self.group.cleaned.keys().find(|base| !listing.segments.contains(base));
@@ -361,7 +361,7 @@ impl Recovery<'_> {
         let unknown = there.filter(|base| !self.group.cleaned.contains_key(base)).min();
         let unknown = unknown.map(|&base| (base, "the journal says that the cleaner has replaced this segment"));
         let (base, reason) = lost.into_iter().chain(unknown).min()?;
-        Some(Damage {
+        Some(Corruption {
             file: display_name(&self.files.path(base, LOG)),
             position: 0,
             offset: base,
@@ -370,7 +370,7 @@ impl Recovery<'_> {
     }
 
     /// A synced mark vouches for its segment; and without a power cut no segment goes at all.
-    fn missing(&self, listing: &Listing) -> Option<Damage> {
+    fn missing(&self, listing: &Listing) -> Option<Corruption> {
         if let Some(damage) = self.misses_cleaned(listing) {
             return Some(damage);
         }
@@ -385,7 +385,7 @@ impl Recovery<'_> {
         };
         let reason = reason.to_string();
         let is_there = listing.segments.binary_search(&base).is_ok();
-        (!is_there).then(|| Damage {
+        (!is_there).then(|| Corruption {
             file: display_name(&self.files.path(base, LOG)),
             position: 0,
             offset: base,

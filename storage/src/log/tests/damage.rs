@@ -25,7 +25,7 @@ fn flipped(index: u64, at: u64) -> Scenario {
 }
 
 /// Repairs, opens again, and goes on.
-pub(super) fn repair(scenario: &mut Scenario, damage: Option<&Damage>) -> repair::RepairPlan {
+pub(super) fn repair(scenario: &mut Scenario, damage: Option<&Corruption>) -> repair::RepairPlan {
     let plan = plan(scenario, damage);
     let opened = carry_out(scenario, &plan);
     let last_index = opened.recovered.last_index;
@@ -42,7 +42,7 @@ pub(super) fn repair(scenario: &mut Scenario, damage: Option<&Damage>) -> repair
     plan
 }
 
-fn plan(scenario: &Scenario, damage: Option<&Damage>) -> repair::RepairPlan {
+fn plan(scenario: &Scenario, damage: Option<&Corruption>) -> repair::RepairPlan {
     let files = files(&scenario.disk);
     let journal = crate::journal::Journal::inspect(&*files.disk, &super::scenario::data_dir());
     let group = journal
@@ -588,7 +588,7 @@ fn a_note_behind_the_end_of_its_segment_does_not_panic() {
         scenario.reopen(opened);
     }
     let start = scenario.entries[6].batch.as_ref().unwrap().start;
-    let damage = Damage {
+    let damage = Corruption {
         file: "x".into(),
         position: start.position,
         offset: start.offset,

@@ -541,7 +541,7 @@ impl Scenario {
 pub(super) struct Restart {
     pub(super) stop: StopKind,
     pub(super) last_index: u64,
-    pub(super) damage: Option<Damage>,
+    pub(super) damage: Option<Corruption>,
     pub(super) cut_bytes: u64,
 }
 

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::assignment::limited_partitions;
 use super::{
-    ConfigRoom, Context, InternalTopicSettings, MAX_RECORDS_PER_OPERATION, NewTopic, Refusal, TopicIds, create_topic,
+    ConfigBudget, Context, InternalTopicSettings, MAX_RECORDS_PER_OPERATION, NewTopic, Refusal, TopicIds, create_topic,
     too_many_records,
 };
 use crate::metadata::Decision;
@@ -37,7 +37,7 @@ pub fn auto_create_topics<'n>(
 ) -> Decision<Vec<CreatedTopic>> {
     let mut ids = TopicIds::new(context.image, new_topic_id);
     let mut records = Vec::new();
-    let mut room = ConfigRoom::new(context);
+    let mut room = ConfigBudget::new(context);
     let mut partitions = limited_partitions(context.image);
     let mut seen = BTreeSet::new();
     let mut topics = Vec::new();

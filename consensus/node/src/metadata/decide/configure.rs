@@ -1,7 +1,7 @@
 //! What is set on a topic, a broker, a group, a subscription or a link.
 
 use super::assignment::check_together;
-use super::{ConfigRoom, Context, Refusal, RefusalKind, says_table};
+use super::{ConfigBudget, Context, Refusal, RefusalKind, says_table};
 use crate::metadata::features::{WEIR_VERSION, finalize, knows_security};
 use crate::metadata::image::{Overrides, ResourceType};
 use crate::metadata::record::{ConfigRecord, MAX_STRING_LEN, ProducerIdsRecord, Record};
@@ -13,7 +13,7 @@ pub const SKIPPED_PRODUCER_IDS: i64 = 1 << 40;
 /// may become others.
 pub fn configure<'a>(
     context: &Context<'_>,
-    room: &mut ConfigRoom,
+    room: &mut ConfigBudget,
     kind: ResourceType,
     name: &str,
     overrides: &Overrides,

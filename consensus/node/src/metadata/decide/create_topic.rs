@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::assignment::{check_room, check_together, manual, place, together};
 use super::configure::level_for;
-use super::{ConfigRoom, Context, MAX_PARTITIONS_PER_OPERATION, Refusal, RefusalKind, TopicIds, says_table};
+use super::{ConfigBudget, Context, MAX_PARTITIONS_PER_OPERATION, Refusal, RefusalKind, TopicIds, says_table};
 use crate::metadata::image::{Overrides, Partition, ResourceType};
 use crate::metadata::record::{ConfigRecord, Record, TopicRecord};
 use crate::metadata::topic_name::{CLUSTER_METADATA_TOPIC, is_internal_topic, validate_topic_name};
@@ -46,7 +46,7 @@ pub fn create_topic(
     context: &Context<'_>,
     topic: &NewTopic,
     existing: usize,
-    room: &mut ConfigRoom,
+    room: &mut ConfigBudget,
     ids: &mut TopicIds<'_>,
 ) -> Result<MadeTopic, Refusal> {
     let (name, overrides) = (topic.name.as_str(), &topic.configs);

@@ -7,33 +7,36 @@
 
 pub mod assignment;
 mod auto_create;
-mod config_room;
+mod config_budget;
 mod configure;
 mod create_topic;
-mod give_up;
-mod grow;
+mod decommission;
+mod internal_replicas;
 mod reassign;
+mod recover_replica;
 mod refusal;
 mod register_broker;
-mod renew;
 mod settings;
 mod topic_ids;
 
 pub use auto_create::{CreatedTopic, auto_create_topics};
-pub use config_room::ConfigRoom;
+pub use config_budget::ConfigBudget;
 pub use configure::{SKIPPED_PRODUCER_IDS, check_lengths, configure};
 pub use create_topic::{MadeTopic, NewTopic, check_name, create_topic, start_of, too_many_partitions};
-pub use give_up::{GivenUp, give_up};
-pub use grow::grow_internal_topics;
+pub use decommission::{GivenUp, give_up};
+pub use internal_replicas::grow_internal_topics;
 pub use reassign::{reassign, settle};
+pub use recover_replica::renew;
 pub use refusal::{Refusal, RefusalKind};
 pub use register_broker::{Registration, admit, is_out, note_founder, register_broker, register_with_dirs, set_fenced};
-pub use renew::renew;
 pub use settings::{InternalTopicSettings, Settings};
 pub use topic_ids::TopicIds;
 
 use super::image::{Image, Overrides, ResourceType, Topic};
 use super::record::{Record, RemoveTopicRecord};
+
+// Released names.
+pub use ConfigBudget as ConfigRoom;
 
 /// The most records that one operation may make: they are one batch. Kafka's `MAX_RECORDS_PER_USER_OP`.
 pub const MAX_RECORDS_PER_OPERATION: usize = 10_000;

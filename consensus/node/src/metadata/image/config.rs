@@ -1,7 +1,8 @@
 //! Which resources have configuration, and what a resource's overrides are.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::path::Path;
 
 /// The values that were set on a resource, by property name.
 pub type Overrides = BTreeMap<String, String>;
@@ -83,4 +84,11 @@ impl fmt::Display for ConfigResource {
         };
         write!(f, "{kind} '{}'", self.name)
     }
+}
+
+/// Whether a value of `cordoned.log.dirs` names all directories of a node that has so many.
+pub fn are_all_named(value: &str, count: usize) -> bool {
+    let names = value.split(',').map(str::trim).filter(|name| !name.is_empty());
+    let names: BTreeSet<&Path> = names.map(Path::new).collect();
+    names.contains(Path::new("*")) || names.len() >= count
 }

@@ -8,7 +8,7 @@
 
 mod broker;
 mod builder;
-mod config;
+pub(crate) mod config;
 mod security;
 mod shared_map;
 mod snapshot;
@@ -27,9 +27,12 @@ pub use broker::Broker;
 pub use builder::{ImageBuilder, ImageError};
 pub use config::{CORDONED, ConfigResource, Overrides, ResourceType, config_bytes};
 pub use security::{Acls, ClientQuotas, Credentials, DelegationTokens, QuotaValues};
-pub use topic::{Moved, Partition, Refounded, Topic};
+pub use topic::{Moved, Partition, Topic, UncleanRecovery};
 
 use shared_map::SharedMap;
+
+// Released names.
+pub use UncleanRecovery as Refounded;
 
 /// The overrides of the resources of one kind, by the resource's name.
 type Resources = SharedMap<Arc<str>, Arc<Overrides>>;
@@ -147,7 +150,7 @@ impl Image {
     pub fn is_cordoned(&self, broker: i32) -> bool {
         let dirs = self.overrides(ResourceType::Broker, &broker.to_string()).get(CORDONED);
         let further = self.broker(broker).map_or(0, |known| known.further_dirs);
-        dirs.is_some_and(|dirs| crate::dirs::are_all_named(dirs, further as usize + 1))
+        dirs.is_some_and(|dirs| config::are_all_named(dirs, further as usize + 1))
     }
 
     /// The names of the resources of a kind that have overrides, with them, ordered by name.

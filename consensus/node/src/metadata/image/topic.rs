@@ -49,19 +49,19 @@ pub struct Moved {
     /// For each of its replicas the epoch in which the node was given it: see [`consensus::member_of`].
     pub epochs: Vec<u32>,
     /// How it was founded anew the last time, if ever.
-    pub refounded: Option<Refounded>,
+    pub refounded: Option<UncleanRecovery>,
 }
 
 /// How a group whose majority was lost began anew.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Refounded {
+pub struct UncleanRecovery {
     /// Its only member then, which kept the log that its node had.
     pub member: u64,
     /// Its first term, at the least.
     pub term: u64,
 }
 
-impl Refounded {
+impl UncleanRecovery {
     /// Whether a member is of the group as it was before: its log may have the only copy of what was given up.
     pub fn leaves_out(self, member: u64) -> bool {
         consensus::epoch_of(member) < consensus::epoch_of(self.member)
@@ -137,7 +137,7 @@ impl Partition {
     }
 
     /// How its group was founded anew the last time, if ever.
-    pub fn refounded(&self) -> Option<Refounded> {
+    pub fn refounded(&self) -> Option<UncleanRecovery> {
         self.moved.as_ref()?.refounded
     }
 
@@ -145,7 +145,7 @@ impl Partition {
     fn refound(&mut self, survivor: i32, term: u64) {
         let epoch = self.partition_epoch as u32;
         self.moved_mut().epochs.fill(epoch);
-        self.moved_mut().refounded = self.member(survivor).map(|member| Refounded { member, term });
+        self.moved_mut().refounded = self.member(survivor).map(|member| UncleanRecovery { member, term });
         self.adding_replicas = self.target().filter(|node| *node != survivor).collect();
     }
 

@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::wire::{Reader, Writer};
 use super::{Body, RecordError};
-use crate::metadata::image::{Moved, Refounded};
+use crate::metadata::image::{Moved, UncleanRecovery};
 
 /// A partition was created.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,7 +64,7 @@ impl Body for PartitionRecord {
                     out.i32_array(&epochs);
                 });
                 let mut fields = vec![(MOVED, value)];
-                if let Some(Refounded { member, term }) = moved.refounded {
+                if let Some(UncleanRecovery { member, term }) = moved.refounded {
                     let value = encoded(|out| {
                         out.i64(member as i64);
                         out.i64(term as i64);
@@ -109,7 +109,7 @@ impl Body for PartitionRecord {
                 });
             } else if let (REFOUNDED, Some(moved)) = (tag, &mut record.moved) {
                 let (member, term) = (value.i64()? as u64, value.i64()? as u64);
-                moved.refounded = Some(Refounded { member, term });
+                moved.refounded = Some(UncleanRecovery { member, term });
             }
             Ok(())
         })?;

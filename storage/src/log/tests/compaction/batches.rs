@@ -33,9 +33,9 @@ fn read_from(scenario: &Scenario, offset: i64, limit: usize) -> (Vec<i64>, Optio
     let mut met = Vec::new();
     for _ in 0..limit {
         match batches.next(reader).expect("readable") {
-            Met::Batch { header, .. } => met.push(header.base_offset),
-            Met::End => return (met, None),
-            Met::Damaged(damage, end) => {
+            NextBatch::Batch { header, .. } => met.push(header.base_offset),
+            NextBatch::End => return (met, None),
+            NextBatch::Damaged(damage, end) => {
                 assert_eq!((damage.offset, damage.position), (end.offset, end.position));
                 return (met, Some(end));
             }

@@ -94,7 +94,7 @@ impl Run {
     }
 
     /// `given`: the offsets below it were durable, and somebody may have seen them.
-    fn repair(&mut self, damage: Option<&Damage>, index: u64, given: i64) {
+    fn repair(&mut self, damage: Option<&Corruption>, index: u64, given: i64) {
         let plan = repair(&mut self.scenario, damage);
         let last = self.scenario.last();
         if self.scenario.log.reader().start_offset() < plan.end.offset {

@@ -1,0 +1,12 @@
+//! Basics that need nothing else of the node: time, ids, logging and the limits of the host.
+
+pub(crate) mod clock;
+pub mod host_limits;
+pub(crate) mod log;
+pub(crate) mod log_limiter;
+pub mod topic_id;
+
+/// Name of the topic that holds the cluster metadata.
+pub const METADATA_TOPIC: &str = "__cluster_metadata";
+/// Its fixed id, as in Kafka.
+pub const METADATA_TOPIC_ID: uuid::Uuid = uuid::Uuid::from_u128(1);

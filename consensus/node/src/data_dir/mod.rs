@@ -1,0 +1,390 @@
+//! The data directory: whose it is, and in which format.
+//!
+//! `weir.meta` is a text of `key=value` lines: `format` (of everything in the directory), `cluster.id`, `node.id`; and of a node
+//! among several `directory.id`, `metadata.first` and `metadata.own` ([`ClusterIdentity`]). It is written before anything else,
+//! but for the keyring of an encrypted directory. Each write-ahead ring that a start has to read has a line `ring=<directory id> <ring id>`.
+
+pub(crate) mod new_dir;
+pub(crate) mod partition_dir;
+pub mod roster;
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use storage::disk::{Disk, read_file, replace_file};
+use storage::planted::Defect;
+use uuid::Uuid;
+
+use crate::base::log;
+
+const LOG_TARGET: &str = "broker::node::start::data_dir";
+
+/// The newest format that this release reads.
+pub const FORMAT: u32 = WITH_SEVERAL_DIRS;
+/// The format of a node whose partitions may lie in other directories, where older releases would miss them.
+pub(crate) const WITH_SEVERAL_DIRS: u32 = 5;
+/// The format of metadata that may have users, access rules and quotas, whose records older releases would take for damage.
+pub(crate) const WITH_SECURITY: u32 = 4;
+/// The format of logs with transactions. Older releases would show aborted records as committed, and let them take the place of others
+/// when they clean.
+pub(crate) const WITH_TRANSACTIONS: u32 = 3;
+/// The format of a node among several.
+const AMONG_SEVERAL: u32 = 2;
+/// The format of a node that is alone, which older releases read as well.
+const ALONE: u32 = 1;
+/// Is added to the format of a directory whose files are encrypted, which earlier releases would take for damage.
+const ENCRYPTED: u32 = 100;
+/// Is added to the format while a write-ahead ring may have records that the segments lack. An orderly stop takes it away.
+const WITH_RING: u32 = 1_000;
+
+/// The file that says whose a directory is.
+pub const META: &str = "weir.meta";
+/// What it has while a directory is being made of a backup, or of Kafka's. No release starts on that.
+pub(super) const UNFINISHED: &str = "unfinished=restore\n";
+/// Kafka's file of the same kind.
+pub(crate) const KAFKA_META: &str = "meta.properties";
+
+/// Whose data it is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Meta {
+    /// The cluster's id, made once.
+    pub cluster_id: String,
+    /// `node.id`.
+    pub node_id: i32,
+    /// Its place in a cluster of several nodes.
+    pub place: Option<ClusterIdentity>,
+}
+
+/// The identity of a node in a cluster, known before it has read the metadata.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ClusterIdentity {
+    /// The random id of the data directory: what is lost with the disk, and comes back with no other.
+    pub directory: Uuid,
+    /// The metadata's first member: see [`consensus::member_of`].
+    pub first: u64,
+    /// The metadata's replica in this directory.
+    pub own: u64,
+}
+
+/// A write-ahead ring that may have records which the segments lack.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct ListedRing {
+    /// The id of its directory; nil for the first.
+    pub(crate) dir: Uuid,
+    pub(crate) id: Uuid,
+}
+
+/// What the number after `format=` says, with the rings that are the reason for [`WITH_RING`].
+#[derive(Debug, Clone, Default)]
+struct Format {
+    version: u32,
+    is_encrypted: bool,
+    rings: Vec<ListedRing>,
+}
+
+impl Format {
+    fn of(number: u32, text: &str) -> Self {
+        let ring = |line: &str| {
+            let (dir, id) = line.strip_prefix("ring=")?.trim().split_once(' ')?;
+            let (dir, id) = (dir.parse().ok()?, id.parse().ok()?);
+            Some(ListedRing { dir, id })
+        };
+        Format {
+            version: number % ENCRYPTED,
+            is_encrypted: number % WITH_RING >= ENCRYPTED,
+            rings: text.lines().filter_map(ring).collect(),
+        }
+    }
+
+    fn number(&self) -> u32 {
+        let has_ring = !self.rings.is_empty() && !Defect::RingFormatNotRaised.is_planted();
+        self.version + u32::from(self.is_encrypted) * ENCRYPTED + u32::from(has_ring) * WITH_RING
+    }
+}
+
+/// Why a data directory cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum DataDirError {
+    /// Apache Kafka's.
+    #[error(
+        "{0} holds the data of Apache Kafka: choose another --data-dir for Weir, which `weir adopt` makes of this one"
+    )]
+    Kafka(PathBuf),
+    /// A newer release's.
+    #[error(
+        "{dir} was written by a newer release of Weir (format {found}, this one reads up to {FORMAT}): start that release"
+    )]
+    Future {
+        /// The directory.
+        dir: PathBuf,
+        /// Its format.
+        found: u32,
+    },
+    /// Encrypted, and the disk is not.
+    #[error(
+        "{0} is encrypted: `weir serve` opens it with its key in weir.encryption.key.file or weir.encryption.key.command, and \
+         `weir log decrypt` makes it plain"
+    )]
+    Encrypted(PathBuf),
+    /// Plain, and the disk encrypts.
+    #[error(
+        "{0} has data that is not encrypted, and a key is set: encrypt it first, with `weir log encrypt` and that key"
+    )]
+    NotEncrypted(PathBuf),
+    /// Another node's.
+    #[error(
+        "{dir} belongs to node {found}, and node.id is {configured}: set node.id={found} or choose another --data-dir"
+    )]
+    OtherNode {
+        /// The directory.
+        dir: PathBuf,
+        /// The node that it belongs to.
+        found: i32,
+        /// The configured `node.id`.
+        configured: i32,
+    },
+    /// Partitions or a journal without `weir.meta`.
+    #[error("{dir} has a {found} of Weir and no {META}: restore that file from a copy, or choose an empty --data-dir")]
+    MetaLost {
+        /// The directory.
+        dir: PathBuf,
+        /// What else is there.
+        found: String,
+    },
+    /// One of a node's directories beyond the first.
+    #[error("{0} is one of a node's log.dirs, and not the first, which has the journal: that was {1}")]
+    NotFirst(PathBuf, PathBuf),
+    /// The first directory has nothing, and the other one has.
+    #[error(
+        "{0}, the first of log.dirs, has no data, and {1} has partitions of a node: mount its disk. If that is lost, and the \
+         journal with it, the other directories cannot be used either: see docs/operating/disks.md"
+    )]
+    FirstLost(PathBuf, PathBuf),
+    /// It cannot be one of the directories beyond the first, or be given up as one; and why.
+    #[error("{0} does not fit among the node's log.dirs: {1}")]
+    Unfit(PathBuf, String),
+    /// It is being made, or that broke off.
+    #[error(
+        "{0} is of a restore that has not finished: if `weir restore` or `weir adopt` runs no more, empty the directory and run it again"
+    )]
+    Unfinished(PathBuf),
+    /// Not Weir's file, or damaged.
+    #[error("{0} cannot be read as Weir's: restore it from a copy, or choose an empty --data-dir")]
+    Unreadable(PathBuf),
+    /// The disk refused.
+    #[error("cannot use {path} as data directory: {source}: check that it exists and that this user may write to it")]
+    Io {
+        /// The file or directory.
+        path: PathBuf,
+        /// The system's answer.
+        source: io::Error,
+    },
+}
+
+/// Reads whose data directory this is, and changes nothing; `None` where it is none of Weir's.
+pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Meta>, DataDirError> {
+    Ok(read_with_format(disk, dir)?.map(|(meta, _)| meta))
+}
+
+fn read_with_format(disk: &dyn Disk, dir: &Path) -> Result<Option<(Meta, Format)>, DataDirError> {
+    let path = dir.join(META);
+    match read_file(disk, &path) {
+        Ok(content) => {
+            let text = String::from_utf8(content).map_err(|_| DataDirError::Unreadable(path.clone()))?;
+            let (meta, format) = parse(&text, dir, &path)?;
+            match (format.is_encrypted, disk.is_encrypted()) {
+                (true, false) => Err(DataDirError::Encrypted(dir.to_path_buf())),
+                (false, true) => Err(DataDirError::NotEncrypted(dir.to_path_buf())),
+                _ => Ok(Some((meta, format))),
+            }
+        }
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(source) => Err(DataDirError::Io { path, source }),
+    }
+}
+
+/// Opens the data directory, or makes it one with `new_cluster_id`. Also returns the write-ahead rings that have to be read.
+pub(crate) fn open(
+    disk: &dyn Disk,
+    dir: &Path,
+    node_id: i32,
+    new_cluster_id: &str,
+) -> Result<(Meta, Vec<ListedRing>), DataDirError> {
+    let io = |path: &Path| {
+        let path = path.to_path_buf();
+        move |source| DataDirError::Io { path, source }
+    };
+    disk.create_dir_all(dir).map_err(io(dir))?;
+    // At each start: the first may have ended before this.
+    let parent = match dir.parent() {
+        Some(parent) if parent.as_os_str().is_empty() => Path::new("."),
+        Some(parent) => parent,
+        None => dir,
+    };
+    use io::ErrorKind::{PermissionDenied, ReadOnlyFilesystem};
+    match disk.sync_dir(parent) {
+        // Whoever made the directory for us sees to its name; and where nothing can be written no name is under way.
+        Err(error) if matches!(error.kind(), PermissionDenied | ReadOnlyFilesystem) => {}
+        synced => synced.map_err(io(parent))?,
+    }
+    match read_with_format(disk, dir)? {
+        Some((meta, _)) if meta.node_id != node_id => Err(DataDirError::OtherNode {
+            dir: dir.to_path_buf(),
+            found: meta.node_id,
+            configured: node_id,
+        }),
+        Some((meta, format)) => Ok((meta, format.rings)),
+        None => {
+            let entries = disk.list(dir).map_err(io(dir))?;
+            if entries.iter().any(|entry| entry.name == KAFKA_META) {
+                return Err(DataDirError::Kafka(dir.to_path_buf()));
+            }
+            let own = ["journal", "__cluster_metadata-0"];
+            if let Some(entry) = entries.iter().find(|entry| own.contains(&entry.name.as_str())) {
+                return Err(DataDirError::MetaLost {
+                    dir: dir.to_path_buf(),
+                    found: entry.name.clone(),
+                });
+            }
+            let meta = Meta {
+                cluster_id: new_cluster_id.to_string(),
+                node_id,
+                place: None,
+            };
+            write(disk, dir, &meta)?;
+            Ok((meta, Vec::new()))
+        }
+    }
+}
+
+/// Writes whose directory this is; on return it is durable. Its format never goes down.
+pub fn write(disk: &dyn Disk, dir: &Path, meta: &Meta) -> Result<(), DataDirError> {
+    let least = if meta.place.is_some() { AMONG_SEVERAL } else { ALONE };
+    let mut format = format_of(disk, dir)?;
+    (format.version, format.is_encrypted) = (format.version.max(least), disk.is_encrypted());
+    write_as(disk, dir, meta, format)
+}
+
+/// Keeps releases out that do not read this format; on return that is durable.
+pub(crate) fn raise_format(disk: &dyn Disk, dir: &Path, format: u32) -> Result<(), DataDirError> {
+    if format_of(disk, dir)?.version >= format {
+        return Ok(());
+    }
+    change_format(disk, dir, |stored| stored.version = format)?;
+    log::info!(
+        format,
+        "the data directory has a newer format now: there is no way back to releases that do not read it"
+    );
+    Ok(())
+}
+
+/// Changes the list of write-ahead rings; on return that is durable.
+pub(crate) fn change_rings(
+    disk: &dyn Disk,
+    dir: &Path,
+    change: impl FnOnce(&mut Vec<ListedRing>),
+) -> Result<(), DataDirError> {
+    change_format(disk, dir, |stored| change(&mut stored.rings))
+}
+
+/// The write-ahead rings that a start has to read.
+pub(crate) fn listed_rings(disk: &dyn Disk, dir: &Path) -> Result<Vec<ListedRing>, DataDirError> {
+    Ok(format_of(disk, dir)?.rings)
+}
+
+fn change_format(disk: &dyn Disk, dir: &Path, change: impl FnOnce(&mut Format)) -> Result<(), DataDirError> {
+    let (meta, mut format) = read_with_format(disk, dir)?.ok_or_else(|| DataDirError::Unreadable(dir.join(META)))?;
+    change(&mut format);
+    write_as(disk, dir, &meta, format)
+}
+
+/// Says that the files of a directory are encrypted, or that they are not, for who converts them; on return that is durable.
+pub fn note_encryption(disk: &dyn Disk, dir: &Path, is_encrypted: bool) -> Result<(), DataDirError> {
+    let path = dir.join(META);
+    let (meta, format) = match read_file(disk, &path) {
+        Ok(content) => parse(&String::from_utf8_lossy(&content), dir, &path)?,
+        Err(source) => return Err(DataDirError::Io { path, source }),
+    };
+    write_as(disk, dir, &meta, Format { is_encrypted, ..format })
+}
+
+/// The format that the directory says it has; version 0 where it says none.
+fn format_of(disk: &dyn Disk, dir: &Path) -> Result<Format, DataDirError> {
+    let path = dir.join(META);
+    let content = match read_file(disk, &path) {
+        Ok(content) => content,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Format::default()),
+        Err(source) => return Err(DataDirError::Io { path, source }),
+    };
+    let text = String::from_utf8_lossy(&content);
+    let format = text
+        .lines()
+        .find_map(|line| line.strip_prefix("format=")?.trim().parse().ok());
+    Ok(Format::of(format.unwrap_or(0), &text))
+}
+
+fn write_as(disk: &dyn Disk, dir: &Path, meta: &Meta, format: Format) -> Result<(), DataDirError> {
+    let (format, rings) = (format.number(), format.rings);
+    let Meta {
+        cluster_id,
+        node_id,
+        place,
+    } = meta;
+    let mut text = format!("format={format}\ncluster.id={cluster_id}\nnode.id={node_id}\n");
+    if let Some(ClusterIdentity { directory, first, own }) = place {
+        text += &format!("directory.id={directory}\nmetadata.first={first}\nmetadata.own={own}\n");
+    }
+    text.extend(rings.iter().map(|it| format!("ring={} {}\n", it.dir, it.id)));
+    let path = dir.join(META);
+    replace_file(disk, &path, text.as_bytes()).map_err(|source| DataDirError::Io { path, source })
+}
+
+/// Whose it is, and its format.
+fn parse(text: &str, dir: &Path, path: &Path) -> Result<(Meta, Format), DataDirError> {
+    if text == UNFINISHED {
+        return Err(DataDirError::Unfinished(dir.to_path_buf()));
+    }
+    let value = |key: &str| {
+        text.lines()
+            .find_map(|line| line.strip_prefix(key)?.strip_prefix('='))
+            .map(str::trim)
+    };
+    let unreadable = || DataDirError::Unreadable(path.to_path_buf());
+    let found: u32 = value("format")
+        .and_then(|value| value.parse().ok())
+        .ok_or_else(unreadable)?;
+    let format = Format::of(found, text);
+    if found > FORMAT && !(format.number() == found && (ALONE..=FORMAT).contains(&format.version)) {
+        return Err(DataDirError::Future {
+            dir: dir.to_path_buf(),
+            found,
+        });
+    }
+    if let Some(first) = value("first") {
+        return Err(DataDirError::NotFirst(dir.to_path_buf(), first.into()));
+    }
+    let meta = Meta {
+        cluster_id: value("cluster.id").ok_or_else(unreadable)?.to_string(),
+        node_id: value("node.id")
+            .and_then(|value| value.parse().ok())
+            .ok_or_else(unreadable)?,
+        place: match value("directory.id") {
+            None => None,
+            Some(directory) => {
+                let member = |key| value(key).and_then(|value| value.parse().ok()).ok_or_else(unreadable);
+                Some(ClusterIdentity {
+                    directory: directory.parse().map_err(|_| unreadable())?,
+                    first: member("metadata.first")?,
+                    own: member("metadata.own")?,
+                })
+            }
+        },
+    };
+    Ok((meta, format))
+}
+
+/// A path from the root on, without a slash at its end.
+pub fn whole(path: &Path) -> PathBuf {
+    let whole = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    whole.components().collect()
+}

@@ -1,0 +1,397 @@
+//! Starts a node: data directory, journal, metadata, then every partition.
+//!
+//! Order: the metadata's group commits its own term's entry first; only then are directories made or removed and other
+//! groups opened. A directory that is missing while the journal has a synced mark for it is damage, not a new partition.
+
+mod metadata;
+pub(crate) mod seed;
+mod strays;
+
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+
+use consensus::ReplicaError;
+use parking_lot::Mutex;
+use storage::disk::Disk;
+use storage::journal::{Journal, JournalError, RecoveredJournal};
+use storage::log::{LogError, StopKind};
+
+use crate::base::clock::Clock;
+use crate::base::{METADATA_TOPIC, log};
+use crate::config::{PartitionSettings, TopicSettings};
+use crate::data_dir::{self, DataDirError, ListedRing, Meta};
+use crate::maintenance::{Cleaner, DiskSpaces, Idle, Retention, Schedule, Scrubber, Segments};
+use crate::metadata::lease::MetadataLease;
+use crate::node::Node;
+use crate::node::cluster::{FullReportDue, Installs, OfflineReplicas, Reassignments, RebuildBackoff, Sessions};
+use crate::reconciler::Reconciler;
+use crate::reconciler::metadata_cache::Metadata;
+use crate::reconciler::metadata_log::MetadataError;
+use crate::store::context::NodeContext;
+use crate::store::dirs::{Dirs, FurtherDirs};
+use crate::store::fault::{FaultKind, PartitionFault};
+use crate::store::flush::{Flusher, Urgency};
+use crate::store::follow::Errands;
+use crate::store::partition::HostedPartitions;
+use crate::store::removals::Removals;
+use crate::store::ring::leftovers::{self, RingLoss};
+use metadata::OpenMetadata;
+pub use metadata::RecoverMetadata;
+
+const LOG_TARGET: &str = "broker::node::start";
+
+/// What it takes to start a node.
+pub struct OpenNode {
+    /// The disk.
+    pub disk: Arc<dyn Disk>,
+    /// The data directory, locked by the caller.
+    pub data_dir: PathBuf,
+    /// Time.
+    pub clock: Arc<dyn Clock>,
+    /// `node.id`.
+    pub node_id: i32,
+    /// The cluster id, should this be a new directory.
+    pub new_cluster_id: String,
+    /// What configuration means for topics.
+    pub settings: Arc<dyn TopicSettings>,
+    /// The settings of the metadata log itself.
+    pub metadata_settings: PartitionSettings,
+    /// Bytes kept free on the disk for the journal, offsets and deletions.
+    pub reserve_bytes: u64,
+    /// `log.retention.check.interval.ms`.
+    pub retention_interval_ms: i64,
+    /// `write.caching.flush.bytes`: bytes in the page cache, of all caching partitions, that cause a flush.
+    pub max_cached_bytes: u64,
+}
+
+/// Why a node does not start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// The data directory.
+    #[error(transparent)]
+    DataDir(#[from] DataDirError),
+    /// The journal.
+    #[error(transparent)]
+    Journal(#[from] JournalError),
+    /// The metadata's replica.
+    #[error("the cluster's metadata cannot be opened: {0}")]
+    Replica(#[from] ReplicaError),
+    /// The metadata's log cannot be read for now.
+    #[error(
+        "the cluster's metadata cannot be opened: {0}: nothing of it is known to be damaged: see to what that says, then start \
+         again"
+    )]
+    Unavailable(String),
+    /// The metadata's log is damaged.
+    #[error("the cluster's metadata is damaged: {}: {}", .0.reason, .0.step())]
+    Damaged(PartitionFault),
+    /// The metadata's content.
+    #[error(transparent)]
+    Metadata(#[from] MetadataError),
+    /// What the life before wrote cannot be made durable.
+    #[error(
+        "the filesystem of the data directory tells of a write that failed: {0}: see the kernel's log. If the disk is sound, \
+         start again; else restart the machine first, so that nothing is read from memory that the disk does not have"
+    )]
+    Sync(std::io::Error),
+    /// What a node among several cannot do without is damaged.
+    #[error(
+        "{reason}. This node is one of a cluster, so put no copy back and repair nothing: say `weir cluster replace {node_id}`, and start it \
+         with an empty --data-dir. It takes its replicas over from the others"
+    )]
+    ToBeReplaced {
+        /// `node.id`.
+        node_id: i32,
+        /// What is damaged.
+        reason: String,
+    },
+    /// One node of several is to run by itself.
+    #[error(
+        "{0} belongs to a node of a cluster, and cannot be used by itself: start it by `weir serve` with --cluster (or \
+         controller.quorum.voters) as before. If the other nodes are lost for good, see \"A majority is lost\" in \
+         docs/operating/cluster-failures.md"
+    )]
+    NotAlone(PathBuf),
+    /// Partitions without a journal.
+    #[error(
+        "{0} has partitions and no journal, which says what of them is whole: restore the data directory, its journal \
+         included, from a copy, or choose an empty --data-dir"
+    )]
+    JournalLost(PathBuf),
+    /// The disk refused.
+    #[error("cannot read {path}: {source}")]
+    Io {
+        /// The file or directory.
+        path: PathBuf,
+        /// The system's answer.
+        source: std::io::Error,
+    },
+}
+
+impl StartError {
+    /// What is damaged, without what a node by itself can do about it.
+    fn damage(&self) -> Option<String> {
+        match self {
+            StartError::Damaged(PartitionFault { reason, .. })
+            | StartError::Metadata(MetadataError::Content { reason, .. }) => {
+                Some(format!("the cluster's metadata is damaged here: {reason}"))
+            }
+            StartError::Metadata(error @ MetadataError::Log(LogError::Damaged(_))) => Some(error.to_string()),
+            StartError::Journal(error @ (JournalError::Damaged { .. } | JournalError::NoWholeGeneration { .. })) => {
+                Some(error.to_string())
+            }
+            StartError::JournalLost(dir) => Some(format!("{} has partitions and no journal", dir.display())),
+            StartError::Io { path, source } => {
+                let RingLoss(reason) = source.get_ref()?.downcast_ref()?;
+                Some(format!("cannot read {}: {reason}", path.display()))
+            }
+            _ => None,
+        }
+    }
+}
+
+impl From<PartitionFault> for StartError {
+    fn from(trouble: PartitionFault) -> Self {
+        match trouble.kind {
+            FaultKind::Damaged => StartError::Damaged(trouble),
+            FaultKind::Unavailable | FaultKind::Failed => StartError::Unavailable(trouble.reason),
+        }
+    }
+}
+
+/// Passes until the metadata leads; one voter needs one.
+const MAX_PASSES_TO_LEAD: usize = 8;
+
+impl OpenNode {
+    /// Starts the node: on return every partition that is not quarantined takes batches.
+    pub fn run(self) -> Result<Arc<Node>, StartError> {
+        self.run_with(FurtherDirs::default())
+    }
+
+    /// The same with further directories. The caller has asked [`check_first`](crate::check_first) before anything was written.
+    pub fn run_with(self, further: FurtherDirs) -> Result<Arc<Node>, StartError> {
+        let (meta, rings) = data_dir::open(&*self.disk, &self.data_dir, self.node_id, &self.new_cluster_id)?;
+        let (node_id, is_in_cluster) = (meta.node_id, meta.place.is_some());
+        self.start(meta, rings, further)
+            .map_err(|error| match error.damage().filter(|_| is_in_cluster) {
+                Some(reason) => StartError::ToBeReplaced { node_id, reason },
+                None => error,
+            })
+    }
+
+    fn start(self, meta: Meta, rings: Vec<ListedRing>, further: FurtherDirs) -> Result<Arc<Node>, StartError> {
+        let (journal, recovered) = Journal::open(self.disk.clone(), &self.data_dir)?;
+        let boot_id = self.disk.boot_id(&self.data_dir).map_err(|source| StartError::Io {
+            path: "the boot id".into(),
+            source,
+        })?;
+        if recovered.is_new {
+            self.check_new()?;
+        }
+        if meta.place.is_some() {
+            journal.keep_witness()?;
+        }
+        let dirs = Dirs::open((&self.disk, &self.data_dir), &meta, further, &recovered)?;
+        dirs.online().skip(1).for_each(|dir| dir.probe());
+        let boot_id = dirs.boot_id(boot_id);
+        let stop = stop_kind(&recovered, &boot_id);
+        let path = dirs.first().path.clone();
+        leftovers::read_all(&dirs, &rings, stop).map_err(|source| StartError::Io { path, source })?;
+        let context = Arc::new(NodeContext {
+            meta_lock: Default::default(),
+            dirs,
+            disk: self.disk.clone(),
+            data_dir: self.data_dir.clone(),
+            clock: self.clock.clone(),
+            journal: Arc::new(journal),
+            lease: MetadataLease::new(meta.place.is_none()),
+            repeats: Mutex::default(),
+        });
+        let node = Arc::new(self.assemble(context, meta, stop)?);
+        node.context.dirs.online().for_each(|dir| node.space.at(dir).measure());
+        node.moves.recall(&node.context.dirs, &recovered);
+        // Among several it follows, or is elected, once it hears the others; until then its own disk says what it has.
+        if node.hosted.metadata().is_alone() {
+            node.lead_metadata()?;
+        }
+        node.load_topics(&recovered, &boot_id)?;
+        Ok(node)
+    }
+
+    /// The parts, with the metadata's own partition open and no other.
+    fn assemble(self, context: Arc<NodeContext>, meta: Meta, stop: StopKind) -> Result<Node, StartError> {
+        let shared = OpenMetadata::default();
+        let (metadata, _) = shared
+            .opening(&context, &meta, self.metadata_settings.clone(), stop)
+            .run();
+        let OpenMetadata {
+            queue, counters, peers, ..
+        } = shared;
+        let errands = Arc::<Errands>::default();
+        if let Some(trouble) = metadata.trouble() {
+            return Err(trouble.into());
+        }
+        let hosted = Arc::new(HostedPartitions::new(metadata));
+        let flusher = Flusher::new(context.clone(), hosted.clone(), queue, counters, self.max_cached_bytes);
+        let flusher = Arc::new(flusher.with_further());
+        if meta.place.is_some() {
+            hosted.metadata().keep_company(&errands, &flusher);
+        }
+        let metadata = Arc::new(Metadata::new(hosted.clone(), &meta.cluster_id));
+        let removals = Arc::new(Removals::new(context.clone()));
+        let retention_ms = self.retention_interval_ms.max(0) as u64;
+        let segments = Arc::new(Segments::new(context.clone(), retention_ms));
+        let space = Arc::new(DiskSpaces::new(&context, self.reserve_bytes));
+        let reconciler = Reconciler {
+            context: context.clone(),
+            hosted: hosted.clone(),
+            flusher: flusher.clone(),
+            metadata: metadata.clone(),
+            removals: removals.clone(),
+            settings: self.settings,
+            errands: errands.clone(),
+            peers: peers.clone(),
+            node_id: meta.node_id,
+            place: meta.place,
+            stop,
+            observer: OnceLock::new(),
+            applying: Mutex::new(()),
+            tries: Mutex::default(),
+            has_predecessors: meta.place.is_some().into(),
+            boot_to_note: Mutex::default(),
+            preferred: Mutex::default(),
+            space: space.clone(),
+        };
+        Ok(Node {
+            errands,
+            peers,
+            sessions: Sessions::default(),
+            is_stale: Default::default(),
+            full_report_due: FullReportDue::default(),
+            installs: Installs::default(),
+            changes: Reassignments::default(),
+            newly_elected: Arc::default(),
+            offline: OfflineReplicas::default(),
+            rebuilds: RebuildBackoff::default(),
+            moves: Default::default(),
+            meta,
+            reconciler: Arc::new(reconciler),
+            retention: Retention::new(hosted.clone(), flusher.clone(), removals.clone(), segments.clone()),
+            cleaner: Cleaner::new(
+                hosted.clone(),
+                flusher.clone(),
+                removals.clone(),
+                segments.clone(),
+                space.clone(),
+            ),
+            scrubber: Scrubber::new(context.clone(), hosted.clone(), segments),
+            idle: Idle::new(context.clone(), hosted.clone()),
+            schedule: Schedule::new(retention_ms),
+            context,
+            hosted,
+            flusher,
+            metadata,
+            space,
+            removals,
+        })
+    }
+
+    /// The journal is made before any partition: where there are partitions and it is new, it was lost. Without it nothing
+    /// tells what of them is whole.
+    fn check_new(&self) -> Result<(), StartError> {
+        let path = self.data_dir.clone();
+        let entries = self
+            .disk
+            .list(&path)
+            .map_err(|source| StartError::Io { path, source })?;
+        let has_data = entries
+            .iter()
+            .any(|entry| entry.is_dir && entry.name == format!("{METADATA_TOPIC}-0"));
+        match has_data {
+            true => Err(StartError::JournalLost(self.data_dir.clone())),
+            false => Ok(()),
+        }
+    }
+}
+
+impl Node {
+    /// For who connects it to no other node: an error where it knows of some. It would lead nothing, or go on without them.
+    pub fn check_alone(&self) -> Result<(), StartError> {
+        let knows_others = self.image().brokers().any(|broker| broker.id != self.meta.node_id);
+        match self.meta.place.is_some() && (knows_others || !self.hosted.metadata().is_alone()) {
+            true => Err(StartError::NotAlone(self.context.data_dir.clone())),
+            false => Ok(()),
+        }
+    }
+
+    fn lead_metadata(&self) -> Result<(), StartError> {
+        let metadata = self.hosted.metadata();
+        for _ in 0..MAX_PASSES_TO_LEAD {
+            self.flusher.push(&metadata, Urgency::Now);
+            self.flusher.pass();
+            if metadata.is_writable() {
+                return Ok(());
+            }
+        }
+        let leaderless = || StartError::Unavailable("its group has no leader".to_string());
+        Err(metadata.trouble().map_or_else(leaderless, StartError::from))
+    }
+
+    fn load_topics(&self, recovered: &RecoveredJournal, boot_id: &str) -> Result<(), StartError> {
+        let (clock, topics) = (&self.context.clock, &self.reconciler);
+        let image = self.metadata.load()?;
+        let deleted = self.metadata.deleted.lock().clone();
+        strays::remove(
+            &self.context,
+            &deleted,
+            (&image, self.meta.node_id),
+            recovered,
+            topics.stop,
+        )?;
+        let began = clock.monotonic_ms();
+        let is_filesystem_synced = topics.sync_at_start(&image).map_err(StartError::Sync)?;
+        let is_verified = topics.open_topics(&image, is_filesystem_synced, None);
+        // Before the partitions' first flush: on a full disk this makes space for it.
+        for dir in self.context.dirs.online() {
+            dir.remove_leftover_rings(&self.context);
+        }
+        log::info!(
+            partitions = self.hosted.topics.load().partitions().count(),
+            out_of_service = self.out_of_service().len(),
+            last_stop = last_stop(topics.stop, recovered),
+            ms = clock.monotonic_ms() - began,
+            "the partitions are open"
+        );
+        self.metadata.publish(Arc::new(image));
+        self.follow_metadata();
+        while self.flusher.pass() {}
+        let last_boot_id = recovered.last_boot_id.as_deref().unwrap_or_default();
+        topics.begin_boot(is_verified, boot_id, last_boot_id)?;
+        self.flusher.lanes().for_each(Flusher::write_marks);
+        self.context.journal.sync()?;
+        self.idle.watch_clock();
+        self.cleaner.watch_clock();
+        self.schedule.retention.begin(clock.monotonic_ms());
+        Ok(())
+    }
+}
+
+/// How the broker stopped, by its journal and the machine's boot id.
+pub fn stop_kind(journal: &RecoveredJournal, boot_id: &str) -> StopKind {
+    match &journal.last_boot_id {
+        _ if journal.clean_shutdown => StopKind::Clean,
+        Some(last) if last == boot_id => StopKind::Killed,
+        // Without a start noted nothing was acknowledged.
+        _ => StopKind::Rebooted,
+    }
+}
+
+/// How the broker stopped last, as the log says it: a new directory has no last stop.
+fn last_stop(stop: StopKind, journal: &RecoveredJournal) -> &'static str {
+    match stop {
+        _ if journal.is_new => "none",
+        StopKind::Clean => "in order",
+        StopKind::Killed => "killed",
+        StopKind::Rebooted => "with the machine",
+    }
+}

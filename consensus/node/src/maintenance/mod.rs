@@ -1,0 +1,20 @@
+//! Background maintenance of logs: retention, compaction, scrubbing and disk space.
+
+mod cleaner;
+mod delete_records;
+mod disk_space;
+mod idle;
+mod retention;
+mod schedule;
+mod scrub;
+mod segments;
+
+pub use cleaner::{CleanRound, Cleaner, CleanerCounters, CleanerSettings};
+pub use delete_records::DeleteRecordsError;
+pub use scrub::{ScrubCounters, Scrubber};
+
+pub(crate) use disk_space::DiskSpaces;
+pub(crate) use idle::Idle;
+pub(crate) use retention::Retention;
+pub(crate) use schedule::Schedule;
+pub(crate) use segments::Segments;

@@ -1,0 +1,201 @@
+//! Retention: segments whose records have expired go, and those below a log start that was moved by request.
+//!
+//! Order: the controller [confirms](crate::metadata::lease) the settings; the segment that stays is synced, and its name; then the
+//! journal is told; then the old ones go.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use storage::journal::{GroupId, Record};
+use storage::log::LogConfig;
+
+use super::segments::Segments;
+use crate::base::log;
+use crate::store::context::NodeContext;
+use crate::store::dirs::LogDir;
+use crate::store::flush::Flusher;
+use crate::store::partition::{HostedPartitions, Partition};
+use crate::store::removals::Removals;
+
+const LOG_TARGET: &str = "broker::node::upkeep::retention";
+
+/// Removes what has expired.
+pub(crate) struct Retention {
+    pub(super) context: Arc<NodeContext>,
+    hosted: Arc<HostedPartitions>,
+    pub(super) flusher: Arc<Flusher>,
+    removals: Arc<Removals>,
+    segments: Arc<Segments>,
+    /// Decisions whose settings are not confirmed yet.
+    unconfirmed: Mutex<BTreeMap<GroupId, Expiry>>,
+    /// Partitions with expired segments, and the base offset of the first that stays.
+    to_trim: Mutex<BTreeMap<GroupId, (Arc<Partition>, i64)>>,
+}
+
+/// The segments below `base` had expired at `decided_ms`, according to `config`.
+struct Expiry {
+    partition: Arc<Partition>,
+    base: i64,
+    config: Arc<LogConfig>,
+    decided_ms: u64,
+}
+
+impl Retention {
+    pub(crate) fn new(
+        hosted: Arc<HostedPartitions>,
+        flusher: Arc<Flusher>,
+        removals: Arc<Removals>,
+        segments: Arc<Segments>,
+    ) -> Self {
+        Retention {
+            context: flusher.context().clone(),
+            hosted,
+            flusher,
+            removals,
+            segments,
+            unconfirmed: Mutex::default(),
+            to_trim: Mutex::default(),
+        }
+    }
+
+    /// The segments below `base` are to go. What was decided before for the partition is part of that.
+    fn trim_later(&self, partition: &Arc<Partition>, base: i64) {
+        let mut to_trim = self.to_trim.lock();
+        let decided = to_trim.entry(partition.id).or_insert((partition.clone(), base));
+        *decided = (partition.clone(), base.max(decided.1));
+    }
+
+    /// Decides which segments have expired in a directory. They go once the log is synced into the segment that stays.
+    pub(crate) fn run(&self, dir: &LogDir) {
+        let now = self.segments.settled_wall_ms();
+        self.take_confirmed();
+        for partition in self.hosted.topics.load_full().partitions_in(dir) {
+            // Settings change under the replica's lock.
+            let decided = partition.with_replica(|replica| {
+                let base = replica.expired_before(now)?;
+                Ok(base.map(|base| (base, partition.settings().log.clone())))
+            });
+            if let Some((base, config)) = decided.flatten() {
+                self.flusher.sync_segments(partition);
+                let expiry = Expiry {
+                    partition: partition.clone(),
+                    base,
+                    config,
+                    decided_ms: self.context.clock.monotonic_ms(),
+                };
+                // Keep the earlier decision, or frequent checks would always be ahead of their confirmation.
+                self.unconfirmed.lock().entry(partition.id).or_insert(expiry);
+            }
+        }
+        self.trim(dir);
+    }
+
+    /// Schedules the confirmed decisions, and drops those whose settings turned out to have changed.
+    fn take_confirmed(&self) {
+        let is_confirmed = |_: &GroupId, it: &mut Expiry| self.context.lease.confirms(it.decided_ms);
+        let confirmed: Vec<_> = self.unconfirmed.lock().extract_if(.., is_confirmed).collect();
+        for (_, expiry) in confirmed {
+            if expiry.partition.settings().log == expiry.config {
+                self.trim_later(&expiry.partition, expiry.base);
+            }
+        }
+    }
+
+    /// Removes expired segments where the successor is durable: one sync of the journal for all.
+    pub(crate) fn trim(&self, dir: &LogDir) {
+        self.take_confirmed();
+        let _no_replacement = self.segments.change(dir);
+        let is_there = |_: &GroupId, (it, _): &mut (Arc<Partition>, i64)| it.dir().place == dir.place;
+        let waiting: BTreeMap<_, _> = self.to_trim.lock().extract_if(.., is_there).collect();
+        let mut noted = Vec::new();
+        for (partition, base) in waiting.into_values() {
+            match self.note_removal(&partition, base) {
+                Ok(Removal::Noted) => noted.push((partition, base)),
+                Ok(Removal::Undecided) => {}
+                Ok(Removal::Later) if partition.is_closed() || partition.out_of_service().is_some() => {}
+                Ok(Removal::Later) => {
+                    self.flusher.sync_segments(&partition);
+                    self.trim_later(&partition, base);
+                }
+                Err(error) => {
+                    if let Some(repeated) = self.context.may_say("expired segments", &error) {
+                        log::error!(%partition, error, repeated, "cannot remove expired segments");
+                    }
+                }
+            }
+        }
+        if noted.is_empty() {
+            return;
+        }
+        if let Err(error) = self.context.journal.sync() {
+            if let Some(repeated) = self.context.may_say("expired segments", &error) {
+                log::error!(%error, repeated, "cannot remove expired segments");
+            }
+            return;
+        }
+        for (partition, base) in noted {
+            self.remove_segments(&partition, base);
+        }
+    }
+
+    /// The first step of a removal. Order: the segment that stays is synced, and its name;
+    /// then the journal has its anchor, a mark in it, and that those before it are dropped, synced; then the old ones go.
+    /// Otherwise a crash could leave a mark in a segment that is gone, which is damage, or any of the old ones, and nobody
+    /// would know that the others are to go as well.
+    fn note_removal(&self, partition: &Arc<Partition>, base: i64) -> Result<Removal, String> {
+        let segments = partition.reader().segments();
+        let stays = segments.iter().any(|segment| segment.base_offset() == base);
+        if !stays {
+            // The cleaner has made it part of another: retention decides again.
+            return Ok(Removal::Undecided);
+        }
+        let noted = partition.with_replica(|replica| {
+            let Some(synced) = replica.synced_end().filter(|end| end.segment_base >= base) else {
+                return Ok(None);
+            };
+            if !replica.with_log(|log| log.remembers_producers(base, synced.offset))? {
+                return Ok(None);
+            }
+            let Some(anchor) = replica.anchor_for(base) else {
+                return Ok(Some(Err(
+                    "the journal has no anchor for the segment that becomes the first".to_string(),
+                )));
+            };
+            let records: Vec<_> = anchor
+                .into_iter()
+                .chain(replica.take_mark())
+                .chain([Record::AnchorsDropped { below: base }])
+                .map(|record| (partition.id, record))
+                .collect();
+            let noted = self.context.journal.append(&records);
+            if noted.is_err() {
+                replica.mark_refused();
+            }
+            Ok(Some(noted.map_err(|error| error.to_string())))
+        });
+        match noted.flatten() {
+            Some(noted) => noted.map(|_| Removal::Noted),
+            None => Ok(Removal::Later),
+        }
+    }
+
+    /// The second step: the journal is synced.
+    fn remove_segments(&self, partition: &Arc<Partition>, base: i64) {
+        let Some(aside) = partition.with_replica(|replica| replica.remove_before(base)) else {
+            return;
+        };
+        self.removals.remove_files(partition, aside);
+        log::info!(%partition, log_start_offset = base, "expired segments are removed");
+    }
+}
+
+/// The first step of a removal.
+enum Removal {
+    /// The journal was told.
+    Noted,
+    /// It has to wait for a flush.
+    Later,
+    /// It has to be decided anew.
+    Undecided,
+}

@@ -1,0 +1,35 @@
+//! Operations of a node on its log directories, including moves of partitions between them.
+
+mod copy;
+pub(crate) mod moves;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use crate::node::Node;
+use crate::store::dirs::LogDir;
+use crate::store::ring::RingSettings;
+
+impl Node {
+    /// Its directories: the first, the others of `log.dirs`, then those that have partitions and are not named there.
+    pub fn log_dirs(&self) -> &[Arc<LogDir>] {
+        self.context.dirs.all()
+    }
+
+    /// How many `log.dirs` names beside the first.
+    pub fn further_dirs(&self) -> u32 {
+        self.context.dirs.named as u32 - 1
+    }
+
+    /// Whether a directory is to get no more partitions (`cordoned.log.dirs`).
+    pub fn is_cordoned(&self, dir: &LogDir) -> bool {
+        self.context.dirs.is_cordoned(dir, &self.image(), self.meta.node_id)
+    }
+
+    /// Lets small flushes use a write-ahead ring in each directory. Call it once, before [`NodeThreads::start`](crate::NodeThreads::start);
+    /// without threads, call [`Flusher::tend_rings`](crate::Flusher::tend_rings) now and then.
+    pub fn use_rings(&self, settings: RingSettings) {
+        self.context.dirs.use_rings(settings);
+    }
+}

@@ -1,0 +1,121 @@
+//! A node on three simulated disks, without threads: all that happens follows from the order of the calls.
+
+mod crashes;
+mod finding;
+mod meanwhile;
+mod ring;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use consensus::{Append, Fate};
+use storage::compression::Codec;
+use storage::disk::{Disk, SimulatedDisk};
+use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
+use uuid::Uuid;
+
+use super::moves::{MoveError, Mover};
+use crate::fixture::{NODE_ID, TestNode};
+use crate::metadata::Decision;
+use crate::metadata::image::{Partition as Assignment, ResourceType};
+use crate::metadata::record::{ConfigRecord, Record, TopicRecord};
+use crate::store::dirs::FurtherDirs;
+use crate::{Node, Partition, StartError, SystemClock};
+
+const PATHS: [&str; 3] = ["/data", "/b", "/c"];
+/// More passes than anything here needs; on a disk that fails some things are tried for ever.
+const PASSES: usize = 20;
+
+fn disks(seed: u64) -> [SimulatedDisk; 3] {
+    [0, 1, 2].map(|number| SimulatedDisk::new(3 * seed + number))
+}
+
+fn start(disks: &[SimulatedDisk; 3]) -> Result<Arc<Node>, StartError> {
+    start_with(&disks[0], &[(PATHS[1], &disks[1]), (PATHS[2], &disks[2])])
+}
+
+fn start_with(first: &SimulatedDisk, further: &[(&str, &SimulatedDisk)]) -> Result<Arc<Node>, StartError> {
+    let dir = |(path, disk): &(&str, &SimulatedDisk)| (path.into(), Arc::new((*disk).clone()) as Arc<dyn Disk>);
+    let node = TestNode::opening(first, 0, Arc::new(SystemClock::default())).run_with(FurtherDirs {
+        dirs: further.iter().map(dir).collect(),
+        cordoned: Vec::new(),
+        timeout_ms: 30_000,
+    })?;
+    settle(&node);
+    Ok(node)
+}
+
+fn settle(node: &Node) {
+    (0..PASSES).take_while(|_| node.go_on()).for_each(drop);
+}
+
+fn change(node: &Node, records: Vec<Record>) {
+    node.propose(|_| Decision { records, response: () }).unwrap();
+    settle(node);
+}
+
+fn setting(kind: ResourceType, resource: &str, (name, value): (&str, &str)) -> Record {
+    Record::Config(ConfigRecord {
+        resource_type: kind.code(),
+        resource_name: resource.to_owned(),
+        name: name.to_owned(),
+        value: Some(value.to_owned()),
+    })
+}
+
+fn create(node: &Node, topic: &str, partitions: i32, settings: &[(&str, &str)]) {
+    let (name, topic_id) = (
+        topic.to_owned(),
+        Uuid::from_u128(node.image().offset() as u128 % 1_000 + 1_001),
+    );
+    let made = Assignment::created(&[NODE_ID], &[NODE_ID]);
+    let mut records = vec![Record::Topic(TopicRecord { name, topic_id })];
+    records.extend(settings.iter().map(|it| setting(ResourceType::Topic, topic, *it)));
+    records.extend((0..partitions).map(|index| Record::Partition(made.record(topic_id, index))));
+    change(node, records);
+}
+
+/// Its offset and what its checksum covers, if it is acknowledged.
+fn write(node: &Node, partition: &Arc<Partition>, key: &str, value: &str) -> Option<(i64, Vec<u8>)> {
+    let mut batch = BatchBuilder::new(Codec::None);
+    batch.push(0, Some(key.as_bytes()), Some(value.as_bytes()), &[]);
+    let bytes = batch.build();
+    let batch = ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes);
+    let append @ Append::Written(_) = node.append(partition, &batch).ok()? else {
+        return None;
+    };
+    settle(node);
+    let end = append.end();
+    (partition.fate(end) == Fate::Committed).then(|| (end.offset - 1, batch.bytes[CHECKED_FROM..].to_vec()))
+}
+
+/// Where in a batch its checksum stands.
+const CHECKED_FROM: usize = 17;
+
+/// The same of all batches that can be read.
+fn read(partition: &Partition) -> BTreeMap<i64, Vec<u8>> {
+    let (log, mut found) = (partition.reader(), BTreeMap::new());
+    let mut next = log.start_offset();
+    while let Ok(Some(slice)) = log.read(next, log.high_watermark(), 1 << 20) {
+        let all = slice.read().unwrap();
+        let mut rest = &all[..];
+        while let Ok(header) = BatchHeader::parse(rest) {
+            found.insert(header.base_offset, rest[CHECKED_FROM..header.size()].to_vec());
+            (next, rest) = (header.next_offset(), &rest[header.size()..]);
+        }
+    }
+    found
+}
+
+fn wish(node: &Node, partition: &Partition, place: usize) -> Result<(), MoveError> {
+    node.move_partitions(&[(partition.id, node.log_dirs()[place].clone())])[0]
+}
+
+/// Does all moves to their ends.
+fn move_all(node: &Node) {
+    for dir in node.context.dirs.online() {
+        let mut mover = Mover::default();
+        while node.move_on(dir, &mut mover) {}
+    }
+    settle(node);
+}

@@ -1,0 +1,167 @@
+//! Matches the paths of `log.dirs` to the node's directories at startup, and finds those that are new or missing.
+//!
+//! A path that the node has never had is made a directory of its own, or stops the start. One that it knows and that does not show its
+//! id is offline: it may be where a disk is to be mounted.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use storage::disk::Disk;
+use storage::journal::RecoveredJournal;
+use uuid::Uuid;
+
+use super::{Dirs, FurtherDirs, LogDir};
+use crate::base::log;
+use crate::data_dir::roster::{Found, Listed, ROSTER, Roster, boot_id, text_of, value_of};
+use crate::data_dir::{self, DataDirError, META, Meta, WITH_SEVERAL_DIRS, raise_format, whole};
+
+const LOG_TARGET: &str = "broker::node::dirs::find";
+
+/// Refuses a first directory that has no data while another one has: it would begin a new node. Changes nothing.
+pub fn check_first(disk: &dyn Disk, first: &Path, further: &[PathBuf]) -> Result<(), DataDirError> {
+    if further.is_empty() || !matches!(text_of(disk, &first.join(META)), Ok(None)) {
+        return Ok(());
+    }
+    let used = |dir: &'_ PathBuf| Some((dir.clone(), text_of(disk, &dir.join(META)).ok()??));
+    let used: Vec<_> = further.iter().filter_map(used).collect();
+    if let Some((dir, _)) = used.iter().find(|(_, meta)| value_of(meta, "dir.id").is_none()) {
+        return Err(DataDirError::Unfit(
+            dir.clone(),
+            "it has a node's journal, and has to stand first in log.dirs".to_owned(),
+        ));
+    }
+    match used.into_iter().next() {
+        Some((other, _)) => Err(DataDirError::FirstLost(first.to_owned(), other)),
+        None => Ok(()),
+    }
+}
+
+impl Dirs {
+    /// Finds those of a node whose first directory is open.
+    pub(crate) fn open(
+        (disk, first): (&Arc<dyn Disk>, &Path),
+        meta: &Meta,
+        further: FurtherDirs,
+        journal: &RecoveredJournal,
+    ) -> Result<Self, DataDirError> {
+        let mut dirs = Dirs::one(disk.clone(), first.to_owned());
+        (dirs.cordoned, dirs.timeout_ms) = (further.cordoned, further.timeout_ms);
+        dirs.named += further.dirs.len();
+        let homes: BTreeSet<Uuid> = journal.groups.values().map(|it| it.home.dir).collect();
+        let known = Roster::read(&**disk, first)?;
+        if known.is_some() || !further.dirs.is_empty() {
+            let mut roster = known.clone().unwrap_or_else(|| Roster {
+                cluster_id: meta.cluster_id.clone(),
+                node_id: meta.node_id,
+                set: Uuid::new_v4(),
+                listed: Vec::new(),
+            });
+            let found = identify(&roster, &further.dirs)?;
+            if known.is_none() {
+                raise_format(&**disk, first, WITH_SEVERAL_DIRS)?;
+                roster.write(&**disk, first)?;
+            }
+            dirs.enter(&mut roster, further.dirs, found, &homes)?;
+            if known.as_ref() != Some(&roster) {
+                roster.write(&**disk, first)?;
+            }
+        }
+        for id in homes {
+            if dirs.find(id).is_none() {
+                let listed = Listed::new(id, &first.join(id.to_string()));
+                dirs.add(&listed, listed.path.clone(), disk.clone()).fail(&format!(
+                    "the journal has partitions in it, and {ROSTER} does not list it"
+                ));
+            }
+        }
+        Ok(dirs)
+    }
+
+    /// Adds those that are named and those that are missed, and has the roster say where they are now.
+    fn enter(
+        &mut self,
+        roster: &mut Roster,
+        named: Vec<(PathBuf, Arc<dyn Disk>)>,
+        found: Vec<(Uuid, Option<String>)>,
+        homes: &BTreeSet<Uuid>,
+    ) -> Result<(), DataDirError> {
+        let (first, mut before) = (self.first().clone(), std::mem::take(&mut roster.listed));
+        for ((path, disk), (id, why_absent)) in named.into_iter().zip(found) {
+            let known = before.extract_if(.., |it| it.id == id).next();
+            let is_new = known.is_none();
+            let listed = Listed {
+                replaced: known.map(|it| it.replaced).unwrap_or_default(),
+                ..Listed::new(id, &path)
+            };
+            let dir = self.add(&listed, path.clone(), disk);
+            match why_absent {
+                Some(why) => dir.fail(&why),
+                None => match roster.mark(&*dir.disk, &path, id, &first.path) {
+                    Ok(()) if is_new => log::info!(dir = %path.display(), "a new directory takes partitions"),
+                    Ok(()) => {}
+                    Err(source) if is_new => return Err(DataDirError::Io { path, source }),
+                    Err(error) => dir.fail(&error),
+                },
+            }
+            roster.listed.push(listed);
+        }
+        for listed in before {
+            if !homes.contains(&listed.id) && !listed.replaced.iter().any(|id| homes.contains(id)) {
+                log::info!(dir = %listed.path.display(), "a directory without partitions has left log.dirs");
+                continue;
+            }
+            self.add(&listed, listed.path.clone(), first.disk.clone())
+                .fail(&"it has partitions, and is none of those in log.dirs");
+            roster.listed.push(listed);
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, listed: &Listed, path: PathBuf, disk: Arc<dyn Disk>) -> Arc<LogDir> {
+        let dir = Arc::new(LogDir {
+            replaced: listed.replaced.clone(),
+            ..LogDir::new(self.all.len(), listed.id, path, disk)
+        });
+        self.all.push(dir.clone());
+        dir
+    }
+
+    /// That of all directories, given that of the first.
+    pub(crate) fn boot_id(&self, of_first: String) -> String {
+        boot_id(of_first, self.online().skip(1).map(|dir| (&*dir.disk, &*dir.path)))
+    }
+}
+
+/// For each path the id of its directory, and why that is not there, if it is not. Changes nothing.
+fn identify(roster: &Roster, named: &[(PathBuf, Arc<dyn Disk>)]) -> Result<Vec<(Uuid, Option<String>)>, DataDirError> {
+    let found: Vec<Found> = named.iter().map(|(path, disk)| roster.look(&**disk, path)).collect();
+    let is_found = |id| found.contains(&Found::Own(id));
+    let mut missed: Vec<&Listed> = roster.listed.iter().filter(|it| !is_found(it.id)).collect();
+    let mut ids = Vec::new();
+    for (place, (path, disk)) in named.iter().enumerate() {
+        let unfit = |why: String| Err(DataDirError::Unfit(path.clone(), why));
+        let whole = whole(path);
+        let is_known = roster.listed.iter().any(|it| it.path == whole);
+        // Where disks were swapped, one that is missed was seen last at a path that another one has now.
+        let was_swapped = |it: &&Listed| {
+            let mut there = named.iter().zip(&found);
+            there.any(|((path, _), found)| data_dir::whole(path) == it.path && matches!(found, Found::Own(_)))
+        };
+        let meant = missed.iter().position(|it| it.path == whole);
+        let meant = meant.or_else(|| missed.iter().position(was_swapped).filter(|_| is_known));
+        ids.push(match (&found[place], meant) {
+            (Found::Own(id), _) => match found[..place].iter().position(|it| *it == Found::Own(*id)) {
+                Some(other) => return unfit(format!("it is {}, or a copy of that", named[other].0.display())),
+                None => (*id, None),
+            },
+            (_, Some(meant)) => {
+                let id = missed.remove(meant).id;
+                (id, roster.why_absent(&**disk, &Listed::new(id, path)))
+            }
+            (Found::Nothing, None) => (Uuid::new_v4(), None),
+            (Found::Other(why), None) => return unfit(why.clone()),
+        });
+    }
+    Ok(ids)
+}

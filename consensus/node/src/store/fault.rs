@@ -1,0 +1,206 @@
+//! Why a partition is out of service, and the remedy.
+//!
+//! Clients of Weir's own learn it from DescribeLogDirs: a partition that is out of service has a tagged field there, which all
+//! others skip.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::Path;
+
+use bytes::Bytes;
+use consensus::ReplicaError;
+use storage::disk::NoSpace;
+
+// Released names.
+pub use {FaultKind as TroubleKind, PartitionFault as Trouble};
+
+/// The number of the tagged field.
+pub const TAG: i32 = 10_001;
+
+/// How the system's answer ends where a process has too many files open (EMFILE).
+const TOO_MANY_OPEN_FILES: &str = "(os error 24)";
+
+/// The same where a filesystem takes no writes, as after an error of its disk (EROFS).
+const READ_ONLY: &str = "(os error 30)";
+
+/// The kind of a partition fault. Each has its own remedy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FaultKind {
+    /// Something was read and is wrong, or is missing.
+    Damaged,
+    /// Nothing is known to be wrong: the disk or the system refuses for now, and the broker tries again.
+    Unavailable,
+    /// A sync failed: only a restart can tell what the disk has.
+    Failed,
+}
+
+/// Why a partition is wholly or partly out of service.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PartitionFault {
+    /// Its kind.
+    pub kind: FaultKind,
+    /// What was found, where; or what the system said.
+    pub reason: String,
+}
+
+const WORDS: [(FaultKind, &str); 3] = [
+    (FaultKind::Damaged, "damaged"),
+    (FaultKind::Unavailable, "unavailable"),
+    (FaultKind::Failed, "failed"),
+];
+
+impl FaultKind {
+    /// One word for it.
+    pub fn word(self) -> &'static str {
+        let known = WORDS.iter().find(|(kind, _)| *kind == self);
+        known.map_or("", |(_, word)| word)
+    }
+}
+
+impl fmt::Display for FaultKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.word())
+    }
+}
+
+impl From<&ReplicaError> for PartitionFault {
+    fn from(error: &ReplicaError) -> Self {
+        let (kind, reason) = match error {
+            ReplicaError::Damaged(reason) => (FaultKind::Damaged, reason),
+            ReplicaError::Poisoned(reason) => (FaultKind::Failed, reason),
+            ReplicaError::Unavailable(reason) | ReplicaError::Panicked(reason) => (FaultKind::Unavailable, reason),
+        };
+        let reason = reason.clone();
+        PartitionFault { kind, reason }
+    }
+}
+
+impl PartitionFault {
+    /// What somebody can do about it.
+    pub fn step(&self) -> String {
+        let text = match self.kind {
+            FaultKind::Damaged => {
+                let dir = self.directory().unwrap_or("PARTITION");
+                return format!(
+                    "stop the broker and look with `weir log verify {dir}`; then restore the partition from a copy, or give \
+                     up the records from the damaged one on with `weir log repair --accept-loss {dir}`"
+                );
+            }
+            FaultKind::Unavailable if self.reason.contains(TOO_MANY_OPEN_FILES) => {
+                "raise the limit of open files: `prlimit --nofile=1048576 --pid PID` helps at once, `LimitNOFILE=1048576` in the \
+                 systemd unit from the next start on"
+            }
+            FaultKind::Unavailable if self.reason.contains(READ_ONLY) => {
+                "look in the system's log (`dmesg`) why the filesystem is read-only, and mount it writable again; where it must \
+                 be unmounted for that, stop the broker first"
+            }
+            FaultKind::Unavailable => {
+                "see to what the reason says; the broker tries again every few seconds and goes on by itself"
+            }
+            FaultKind::Failed => "look at the disk and the kernel's log, then restart the broker",
+        };
+        text.to_owned()
+    }
+
+    /// The partition's directory, where the reason begins with a damaged file or directory and a shell takes it as it is.
+    pub fn directory(&self) -> Option<&str> {
+        let (path, _) = self.reason.split_once(" is damaged at byte ")?;
+        let dir = match path.strip_suffix(".log") {
+            Some(_) => Path::new(path).parent()?.to_str()?,
+            None => path,
+        };
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-+@%:,=".contains(&byte);
+        (dir.starts_with('/') && dir.bytes().all(is_plain)).then_some(dir)
+    }
+
+    /// What the system said, where it did: that is the same for all partitions that have the trouble from one cause.
+    pub fn cause(&self) -> &str {
+        if let Some(room) = NoSpace::ALL.iter().find(|room| self.reason.contains(room.text())) {
+            return room.text();
+        }
+        let is_errno = self.reason.ends_with(')') && self.reason.contains(" (os error ");
+        let cause = self.reason.rsplit(": ").next().filter(|_| is_errno);
+        cause.unwrap_or(&self.reason)
+    }
+
+    /// The content of the tagged field.
+    pub fn tagged(&self) -> Bytes {
+        format!("{}: {}", self.kind.word(), self.reason).into()
+    }
+
+    /// The trouble that a partition's tagged fields tell of. One of a kind that is not known counts as a failure.
+    pub fn from_tagged(fields: &BTreeMap<i32, Bytes>) -> Option<PartitionFault> {
+        let text = String::from_utf8_lossy(fields.get(&TAG)?).into_owned();
+        let known = WORDS.iter().find_map(|(kind, word)| {
+            let reason = text.strip_prefix(word)?.strip_prefix(": ")?;
+            Some((*kind, reason.to_owned()))
+        });
+        let (kind, reason) = known.unwrap_or((FaultKind::Failed, text));
+        Some(PartitionFault { kind, reason })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_step_names_the_directory_where_it_is_known() {
+        let step = |reason: &str| {
+            let reason = reason.to_owned();
+            let kind = FaultKind::Damaged;
+            PartitionFault { kind, reason }.step()
+        };
+        let known = step("/var/lib/weir/t-0/00000000000000000000.log is damaged at byte 7 (offset 1): CRC");
+        assert!(known.contains("`weir log verify /var/lib/weir/t-0`"), "{known}");
+        assert!(
+            known.contains("`weir log repair --accept-loss /var/lib/weir/t-0`"),
+            "{known}"
+        );
+        for unknown in ["it is gone", "/my data/t-0/1.log is damaged at byte 7 (offset 1): CRC"] {
+            assert!(step(unknown).contains("--accept-loss PARTITION`"));
+        }
+    }
+
+    #[test]
+    fn where_only_a_restart_helps_the_step_says_so() {
+        let of = |error: ReplicaError| PartitionFault::from(&error);
+        let poisoned = of(ReplicaError::Poisoned("the journal is poisoned".to_owned()));
+        assert!(poisoned.kind == FaultKind::Failed && poisoned.step().contains("restart"));
+        let refused = of(ReplicaError::Unavailable("no answer".to_owned()));
+        assert!(refused.kind == FaultKind::Unavailable && refused.step().contains("by itself"));
+    }
+
+    #[test]
+    fn partitions_that_lack_the_same_have_one_cause() {
+        let of = |reason: &str| PartitionFault {
+            kind: FaultKind::Unavailable,
+            reason: reason.to_owned(),
+        };
+        let one = of("open /data/t-0/0.log: Too many open files (os error 24)");
+        assert_eq!(one.cause(), "Too many open files (os error 24)");
+        assert!(one.step().contains("LimitNOFILE"));
+        let full = of("writes are refused: disk quota exceeded for /data/t-0/0.log: free some, or raise the quota");
+        assert_eq!(full.cause(), "disk quota exceeded");
+        let other = of("partition.metadata says: restore that file");
+        assert_eq!(other.cause(), other.reason);
+    }
+
+    #[test]
+    fn a_tagged_field_says_kind_and_reason() {
+        for (kind, _) in WORDS {
+            let trouble = PartitionFault {
+                kind,
+                reason: "open x: Too many open files".to_owned(),
+            };
+            let fields = BTreeMap::from([(TAG, trouble.tagged())]);
+            assert_eq!(PartitionFault::from_tagged(&fields), Some(trouble));
+        }
+        assert_eq!(PartitionFault::from_tagged(&BTreeMap::new()), None);
+        let newer = BTreeMap::from([(TAG, Bytes::from_static(b"melted: too hot"))]);
+        assert_eq!(
+            PartitionFault::from_tagged(&newer).map(|it| (it.kind, it.reason)),
+            Some((FaultKind::Failed, "melted: too hot".to_owned()))
+        );
+    }
+}

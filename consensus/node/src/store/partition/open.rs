@@ -1,0 +1,253 @@
+//! Opens one partition: its directory, its log, its replica.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use consensus::{OpenReplica, Replica, ReplicaError};
+use parking_lot::Mutex;
+use storage::disk::{is_lost, write_all_at};
+use storage::journal::{GroupId, GroupState, Journal};
+use storage::log::{LogError, LogFiles, PARTITION_METADATA, Recovered, Recovery, StopKind};
+use storage::planted::{Bug, is_planted};
+use uuid::Uuid;
+
+use super::{Partition, finish_install};
+use crate::base::{log, topic_id};
+use crate::config::PartitionSettings;
+use crate::data_dir::partition_dir;
+use crate::metadata::image::UncleanRecovery;
+use crate::store::dirs::LogDir;
+use crate::store::flush::{FlushCounters, FlushQueue};
+use crate::store::removals::Removals;
+use crate::transport::Peers;
+
+const LOG_TARGET: &str = "broker::node::partition::open";
+
+/// What it takes to open a partition.
+pub(crate) struct OpenPartition<'a> {
+    pub(crate) topic: Arc<str>,
+    pub(crate) id: GroupId,
+    pub(crate) files: LogFiles,
+    /// The directory in which they lie, and all of the node.
+    pub(crate) dir: Arc<LogDir>,
+    pub(crate) dirs: &'a [Arc<LogDir>],
+    /// Who removes what it has left in another, if it can move.
+    pub(crate) removals: Option<&'a Removals>,
+    /// Whether other nodes have replicas.
+    pub(crate) is_shared: bool,
+    pub(crate) settings: Arc<PartitionSettings>,
+    /// The replica here, as Raft knows it.
+    pub(crate) member: u64,
+    /// Those with which the group was founded.
+    pub(crate) founders: Vec<u64>,
+    /// Whether the node is one of several: then another member may take this one's place.
+    pub(crate) is_in_cluster: bool,
+    /// Where the group was founded anew.
+    pub(crate) refounded: Option<UncleanRecovery>,
+    pub(crate) journal: &'a Arc<Journal>,
+    pub(crate) flush_queue: &'a Arc<FlushQueue>,
+    pub(crate) counters: &'a Arc<FlushCounters>,
+    pub(crate) peers: &'a Arc<Peers>,
+    pub(crate) state: GroupState,
+    pub(crate) stop: StopKind,
+    pub(crate) now_ms: i64,
+    /// Topics that were deleted.
+    pub(crate) deleted: &'a Mutex<BTreeSet<Uuid>>,
+    /// The filesystem was synced after [`OpenPartition::settle_lengths`].
+    pub(crate) is_filesystem_synced: bool,
+}
+
+impl OpenPartition<'_> {
+    /// See [`Recovery::settle_lengths`].
+    pub(crate) fn settle_lengths(&self) -> Result<(), LogError> {
+        self.recovery().settle_lengths()
+    }
+
+    fn recovery(&self) -> Recovery<'_> {
+        Recovery {
+            files: self.files.clone(),
+            config: self.settings.log.clone(),
+            group: &self.state,
+            stop: self.stop,
+            now_ms: self.now_ms,
+            is_filesystem_synced: self.is_filesystem_synced,
+        }
+    }
+
+    /// Opens the partition. Damage, and a disk that refuses, put it out of service and leave the others alone. Answers as
+    /// well whether its log was read, so that what the last stop may have torn is known.
+    pub(crate) fn run(mut self) -> (Partition, bool) {
+        let (replica, was_read) = match self.arrive().and_then(|()| self.succeed()).and_then(|()| self.open()) {
+            Ok(replica) => (replica, true),
+            Err(error) => {
+                let reader = self.recovery().unavailable(reason_of(&error));
+                (Replica::unopened(self.id, reader, error), false)
+            }
+        };
+        let (queue, counters) = (self.flush_queue.clone(), self.counters.clone());
+        let partition = Partition::new(
+            self.topic,
+            (self.member, replica),
+            self.settings,
+            queue,
+            counters,
+            self.peers.clone(),
+            self.dir,
+        );
+        (partition, was_read)
+    }
+
+    /// An error says nothing of what is on the disk.
+    pub(super) fn open(&self) -> Result<Replica, ReplicaError> {
+        if self.state.is_installing {
+            let placed = finish_install::put_in_place(&self.files.disk, self.journal, self.id, &self.files.dir);
+            placed.map_err(|error| ReplicaError::Unavailable(error.to_string()))?;
+        }
+        if self.state.replacing.is_some() {
+            // What is opened anew while the node runs: recovery acts on what the journal says.
+            self.journal.sync()?;
+        }
+        let unreadable = |reason| self.recovery().unreadable(reason);
+        let recovered = match self.is_lost() {
+            true => Ok(unreadable("its disk was lost, and is replaced".to_owned())),
+            false => self.take_over_directory().and_then(|()| self.recover()),
+        };
+        let mut recovered = match recovered {
+            Err(LogError::Damaged(damage)) => unreadable(damage.to_string()),
+            Err(error) if is_planted(Bug::RefusalTakenForDamage) => unreadable(error.to_string()),
+            recovered => recovered.map_err(|error| ReplicaError::Unavailable(error.to_string()))?,
+        };
+        if let Some(damage) = &recovered.damage {
+            log::error!(partition = %self.files.dir.display(), %damage, "quarantined");
+        } else {
+            self.write_partition_metadata(&mut recovered.log).map_err(|error| {
+                let path = self.files.dir.join(PARTITION_METADATA);
+                ReplicaError::Unavailable(format!("write {}: {error}", path.display()))
+            })?;
+        }
+        let open = |recovered| {
+            Replica::open(OpenReplica {
+                group: self.id,
+                member: self.member,
+                voters: &self.founders,
+                journal: self.journal.clone(),
+                state: &self.state,
+                recovered,
+                stop: self.stop,
+                durability: self.settings.durability,
+                max_uncommitted_bytes: self.settings.max_uncommitted_bytes,
+                files_from_bytes: self.settings.catch_up.files_from_bytes,
+            })
+        };
+        match open(recovered) {
+            Err(ReplicaError::Damaged(reason)) => {
+                log::error!(partition = %self.files.dir.display(), reason, "quarantined");
+                open(unreadable(reason))
+            }
+            opened => opened,
+        }
+    }
+
+    fn recover(&self) -> Result<Recovered, LogError> {
+        let ring = self.dir.ring_batches(self.id).map_err(|source| LogError::Io {
+            operation: "read the write-ahead ring of",
+            path: self.dir.path.clone(),
+            source,
+        })?;
+        let recovered = self.recovery().run_with(&ring)?;
+        if recovered.damage.is_none() {
+            self.dir.ring.release(self.id);
+        }
+        Ok(recovered)
+    }
+
+    /// Whether the directory has records of which the journal knows nothing, though this replica did not found the group.
+    fn is_of_earlier_replica(&self) -> std::io::Result<bool> {
+        let is_known = self.state.synced_mark.is_some() || self.state.hard_state.term > 0;
+        Ok(!is_known
+            && !self.founders.contains(&self.member)
+            && !partition_dir::has_no_records(&*self.files.disk, &self.files.dir)?)
+    }
+
+    /// A directory of that name may be another topic's, which was deleted; or one whose making never became durable.
+    fn take_over_directory(&self) -> Result<(), LogError> {
+        let disk = &self.files.disk;
+        let io = |operation: &'static str| {
+            let path = self.files.dir.clone();
+            move |source| LogError::Io {
+                operation,
+                path,
+                source,
+            }
+        };
+        let entries = match disk.list(&self.files.dir) {
+            Ok(entries) => entries,
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
+            Err(error) => return Err(io("list")(error)),
+        };
+        match self.topic_id_on_disk().map_err(io("read the topic id of"))? {
+            // One that this node had before its replica here went: the rename was not durable.
+            Some(id) if id == self.id.topic_id && self.is_of_earlier_replica().map_err(io("read"))? => {
+                partition_dir::move_aside(&**disk, &self.files.dir, Some(id), true).map_err(io("rename"))
+            }
+            Some(id) if id == self.id.topic_id => Ok(()),
+            Some(other) if self.state.synced_mark.is_some() => {
+                let (own, other) = (topic_id::encode(self.id.topic_id), topic_id::encode(other));
+                Err(io("use")(std::io::Error::other(format!(
+                    "{PARTITION_METADATA} says that it is of the topic with id {other}, and {own} was written here: restore \
+                     that file"
+                ))))
+            }
+            Some(other) => {
+                let is_deleted = self.deleted.lock().contains(&other);
+                partition_dir::move_aside(&**disk, &self.files.dir, Some(other), is_deleted).map_err(io("rename"))
+            }
+            None if self.state.synced_mark.is_some() || entries.is_empty() => Ok(()),
+            None if partition_dir::has_no_records(&**disk, &self.files.dir).map_err(io("look into"))? => {
+                disk.remove_dir_all(&self.files.dir).map_err(io("remove"))
+            }
+            None => partition_dir::move_aside(&**disk, &self.files.dir, None, false).map_err(io("rename")),
+        }
+    }
+
+    /// The topic that the directory names; `None` where it names none. A file that the disk has lost is one of those where the
+    /// journal knows whose log this is: it is made anew.
+    fn topic_id_on_disk(&self) -> std::io::Result<Option<Uuid>> {
+        match partition_dir::topic_id_of(&*self.files.disk, &self.files.dir) {
+            Err(error) if is_lost(&error) && self.state.synced_mark.is_some() => {
+                log::warn!(dir = %self.files.dir.display(), %error, "{PARTITION_METADATA} cannot be read, and is made anew");
+                Ok(None)
+            }
+            told => told,
+        }
+    }
+
+    /// Kafka's `partition.metadata`, durable with the first flush.
+    fn write_partition_metadata(&self, log: &mut storage::log::Log) -> Result<(), std::io::Error> {
+        let path = self.files.dir.join(PARTITION_METADATA);
+        if self.topic_id_on_disk()?.is_some() {
+            if self.state.synced_mark.is_none() {
+                // Written in a life that may have ended before its first flush.
+                log.add_dirty(self.files.disk.open(&path)?);
+            }
+            return Ok(());
+        }
+        match self.files.disk.remove_file(&path) {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error),
+            _ => {}
+        }
+        let file = self.files.disk.create(&path)?;
+        let content = format!("version: 0\ntopic_id: {}\n", topic_id::encode(self.id.topic_id));
+        write_all_at(&*file, &[content.as_bytes()], 0)?;
+        log.add_dirty(file);
+        Ok(())
+    }
+}
+
+/// What the system said, without what follows from it.
+fn reason_of(error: &ReplicaError) -> String {
+    match error {
+        ReplicaError::Unavailable(reason) | ReplicaError::Panicked(reason) => reason.clone(),
+        other => other.to_string(),
+    }
+}

@@ -1,0 +1,202 @@
+//! The rings that a run without an orderly stop has left.
+//!
+//! Invariant: such a file stays until each partition with batches in it has been opened, set aside with them, or deleted. One that is
+//! out of service keeps it over restarts; the node makes a new ring all the same.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use storage::disk::{Disk, Entry, is_lost};
+use storage::journal::{GroupId, Journal};
+use storage::log::{LogError, LogFiles, Recovery, StopKind};
+use storage::planted::Defect;
+use storage::ring::{RingBatches, RingContents, RingName};
+use uuid::Uuid;
+
+use crate::base::log;
+use crate::data_dir::ListedRing;
+use crate::data_dir::partition_dir::topic_id_of;
+use crate::store::context::NodeContext;
+use crate::store::dirs::{Dirs, LogDir};
+
+const LOG_TARGET: &str = "broker::node::ring::leftovers";
+
+/// One such ring, with the batches of the partitions that have not been opened yet.
+pub(super) struct Leftover {
+    name: RingName,
+    batches: BTreeMap<GroupId, RingBatches>,
+}
+
+impl Leftover {
+    /// One that only waits for its removal. Its file may be missing.
+    pub(super) fn empty(name: RingName) -> Self {
+        let batches = BTreeMap::new();
+        Leftover { name, batches }
+    }
+
+    pub(super) fn release(&mut self, group: GroupId) {
+        self.batches.remove(&group);
+    }
+}
+
+/// The name that a ring's file has, or would have if it were not missing.
+pub(super) fn find(disk: &dyn Disk, dir: &Path, id: Uuid) -> io::Result<RingName> {
+    let entries = disk.list(dir)?;
+    let mut names = entries.iter().filter_map(|it| RingName::parse(&it.name));
+    Ok(names
+        .find(|name| name.id == id)
+        .unwrap_or(RingName { id, is_salvaged: false }))
+}
+
+/// Reads the rings that `weir.meta` lists. A directory beyond the first whose ring cannot be read goes offline. Writes nothing,
+/// because the disk may be full. An error is that of the first directory.
+pub(crate) fn read_all(dirs: &Dirs, listed: &[ListedRing], stop: StopKind) -> io::Result<()> {
+    for ring in listed {
+        match dirs.all().iter().find(|dir| dir.id == ring.dir) {
+            // Its directory was replaced or given up.
+            None => dirs.first().ring.leftovers.lock().push(Leftover::empty(RingName {
+                id: ring.id,
+                is_salvaged: false,
+            })),
+            Some(dir) if dir.is_offline() => {}
+            Some(dir) => match read(dir, ring.id, stop) {
+                Ok(leftover) => dir.ring.leftovers.lock().push(leftover),
+                Err(error) if dir.is_first() => return Err(error),
+                Err(error) => dir.fail(&error),
+            },
+        }
+    }
+    Ok(())
+}
+
+fn read(dir: &LogDir, id: Uuid, stop: StopKind) -> io::Result<Leftover> {
+    let name = find(&*dir.disk, &dir.path, id)?;
+    let file = name.path(&dir.path).display().to_string();
+    let (leftover, problem) = match RingContents::read(&*dir.disk, &dir.path, name) {
+        Ok(RingContents { batches, corrupt_at }) => (
+            Leftover { name, batches },
+            corrupt_at.map(|at| format!("the write-ahead ring {file} is corrupt at byte {at}")),
+        ),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => (
+            Leftover::empty(name),
+            Some(format!("the write-ahead ring {file} is missing")),
+        ),
+        Err(error) if is_lost(&error) => {
+            let problem = format!("the write-ahead ring {file} cannot be read ({error})");
+            return Err(io::Error::new(error.kind(), RingLoss(problem)));
+        }
+        Err(error) => return Err(io::Error::new(error.kind(), format!("{file}: {error}"))),
+    };
+    match problem {
+        // After a kill the page cache still has the segments.
+        Some(problem) if stop != StopKind::Rebooted || name.is_salvaged || Defect::RingLossIgnored.is_planted() => {
+            log::warn!("{problem}: starting without what is lost of it")
+        }
+        Some(problem) => return Err(io::Error::new(io::ErrorKind::InvalidData, RingLoss(problem))),
+        None => {}
+    }
+    Ok(leftover)
+}
+
+/// Acknowledged batches may be lost, and nobody can tell of which partitions.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{0}, so records that were acknowledged just before the machine stopped may be lost: restore the data directory from a copy, or \
+     accept the loss with `weir log repair --accept-loss`"
+)]
+pub(crate) struct RingLoss(pub(crate) String);
+
+impl LogDir {
+    /// What the rings have of a partition that is about to be opened. If it is reopened, that includes the ring in use: the sync with
+    /// which recovery begins may fail.
+    pub(crate) fn ring_batches(&self, group: GroupId) -> io::Result<RingBatches> {
+        let mut batches = RingBatches::default();
+        for leftover in self.ring.leftovers.lock().iter() {
+            let found = match Defect::RingReplayIgnoresTopicId.is_planted() {
+                true => leftover.batches.values().next(),
+                false => leftover.batches.get(&group),
+            };
+            batches.merge(found.cloned().unwrap_or_default());
+        }
+        let state = self.ring.state.lock();
+        let pinned = state
+            .ring()
+            .filter(|_| state.pins.contains(group))
+            .map(|ring| ring.name());
+        drop(state);
+        if let Some(name) = pinned.filter(|_| !Defect::RingSkippedAtReopen.is_planted()) {
+            let mut contents = RingContents::read(&*self.disk, &self.path, name)?;
+            batches.merge(contents.batches.remove(&group).unwrap_or_default());
+        }
+        Ok(batches)
+    }
+
+    /// The partitions for which the rings of earlier runs have batches.
+    pub(crate) fn leftover_groups(&self) -> Vec<GroupId> {
+        let leftovers = self.ring.leftovers.lock();
+        leftovers.iter().flat_map(|it| it.batches.keys().copied()).collect()
+    }
+
+    /// Makes what the rings have of `group` durable in the log at `path`, if that is its log. To be called before a log that is not
+    /// open is set aside for the operator, and before the journal forgets it. A corrupt log stays as it is.
+    pub(crate) fn complete_stray(
+        &self,
+        journal: &Journal,
+        (group, path): (GroupId, &Path),
+        stop: StopKind,
+        now_ms: i64,
+    ) -> io::Result<()> {
+        let batches = self.ring_batches(group)?;
+        if batches.end_offset().is_none() || Defect::RingSkippedForStray.is_planted() {
+            return Ok(());
+        }
+        // During an install the journal describes another log.
+        let state = journal
+            .group(group)
+            .filter(|it| it.home.dir == self.id && !it.is_installing);
+        let Some(state) = state else { return Ok(()) };
+        if topic_id_of(&*self.disk, path)? != Some(group.topic_id) {
+            return Ok(());
+        }
+        // Recovery acts on what the journal says.
+        journal.sync().map_err(io::Error::other)?;
+        let recovery = Recovery {
+            files: LogFiles::new(self.disk.clone(), path.to_owned()),
+            config: Arc::default(),
+            group: &state,
+            stop,
+            now_ms,
+            is_filesystem_synced: false,
+        };
+        match recovery.run_with(&batches) {
+            Ok(_) | Err(LogError::Damaged(_)) => Ok(()),
+            Err(error) => Err(io::Error::other(error)),
+        }
+    }
+
+    /// At the start: removes the rings among these files that `weir.meta` does not list.
+    pub(crate) fn remove_unused_rings(&self, files: &[Entry]) {
+        let leftovers = self.ring.leftovers.lock();
+        let rings = files.iter().filter_map(|file| RingName::parse(&file.name));
+        for name in rings.filter(|name| leftovers.iter().all(|it| it.name != *name)) {
+            self.remove_ring_file(name);
+        }
+    }
+
+    /// Removes the rings of earlier runs that no partition needs any more.
+    pub(crate) fn remove_leftover_rings(&self, context: &NodeContext) {
+        let is_here = |group: GroupId| {
+            context.journal.has_group(group) && context.dirs.by_id(context.journal.home(group).dir).place == self.place
+        };
+        let is_done = |leftover: &mut Leftover| {
+            leftover.batches.retain(|group, _| is_here(*group));
+            leftover.batches.is_empty() || Defect::RingRemovedBeforeReplay.is_planted()
+        };
+        let done: Vec<_> = self.ring.leftovers.lock().extract_if(.., is_done).collect();
+        for leftover in done {
+            context.remove_ring(self, leftover.name);
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! The ring keeps batches that their log has dropped since, and a start does not bring them back.
+
+use storage::log::install_dir;
+
+use super::*;
+use crate::CleanerSettings;
+use crate::store::partition::finish_install;
+use crate::transport::Manifest;
+
+impl Scene {
+    /// Starts a new segment with one batch, and syncs both. The ring is not drained.
+    fn roll(&self) {
+        let partition = self.partition(0);
+        let rolled = partition.with_replica(|replica| replica.with_log(|log| log.roll(0)));
+        rolled.unwrap().unwrap();
+        self.produce(0, 100);
+        self.node.flusher().sync_segments(&partition);
+        self.settle();
+    }
+
+    /// The base offsets of the batches in the segments of `t-0`.
+    fn stored_offsets(&self) -> Vec<i64> {
+        let mut offsets = Vec::new();
+        for segment in self.partition(0).reader().segments().iter() {
+            let mut walk = storage::log::HeaderWalk::new(segment.file().clone(), 0, segment.size());
+            while let storage::log::Step::Batch { header, .. } = walk.step().unwrap() {
+                offsets.push(header.base_offset);
+            }
+        }
+        offsets
+    }
+}
+
+#[test]
+fn the_batches_of_a_deleted_topic_do_not_go_to_its_successor() {
+    catches(Defect::RingReplayIgnoresTopicId, || {
+        let scene = Scene::new();
+        scene.produce(0, 100);
+        let topic_id = scene.partition(0).id.topic_id;
+        scene.change(vec![Record::RemoveTopic(RemoveTopicRecord { topic_id })]);
+        scene.create_topic();
+        let scene = scene.after_power_cut();
+        (scene.ends(), ring_files(&scene.disk).len()) == ([0, 0], 1)
+    });
+}
+
+#[test]
+fn deleted_records_stay_deleted() {
+    catches(Defect::RingReplayIgnoresLogEnd, || {
+        let scene = Scene::new();
+        (0..2).for_each(|_| scene.produce(0, 100));
+        scene.roll();
+        let deleted = scene.node.delete_records(&[(scene.partition(0), 2)]);
+        assert_eq!(deleted[0].as_ref().unwrap(), &2);
+        scene.node.run_retention();
+        scene.settle();
+        scene.housekeep();
+        scene.produce(0, 100);
+        assert_eq!(scene.stored_offsets(), [2, 3]);
+        scene.after_power_cut().stored_offsets() == [2, 3]
+    });
+}
+
+#[test]
+fn compacted_records_stay_removed() {
+    const CLEANER: CleanerSettings = CleanerSettings {
+        map_bytes: 1 << 16,
+        load_factor: 0.9,
+        io_bytes: 4_000,
+        max_decompressed: 1 << 20,
+        secret: (1, 2),
+    };
+    catches(Defect::RingReplayIgnoresLogEnd, || {
+        let scene = Scene::new();
+        scene.configure("cleanup.policy", "compact");
+        (0..3).for_each(|_| scene.produce(0, 100));
+        scene.roll();
+        let cleaner = scene.node.cleaner();
+        let mut round = None;
+        for _ in 0..20 {
+            round = round.or_else(|| cleaner.begin(&CLEANER));
+            round = round.and_then(|round| cleaner.step(round, 10_000).0);
+            scene.settle();
+        }
+        scene.produce(0, 100);
+        assert_eq!(scene.stored_offsets(), [2, 3, 4]);
+        scene.after_power_cut().stored_offsets() == [2, 3, 4]
+    });
+}
+
+#[test]
+fn the_batches_of_a_log_that_an_install_has_replaced_do_not_go_to_the_new_one() {
+    catches(Defect::RingReplayIgnoresLogEnd, || {
+        let scene = Scene::new();
+        (0..3).for_each(|_| scene.produce(0, 100));
+        let (group, journal) = (scene.partition(0).id, scene.node.journal());
+        let files = install_dir("/data/t-0".as_ref());
+        scene.disk.create_dir_all(&files).unwrap();
+        let segment = scene.disk.create(&files.join("00000000000000000010.log"));
+        segment.unwrap().sync_data().unwrap();
+        for dir in [&*files, DATA.as_ref()] {
+            scene.disk.sync_dir(dir).unwrap();
+        }
+        let known = journal.group(group).unwrap();
+        let members = known.checkpoint.as_ref().map(|it| it.membership.clone());
+        let manifest = Manifest {
+            needed: (11, 1),
+            end: 10,
+            index: 11,
+            term: 1,
+            members: members.unwrap_or_default(),
+            members_index: 0,
+            epochs: Vec::new(),
+            start_offset: 10,
+            segments: Vec::new(),
+            producers: bytes::Bytes::new(),
+            producers_from: 10,
+        };
+        let records = finish_install::records(&known, &manifest, Vec::new()).map(|it| (group, it));
+        journal.append(&Vec::from_iter(records)).unwrap();
+        journal.sync().unwrap();
+        let scene = scene.after_power_cut();
+        scene.ends() == [10, 0] && scene.stored_offsets().is_empty()
+    });
+}

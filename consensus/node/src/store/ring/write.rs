@@ -1,0 +1,144 @@
+//! The part of a flush pass that goes into the ring.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use consensus::RingFlush;
+use storage::log::AppendedRange;
+use storage::ring::{ENTRY_HEADER_LEN, Reservation, Ring};
+
+use super::DirRing;
+use super::policy::{DRAIN_AFTER_MS, DRAIN_AFTER_PART};
+use crate::base::log;
+use crate::store::dirs::LogDir;
+use crate::store::flush::FlushCounters;
+use crate::store::partition::Partition;
+
+const LOG_TARGET: &str = "broker::node::ring::write";
+
+type Entries = Vec<(Arc<Partition>, RingFlush)>;
+
+/// One frame: reserved, then written, then reported to its partitions.
+pub(crate) struct RingWrite {
+    ring: Arc<Ring>,
+    reservation: Option<Reservation>,
+    entries: Entries,
+    /// For each entry, whether it is durable.
+    are_durable: Vec<bool>,
+}
+
+impl RingWrite {
+    /// Takes those partitions out of `partitions` whose flushes go into the ring.
+    pub(crate) fn take(dir: &LogDir, partitions: &mut Vec<Arc<Partition>>, now_ms: u64) -> Option<Self> {
+        if !dir.ring.is_active() {
+            return None;
+        }
+        let mut entries = Vec::with_capacity(partitions.len());
+        partitions.retain(|partition| {
+            let flush = partition.take_ring_flush();
+            let is_left = flush.is_none();
+            entries.extend(flush.map(|flush| (partition.clone(), flush)));
+            is_left
+        });
+        // Their segments stay open until they are synced.
+        let max_pins = dir.disk.max_dirty_files() / 2;
+        let Some((ring, reservation)) = dir.ring.reserve(&entries, max_pins, now_ms) else {
+            partitions.extend(entries.into_iter().map(|(partition, _)| partition));
+            return None;
+        };
+        Some(RingWrite {
+            ring,
+            reservation: Some(reservation),
+            are_durable: vec![false; entries.len()],
+            entries,
+        })
+    }
+
+    pub(crate) fn write(&mut self, dir: &LogDir, counters: &FlushCounters) {
+        let Some(reservation) = self.reservation.take() else {
+            return;
+        };
+        dir.ring.counters.writes.fetch_add(1, Ordering::Relaxed);
+        dir.ring
+            .counters
+            .bytes
+            .fetch_add(reservation.bytes(), Ordering::Relaxed);
+        counters.syncs.fetch_add(1, Ordering::Relaxed);
+        let written = self.ring.write(reservation, |frame| {
+            for ((_, RingFlush { header, batches, .. }), is_added) in self.entries.iter().zip(&mut self.are_durable) {
+                *is_added = frame
+                    .add(*header, batches.bytes() as usize, |out| batches.read(out))
+                    .is_ok();
+            }
+        });
+        if let Err(error) = written {
+            counters.failures.fetch_add(1, Ordering::Relaxed);
+            log::error!(dir = %dir.path.display(), %error, "cannot write the write-ahead ring: segments are synced directly until a restart");
+            self.are_durable.fill(false);
+        }
+    }
+
+    /// Lets the durable batches count. The others get a sync of their segments. Returns the partitions.
+    pub(crate) fn end(self) -> impl Iterator<Item = Arc<Partition>> {
+        let entries = self.entries.into_iter().zip(self.are_durable);
+        entries.map(|((partition, flush), is_durable)| {
+            match is_durable {
+                true => partition.ring_flushed(&flush),
+                false => partition.ask_for_segment_sync(),
+            }
+            partition
+        })
+    }
+}
+
+impl DirRing {
+    /// Reserves a frame, and pins the partitions, unless their segments are to be synced instead.
+    fn reserve(&self, entries: &Entries, max_pins: usize, now_ms: u64) -> Option<(Arc<Ring>, Reservation)> {
+        let bytes_of = |(_, flush): &(_, RingFlush)| ENTRY_HEADER_LEN as u64 + flush.batches.bytes();
+        let bytes = entries.iter().map(bytes_of).reduce(|sum, bytes| sum + bytes)?;
+        let mut state = self.state.lock();
+        let ring = state.ring()?.clone();
+        if !state.pass_sizes.admits(bytes, entries.len(), ring.size()) {
+            self.counters.bypassed.fetch_add(1, Ordering::Relaxed);
+            return None;
+        }
+        let new_pins = entries.iter().filter(|(it, _)| !state.pins.contains(it.id)).count();
+        let may_pin = state.pins.len() + new_pins <= max_pins && entries.iter().all(|(it, _)| state.pins.admits(it));
+        let reservation = may_pin.then(|| ring.reserve(bytes as usize)).flatten();
+        let mut drain_at_ms = now_ms + DRAIN_AFTER_MS;
+        if let Some(reservation) = &reservation {
+            for (partition, flush) in entries {
+                state.pins.add(partition, &flush.batches, reservation.position());
+                state.backlog.add(partition.id, flush.batches.bytes());
+            }
+            if reservation.position() + reservation.bytes() - state.drained_at >= ring.size() / DRAIN_AFTER_PART {
+                drain_at_ms = now_ms;
+            }
+        } else {
+            self.counters.refused.fetch_add(1, Ordering::Relaxed);
+        }
+        if state.drain_at_ms.is_none_or(|known| drain_at_ms < known) {
+            state.drain_at_ms = Some(drain_at_ms);
+            self.changed.notify_one();
+        }
+        Some((ring, reservation?))
+    }
+
+    /// Starts the writeback of the segments that lag too far behind the ring. Called after a frame's batches are acknowledged.
+    pub(crate) fn start_writeback(&self) {
+        let mut state = self.state.lock();
+        let due = state.backlog.take_due();
+        let due: Vec<_> = due.into_iter().filter_map(|it| state.pins.batches_of(it)).collect();
+        drop(state);
+        self.counters.writebacks.fetch_add(due.len() as u64, Ordering::Relaxed);
+        due.iter().for_each(AppendedRange::start_writeback);
+    }
+
+    /// A pass that was not a drain has synced the segments of these partitions. None of them can have a newer frame.
+    pub(crate) fn unpin<'a>(&self, partitions: impl Iterator<Item = &'a Arc<Partition>>) {
+        if self.is_active() {
+            let mut state = self.state.lock();
+            partitions.for_each(|it| state.pins.synced_below(it.id, Arc::as_ptr(it), u64::MAX));
+        }
+    }
+}

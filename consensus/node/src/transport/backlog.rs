@@ -1,0 +1,68 @@
+//! Batches that leaders have sent and the disk has not taken yet, of all replicas together. Beyond a limit appends are dropped, and
+//! sent again.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use bytes::Bytes;
+
+/// Bytes that may wait, but for the last message.
+const MAX_BYTES: usize = 256 << 20;
+
+/// How many bytes wait.
+#[derive(Debug, Default)]
+pub(crate) struct Backlog(Arc<AtomicUsize>);
+
+/// A batch that counts as long as anybody has it.
+struct Counted {
+    batch: Bytes,
+    backlog: Arc<AtomicUsize>,
+}
+
+impl Backlog {
+    /// Counts these batches until they are dropped; `false` where there is no room for any.
+    pub(crate) fn admit(&self, batches: &mut [Bytes]) -> bool {
+        if !batches.is_empty() && self.0.load(Ordering::Relaxed) >= MAX_BYTES {
+            return false;
+        }
+        for batch in batches {
+            self.0.fetch_add(batch.len(), Ordering::Relaxed);
+            *batch = Bytes::from_owner(Counted {
+                batch: std::mem::take(batch),
+                backlog: self.0.clone(),
+            });
+        }
+        true
+    }
+}
+
+impl AsRef<[u8]> for Counted {
+    fn as_ref(&self) -> &[u8] {
+        &self.batch
+    }
+}
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        self.backlog.fetch_sub(self.batch.len(), Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn batches_are_refused_while_too_many_wait() {
+        let (backlog, batch) = (Backlog::default(), Bytes::from(vec![7; 1 << 20]));
+        let mut waiting = vec![batch.clone(); MAX_BYTES >> 20];
+        assert!(backlog.admit(&mut waiting) && waiting[0] == batch);
+        assert!(!backlog.admit(&mut [batch.clone()]));
+        assert!(backlog.admit(&mut []), "heartbeats and votes take no room");
+        let kept = waiting[0].slice(..1);
+        waiting.truncate(1);
+        assert!(backlog.admit(&mut [batch]));
+        drop((waiting, kept));
+        assert_eq!(backlog.0.load(Ordering::Relaxed), 0);
+    }
+}

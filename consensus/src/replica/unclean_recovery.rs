@@ -1,0 +1,74 @@
+//! Unclean recovery: a group that has permanently lost its majority restarts from the log of one replica.
+//!
+//! That whole log counts as committed. An entry appended to it makes the replica the only member, so that replicas which join later
+//! and replay all membership changes arrive at the same members.
+
+use raft::eraftpb::ConfState;
+use storage::journal::{Checkpoint, EntryKind, GroupState, HardState, RaftEntry, Record};
+
+use super::membership::{encode, encode_membership};
+use super::{MembershipChange, Replica, State};
+
+/// A recovered group skips at least this many terms, because the lost replicas may have held elections among themselves.
+/// [`storage::leader_epochs::recovery_epoch`] gives its first term.
+pub const TERMS_SKIPPED: u64 = storage::leader_epochs::RECOVERY_GAP as u64;
+
+/// How far a replica's log has advanced. The greater of two has more entries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub struct LogProgress {
+    /// The term of its last entry.
+    pub last_term: u64,
+    /// That entry's index.
+    pub last_index: u64,
+    /// The newest term that it has heard of.
+    pub term: u64,
+}
+
+impl Replica {
+    /// How far it has come; `None` where it is out of service.
+    pub fn reach(&self) -> Option<LogProgress> {
+        let State::Up(core) = &self.state else { return None };
+        let raft = &core.node.raft;
+        Some(LogProgress {
+            last_term: raft.raft_log.last_term(),
+            last_index: raft.raft_log.last_index(),
+            term: raft.term,
+        })
+    }
+
+    /// The journal's records that make a replica, just opened from `state`, its group's only member, in `term` or later. They are
+    /// one write; once that is synced the replica is to be opened again. A damaged one is only rid of the others, so that it can be
+    /// repaired, and has to be refounded after that.
+    pub fn refound(self, state: &GroupState, member: u64, term: u64) -> Vec<Record> {
+        let alone = ConfState {
+            voters: vec![member],
+            ..ConfState::default()
+        };
+        let (commit, applied) = state.checkpoint.as_ref().map_or((0, 0), |it| (it.commit, it.applied));
+        let checkpoint = |last: u64, membership_index| {
+            Record::Checkpoint(Checkpoint {
+                commit: commit.min(last),
+                applied: applied.min(last),
+                membership: encode_membership(&alone).into(),
+                membership_index,
+            })
+        };
+        let Some(reach) = self.reach() else {
+            return vec![checkpoint(commit, applied)];
+        };
+        let (index, term) = (reach.last_index + 1, term.max(reach.term + 1));
+        let entry = RaftEntry {
+            index,
+            term,
+            next_offset: self.reader.end_offset(),
+            kind: EntryKind::ConfChange,
+            payload: encode(&MembershipChange::Refound(member)).into(),
+        };
+        vec![
+            Record::Member(member),
+            Record::HardState(HardState { term, vote: member }),
+            Record::Entry(entry),
+            checkpoint(reach.last_index, index),
+        ]
+    }
+}

@@ -1,0 +1,54 @@
+//! The limits that can leave a write without disk space, and the remedy for each.
+
+use std::fmt;
+use std::io;
+
+/// The limit that left a write without disk space.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NoSpace {
+    /// The filesystem is full.
+    Device,
+    /// The quota of who writes is used up.
+    Quota,
+    /// The file is as long as the process may make one.
+    FileSize,
+}
+
+impl NoSpace {
+    /// All of them.
+    pub const ALL: [NoSpace; 3] = [NoSpace::Device, NoSpace::Quota, NoSpace::FileSize];
+
+    /// What an error says of it; `None` where it is another error.
+    pub fn of(error: &io::Error) -> Option<NoSpace> {
+        match error.kind() {
+            io::ErrorKind::StorageFull => Some(NoSpace::Device),
+            io::ErrorKind::QuotaExceeded => Some(NoSpace::Quota),
+            io::ErrorKind::FileTooLarge => Some(NoSpace::FileSize),
+            _ => None,
+        }
+    }
+
+    /// What is missing, in words.
+    pub fn text(self) -> &'static str {
+        match self {
+            NoSpace::Device => "no space left on the device",
+            NoSpace::Quota => "disk quota exceeded",
+            NoSpace::FileSize => "the limit of file sizes is reached",
+        }
+    }
+
+    /// What helps.
+    pub fn step(self) -> &'static str {
+        match self {
+            NoSpace::Device => "free some",
+            NoSpace::Quota => "free some, or raise the quota",
+            NoSpace::FileSize => "raise the limit of file sizes (LimitFSIZE in the systemd unit, `prlimit --fsize`)",
+        }
+    }
+}
+
+impl fmt::Display for NoSpace {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.text())
+    }
+}

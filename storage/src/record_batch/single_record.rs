@@ -1,0 +1,92 @@
+//! Reads one record at a known position in an uncompressed batch, without reading the batch.
+
+use super::BatchError;
+use super::record::read_record;
+use super::records::at;
+use super::source::{SliceSource, Source};
+
+/// A record as it stands in a segment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LoneRecord<'a> {
+    /// Its key.
+    pub key: Option<&'a [u8]>,
+    /// Its value; null in a tombstone.
+    pub value: Option<&'a [u8]>,
+    /// The value of the header that was asked for.
+    pub header: Option<&'a [u8]>,
+}
+
+impl<'a> LoneRecord<'a> {
+    /// The fewest bytes that a record takes.
+    pub const MIN_LEN: usize = 7;
+
+    /// How many bytes the record at the front takes, its own length included; `None` where `front` is too short to say, or
+    /// holds no record.
+    pub fn size(front: &[u8]) -> Option<usize> {
+        let mut source = SliceSource::new(front, 0);
+        let length = usize::try_from(source.varint().ok()?).ok()?;
+        source.position().checked_add(length)
+    }
+
+    /// The value of a header of the record at the front; of several with that name the last. Nothing where there is none, or no
+    /// record.
+    pub fn header(front: &'a [u8], name: &str) -> Option<&'a [u8]> {
+        Self::read(front, name).ok()?.header
+    }
+
+    /// Reads the record at the front, with a header of it if it has that; of several with that name the last. Its CRC is its
+    /// batch's, and so is not checked.
+    #[inline]
+    pub fn read(front: &'a [u8], name: &str) -> Result<LoneRecord<'a>, BatchError> {
+        let mut header = None;
+        let mut source = SliceSource::new(front, 0);
+        let read = read_record(&mut source, |key: &[u8], value: Option<&'a [u8]>| {
+            if key == name.as_bytes() {
+                header = value;
+            }
+        });
+        let record = read.map_err(|error| at(0, error))?;
+        Ok(LoneRecord {
+            key: record.key,
+            value: record.value,
+            header,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::compression::Codec;
+    use crate::record_batch::{BatchBuilder, BatchHeader, HEADER_LEN, KeyedRecords};
+
+    #[test]
+    fn each_record_of_a_batch_is_read_where_it_stands() {
+        let mut batch = BatchBuilder::new(Codec::None);
+        let long = vec![b'v'; 300];
+        batch.push(5, Some(b"a"), Some(&long), &[("h", Some(b"x"))]);
+        batch.push(6, Some(b"b"), None, &[]);
+        let bytes = batch.build();
+        let header = BatchHeader::parse(&bytes).unwrap();
+        let records = bytes.slice(HEADER_LEN..);
+        let read: Vec<_> = KeyedRecords::new(&header, &records)
+            .map(|record| {
+                let record = record.unwrap();
+                let alone = records.slice(record.start..);
+                assert_eq!(LoneRecord::size(&alone[..3]), Some(record.end - record.start));
+                assert!(record.end - record.start >= LoneRecord::MIN_LEN);
+                let read = LoneRecord::read(&records[record.start..], "h").unwrap();
+                (read.key, read.value, read.header)
+            })
+            .collect();
+        let (a, b) = (Some(&b"a"[..]), Some(&b"b"[..]));
+        assert_eq!(read, [(a, Some(&long[..]), Some(&b"x"[..])), (b, None, None)]);
+        assert_eq!(LoneRecord::header(&records, "h"), Some(&b"x"[..]));
+        assert_eq!(
+            (LoneRecord::header(&records, "g"), LoneRecord::header(&[4], "h")),
+            (None, None)
+        );
+        assert_eq!(LoneRecord::size(&[]), None);
+        assert!(LoneRecord::read(&[4, 0], "h").is_err());
+    }
+}
