@@ -9,13 +9,13 @@ use crate::batch_end::BatchEnd;
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError {
     /// This replica does not lead (NOT_LEADER_OR_FOLLOWER).
-    #[error("this replica does not lead the partition")]
+    #[error("this replica is not the partition's leader")]
     NotLeader,
     /// It leads, but its term's first entry is not durable yet; it will be in a moment.
-    #[error("the leader's term has just begun")]
+    #[error("the leader was just elected and is not ready yet")]
     NotReady,
     /// Too many bytes wait for their commit; there is room again when some are committed.
-    #[error("{bytes} bytes wait for their commit")]
+    #[error("too much uncommitted data ({bytes} bytes)")]
     Backlog {
         /// Bytes appended and not committed.
         bytes: u64,
@@ -24,10 +24,10 @@ pub enum AppendError {
     #[error("{0}")]
     Full(String),
     /// The log is a copy, which only the link of this name writes.
-    #[error("the topic is a copy that the link {0} keeps, and takes no writes before `weir link promote {0}`")]
+    #[error("the topic is a read-only copy maintained by link {0}; run `weir link promote {0}` to make it writable")]
     Linked(String),
     /// It has a row that a transaction is about to write, which comes first.
-    #[error("a transaction is about to write a row that is in it")]
+    #[error("a row in the batch is locked by a transaction")]
     Held,
     /// What it is to be checked against is not known yet; it will be.
     #[error("{0}")]
@@ -43,7 +43,7 @@ pub enum AppendError {
         rests_on: Option<BatchEnd>,
     },
     /// It repeats a batch that is in the log, and whose offsets are not remembered any more (DUPLICATE_SEQUENCE_NUMBER).
-    #[error("the batch was written before its producer's last ones")]
+    #[error("the batch duplicates one that is older than the producer's most recent batches")]
     WrittenEarlier {
         /// The end of a later batch: once that is committed, so is the original.
         rests_on: BatchEnd,
@@ -60,13 +60,13 @@ pub enum AppendError {
 #[derive(Debug, thiserror::Error)]
 pub enum MembershipError {
     /// This replica does not lead.
-    #[error("this replica does not lead the partition")]
+    #[error("this replica is not the partition's leader")]
     NotLeader,
     /// Its term has just begun, or another change is under way; try again in a moment.
-    #[error("the leader's term has just begun, or another membership change is under way")]
+    #[error("the leader was just elected, or another membership change is in progress")]
     NotReady,
     /// It makes no sense for the present members.
-    #[error("the change does not fit the group's members: {0}")]
+    #[error("invalid membership change: {0}")]
     Misfit(&'static str),
     /// The replica failed before, or just now.
     #[error(transparent)]
@@ -84,11 +84,11 @@ pub enum ReplicaError {
     Panicked(String),
     /// The disk, or the system, refused. Nothing is known to be wrong there; what is in memory may be ahead of it, and the
     /// replica is opened again from there.
-    #[error("the partition cannot be opened for now, which is tried again: {0}")]
+    #[error("the partition is temporarily unavailable and will be reopened: {0}")]
     Unavailable(String),
     /// What the log and the journal say does not fit.
     #[error(
-        "the partition is damaged: {0}: restore it from a copy, or give up what cannot be read with `weir log repair \
+        "the partition is corrupt: {0}; restore it from a backup, or discard the unreadable records with `weir log repair \
          --accept-loss PARTITION`"
     )]
     Damaged(String),

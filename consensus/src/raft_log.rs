@@ -99,7 +99,7 @@ impl RaftLog {
         };
         if first_index - 1 > last_index {
             return Err(ReplicaError::Damaged(format!(
-                "the log begins after index {} and ends at {last_index}",
+                "the log starts after index {} and ends at {last_index}",
                 first_index - 1
             )));
         }
@@ -202,7 +202,7 @@ impl RaftLog {
             self.ring = self.walk(applied + 1, mark.last_index + 1)?.into();
             if self.ring.len() as u64 != mark.last_index - applied {
                 return Err(ReplicaError::Damaged(format!(
-                    "the log has not all entries from {} to {}",
+                    "the log is missing entries between {} and {}",
                     applied + 1,
                     mark.last_index
                 )));

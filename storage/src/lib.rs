@@ -7,7 +7,9 @@
 
 // Here, since every other crate comes after this one.
 #[cfg(not(all(unix, any(target_arch = "x86_64", target_arch = "aarch64"))))]
-compile_error!("Weir runs on Linux and macOS on x86_64 and aarch64: build it there, or in a container of that kind.");
+compile_error!(
+    "Weir supports only Linux and macOS on x86_64 and aarch64: build it on one of these, or in a container."
+);
 
 pub mod compaction;
 pub mod compression;

@@ -100,19 +100,21 @@ impl Walk {
                 match walk.step().map_err(refused)? {
                     Step::End => break,
                     Step::Bad { position, reason } => {
-                        self.reader
-                            .doubt(segment.base_offset(), "the batches for another replica cannot be found");
+                        self.reader.doubt(
+                            segment.base_offset(),
+                            "cannot find the batches to send to another replica",
+                        );
                         return Err(ReplicaError::Damaged(format!("byte {position}: {reason}")));
                     }
                     // Offsets lie outside the batches' CRCs.
                     Step::Batch { position, header } if header.base_offset != end.offset => {
                         self.reader.doubt(
                             segment.base_offset(),
-                            "a batch for another replica has another offset than it had",
+                            "a batch to send to another replica has an unexpected offset",
                         );
                         let (found, expected) = (header.base_offset, end.offset);
                         return Err(ReplicaError::Damaged(format!(
-                            "byte {position}: offset {found} in the place of {expected}"
+                            "byte {position}: found offset {found}, expected {expected}"
                         )));
                     }
                     Step::Batch { position, header } => {
@@ -218,7 +220,7 @@ impl RaftLog {
                 Some(read.context)
             }
             Ok(_) => {
-                tracing::error!("no entries where a follower needs some");
+                tracing::error!("the entries that a follower needs are missing");
                 None
             }
             Err(error) => {

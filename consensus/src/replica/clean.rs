@@ -89,7 +89,7 @@ impl Replica {
             records.push(Record::Cleaned(replacement.cleaned()));
             let records: Vec<_> = records.into_iter().map(|record| (core.group, record)).collect();
             if let Err(error) = core.journal.append(&records) {
-                tracing::warn!(group = ?core.group, %error, "cannot note that a segment was cleaned");
+                tracing::warn!(group = ?core.group, %error, "cannot record that a segment was compacted");
                 core.mark_refused();
                 return Ok(Readiness::Later);
             }

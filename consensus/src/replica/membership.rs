@@ -83,7 +83,7 @@ impl Replica {
             let proposed = core.node.propose_conf_change(encode(change), in_raft);
             core.pump()?;
             Ok(proposed.map_err(|error| {
-                tracing::debug!(group = ?core.group, %error, "a membership change was refused");
+                tracing::debug!(group = ?core.group, %error, "Raft rejected a membership change");
                 MembershipError::NotLeader
             }))
         })?
@@ -173,7 +173,7 @@ impl Core {
         if entry.index <= self.node.store().members_index {
             return Ok(());
         }
-        let damaged = || ReplicaError::Panicked(format!("an unreadable membership change at index {}", entry.index));
+        let damaged = || ReplicaError::Panicked(format!("unreadable membership change at index {}", entry.index));
         let change = decode(&entry.data).ok_or_else(damaged)?;
         for step in steps(&change, &self.node.store().conf_state) {
             let in_raft = to_raft(&step, &self.node.store().conf_state);
@@ -183,12 +183,12 @@ impl Core {
                     self.raft_log().conf_state = state;
                 }
                 Err(error) => {
-                    tracing::warn!(group = ?self.group, ?change, %error, "a membership change does not fit");
+                    tracing::warn!(group = ?self.group, ?change, %error, "cannot apply a membership change");
                     return Ok(());
                 }
             }
         }
-        tracing::info!(group = ?self.group, ?change, "the group's members changed");
+        tracing::info!(group = ?self.group, ?change, "the Raft group's membership changed");
         self.resign_if_removed();
         let record = self.checkpoint_record(entry.index);
         self.write_journal(&[(self.group, record)])?;
@@ -217,15 +217,17 @@ fn misfit(change: &MembershipChange, members: &ConfState) -> Option<&'static str
     let votes = |id: &u64| members.voters.contains(id) || members.voters_outgoing.contains(id);
     let is_between = !members.voters_outgoing.is_empty();
     match change {
-        MembershipChange::AddLearner(id) if votes(id) => Some("it votes, and no voter is made a learner"),
-        MembershipChange::RemoveLearner(id) if votes(id) => Some("it votes, and goes by a change of the voters"),
-        MembershipChange::Enter(_) if is_between => Some("the voters are being replaced already"),
-        MembershipChange::Enter(voters) if voters.is_empty() => Some("a group without voters decides nothing any more"),
-        MembershipChange::Enter(voters) if !voters.iter().all(|id| votes(id) || members.learners.contains(id)) => {
-            Some("one of the new voters does not follow yet: make it a learner first")
+        MembershipChange::AddLearner(id) if votes(id) => Some("a voter cannot become a learner"),
+        MembershipChange::RemoveLearner(id) if votes(id) => {
+            Some("a voter can be removed only by changing the voter set")
         }
-        MembershipChange::Leave if !is_between => Some("the voters are not being replaced"),
-        MembershipChange::Refound(_) => Some("a group that has a leader is not founded anew"),
+        MembershipChange::Enter(_) if is_between => Some("a change of voters is already in progress"),
+        MembershipChange::Enter(voters) if voters.is_empty() => Some("a group needs at least one voter"),
+        MembershipChange::Enter(voters) if !voters.iter().all(|id| votes(id) || members.learners.contains(id)) => {
+            Some("a new voter is not a member yet: add it as a learner first")
+        }
+        MembershipChange::Leave if !is_between => Some("no change of voters is in progress"),
+        MembershipChange::Refound(_) => Some("unclean recovery is not allowed while the group has a leader"),
         _ => None,
     }
 }

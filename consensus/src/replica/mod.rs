@@ -299,7 +299,7 @@ impl Replica {
         if visible.offset > end.offset {
             // Offsets lie outside the batches' CRCs.
             let (offset, end) = (visible.offset, end.offset);
-            let reason = format!("a batch says that offset {offset} follows it, and the log ends at {end}");
+            let reason = format!("a batch ends at offset {offset}, but the log ends at {end}");
             return Err(ReplicaError::Damaged(reason));
         }
         raft_log.log.set_high_watermark(visible);
@@ -504,7 +504,7 @@ impl Replica {
     pub fn doubt_names(&mut self) -> bool {
         let is_in_doubt = matches!(&self.state, State::Up(core) if core.node.store().log.has_new_names());
         if is_in_doubt {
-            self.poison("the filesystem could not be synced, and names of new files are in doubt".to_string());
+            self.poison("the filesystem sync failed, so new files may not be durable".to_string());
         }
         is_in_doubt
     }

@@ -153,8 +153,10 @@ impl Outbound {
                 let is_there =
                     (self.reader.first_uncleaned()..self.reader.end_offset()).contains(&descriptor.base_offset);
                 if is_there && self.reader.epoch_of(descriptor.base_offset) == Some(entry.term as i32) {
-                    self.reader
-                        .doubt(descriptor.base_offset, "a batch for another replica is not what it was");
+                    self.reader.doubt(
+                        descriptor.base_offset,
+                        "a batch to send to another replica has changed on disk",
+                    );
                 }
                 return None;
             }

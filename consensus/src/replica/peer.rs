@@ -74,7 +74,7 @@ impl Replica {
             let (from, is_of_leader) = (peer.message.from, is_of_leader(&peer.message));
             // A refused message (an unknown peer's, say) changes nothing.
             if let Err(error) = core.step_in_doubt(peer.message) {
-                tracing::debug!(group = ?core.group, %error, "a message was refused");
+                tracing::debug!(group = ?core.group, %error, "Raft rejected a message");
             } else if is_of_leader && core.node.raft.leader_id == from {
                 core.heard_leader();
             }
@@ -134,7 +134,7 @@ impl Core {
             .take_while(|(index, _)| *index <= raft.raft_log.committed);
         match committed.find(|(index, term)| self.node.store().term_at(*index).is_some_and(|own| own != *term)) {
             Some((index, _)) => Err(ReplicaError::Damaged(format!(
-                "entry {index} is committed here, and the leader has another one: the others have gone on without it"
+                "committed entry {index} differs from the leader's: the other replicas continued without it"
             ))),
             None => Ok(()),
         }
@@ -146,7 +146,7 @@ impl Core {
         let message = &peer.message;
         let own = self.node.raft.id;
         if message.to != own {
-            tracing::debug!(group = ?self.group, to = message.to, own, "a message for another member, which was here before");
+            tracing::debug!(group = ?self.group, to = message.to, own, "dropping a message addressed to a former member on this node");
             return false;
         }
         let is_kept_away = match message.msg_type {
@@ -160,7 +160,7 @@ impl Core {
         let is_heartbeat = message.msg_type == MessageType::MsgHeartbeat && message.term >= self.node.raft.term;
         if is_heartbeat && message.commit > self.node.store().last() {
             // Raft would not survive it: a tail that was reported to that leader is gone.
-            tracing::error!(group = ?self.group, commit = message.commit, "a leader has committed more than is here");
+            tracing::error!(group = ?self.group, commit = message.commit, "the leader's commit index is beyond the end of this replica's log");
             return false;
         }
         let is_full = self.queued.len() >= MAX_QUEUED || self.queued_bytes >= MAX_QUEUED_BYTES;
@@ -174,7 +174,7 @@ impl Core {
             let is_sound = entry.index == index && (1..=message.term).contains(&entry.term);
             let is_sound = is_sound && (is_batch(entry) || is_own(entry));
             if !is_sound {
-                tracing::warn!(group = ?self.group, index, from = message.from, "a peer sent an entry that is none");
+                tracing::warn!(group = ?self.group, index, from = message.from, "a peer sent an invalid entry");
                 return false;
             }
             if !is_batch(entry) {
@@ -184,7 +184,7 @@ impl Core {
                 return false;
             };
             if !names(&descriptor, entry.term, bytes) {
-                tracing::warn!(group = ?self.group, index, from = message.from, "a peer sent a batch that is not the one named");
+                tracing::warn!(group = ?self.group, index, from = message.from, "a peer sent a batch that does not match its entry");
                 return false;
             }
             self.incoming.insert(index, bytes.clone());
@@ -195,7 +195,8 @@ impl Core {
     /// Takes a leader's batch: written now, or once the journal is synced.
     pub(super) fn take_replicated(&mut self, entry: Entry) -> Result<(), ReplicaError> {
         let bytes = self.incoming.remove(&entry.index);
-        let bytes = bytes.ok_or_else(|| ReplicaError::Panicked(format!("no batch came with entry {}", entry.index)))?;
+        let bytes =
+            bytes.ok_or_else(|| ReplicaError::Panicked(format!("entry {} arrived without its batch", entry.index)))?;
         let header = BatchHeader::parse(&bytes).map_err(|error| ReplicaError::Panicked(error.to_string()))?;
         self.queued_bytes += bytes.len();
         let queued = Queued {
@@ -233,13 +234,13 @@ impl Core {
                 let end = log.end().offset;
                 let base = header.base_offset;
                 return Err(ReplicaError::Panicked(format!(
-                    "a batch for offset {base}, the log ends at {end}"
+                    "received a batch for offset {base}, but the log ends at {end}"
                 )));
             }
             let appended = match log.append(&header, &queued.bytes, header.leader_epoch, came_ms) {
                 Ok(appended) => appended,
                 Err(error @ (LogError::Full { .. } | LogError::Io { .. })) if !log.is_poisoned() => {
-                    tracing::debug!(group = ?self.group, %error, "a batch waits for the disk");
+                    tracing::debug!(group = ?self.group, %error, "a batch is waiting for the disk");
                     self.is_refused = true;
                     self.note_roll(before, index - 1);
                     break;
@@ -280,7 +281,7 @@ impl Core {
             let from = self.node.store().log.end().offset;
             if to.offset < from {
                 self.lower_mark(index - 1, to)?;
-                tracing::info!(group = ?self.group, index, to = to.offset, from, "cutting what was overruled");
+                tracing::info!(group = ?self.group, index, to = to.offset, from, "truncating entries that conflict with the leader's log");
                 self.raft_log().log.truncate_to(to)?;
             }
         }

@@ -36,11 +36,11 @@ impl Core {
         count(&mut self.stall_timeout.overtaken, is_overtaken);
         count(&mut self.stall_timeout.cut_off, !leads && self.is_refused);
         if self.stall_timeout.overtaken > OVERTAKEN_TICKS {
-            tracing::warn!(target: LOG_TARGET, group = ?self.group, "the disk hangs, and the others do without this leader");
+            tracing::warn!(target: LOG_TARGET, group = ?self.group, "the leader's disk is stalled; stepping down so that the other replicas can continue");
             self.resign();
         }
         if self.stall_timeout.cut_off > ELECTION_TICKS && !is_planted(Bug::RefusedBatchesKept) {
-            let reason = "the disk refuses what the last leader sent, and there is no other leader";
+            let reason = "the last leader's batches cannot be written to disk, and there is no new leader";
             return Err(ReplicaError::Unavailable(reason.to_owned()));
         }
         Ok(())

@@ -55,10 +55,10 @@ pub enum CleanError {
     #[error(transparent)]
     Log(#[from] LogError),
     /// The directory could not be synced: names in it are in doubt.
-    #[error("names in the partition's directory are in doubt: {0}")]
+    #[error("the partition directory could not be synced: {0}")]
     NamesInDoubt(LogError),
     /// A batch with a right CRC makes no sense.
-    #[error("the batch at offset {offset} cannot be read: {source}")]
+    #[error("cannot read the batch at offset {offset}: {source}")]
     Batch {
         /// Its base offset.
         offset: i64,
@@ -66,7 +66,7 @@ pub enum CleanError {
         source: BatchError,
     },
     /// The partition is not here any more.
-    #[error("the partition is gone")]
+    #[error("the partition no longer exists")]
     Gone,
 }
 

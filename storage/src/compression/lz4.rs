@@ -75,7 +75,7 @@ impl<'a> Reader<'a> {
         let ends_early = || invalid("the frame ends within its header");
         let (magic, descriptor) = input.split_first_chunk::<4>().ok_or_else(ends_early)?;
         if *magic != MAGIC {
-            return Err(invalid("the frame has a wrong magic"));
+            return Err(invalid("the frame has an invalid magic number"));
         }
         let [flg, bd, ..] = *descriptor else {
             return Err(ends_early());
@@ -94,7 +94,7 @@ impl<'a> Reader<'a> {
         let (descriptor, rest) = descriptor.split_at_checked(hashed).ok_or_else(ends_early)?;
         let (checksum, rest) = rest.split_first().ok_or_else(ends_early)?;
         if XxHash32::oneshot(0, descriptor).to_le_bytes()[1] != *checksum {
-            return Err(invalid("the frame's header has a wrong checksum"));
+            return Err(invalid("the frame header checksum does not match"));
         }
         let block_checksums = flg & FLG_BLOCK_CHECKSUM != 0;
         Ok(Self {
@@ -137,7 +137,7 @@ impl<'a> Reader<'a> {
         if self.block_checksums {
             let (checksum, after) = rest.split_first_chunk().ok_or_else(ends_early)?;
             if XxHash32::oneshot(0, compressed) != u32::from_le_bytes(*checksum) {
-                return Err(invalid("a block has a wrong checksum"));
+                return Err(invalid("a block checksum does not match"));
             }
             rest = after;
         }

@@ -51,7 +51,7 @@ pub(super) fn catch() -> io::Result<()> {
     });
     match is_caught {
         true => Ok(()),
-        false => Err(io::Error::other("SIGBUS cannot be caught")),
+        false => Err(io::Error::other("cannot install a SIGBUS handler")),
     }
 }
 

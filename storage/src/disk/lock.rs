@@ -112,7 +112,7 @@ fn lock(file: &mut File, dir: &Path, path: &Path) -> Result<(), LockError> {
 /// Who has a directory, and what to do: it may be this program itself.
 fn who(holder: &str) -> String {
     match holder == format!("process {}", std::process::id()) {
-        true => "this program already: use what it has open, or close that first".to_owned(),
+        true => "this program already: reuse the open handle, or close it first".to_owned(),
         false => format!("another process ({holder}): stop it first, or choose another data directory"),
     }
 }

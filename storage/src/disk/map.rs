@@ -43,7 +43,7 @@ impl MapPermit {
     fn take() -> io::Result<MapPermit> {
         let place = MapPermit;
         match MAPS.fetch_add(1, Ordering::Relaxed) {
-            MAX_MAPS.. => Err(io::Error::other("there are as many maps as there may be")),
+            MAX_MAPS.. => Err(io::Error::other("the limit of memory maps is reached")),
             _ => Ok(place),
         }
     }
@@ -192,7 +192,7 @@ impl Maps {
         };
         let map = map.get_or_init(|| {
             let map = open(number * MAP_BYTES as u64);
-            map.inspect_err(|error| tracing::debug!(%error, "a file is read without a map"))
+            map.inspect_err(|error| tracing::debug!(%error, "reading a file without a memory map"))
                 .ok()
         });
         map.as_ref().is_some_and(|map| map.copy(buf, at as usize))

@@ -40,9 +40,9 @@ impl NoSpace {
     /// What helps.
     pub fn step(self) -> &'static str {
         match self {
-            NoSpace::Device => "free some",
-            NoSpace::Quota => "free some, or raise the quota",
-            NoSpace::FileSize => "raise the limit of file sizes (LimitFSIZE in the systemd unit, `prlimit --fsize`)",
+            NoSpace::Device => "free disk space",
+            NoSpace::Quota => "free disk space or raise the quota",
+            NoSpace::FileSize => "raise the file size limit (LimitFSIZE in the systemd unit, `prlimit --fsize`)",
         }
     }
 }

@@ -9,7 +9,7 @@
 fn not_mounted(dir: &Path, error: io::Error) -> io::Error {
     match fs::read_link(dir) {
         Ok(target) if error.kind() == io::ErrorKind::NotFound => io::Error::other(format!(
-            "it is a link to {}, which is not there: mount its filesystem",
+            "it is a symbolic link to {}, which does not exist: mount its filesystem",
             target.display()
         )),
         _ => error,
@@ -273,10 +273,10 @@ impl Disk for RealDisk {
         };
         let (device, filesystem) = known().map_or_else(|| self.filesystem(dir), Ok)?;
         if self.shared.is_spread.load(Ordering::Acquire) {
-            return Err(unsupported("the data lies on several filesystems"));
+            return Err(unsupported("the data spans several filesystems"));
         }
         if !filesystem.is_synced_whole() {
-            return Err(unsupported("this filesystem is not known to be synced as a whole"));
+            return Err(unsupported("syncfs is not known to be reliable on this filesystem"));
         }
         let dirty = self.shared.descriptors.dirty_on(device);
         let covered: Vec<u64> = dirty.iter().map(|slot| slot.begin_sync()).collect();
@@ -370,12 +370,12 @@ impl RealFile {
         if let Some(descriptor) = self.direct.get() {
             return Ok(descriptor);
         }
-        let direct = system::DIRECT.ok_or_else(|| unsupported("this system has no direct writes"))?;
+        let direct = system::DIRECT.ok_or_else(|| unsupported("this system does not support direct I/O"))?;
         let names = self.shared.names.read();
         let path = names.path_of(self.slot.id).ok_or_else(removed)?;
         let open = || open_file(path, self.shared.access | direct | OFlags::DSYNC);
         match self.shared.descriptors.make_room_for(open) {
-            Err(error) if is_unsupported(&error) => Err(unsupported("this filesystem has no direct writes")),
+            Err(error) if is_unsupported(&error) => Err(unsupported("this filesystem does not support direct I/O")),
             opened => opened.map(|descriptor| self.direct.get_or_init(|| descriptor)),
         }
     }

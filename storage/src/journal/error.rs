@@ -17,7 +17,7 @@ pub enum JournalError {
         source: io::Error,
     },
     /// Something that was synced is not what was written. Term, vote and entries are in doubt: the node must not start.
-    #[error("journal damaged at byte {position} of {}, which was synced up to byte {synced_end}", path.display())]
+    #[error("journal corrupt at byte {position} of {}, which was synced up to byte {synced_end}", path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
@@ -27,7 +27,7 @@ pub enum JournalError {
         synced_end: u64,
     },
     /// There are journal files, none of them is whole, and it cannot be that none was ever in use.
-    #[error("journal damaged: no whole generation in {}", dir.display())]
+    #[error("journal corrupt: no complete generation in {}", dir.display())]
     NoWholeGeneration {
         /// The journal's directory.
         dir: PathBuf,
@@ -43,7 +43,7 @@ pub enum JournalError {
         expected: u32,
     },
     /// A sound write with a record that is not known.
-    #[error("journal {}: unknown record in the write at byte {position}: {reason}", path.display())]
+    #[error("journal {}: invalid record in the write at byte {position}: {reason}", path.display())]
     UnknownRecord {
         /// The file.
         path: PathBuf,
@@ -53,7 +53,7 @@ pub enum JournalError {
         reason: &'static str,
     },
     /// More bytes than the journal takes at once; nothing was written.
-    #[error("journal: {len} bytes are more than the {limit} allowed")]
+    #[error("journal: {len} bytes exceed the limit of {limit}")]
     TooLarge {
         /// Bytes given.
         len: usize,
@@ -61,7 +61,7 @@ pub enum JournalError {
         limit: usize,
     },
     /// A sync failed before. Final until restart.
-    #[error("journal {} is poisoned until restart: {reason}", path.display())]
+    #[error("journal {} accepts no writes until a restart: {reason}", path.display())]
     Poisoned {
         /// The file.
         path: PathBuf,

@@ -352,7 +352,7 @@ impl State {
     }
 
     fn poison(&mut self, error: &JournalError) {
-        tracing::error!(%error, "the journal is poisoned until restart");
+        tracing::error!(%error, "the journal accepts no writes until a restart");
         self.poisoned.get_or_insert_with(|| error.to_string());
     }
 
@@ -395,7 +395,7 @@ impl State {
                 false => Uncut::MaybeWhole,
             });
             if let Err(error) = self.take_back() {
-                tracing::warn!(%error, "a failed write of the journal is not taken back yet");
+                tracing::warn!(%error, "cannot roll back a failed journal write; will retry");
             }
             return Err(JournalError::io("write", &self.file.path, source));
         }
@@ -417,11 +417,11 @@ impl State {
         let Some(uncut) = self.file.uncut else { return Ok(()) };
         let OpenFile { file, path, len, .. } = &self.file;
         file.set_len(*len)
-            .map_err(|error| JournalError::io("cut back a failed write", path, error))?;
+            .map_err(|error| JournalError::io("roll back a failed write to", path, error))?;
         if uncut == Uncut::MaybeWhole
             && let Err(error) = file.sync_data()
         {
-            let error = JournalError::io("sync the cut of a failed write", path, error);
+            let error = JournalError::io("sync the rollback of a failed write to", path, error);
             self.poison(&error);
             return Err(error);
         }

@@ -490,7 +490,7 @@ pub(super) fn decode(bytes: &mut &[u8]) -> Result<Decoded, &'static str> {
         16 => {
             let len = usize::from(fields.u8()?);
             let boot_id = str::from_utf8(fields.bytes(len)?)
-                .map_err(|_| "a boot id that is not UTF-8")?
+                .map_err(|_| "the boot id is not UTF-8")?
                 .to_owned();
             Decoded::Node(NodeRecord::Started { boot_id })
         }
@@ -522,7 +522,7 @@ fn decode_fields(kind: u8, fields: &mut Fields<'_>) -> Result<Record, &'static s
             kind: match fields.u8()? {
                 0 => EntryKind::Empty,
                 1 => EntryKind::ConfChange,
-                _ => return Err("a kind of entry"),
+                _ => return Err("unknown entry kind"),
             },
             payload: fields.payload()?,
         }),
@@ -581,10 +581,10 @@ fn decode_fields(kind: u8, fields: &mut Fields<'_>) -> Result<Record, &'static s
                 (0, _) => Moving::No,
                 (1, to) => Moving::To(to),
                 (2, _) => Moving::Arriving,
-                _ => return Err("a step of a move"),
+                _ => return Err("unknown move state"),
             },
         }),
-        _ => return Err("a type of record"),
+        _ => return Err("unknown record type"),
     })
 }
 
@@ -608,7 +608,7 @@ struct Fields<'a>(&'a [u8]);
 
 impl<'a> Fields<'a> {
     fn bytes(&mut self, len: usize) -> Result<&'a [u8], &'static str> {
-        let (field, rest) = self.0.split_at_checked(len).ok_or("a record that ends too early")?;
+        let (field, rest) = self.0.split_at_checked(len).ok_or("truncated record")?;
         self.0 = rest;
         Ok(field)
     }
@@ -628,14 +628,14 @@ impl<'a> Fields<'a> {
     fn term(&mut self) -> Result<u64, &'static str> {
         match self.u64()? {
             term if term <= MAX_TERM => Ok(term),
-            _ => Err("a term that no log has come to"),
+            _ => Err("term out of range"),
         }
     }
 
     fn offset(&mut self) -> Result<i64, &'static str> {
         match i64::from_be_bytes(self.array()?) {
             offset if offset >= 0 => Ok(offset),
-            _ => Err("an offset below 0"),
+            _ => Err("negative offset"),
         }
     }
 
@@ -648,7 +648,7 @@ impl<'a> Fields<'a> {
         };
         match mark.segment_base <= mark.next_offset {
             true => Ok(mark),
-            false => Err("a synced mark before its segment"),
+            false => Err("the synced mark precedes its segment"),
         }
     }
 

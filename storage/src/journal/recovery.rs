@@ -272,7 +272,7 @@ pub(super) fn create(
 /// Cuts what was never synced, if there is any.
 fn cut_tail(file: OpenFile, found: usize) -> Result<OpenFile, JournalError> {
     if file.len < found as u64 {
-        tracing::warn!(path = %file.path.display(), from = file.len, to = found, "cutting the journal's unsynced tail");
+        tracing::warn!(path = %file.path.display(), from = file.len, to = found, "truncating the journal's unsynced tail");
         file.file
             .set_len(file.len)
             .map_err(|error| JournalError::io("cut", &file.path, error))?;

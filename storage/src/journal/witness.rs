@@ -51,7 +51,7 @@ impl Witness {
         let Some(file) = &self.0 else { return };
         let place = [generation.to_be_bytes(), end.to_be_bytes()].concat();
         if let Err(error) = write_all_at(&**file, &[&place, &crc32c(&place).to_be_bytes()], 0) {
-            tracing::debug!(%error, "how far the journal is synced is noted with its next sync");
+            tracing::debug!(%error, "cannot record the journal's synced position; will retry at the next sync");
         }
     }
 }

@@ -102,7 +102,7 @@ impl LogReader {
             }
         }
         let entries = self.find_aborts(&segments[..segments.len().min(place + 2)], place, lacking, until)?;
-        tracing::warn!(path = %path.display(), "the aborted transactions of a segment were read from its batches");
+        tracing::warn!(path = %path.display(), "rebuilt the aborted transactions of a segment from its batches");
         let is_saved = !entries.is_empty() && segment.put_own_file(&self.files, &path, &txn_index::encode(&entries));
         segment.aborts.supply(lacking, entries, is_saved);
         Ok(())

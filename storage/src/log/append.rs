@@ -160,7 +160,7 @@ impl Log {
         // The next flush has to cover the cut: what comes after it would be lost with it.
         self.mark_dirty(segment, 0);
         if let Err(error) = self.settle_cut() {
-            tracing::warn!(%error, "a failed write is not cut off yet: the next one waits for that");
+            tracing::warn!(%error, "cannot roll back a failed write; will retry before the next write");
         }
     }
 
@@ -170,12 +170,12 @@ impl Log {
         let segment = self.active.segment.clone();
         let path = self.files.path(segment.base_offset(), LOG);
         let cut = segment.file().set_len(segment.size());
-        cut.map_err(|error| LogError::io("cut back a failed write to", &path, error))?;
+        cut.map_err(|error| LogError::io("roll back a failed write to", &path, error))?;
         if uncut == Uncut::MaybeWhole
             && let Err(error) = segment.file().sync_data()
         {
-            tracing::error!(path = %path.display(), %error, "cannot sync the cut of a failed write: the partition takes no writes until a restart");
-            let error = LogError::io("sync the cut of a failed write to", path, error);
+            tracing::error!(path = %path.display(), %error, "cannot sync the rollback of a failed write; the partition accepts no writes until a restart");
+            let error = LogError::io("sync the rollback of a failed write to", path, error);
             self.poison(error.to_string());
             return Err(error);
         }

@@ -133,7 +133,9 @@ impl BatchReader {
         let mut wanted = HEADER_LEN;
         loop {
             if left < wanted as u64 {
-                return Ok(Err(format!("a batch of {wanted} bytes begins where {left} are left")));
+                return Ok(Err(format!(
+                    "a batch of {wanted} bytes starts with only {left} bytes left"
+                )));
             }
             let is_there = self.position >= self.chunk_start
                 && self.position + wanted as u64 <= self.chunk_start + self.chunk_len as u64;
@@ -169,7 +171,7 @@ impl BatchReader {
             Err(Fault::Torn(_) | Fault::Misplaced(_)) => false,
         };
         if is_good {
-            let error = std::io::Error::other(format!("it reads differently each time: {reason}"));
+            let error = std::io::Error::other(format!("repeated reads return different data: {reason}"));
             return Err(LogError::io("read", path(), error));
         }
         Ok(self.damaged(reader, reason))
@@ -236,23 +238,23 @@ impl BatchCursor {
     ) -> Result<(), String> {
         let found = header.base_offset;
         if header.last_offset_delta < 0 {
-            return Err("it ends before it begins".to_string());
+            return Err("its last offset is below its base offset".to_string());
         }
         if segment.cleaned().is_some() {
             if found < self.offset || header.next_offset() > end_offset {
                 let (from, to) = (self.offset, end_offset);
                 return Err(format!(
-                    "the offsets {found} to {} stand where some from {from} to {} belong",
+                    "found offsets {found} to {}, expected offsets between {from} and {}",
                     header.last_offset(),
                     to - 1
                 ));
             }
         } else if found != self.offset && self.is_known {
-            return Err(format!("offset {found} stands where {} belongs", self.offset));
+            return Err(format!("found offset {found}, expected {}", self.offset));
         }
         // Outside of the CRC, and known from elsewhere.
         match reader.epoch_of(found).filter(|&known| known != header.leader_epoch) {
-            Some(known) => Err(format!("epoch {} stands where {known} belongs", header.leader_epoch)),
+            Some(known) => Err(format!("found epoch {}, expected {known}", header.leader_epoch)),
             None => Ok(()),
         }
     }
@@ -288,13 +290,12 @@ impl BatchCursor {
     pub(super) fn end(&self, segment: &Segment, end_offset: i64) -> Option<String> {
         match segment.cleaned() {
             Some(cleaned) if !self.is_part && self.stamps != cleaned.stamps => {
-                Some("offsets or epochs in it are not those that the cleaner wrote".to_string())
+                Some("its offsets or epochs differ from those that the cleaner wrote".to_string())
             }
             Some(_) => None,
-            None if self.offset != end_offset => Some(format!(
-                "it ends before offset {}, and offset {end_offset} was to follow",
-                self.offset
-            )),
+            None if self.offset != end_offset => {
+                Some(format!("it ends at offset {}, expected {end_offset}", self.offset))
+            }
             None => None,
         }
     }

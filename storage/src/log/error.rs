@@ -20,7 +20,7 @@ pub enum LogError {
         source: io::Error,
     },
     /// No room for the write; nothing was appended, and the next append may succeed.
-    #[error("{room} for {path}: {}, writes then go on by themselves", .room.step())]
+    #[error("{room} for {path}: {}; writes then resume automatically", .room.step())]
     Full {
         /// The segment's file.
         path: PathBuf,
@@ -29,13 +29,13 @@ pub enum LogError {
     },
     /// A write failed and could not be cut back, or a sync failed: what the disk holds is in doubt until a restart
     /// verifies it.
-    #[error("{dir}: a write or sync failed before, the log takes no writes until the broker is restarted")]
+    #[error("{dir}: an earlier write or sync failed; the log accepts no writes until the broker is restarted")]
     Poisoned {
         /// The partition's directory.
         dir: PathBuf,
     },
     /// The offset is not in the log.
-    #[error("offset {offset} is out of range, the log has {start} to {end}")]
+    #[error("offset {offset} is out of range: the log spans {start} to {end}")]
     OutOfRange {
         /// The offset asked for.
         offset: i64,
@@ -48,7 +48,7 @@ pub enum LogError {
     #[error("{0}")]
     Damaged(Corruption),
     /// The log could not be opened, and nothing of it is known to be wrong. It is tried again.
-    #[error("{dir} cannot be opened for now, which is tried again: {reason}")]
+    #[error("{dir} is temporarily unavailable and will be reopened: {reason}")]
     Unavailable {
         /// The partition's directory.
         dir: PathBuf,

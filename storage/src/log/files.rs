@@ -158,7 +158,7 @@ impl LogFiles {
             Ok(content) => Ok(Some(content)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) if is_lost(&error) => {
-                tracing::warn!(path = %path.display(), %error, "a file cannot be read from the disk, and is done without");
+                tracing::warn!(path = %path.display(), %error, "cannot read a file; continuing without it");
                 Ok(None)
             }
             Err(error) => Err(LogError::io("read", path, error)),

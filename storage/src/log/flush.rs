@@ -62,7 +62,7 @@ impl LogFlush {
         for file in &self.dirty {
             file.sync_data()
                 .inspect_err(|_| self.shared.note_failed_sync())
-                .map_err(|error| LogError::io("sync a file of", &self.files.dir, error))?;
+                .map_err(|error| LogError::io("sync a file in", &self.files.dir, error))?;
         }
         if self.directory && !is_planted(Bug::NewFileWithoutDirectorySync) {
             self.files.sync_names()?;
@@ -157,7 +157,7 @@ impl CheckpointFiles<'_> {
         let LogFlush { files, shared, .. } = self.flush;
         let synced = files.disk.sync_dir(&files.dir);
         if let Err(error) = &synced {
-            tracing::error!(dir = %files.dir.display(), %error, "a sync of the directory failed: the partition takes no writes until a restart");
+            tracing::error!(dir = %files.dir.display(), %error, "cannot sync the directory; the partition accepts no writes until a restart");
             shared.poison(format!("sync {}: {error}", files.dir.display()));
         }
         synced.is_ok()
@@ -314,7 +314,7 @@ impl Log {
     fn begin_index_file(&self, path: &Path) {
         match self.files.disk.create(path) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
-                tracing::debug!(path = %path.display(), %error, "an index file is made later");
+                tracing::debug!(path = %path.display(), %error, "cannot create an index file; will retry");
             }
             _ => {}
         }

@@ -135,12 +135,12 @@ impl IncomingLog {
         now_ms: i64,
     ) -> Result<Self, IncomingError> {
         let producers = ProducerStates::decode_snapshot(producers, usize::MAX)
-            .map_err(|error| IncomingError::Wrong(format!("an unreadable state of producers: {error}")))?;
+            .map_err(|error| IncomingError::Wrong(format!("an unreadable producer snapshot: {error}")))?;
         let mut starts = LeaderEpochs::default();
         for epoch in epochs {
             match i32::try_from(epoch.term) {
                 Ok(term) if epoch.start >= 0 => _ = starts.assign(term, epoch.start),
-                _ => return Err(IncomingError::Wrong(format!("an epoch that is none: {epoch:?}"))),
+                _ => return Err(IncomingError::Wrong(format!("an invalid epoch: {epoch:?}"))),
             }
         }
         let dir = install_dir(&files.dir);
@@ -187,7 +187,7 @@ impl IncomingLog {
             .last()
             .is_none_or(|it| it.end_offset == outline.base_offset);
         if self.current.is_some() || !follows || !(0..outline.end_offset).contains(&outline.base_offset) {
-            return Err(wrong("a segment that does not follow the one before"));
+            return Err(wrong("a segment that does not follow the previous one"));
         }
         let path = self.files.path(outline.base_offset, LOG);
         let file = match kept {
@@ -223,7 +223,7 @@ impl IncomingLog {
     pub fn end_unannounced(&mut self, end_offset: i64) -> Result<(), IncomingError> {
         let is_whole = |current: &&mut Current| current.rest.is_empty() && current.place.offset <= end_offset;
         let current = self.current.as_mut().filter(is_whole);
-        let current = current.ok_or_else(|| wrong("a segment that does not end there"))?;
+        let current = current.ok_or_else(|| wrong("a segment with an unexpected end"))?;
         current.outline.end_offset = end_offset;
         current.outline.size = current.checked;
         current.outline.stamps = Some(current.place.stamps());
@@ -237,11 +237,11 @@ impl IncomingLog {
 
     /// Takes the next bytes of the segment.
     pub fn write(&mut self, bytes: &[u8]) -> Result<(), IncomingError> {
-        let current = self.current.as_mut().ok_or_else(|| wrong("bytes of no segment"))?;
+        let current = self.current.as_mut().ok_or_else(|| wrong("data outside a segment"))?;
         let mut bytes_here = std::mem::take(&mut current.rest);
         bytes_here.extend_from_slice(bytes);
         if current.checked + bytes_here.len() as u64 > current.outline.size {
-            return Err(wrong("more bytes than were announced"));
+            return Err(wrong("more bytes than announced"));
         }
         let mut whole = 0;
         while let Some(header) = current.check(&bytes_here[whole..], &self.epochs)? {
@@ -262,14 +262,17 @@ impl IncomingLog {
 
     /// All bytes of the segment have come. On return they are synced.
     pub fn end_segment(&mut self) -> Result<(), IncomingError> {
-        let mut current = self.current.take().ok_or_else(|| wrong("the end of no segment"))?;
+        let mut current = self
+            .current
+            .take()
+            .ok_or_else(|| wrong("an end marker outside a segment"))?;
         let (outline, stamps) = (current.outline, current.place.stamps());
         let is_whole = match outline.stamps {
             Some(announced) => announced == stamps,
             None => current.place.offset == outline.end_offset,
         };
         if !is_whole || current.checked != outline.size {
-            return Err(wrong("other batches than were announced"));
+            return Err(wrong("batches that differ from those announced"));
         }
         match current.is_given {
             true => current.check_length()?,
@@ -334,7 +337,7 @@ impl Current {
             return Ok(None);
         }
         let next = self.place.offset;
-        let misfit = || IncomingError::Wrong(format!("a batch that does not belong at offset {next}"));
+        let misfit = || IncomingError::Wrong(format!("an invalid batch at offset {next}"));
         let header = BatchHeader::parse(bytes).map_err(|_| misfit())?;
         let has_gaps = self.outline.stamps.is_some();
         let fits = (header.base_offset == next || (has_gaps && header.base_offset > next))
@@ -372,7 +375,7 @@ impl Current {
         let len = self.file.len();
         match len.map_err(|error| LogError::io("measure", &self.path, error))? == self.checked {
             true => Ok(()),
-            false => Err(wrong("other batches than the file has")),
+            false => Err(wrong("batches that differ from those in the file")),
         }
     }
 

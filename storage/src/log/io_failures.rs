@@ -52,10 +52,10 @@ impl LogReader {
     pub fn refused(&self) -> Option<String> {
         let write = self.refused.write.load();
         if let Some(reason) = &*write {
-            return Some(format!("writes are refused: {reason}"));
+            return Some(format!("writes are failing: {reason}"));
         }
         let read = self.refused.read.load();
-        read.as_ref().map(|read| format!("reads fail: {}", read.reason))
+        read.as_ref().map(|read| format!("reads are failing: {}", read.reason))
     }
 
     /// A segment's file, for who sends what is in it: an error that is met there is noted here.
@@ -83,7 +83,7 @@ impl LogReader {
             return;
         }
         self.refused.read.store(None);
-        tracing::info!(target: LOG_TARGET, dir = %self.files.dir.display(), "what could not be read before can be read");
+        tracing::info!(target: LOG_TARGET, dir = %self.files.dir.display(), "reads have recovered");
     }
 
     /// Whether a file is of a segment that is still there. Who reads one that was just removed is refused nothing.
@@ -96,7 +96,7 @@ impl LogReader {
         if self.refused.read.load().is_some() || !self.has(file) {
             return;
         }
-        tracing::error!(target: LOG_TARGET, dir = %self.files.dir.display(), reason, "a read fails, and is tried again every few seconds");
+        tracing::error!(target: LOG_TARGET, dir = %self.files.dir.display(), reason, "a read failed; retrying every few seconds");
         let file = file.clone();
         self.refused.read.store(Some(Arc::new(FailedRead {
             reason,
@@ -123,9 +123,9 @@ impl LogReader {
         match (&before, &refusal) {
             (None, None) => return,
             (None, Some(reason)) => {
-                tracing::error!(target: LOG_TARGET, %dir, reason, "writes are refused, which is tried again every few seconds");
+                tracing::error!(target: LOG_TARGET, %dir, reason, "writes are failing; retrying every few seconds");
             }
-            (Some(_), None) => tracing::info!(target: LOG_TARGET, %dir, "writes go on"),
+            (Some(_), None) => tracing::info!(target: LOG_TARGET, %dir, "writes have resumed"),
             (Some(before), Some(reason)) if **before == *reason => return,
             (Some(_), Some(_)) => {}
         }

@@ -471,7 +471,7 @@ impl LogReader {
                     let is_misplaced = expected.is_some_and(|expected| expected != header.base_offset);
                     if !has_gaps && (is_misplaced || is_found && header.base_offset > offset) {
                         let belongs = expected.unwrap_or(offset);
-                        let reason = format!("offset {} stands where {belongs} belongs", header.base_offset);
+                        let reason = format!("found offset {}, expected {belongs}", header.base_offset);
                         return Err(self.met_damage(segment, position, belongs, reason));
                     }
                     if is_found {
@@ -578,7 +578,7 @@ impl LogReader {
         if let LogError::Damaged(damage) = &error
             && self.suspected.load().is_none()
         {
-            tracing::warn!(%damage, "a reader met what looks like damage: it is read again from the disk");
+            tracing::warn!(%damage, "a read found possible corruption; rereading from disk to verify");
             self.suspected.store(Some(Arc::new(Suspected {
                 damage: damage.clone(),
                 at: LogPosition {

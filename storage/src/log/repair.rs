@@ -238,9 +238,9 @@ fn refuse_while_replacing(files: &LogFiles, group: &GroupState) -> Result<(), Lo
     let path = files.path(base, &format!("{LOG}.{CLEANED}"));
     match files.disk.open(&path) {
         Ok(_) => Err(LogError::Io {
-            operation: "repair while there is",
+            operation: "cannot repair a log with the pending compacted segment",
             path,
-            source: std::io::Error::other("start the broker first, which puts it in its place"),
+            source: std::io::Error::other("start the broker once to complete the compaction"),
         }),
         Err(_) => Ok(()),
     }
@@ -320,13 +320,13 @@ fn first_damage(
     let mut end = at_start_of(first);
     let is_gone = mark.is_some_and(|mark| !segments.iter().any(|&(base, _)| base == mark.segment_base));
     if let Some(mark) = mark.filter(|mark| is_gone && mark.segment_base < first) {
-        let reason = format!("the segment at offset {} is gone", mark.segment_base);
+        let reason = format!("the segment at offset {} is missing", mark.segment_base);
         return Ok((at_start_of(log_start(group).min(first)), Some(reason)));
     }
     let mut epoch = -1;
     for &(base, size) in segments {
         if base >= limit && base > first {
-            return Ok((end, Some("nothing from here on can be read".to_string())));
+            return Ok((end, Some("the rest of the log is unreadable".to_string())));
         }
         if base != end.offset {
             return Ok((end, Some(format!("the next segment begins at offset {base}"))));
@@ -356,7 +356,7 @@ fn first_damage(
             }
             let term = term_at(group, header.base_offset).filter(|&term| i64::from(header.leader_epoch) != term as i64);
             if let Some(term) = term {
-                let reason = format!("epoch {} stands where the journal says {term}", header.leader_epoch);
+                let reason = format!("found epoch {}, but the journal has {term}", header.leader_epoch);
                 return Ok((end, Some(reason)));
             }
             let behind = position + header.size() as u64;
@@ -364,7 +364,7 @@ fn first_damage(
                 return Ok((end, Some(reason)));
             }
             if header.next_offset() > limit {
-                return Ok((end, Some("nothing from here on can be read".to_string())));
+                return Ok((end, Some("the rest of the log is unreadable".to_string())));
             }
             epoch = header.leader_epoch;
             end.offset = header.next_offset();
@@ -374,7 +374,7 @@ fn first_damage(
         if let Some(cleaned) = cleaned {
             if (size, stamps.stamps()) != (cleaned.size, cleaned.stamps) {
                 // Any of its batches may be the wrong one.
-                let reason = "it is not what the cleaner wrote";
+                let reason = "it differs from what the cleaner wrote";
                 return Ok((at_start_of(base), Some(reason.to_string())));
             }
             end.offset = cleaned.end_offset;
@@ -387,7 +387,7 @@ fn first_damage(
     };
     let missing = has_synced(group) && (is_gone || is_short(end));
     let is_bad = missing || end.offset > limit;
-    Ok((end, is_bad.then(|| "what was synced behind it is gone".to_string())))
+    Ok((end, is_bad.then(|| "synced data after it is missing".to_string())))
 }
 
 fn at_start_of(base: i64) -> LogPosition {

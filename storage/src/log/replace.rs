@@ -187,7 +187,7 @@ fn discard(files: &LogFiles, base_offset: i64) {
     for suffix in IN_ORDER {
         let path = files.path(base_offset, &format!("{suffix}.{CLEANED}"));
         if let Err(error) = files.remove(&path) {
-            tracing::debug!(%error, "cannot remove what the cleaner began");
+            tracing::debug!(%error, "cannot remove the cleaner's unfinished files");
         }
     }
 }

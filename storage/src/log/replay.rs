@@ -72,7 +72,7 @@ impl Log {
             });
             match walked {
                 Err(error) if !error.says_nothing() => {
-                    tracing::warn!(%error, "not all producers of a cleaned segment can be told");
+                    tracing::warn!(%error, "cannot recover all producers of a compacted segment");
                     in_doubt = producers.open_transactions().chain(in_doubt).min();
                 }
                 walked => walked?,
@@ -95,7 +95,7 @@ impl Log {
     /// outer one nothing of it.
     pub(super) fn look_at_snapshot(&self, offset: i64) -> Result<Result<(ProducerStates, Appendix), String>, LogError> {
         let Some(bytes) = self.files.read_derived(&self.files.path(offset, SNAPSHOT))? else {
-            return Ok(Err("it is gone, or the disk has lost it".to_string()));
+            return Ok(Err("it is missing or unreadable".to_string()));
         };
         Ok(ProducerStates::decode_snapshot_with(&bytes, self.config.max_producers).map_err(|error| error.to_string()))
     }
@@ -230,7 +230,7 @@ impl Log {
     pub(super) fn resume_below_damage(&mut self, end: i64, now_ms: i64) {
         let segments = self.reader.segments();
         if let Err(error) = self.replay_below(end, now_ms) {
-            tracing::warn!(%error, "it is not known which records below the damage are committed");
+            tracing::warn!(%error, "cannot determine which records before the corruption are committed");
             self.unstable.reset(0, [segments[0].base_offset()].into_iter());
         }
         self.publish(self.reader.high_watermark());

@@ -136,7 +136,7 @@ impl Log {
                     Ok(path) => aside.extend(path),
                     Err(error) => {
                         // The log begins behind it already. It goes later, or at the next start.
-                        tracing::warn!(%error, "an expired file keeps its name until it is removed");
+                        tracing::warn!(%error, "cannot rename an expired file; it will be removed under its current name");
                         aside.push(files.path(segment.base_offset(), suffix));
                     }
                 }

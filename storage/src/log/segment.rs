@@ -373,7 +373,7 @@ impl Segment {
             match read().or_else(|error| if is_lost(&error) { read() } else { Err(error) }) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
                 Err(error) if is_lost(&error) => {
-                    tracing::warn!(path = %path.display(), %error, "an index cannot be read from the disk");
+                    tracing::warn!(path = %path.display(), %error, "cannot read an index from disk");
                     Ok(None)
                 }
                 read => read.map_err(|error| LogError::io("read", &path, error)),
@@ -503,7 +503,7 @@ impl Segment {
         let path = files.path(self.base_offset, LOG);
         // One that came from elsewhere has none at first.
         if self.cleaned().is_none() || files.disk.open(&files.path(self.base_offset, INDEX)).is_ok() {
-            tracing::warn!(segment = %path.display(), "the indexes of a segment were made anew");
+            tracing::warn!(segment = %path.display(), "rebuilt the indexes of a segment");
         }
         for (suffix, content) in [(INDEX, offsets), (TIME_INDEX, times)] {
             let path = files.path(self.base_offset, suffix);

@@ -218,9 +218,9 @@ impl Walk<'_> {
     /// At the end of a segment that the cleaner wrote: is it what the journal says? The next one begins where that says.
     fn end_cleaned(&mut self, path: &Path, cleaned: &CleanedSegment, size: u64, place: &BatchCursor) {
         let reason = if size != cleaned.size {
-            format!("{size} bytes are there, the cleaner wrote {}", cleaned.size)
+            format!("found {size} bytes, but the cleaner wrote {}", cleaned.size)
         } else if place.stamps() != cleaned.stamps {
-            "offsets or epochs in it are not those that the cleaner wrote".to_string()
+            "its offsets or epochs differ from those that the cleaner wrote".to_string()
         } else {
             self.seen.next_offset = cleaned.end_offset;
             return;
@@ -237,7 +237,7 @@ impl Walk<'_> {
             self.seen.gap = Some((end, base));
             format!("the offsets from {end} to {} are missing before it", base - 1)
         } else {
-            format!("the segment before it ends at offset {end}")
+            format!("the previous segment ends at offset {end}")
         };
         self.bad(path, 0, reason, false);
     }
@@ -281,10 +281,10 @@ pub(super) fn check(bytes: &[u8], header: &BatchHeader, expected: Expected, epoc
         None => found == next_offset,
     };
     if !is_there {
-        return Err(format!("offset {found} stands where {next_offset} belongs"));
+        return Err(format!("found offset {found}, expected {next_offset}"));
     }
     if header.last_offset_delta < 0 {
-        return Err("it ends before it begins".to_string());
+        return Err("its last offset is below its base offset".to_string());
     }
     if header.leader_epoch < epoch {
         return Err(format!("epoch {} follows {epoch}", header.leader_epoch));
@@ -298,7 +298,7 @@ fn verify_snapshots(files: &LogFiles, snapshots: &[i64], seen: &mut Verified) {
         if offset > seen.next_offset {
             seen.found(
                 &path,
-                format!("it is of offset {offset}, the log ends at {}", seen.next_offset),
+                format!("it is for offset {offset}, but the log ends at {}", seen.next_offset),
             );
             continue;
         }

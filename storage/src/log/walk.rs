@@ -82,7 +82,7 @@ impl HeaderWalk {
         if left < HEADER_LEN as u64 {
             return Ok(Step::Bad {
                 position,
-                reason: format!("{left} bytes are left, a header has {HEADER_LEN}"),
+                reason: format!("only {left} bytes are left, but a batch header needs {HEADER_LEN}"),
             });
         }
         let header = match BatchHeader::parse(self.header_bytes(position)?) {
@@ -95,7 +95,7 @@ impl HeaderWalk {
             }
         };
         if header.size() as u64 > left {
-            let reason = format!("a batch of {} bytes begins where {left} are left", header.size());
+            let reason = format!("a batch of {} bytes starts with only {left} bytes left", header.size());
             return Ok(Step::Bad { position, reason });
         }
         self.position += header.size() as u64;

@@ -37,7 +37,7 @@ pub struct OffsetEntry {
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum OffsetIndexError {
     /// The file's length is no multiple of the entry size.
-    #[error("offset index of segment {base_offset}: {len} bytes are no multiple of {ENTRY_SIZE}")]
+    #[error("offset index of segment {base_offset}: its size of {len} bytes is not a multiple of {ENTRY_SIZE}")]
     Length {
         /// The segment's base offset.
         base_offset: i64,
@@ -45,7 +45,7 @@ pub enum OffsetIndexError {
         len: usize,
     },
     /// An entry does not lie behind the one before it, or lies outside the segment.
-    #[error("offset index of segment {base_offset}: entry {slot} is offset {offset} at position {position}")]
+    #[error("offset index of segment {base_offset}: invalid entry {slot} (offset {offset}, position {position})")]
     Entry {
         /// The segment's base offset.
         base_offset: i64,
@@ -57,7 +57,7 @@ pub enum OffsetIndexError {
         position: u32,
     },
     /// The offset does not fit the file's 31 bits, or the position does not: the segment had to be rolled before.
-    #[error("offset index of segment {base_offset}: offset {offset} at position {position} does not fit")]
+    #[error("offset index of segment {base_offset}: offset {offset} at position {position} is out of range")]
     TooFar {
         /// The segment's base offset.
         base_offset: i64,

@@ -93,7 +93,7 @@ pub enum SequenceError {
         reason: &'static str,
     },
     /// Its coordinator has vouched for it too long ago, and has to be asked again.
-    #[error("producer {producer_id}: its transaction may have ended since its coordinator was asked")]
+    #[error("producer {producer_id}: its transaction may have ended since it was verified with the coordinator")]
     StaleGuard {
         /// The producer.
         producer_id: i64,
@@ -109,7 +109,7 @@ pub enum SequenceError {
         last: i32,
     },
     /// The producer is new and there is no room for it: call [`ProducerStates::expire`] and ask again, once.
-    #[error("producer {producer_id} is new and {limit} producers are known, none of them expired")]
+    #[error("cannot add producer {producer_id}: the partition has reached its limit of {limit} unexpired producers")]
     TooManyProducers {
         /// The producer.
         producer_id: i64,
@@ -117,7 +117,7 @@ pub enum SequenceError {
         limit: usize,
     },
     /// The same, but for what all partitions of the node remember together.
-    #[error("producer {producer_id} is new and {limit} producers are known in all partitions")]
+    #[error("cannot add producer {producer_id}: the node has reached its limit of {limit} producers")]
     TooManyProducersOnNode {
         /// The producer.
         producer_id: i64,

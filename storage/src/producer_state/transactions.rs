@@ -51,7 +51,7 @@ impl ProducerStates {
         } else if checked.is_ok() && self.open_since(header.producer_id).is_some() {
             return Err(SequenceError::TransactionState {
                 producer_id: header.producer_id,
-                reason: "its transaction is open here, and the batch is not part of it",
+                reason: "it has an open transaction in this partition, but the batch is not transactional",
             });
         }
         checked
@@ -94,7 +94,7 @@ impl ProducerStates {
             return Ok(());
         }
         let Admitted::Verified(guard) = admitted else {
-            let reason = "the batch is part of no transaction that is open here";
+            let reason = "the batch belongs to no open transaction in this partition";
             return Err(SequenceError::TransactionState { producer_id, reason });
         };
         let known = self.get(producer_id);

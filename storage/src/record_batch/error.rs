@@ -34,16 +34,16 @@ pub struct RecordRejection {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum BatchError {
     /// No batch is there as a whole.
-    #[error("there is no whole record batch in the {found} bytes given, and exactly one is needed")]
+    #[error("expected exactly one record batch, but the {found} bytes contain no complete batch")]
     NoBatch {
         /// Bytes given.
         found: usize,
     },
     /// More than one.
-    #[error("there is more than one record batch, and exactly one is allowed")]
+    #[error("expected exactly one record batch, but found several")]
     SeveralBatches,
     /// A declared length that no batch can have.
-    #[error("the batch length is {found}, and at least {least} is needed")]
+    #[error("the batch length is {found}, but the minimum is {least}")]
     InvalidLength {
         /// The declared length, in bytes after the length field.
         found: i32,
@@ -51,7 +51,7 @@ pub enum BatchError {
         least: i32,
     },
     /// The bytes end before the batch does.
-    #[error("the batch has {expected} bytes, and only {found} are there")]
+    #[error("the batch is truncated: expected {expected} bytes, found {found}")]
     Truncated {
         /// The batch's size by its header.
         expected: usize,
@@ -65,13 +65,13 @@ pub enum BatchError {
         magic: i8,
     },
     /// A magic that no format has.
-    #[error("the magic byte is {magic}, and it can only be 2")]
+    #[error("unknown magic byte {magic}, expected 2")]
     UnknownMagic {
         /// As found.
         magic: i8,
     },
     /// The bytes are damaged.
-    #[error("the batch is corrupt: its CRC32C is {computed:08x}, and its header says {stored:08x}")]
+    #[error("the batch is corrupt: its CRC32C is {computed:08x}, but its header has {stored:08x}")]
     CrcMismatch {
         /// In the header.
         stored: u32,
@@ -79,13 +79,13 @@ pub enum BatchError {
         computed: u32,
     },
     /// A producer numbers its records from 0; the log gives them their offsets.
-    #[error("the base offset is {found}, and a produced batch begins at 0")]
+    #[error("the base offset of a produced batch must be 0, but is {found}")]
     BaseOffset {
         /// As found.
         found: i64,
     },
     /// Larger than `max.message.bytes`.
-    #[error("the batch has {size} bytes, more than the {limit} of max.message.bytes")]
+    #[error("the batch has {size} bytes, which exceeds max.message.bytes ({limit})")]
     TooLarge {
         /// The batch's size, in bytes.
         size: usize,
@@ -93,7 +93,7 @@ pub enum BatchError {
         limit: usize,
     },
     /// Larger than `segment.bytes`.
-    #[error("the batch has {size} bytes, more than the {limit} of segment.bytes")]
+    #[error("the batch has {size} bytes, which exceeds segment.bytes ({limit})")]
     LargerThanSegment {
         /// The batch's size, in bytes.
         size: usize,
@@ -101,13 +101,13 @@ pub enum BatchError {
         limit: usize,
     },
     /// A codec that there is not. (Kafka answers with an unknown server error; the nearest true one is given.)
-    #[error("the codec {id} is unknown")]
+    #[error("unknown compression codec {id}")]
     UnknownCodec {
         /// As found.
         id: u8,
     },
     /// zstd needs Produce v7 (KIP-110).
-    #[error("zstd needs a newer version of the Produce request")]
+    #[error("zstd requires a newer version of the Produce request")]
     ZstdNotAllowed,
     /// The record count is not positive, or does not fit the last offset.
     #[error("the batch declares {record_count} records and a last offset delta of {last_offset_delta}")]
@@ -121,7 +121,7 @@ pub enum BatchError {
     #[error("clients may not write control records")]
     Control,
     /// An idempotent producer numbers its batches.
-    #[error("the batch of producer {producer_id} has the sequence number {base_sequence}")]
+    #[error("the batch of producer {producer_id} has the invalid sequence number {base_sequence}")]
     InvalidSequence {
         /// Whose batch.
         producer_id: i64,
@@ -137,19 +137,19 @@ pub enum BatchError {
         reason: &'static str,
     },
     /// More bytes than the declared records take.
-    #[error("bytes follow the {record_count} records that the batch declares")]
+    #[error("the batch has trailing bytes after its {record_count} records")]
     TrailingBytes {
         /// As declared.
         record_count: i32,
     },
     /// The records of a compressed batch do not count up by one.
-    #[error("the offsets of the records in the compressed batch do not count up by one")]
+    #[error("the record offsets in the compressed batch are not consecutive")]
     OffsetsInCompressed,
     /// The records cannot be decompressed within the limit, or not be compressed.
     #[error(transparent)]
     Compression(#[from] CompressionError),
     /// Records break the topic's rules.
-    #[error("{total} records break the topic's rules; the first: {}", .rejections.first().map_or("", |r| &r.message))]
+    #[error("{total} records failed validation; the first: {}", .rejections.first().map_or("", |r| &r.message))]
     Rejected {
         /// Whether any of them has a timestamp out of bounds.
         timestamp: bool,
@@ -159,7 +159,7 @@ pub enum BatchError {
         rejections: Vec<RecordRejection>,
     },
     /// A batch cannot be built: no records, or 2 GiB of them.
-    #[error("a batch cannot be built of {record_count} records in {size} bytes")]
+    #[error("cannot build a batch of {record_count} records in {size} bytes")]
     NotABatch {
         /// Records given.
         record_count: usize,

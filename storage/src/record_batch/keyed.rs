@@ -64,7 +64,7 @@ impl<'a> KeyedRecords<'a> {
         };
         let has_value = source.varint()? >= 0;
         if source.position() > end {
-            return Err(ReadError::Malformed("it is not as long as it says"));
+            return Err(ReadError::Malformed("its declared length does not match its content"));
         }
         self.position = end;
         Ok(KeyedRecord {

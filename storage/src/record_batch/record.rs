@@ -36,7 +36,7 @@ pub(super) fn read_record<S: Source>(
         on_header(key, nullable(source)?);
     }
     if source.position() - start != length {
-        return Err(ReadError::Malformed("it is not as long as it says"));
+        return Err(ReadError::Malformed("its declared length does not match its content"));
     }
     Ok(RawRecord {
         timestamp_delta,

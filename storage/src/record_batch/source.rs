@@ -17,7 +17,7 @@ impl From<CompressionError> for ReadError {
     }
 }
 
-const ENDS_EARLY: ReadError = ReadError::Malformed("the bytes end before the record does");
+const ENDS_EARLY: ReadError = ReadError::Malformed("the record is truncated");
 
 /// Bytes of records, taken from the front.
 pub(super) trait Source {

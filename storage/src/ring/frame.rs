@@ -143,7 +143,7 @@ impl<'a> StoredFrame<'a> {
         let mut entries = self.stored.to_vec();
         if self.key_id != PLAIN {
             let cipher = disk.stream_cipher(Some(self.key_id), id.as_bytes())?;
-            let cipher = cipher.ok_or_else(|| io::Error::other("it is encrypted, and no key is set"))?;
+            let cipher = cipher.ok_or_else(|| io::Error::other("it is encrypted, but no key is set"))?;
             cipher.apply(self.at.start, &mut entries)?;
         }
         Ok(entries)

@@ -36,7 +36,7 @@ pub struct TimeEntry {
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum TimeIndexError {
     /// The file's length is no multiple of the entry size.
-    #[error("time index of segment {base_offset}: {len} bytes are no multiple of {ENTRY_SIZE}")]
+    #[error("time index of segment {base_offset}: its size of {len} bytes is not a multiple of {ENTRY_SIZE}")]
     Length {
         /// The segment's base offset.
         base_offset: i64,
@@ -44,7 +44,7 @@ pub enum TimeIndexError {
         len: usize,
     },
     /// An entry does not lie behind the one before it, or lies outside the segment.
-    #[error("time index of segment {base_offset}: entry {slot} is timestamp {timestamp} at offset {offset}")]
+    #[error("time index of segment {base_offset}: invalid entry {slot} (timestamp {timestamp}, offset {offset})")]
     Entry {
         /// The segment's base offset.
         base_offset: i64,
@@ -56,7 +56,7 @@ pub enum TimeIndexError {
         offset: i64,
     },
     /// The offset does not fit the file's 31 bits: the segment had to be rolled before.
-    #[error("time index of segment {base_offset}: offset {offset} does not fit")]
+    #[error("time index of segment {base_offset}: offset {offset} is out of range")]
     TooFar {
         /// The segment's base offset.
         base_offset: i64,

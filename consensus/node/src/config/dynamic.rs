@@ -18,7 +18,7 @@ pub fn with_sound<C: Clone>(
         Ok(config) => return config,
         Err(error) => error,
     };
-    log::warn!(%error, "stored broker configuration cannot be used as it is");
+    log::warn!(%error, "the dynamic broker configuration is invalid; applying only its valid settings");
     let nothing = Overrides::new();
     let mut kept = (Overrides::new(), Overrides::new());
     let mut best = with(config, &nothing, &nothing).unwrap_or_else(|_| config.clone());
@@ -29,7 +29,7 @@ pub fn with_sound<C: Clone>(
         layer.insert(name.clone(), value.clone());
         match with(config, &more.0, &more.1) {
             Ok(config) => (best, kept) = (config, more),
-            Err(error) => log::warn!(%name, %error, "a stored broker setting has no effect"),
+            Err(error) => log::warn!(%name, %error, "ignoring an invalid dynamic broker setting"),
         }
     }
     best

@@ -11,16 +11,16 @@ use super::settings::Origin;
 #[derive(Debug, Clone, PartialEq, Error)]
 pub enum InvalidValue {
     /// Not a number of the property's type.
-    #[error("give a number of type {kind}")]
+    #[error("expected a number of type {kind}")]
     NotANumber {
         /// Kafka's word for the type.
         kind: &'static str,
     },
     /// Neither `true` nor `false`.
-    #[error("give true or false")]
+    #[error("expected true or false")]
     NotABoolean,
     /// A number outside its bounds.
-    #[error("give a number {}", Range(*.least, *.most, *.exception))]
+    #[error("expected a number {}", Range(*.least, *.most, *.exception))]
     OutOfRange {
         /// The least number.
         least: f64,
@@ -30,7 +30,7 @@ pub enum InvalidValue {
         exception: Option<i64>,
     },
     /// Not one of the known words.
-    #[error("give {allowed}")]
+    #[error("expected one of: {allowed}")]
     NotOneOf {
         /// The words, separated by commas.
         allowed: String,
@@ -39,10 +39,10 @@ pub enum InvalidValue {
     #[error("it must not be empty")]
     Empty,
     /// Two commas of a list without a value between them.
-    #[error("an element of the list is empty: remove a comma")]
+    #[error("the list has an empty element; remove the extra comma")]
     EmptyElement,
     /// Not in its form.
-    #[error("give {expected}")]
+    #[error("expected {expected}")]
     Malformed {
         /// The form.
         expected: &'static str,
@@ -97,7 +97,7 @@ pub enum ConfigError {
         problem: String,
     },
     /// A name that nobody knows.
-    #[error("{origin}: nobody knows the property {name}{}", suggestion(.nearest))]
+    #[error("{origin}: unknown property {name}{}", suggestion(.nearest))]
     Unknown {
         /// Where it stands.
         origin: Origin,
@@ -107,7 +107,7 @@ pub enum ConfigError {
         nearest: String,
     },
     /// A value that is not one of the property's.
-    #[error("{origin}: {name} cannot be {value:?}: {problem}")]
+    #[error("{origin}: invalid value {value:?} for {name}: {problem}")]
     Invalid {
         /// Where it stands.
         origin: Origin,
@@ -119,7 +119,7 @@ pub enum ConfigError {
         problem: InvalidValue,
     },
     /// A value that would promise what is not there.
-    #[error("{origin}: {name} cannot be set, for {}: remove it{}", .reason.text(), other_way(.origin, .name))]
+    #[error("{origin}: {name} is not supported ({}); remove it{}", .reason.text(), other_way(.origin, .name))]
     Refused {
         /// Where it stands.
         origin: Origin,

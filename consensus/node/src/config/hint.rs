@@ -9,8 +9,7 @@ use super::unit::{bytes, milliseconds};
 /// Properties whose value may be any text, so that no check would notice a slip.
 const FREE_TEXTS: [&str; 3] = ["broker.rack", "log.dir", "log.dirs"];
 
-const UNRESOLVED: &str =
-    "no value was found for ${…}: write the value itself, or name what resolves it in config.providers";
+const UNRESOLVED: &str = "unresolved ${…} reference: use the value itself, or list its provider in config.providers";
 
 /// What to write in place of a value that was refused.
 pub fn of_refused(property: &Property, text: &str, origin: &Origin) -> Option<String> {
@@ -49,16 +48,16 @@ pub fn of_free_text(name: &str, text: &str, origin: &Origin) -> Option<String> {
         start.next().is_some_and(|c| c.is_ascii_alphabetic()) && start.next() == Some(':')
     };
     if text.contains(char::is_control) {
-        return Some("it has a control character: in a properties file, a backslash is written \\\\".to_owned());
+        return Some("it contains a control character; in a properties file, write a backslash as \\\\".to_owned());
     }
     if is_path && is_home {
         let rest = text.trim_start_matches(['~', '/']);
         return Some(format!(
-            "~ is not resolved: write the home directory out, or ./~/{rest} if ~ is the directory's name"
+            "~ is not expanded: use the full path of the home directory, or ./~/{rest} for a directory named ~"
         ));
     }
     if is_path && has_drive() {
-        return Some("that is a path of Windows: give one of this system, such as /var/lib/weir".to_owned());
+        return Some("this is a Windows path; use a Unix path such as /var/lib/weir".to_owned());
     }
     of_form(text, origin)
 }
@@ -67,11 +66,11 @@ pub fn of_free_text(name: &str, text: &str, origin: &Origin) -> Option<String> {
 pub fn of_form(text: &str, origin: &Origin) -> Option<String> {
     let is_quoted = |quote: char| text.len() > 1 && text.starts_with(quote) && text.ends_with(quote);
     if is_quoted('"') || is_quoted('\'') {
-        return Some("leave out the quotes, they count as a part of the value".to_owned());
+        return Some("remove the quotes; they are read as part of the value".to_owned());
     }
     let has_comment = [" #", "\t#"].iter().any(|comment| text.contains(comment));
     if has_comment && matches!(origin, Origin::File { .. }) {
-        return Some("put the comment on a line of its own, behind a value it is a part of it".to_owned());
+        return Some("move the comment to its own line; after a value it is read as part of the value".to_owned());
     }
     if text.contains("${") {
         return Some(UNRESOLVED.to_owned());
@@ -106,5 +105,5 @@ fn number(name: &str, text: &str) -> Option<String> {
     } else {
         of_property
     };
-    (value.fract() == 0.0).then(|| format!("it is a number of {of_property}: {text} is {value}"))
+    (value.fract() == 0.0).then(|| format!("the unit is {of_property}: write {text} as {value}"))
 }

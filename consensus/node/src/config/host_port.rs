@@ -43,7 +43,7 @@ impl FromStr for HostPort {
 
     fn from_str(text: &str) -> Result<Self, InvalidValue> {
         const MALFORMED: InvalidValue = InvalidValue::Malformed {
-            expected: "HOST:PORT with a port from 0 to 65535, an IPv6 host in brackets",
+            expected: "HOST:PORT, with a port from 0 to 65535 and an IPv6 host in brackets",
         };
         let (host, port) = text.rsplit_once(':').ok_or(MALFORMED)?;
         let host = match host.strip_prefix('[') {

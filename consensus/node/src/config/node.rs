@@ -140,7 +140,7 @@ fn check_values(settings: &Settings) -> Result<(), ConfigError> {
             return conflict(
                 settings,
                 name,
-                format!("{name} cannot be 0: give at least 1, or -1 to keep records for ever"),
+                format!("{name} cannot be 0: use at least 1, or -1 for unlimited retention"),
             );
         }
     }
@@ -157,7 +157,7 @@ fn check_values(settings: &Settings) -> Result<(), ConfigError> {
         return conflict(
             settings,
             name,
-            format!("{name} must be more than {LEAST_DEDUPE_BYTES} for each of log.cleaner.threads"),
+            format!("{name} must be more than {LEAST_DEDUPE_BYTES} per cleaner thread (log.cleaner.threads)"),
         );
     }
     if settings.optional_int("log.roll.ms").is_some_and(|ms| ms < 1) {

@@ -129,34 +129,34 @@ macro_rules! reasons {
 }
 
 reasons! {
-    Checkpoints = "checkpoints", "checkpoints are paced by bytes and by count";
-    Compaction = "compaction", "background work on logs paces itself";
-    ConfigProvider = "config-provider", "values are taken as they stand, references in them are not resolved";
+    Checkpoints = "checkpoints", "checkpoints are triggered by size and count";
+    Compaction = "compaction", "background log maintenance is scheduled automatically";
+    ConfigProvider = "config-provider", "values are used literally, and references in them are not resolved";
     Coordinator = "coordinator", "the group coordinator has no such setting";
-    GroupProtocol = "group-protocol", "it tunes how Kafka's own code keeps share groups";
-    JavaTls = "java-tls", "TLS is built in, and takes none of Java's providers, factories and algorithms";
-    Kerberos = "kerberos", "Kerberos (GSSAPI) is not served";
-    Logging = "logging", "logging is set by --log and --log-format";
-    MetadataQuorum = "metadata-quorum", "the metadata quorum is part of the node and has no settings of its own";
-    Metrics = "metrics", "metrics are read at /metrics of the admin listener";
-    NodeLogin = "node-login", "brokers know each other by the cluster's secret, and log in nowhere";
-    OldAddress = "old-address", "removed in Kafka 3, where listeners and advertised.listeners say it";
-    LogDirMoves = "log-dir-moves", "each directory takes in one partition at a time, at a rate that needs no windows";
+    GroupProtocol = "group-protocol", "it tunes Kafka's own implementation of share groups";
+    JavaTls = "java-tls", "TLS is built in and does not use Java providers, factories or algorithms";
+    Kerberos = "kerberos", "Kerberos (GSSAPI) is not supported";
+    Logging = "logging", "logging is configured with --log and --log-format";
+    MetadataQuorum = "metadata-quorum", "the metadata quorum is built into the node and has no settings";
+    Metrics = "metrics", "metrics are served at /metrics on the admin listener";
+    NodeLogin = "node-login", "brokers authenticate each other with the cluster secret, not with a login";
+    OldAddress = "old-address", "it was removed in Kafka 3 in favor of listeners and advertised.listeners";
+    LogDirMoves = "log-dir-moves", "each log directory receives one partition at a time, and its rate limit uses no windows";
     Policy = "policy", "Java classes cannot be loaded, so the policy would not be enforced";
     Preallocate = "preallocate", "segments are never preallocated";
-    Purgatory = "purgatory", "a request that waited leaves its queue at once";
-    Quota = "quota", "quotas are set while the broker runs, by `weir quota set`";
-    Replication = "replication", "replicas agree by Raft, which needs no such setting";
-    RemoteStorage = "remote-storage", "there is no remote storage, all data stays on this node";
-    Retired = "retired", "removed in Kafka 4 or before";
-    Scopes = "scopes", "a token's scopes give no rights, access rules do";
-    Startup = "startup", "start-up is not limited in time";
-    Threads = "threads", "threads are sized by the processors there are";
-    TlsVersions = "tls-versions", "ssl.enabled.protocols alone says which versions of TLS are offered";
-    Transactions = "transactions", "the transaction coordinator has a timer for each id, and nothing to tune";
+    Purgatory = "purgatory", "delayed requests are purged as soon as they complete";
+    Quota = "quota", "quotas are set at run time with `weir quota set`";
+    Replication = "replication", "replication uses Raft, which needs no such setting";
+    RemoteStorage = "remote-storage", "tiered storage is not supported, so all data stays on this node";
+    Retired = "retired", "it was removed in Kafka 4 or earlier";
+    Scopes = "scopes", "permissions come from ACLs, not from token scopes";
+    Startup = "startup", "startup has no time limit";
+    Threads = "threads", "thread pools are sized by the number of CPUs";
+    TlsVersions = "tls-versions", "only ssl.enabled.protocols selects the TLS versions";
+    Transactions = "transactions", "the transaction coordinator keeps a timer per transactional id and needs no tuning";
     Unknown = "unknown", "unknown to Weir and to Kafka 4";
-    Unstable = "unstable", "only stable versions are served";
-    ZooKeeper = "zookeeper", "there is no ZooKeeper, the node keeps the metadata itself";
+    Unstable = "unstable", "only stable versions are supported";
+    ZooKeeper = "zookeeper", "Weir does not use ZooKeeper and stores the metadata itself";
 }
 
 /// What a value must satisfy beside its type. In the table:

@@ -294,7 +294,7 @@ fn said_twice(earlier: &Assignment, later: &Assignment) -> Option<String> {
     };
     let name = &later.name;
     (earlier.value.trim() != later.value.trim())
-        .then(|| format!("{}: {name} holds, and not the other value in line {line}", later.origin))
+        .then(|| format!("{}: {name} overrides the different value on line {line}", later.origin))
 }
 
 /// Listeners of the environment come with the advertised ones of the environment, or with none: those of a file are for
@@ -306,7 +306,7 @@ fn drop_advertised(strongest: &mut BTreeMap<String, Assignment>) -> Option<Strin
     let are_apart = matches!((&listeners, &advertised), (Origin::Environment(_), Origin::File { .. }));
     are_apart.then(|| {
         strongest.remove(NAME);
-        format!("{advertised}: {NAME} has no effect: {listeners} is set without KAFKA_ADVERTISED_LISTENERS")
+        format!("{advertised}: {NAME} is ignored because {listeners} is set without KAFKA_ADVERTISED_LISTENERS")
     })
 }
 
@@ -409,11 +409,13 @@ fn check_dynamic(name: &str, for_all: bool) -> Result<(), ConfigError> {
     };
     match properties::find_broker_name(name) {
         Some(BrokerName::Property(property)) => match property.update {
-            _ if property.needs_restart() => not("while the broker runs: set it in the file and restart"),
-            Update::PerBroker if for_all => not("for all brokers at once: name the broker"),
+            _ if property.needs_restart() => {
+                not("at run time: set it in the configuration file and restart the broker")
+            }
+            Update::PerBroker if for_all => not("cluster-wide: specify a broker"),
             _ => Ok(()),
         },
-        Some(BrokerName::OfListener(_)) if for_all => not("for all brokers at once: name the broker"),
+        Some(BrokerName::OfListener(_)) if for_all => not("cluster-wide: specify a broker"),
         _ => Ok(()),
     }
 }

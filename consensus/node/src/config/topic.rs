@@ -293,15 +293,14 @@ pub fn validate(broker: &Settings, overrides: &Overrides) -> Result<(), ConfigEr
 pub fn check_together(config: &TopicConfig, origin: &Origin) -> Result<(), ConfigError> {
     let (least, most) = (config.min_compaction_lag_ms, config.max_compaction_lag_ms);
     if least > most {
-        let problem = format!("min.compaction.lag.ms ({least}) must not be above max.compaction.lag.ms ({most})");
+        let problem = format!("min.compaction.lag.ms ({least}) must not exceed max.compaction.lag.ms ({most})");
         return Err(ConfigError::Conflict {
             origin: origin.clone(),
             problem,
         });
     }
     if config.kv_enable && (!config.cleanup_policy.compact || config.cleanup_policy.delete) {
-        let problem =
-            "a table (kv.enable=true) keeps the latest record of each key: set cleanup.policy=compact as well";
+        let problem = "a table (kv.enable=true) must be compacted: also set cleanup.policy=compact";
         return Err(ConfigError::Conflict {
             origin: origin.clone(),
             problem: problem.to_owned(),
@@ -310,8 +309,7 @@ pub fn check_together(config: &TopicConfig, origin: &Origin) -> Result<(), Confi
     if config.weir_schema_registry
         && (!config.cleanup_policy.compact || config.cleanup_policy.delete || config.kv_enable)
     {
-        let problem =
-            "the schema registry's topic (weir.schema.registry=true) has cleanup.policy=compact, and is no table";
+        let problem = "the schema registry topic (weir.schema.registry=true) requires cleanup.policy=compact and cannot be a table";
         return Err(ConfigError::Conflict {
             origin: origin.clone(),
             problem: problem.to_owned(),

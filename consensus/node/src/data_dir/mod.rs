@@ -107,12 +107,12 @@ impl Format {
 pub enum DataDirError {
     /// Apache Kafka's.
     #[error(
-        "{0} holds the data of Apache Kafka: choose another --data-dir for Weir, which `weir adopt` makes of this one"
+        "{0} contains Apache Kafka data: choose another --data-dir, or create one from this data with `weir adopt`"
     )]
     Kafka(PathBuf),
     /// A newer release's.
     #[error(
-        "{dir} was written by a newer release of Weir (format {found}, this one reads up to {FORMAT}): start that release"
+        "{dir} was written by a newer release of Weir (format {found}; this release reads up to {FORMAT}): use that release"
     )]
     Future {
         /// The directory.
@@ -122,18 +122,16 @@ pub enum DataDirError {
     },
     /// Encrypted, and the disk is not.
     #[error(
-        "{0} is encrypted: `weir serve` opens it with its key in weir.encryption.key.file or weir.encryption.key.command, and \
-         `weir log decrypt` makes it plain"
+        "{0} is encrypted: set weir.encryption.key.file or weir.encryption.key.command for `weir serve`, or decrypt it with `weir \
+         log decrypt`"
     )]
     Encrypted(PathBuf),
     /// Plain, and the disk encrypts.
-    #[error(
-        "{0} has data that is not encrypted, and a key is set: encrypt it first, with `weir log encrypt` and that key"
-    )]
+    #[error("{0} is not encrypted, but an encryption key is set: first run `weir log encrypt` with that key")]
     NotEncrypted(PathBuf),
     /// Another node's.
     #[error(
-        "{dir} belongs to node {found}, and node.id is {configured}: set node.id={found} or choose another --data-dir"
+        "{dir} belongs to node {found}, but node.id is {configured}: set node.id={found} or choose another --data-dir"
     )]
     OtherNode {
         /// The directory.
@@ -144,7 +142,9 @@ pub enum DataDirError {
         configured: i32,
     },
     /// Partitions or a journal without `weir.meta`.
-    #[error("{dir} has a {found} of Weir and no {META}: restore that file from a copy, or choose an empty --data-dir")]
+    #[error(
+        "{dir} contains Weir data ({found}) but no {META}: restore that file from a backup, or choose an empty --data-dir"
+    )]
     MetaLost {
         /// The directory.
         dir: PathBuf,
@@ -152,27 +152,28 @@ pub enum DataDirError {
         found: String,
     },
     /// One of a node's directories beyond the first.
-    #[error("{0} is one of a node's log.dirs, and not the first, which has the journal: that was {1}")]
+    #[error("{0} is not the first of its node's log.dirs; the first, which holds the journal, was {1}")]
     NotFirst(PathBuf, PathBuf),
     /// The first directory has nothing, and the other one has.
     #[error(
-        "{0}, the first of log.dirs, has no data, and {1} has partitions of a node: mount its disk. If that is lost, and the \
-         journal with it, the other directories cannot be used either: see docs/operating/disks.md"
+        "{0}, the first of log.dirs, has no data, but {1} contains partitions: mount the first disk. If it is lost, so is the \
+         journal, and the other directories cannot be used: see docs/operating/disks.md"
     )]
     FirstLost(PathBuf, PathBuf),
     /// It cannot be one of the directories beyond the first, or be given up as one; and why.
-    #[error("{0} does not fit among the node's log.dirs: {1}")]
+    #[error("cannot use {0} in this node's log.dirs: {1}")]
     Unfit(PathBuf, String),
     /// It is being made, or that broke off.
     #[error(
-        "{0} is of a restore that has not finished: if `weir restore` or `weir adopt` runs no more, empty the directory and run it again"
+        "{0} contains an unfinished restore: if `weir restore` or `weir adopt` is no longer running, empty the directory and run \
+         it again"
     )]
     Unfinished(PathBuf),
     /// Not Weir's file, or damaged.
-    #[error("{0} cannot be read as Weir's: restore it from a copy, or choose an empty --data-dir")]
+    #[error("{0} is not a valid Weir file: restore it from a backup, or choose an empty --data-dir")]
     Unreadable(PathBuf),
     /// The disk refused.
-    #[error("cannot use {path} as data directory: {source}: check that it exists and that this user may write to it")]
+    #[error("cannot use {path} as a data directory: {source}; check that it exists and is writable by this user")]
     Io {
         /// The file or directory.
         path: PathBuf,
@@ -273,7 +274,7 @@ pub(crate) fn raise_format(disk: &dyn Disk, dir: &Path, format: u32) -> Result<(
     change_format(disk, dir, |stored| stored.version = format)?;
     log::info!(
         format,
-        "the data directory has a newer format now: there is no way back to releases that do not read it"
+        "upgraded the data directory format; releases that do not support it can no longer open the directory"
     );
     Ok(())
 }

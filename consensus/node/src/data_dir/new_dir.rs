@@ -20,7 +20,7 @@ const NO_DATA: [&str; 2] = ["lost+found", ".lock"];
 #[derive(Debug, thiserror::Error)]
 pub enum NewDirError {
     /// Files of two origins must not mix.
-    #[error("{0} is not empty: name a new or an empty directory")]
+    #[error("{0} is not empty: choose a new or empty directory")]
     NotEmpty(PathBuf),
     /// The disk refused.
     #[error("cannot write to {path}: {source}")]

@@ -40,7 +40,7 @@ pub(crate) fn move_aside(disk: &dyn Disk, dir: &Path, id: Option<Uuid>, is_delet
     let aside = stray_name(disk, dir, id);
     log::error!(
         dir = %dir.display(), kept = %aside.display(),
-        "the metadata has no topic for this directory, nor says that one was deleted: it is kept under another name"
+        "the directory belongs to no known or deleted topic; keeping it under a new name"
     );
     move_dir(disk, dir, &aside)
 }
@@ -59,7 +59,7 @@ pub(crate) fn keep_left_out(disk: &dyn Disk, log: &Path, dir: &Path, topic_id: U
         return Ok(());
     }
     let kept = stray_name(disk, dir, topic_id);
-    log::warn!(kept = %kept.display(), "the partition has gone on without this log, which may have records that were given up");
+    log::warn!(kept = %kept.display(), "the partition continued without this log; keeping it because it may contain lost records");
     move_dir(disk, log, &kept)?;
     disk.sync_dir(dir.parent().unwrap_or(Path::new(".")))
 }

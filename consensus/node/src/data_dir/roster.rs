@@ -109,7 +109,7 @@ impl Roster {
     pub fn why_absent(&self, disk: &dyn Disk, listed: &Listed) -> Option<String> {
         match self.look(disk, &listed.path) {
             Found::Own(id) if id == listed.id => None,
-            Found::Own(_) => Some("another directory of this node lies there".to_owned()),
+            Found::Own(_) => Some("a different log directory of this node is at that path".to_owned()),
             Found::Nothing => Some("it is empty or missing: mount its disk".to_owned()),
             Found::Other(why) => Some(why),
         }
@@ -120,7 +120,9 @@ impl Roster {
         self.why_absent(disk, listed).or_else(|| {
             let told = first_of(disk, &listed.path).filter(|told| !is_same(told, first))?;
             let told = told.display();
-            Some(format!("it was last used with {told} as the first directory: start the broker once with log.dirs as they are now"))
+            Some(format!(
+                "it was last used with {told} as the first directory: start the broker once with the current log.dirs"
+            ))
         })
     }
 
@@ -146,16 +148,18 @@ impl Roster {
             value_of(&text, "cluster.id"),
         ) {
             (Some(id), ..) if id_of("set.id") == Some(self.set) => match self.by_id(id) {
-                Some(listed) if listed.id != id => other("it is of a disk that was replaced, and its logs are old"),
+                Some(listed) if listed.id != id => {
+                    other("it belongs to a disk that was replaced, so its logs are stale")
+                }
                 _ => Found::Own(id),
             },
             (_, Some(node), Some(cluster)) if cluster != self.cluster_id || node != self.node_id.to_string() => {
-                Found::Other(format!("it belongs to node {node} of the cluster {cluster}"))
+                Found::Other(format!("it belongs to node {node} of cluster {cluster}"))
             }
             (_, Some(_), Some(_)) => Found::Other(format!(
-                "it belongs to another first directory of this node than the one whose {ROSTER} is read"
+                "it belongs to this node, but was used with a different first directory than the one with this {ROSTER}"
             )),
-            _ => Found::Other(format!("its {META} is damaged")),
+            _ => Found::Other(format!("its {META} is corrupt")),
         }
     }
 
@@ -191,7 +195,9 @@ impl Roster {
         let place = at_path().find(|&place| self.why_absent(disk, &self.listed[place]).is_some());
         let place = match place {
             Some(place) => place,
-            None if at_path().next().is_some() => return Err(unfit(&lost, "it is there: unmount a disk that is lost")),
+            None if at_path().next().is_some() => {
+                return Err(unfit(&lost, "it is still present: unmount the failed disk first"));
+            }
             None => {
                 return Err(unfit(
                     &lost,
@@ -201,7 +207,7 @@ impl Roster {
         };
         match self.look(disk, &new) {
             Found::Nothing => {}
-            Found::Own(_) => return Err(unfit(&new, "it is a directory of this node already")),
+            Found::Own(_) => return Err(unfit(&new, "it is already a log directory of this node")),
             Found::Other(why) => return Err(unfit(&new, &why)),
         }
         let (listed, id) = (&mut self.listed[place], Uuid::new_v4());
@@ -266,10 +272,10 @@ fn look_for_data(disk: &dyn Disk, dir: &Path) -> Found {
         Err(error) => return Found::Other(format!("it cannot be listed: {error}")),
     };
     if entries.iter().any(|entry| entry.name == KAFKA_META) {
-        return Found::Other("it holds the data of Apache Kafka".to_owned());
+        return Found::Other("it contains Apache Kafka data".to_owned());
     }
     match entries.iter().find(|it| it.is_dir && is_partition_name(&it.name)) {
-        Some(entry) => Found::Other(format!("it has {} and no {META}", entry.name)),
+        Some(entry) => Found::Other(format!("it contains {} but no {META}", entry.name)),
         None => Found::Nothing,
     }
 }

@@ -33,7 +33,7 @@ impl Node {
             if let Err(error) = self.context.journal.rewrite_if_mostly_dead()
                 && let Some(repeated) = self.may_say("rewriting the journal", &error)
             {
-                log::error!(%error, repeated, "the journal cannot be rewritten");
+                log::error!(%error, repeated, "cannot rewrite the journal");
             }
         }
         if self.schedule.retention.is_due(now) {
@@ -96,11 +96,11 @@ impl Node {
         let sound =
             open_rings == 0 && self.out_of_service().is_empty() && !all.iter().any(|partition| partition.needs_flush());
         if !sound {
-            log::warn!("some partitions are out of service: the next start verifies all");
+            log::warn!("some partitions are out of service; the next start will verify all partitions");
             return;
         }
         if let Err(error) = self.context.journal.stopped() {
-            log::error!(%error, "the orderly stop could not be noted: the next start verifies all");
+            log::error!(%error, "cannot record the clean shutdown; the next start will verify all partitions");
         }
     }
 }

@@ -199,7 +199,7 @@ impl Cleaner {
         }
         // That the last segment of an earlier round, or life, is in place: a file of the same name may be made now.
         if let Err(error) = self.settle_last(&partition) {
-            log::error!(%partition, error, "cannot be cleaned");
+            log::error!(%partition, error, "cannot compact the partition");
             self.work.lock().at_work.remove(&partition.id);
             return None;
         }
@@ -285,7 +285,7 @@ impl Cleaner {
                     // Not at once again: what was in the way may stay for a while.
                     let gone = partition.is_closed() || partition.out_of_service().is_some();
                     if !gone {
-                        self.leave_out(&partition, &"its segments have changed, or the journal has no room");
+                        self.leave_out(&partition, &"its segments changed, or the journal is out of disk space");
                     }
                     false
                 }
@@ -451,7 +451,7 @@ impl Cleaner {
         match synced {
             Some(Ok(())) => {}
             Some(Err(error)) => {
-                partition.poison(format!("the directory could not be synced: {error}"));
+                partition.poison(format!("cannot sync the directory: {error}"));
                 return Ok(false);
             }
             None => return Ok(false),
@@ -484,7 +484,7 @@ impl Cleaner {
                 .append_lazily(&record, self.context.clock.monotonic_ms()))
         });
         if let Some(Err(error)) = noted {
-            log::warn!(%partition, %error, "cannot note how far the log is clean");
+            log::warn!(%partition, %error, "cannot record the compaction progress");
         }
         self.work.lock().left_out.remove(&partition.id);
         if clean.stopped_at_kept_record() {
@@ -518,7 +518,7 @@ impl Cleaner {
         let again_in_ms = RETRY_MS << left_out.failures;
         left_out.retry_ms += again_in_ms;
         left_out.failures = (left_out.failures + 1).min(MAX_DOUBLINGS);
-        log::warn!(%partition, %error, again_in_ms, "cannot be cleaned");
+        log::warn!(%partition, %error, again_in_ms, "cannot compact the partition");
     }
 
     /// There is no room on the disk for so many bytes more beside the reserve. That may pass any time, so each time the log
@@ -529,13 +529,13 @@ impl Cleaner {
         let left_out = self.left_out(&mut cleaner, partition);
         left_out.retry_ms += RETRY_MS;
         if std::mem::replace(&mut left_out.lacks_room, true) {
-            log::debug!(%partition, needed, "still not cleaned: there is no room on the disk for it");
+            log::debug!(%partition, needed, "compaction is still waiting for disk space");
             return;
         }
         let (room, reserve) = self.space.of(partition).left_and_reserve();
         log::warn!(
             %partition, needed, room, reserve, again_in_ms = RETRY_MS,
-            "not cleaned: the disk has no room for it beside the reserve; it goes on by itself once there is"
+            "not enough disk space above the reserve to compact the partition; compaction resumes once there is"
         );
     }
 

@@ -23,17 +23,17 @@ const LOG_TARGET: &str = "broker::node::upkeep::delete_records";
 #[derive(Debug, thiserror::Error)]
 pub enum DeleteRecordsError {
     /// This node does not lead the partition.
-    #[error("this node does not lead the partition")]
+    #[error("this node is not the partition's leader")]
     NotLeader,
     /// The offset is negative, or above the log's end; or the log takes no writes.
     #[error(transparent)]
     Log(#[from] LogError),
     /// What lies below the offset is not synced yet (`write.caching`), or not committed, or the deletion itself is not. It is sent to
     /// the flusher: ask again.
-    #[error("what is to be deleted, or its deletion, is not synced yet")]
+    #[error("the records to delete, or their deletion, are not synced yet")]
     NotSynced,
     /// The partition is out of service, or the journal cannot be written.
-    #[error("the deletion cannot be noted: {0}")]
+    #[error("cannot record the deletion: {0}")]
     Storage(String),
 }
 
@@ -48,7 +48,7 @@ impl Retention {
     pub(crate) fn follow_starts(&self, targets: &[(Arc<Partition>, i64)]) {
         for (deleted, (partition, offset)) in self.delete(targets, false).iter().zip(targets) {
             if let Err(error) = deleted {
-                log::debug!(%partition, offset, %error, "the leader's log start is followed later");
+                log::debug!(%partition, offset, %error, "cannot advance to the leader's log start offset; will retry");
             }
         }
     }

@@ -81,8 +81,8 @@ impl DiskSpace {
         let free = match disk.free_bytes(data_dir) {
             Ok(free) => free,
             Err(error) => {
-                if let Some(repeated) = self.context.may_say("the disk's room", &error) {
-                    log::warn!(%error, repeated, "cannot tell how full the disk is");
+                if let Some(repeated) = self.context.may_say("measuring disk space", &error) {
+                    log::warn!(%error, repeated, "cannot determine the free disk space");
                 }
                 return;
             }
@@ -99,10 +99,10 @@ impl DiskSpace {
         if is_full {
             log::error!(
                 path = %data_dir.display(), free, reserve,
-                "the disk is full but for the reserve, and produces are refused: free some, they then go on by themselves"
+                "the disk is full except for the reserve; produce requests are rejected until space is freed"
             );
         } else {
-            log::info!(free, "there is room on the disk again");
+            log::info!(free, "disk space is available again");
         }
     }
 

@@ -159,7 +159,7 @@ impl Retention {
             }
             let Some(anchor) = replica.anchor_for(base) else {
                 return Ok(Some(Err(
-                    "the journal has no anchor for the segment that becomes the first".to_string(),
+                    "the journal has no anchor for the new first segment".to_string()
                 )));
             };
             let records: Vec<_> = anchor
@@ -186,7 +186,7 @@ impl Retention {
             return;
         };
         self.removals.remove_files(partition, aside);
-        log::info!(%partition, log_start_offset = base, "expired segments are removed");
+        log::info!(%partition, log_start_offset = base, "removing expired segments");
     }
 }
 

@@ -125,7 +125,7 @@ impl Scrubber {
                 Ok((_, true)) => {}
                 Ok((_, false)) => break,
                 Err(error) => {
-                    log::warn!(%partition, %error, "what looks like damage cannot be read again, which is tried again");
+                    log::warn!(%partition, %error, "cannot reread data that is suspected to be corrupt; will retry");
                     return;
                 }
             }
@@ -139,7 +139,7 @@ impl Scrubber {
             Ok((bytes, goes_on)) => (bytes, !goes_on),
             Err(error) => {
                 round.refusals += 1;
-                log::warn!(%partition, %error, "the scrub cannot read");
+                log::warn!(%partition, %error, "the scrubber cannot read the partition");
                 (0, round.refusals >= MAX_REFUSALS)
             }
         }

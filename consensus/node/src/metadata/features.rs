@@ -39,8 +39,8 @@ pub const WEIR: Feature = Feature {
 };
 
 /// Why nothing of security can be stored where [`knows_security`] says no.
-pub const NOT_UPGRADED: &str = "users, tokens, access rules and quotas cannot be stored while a node of an earlier release may be in the \
-                                cluster: upgrade all nodes, then run `weir cluster upgrade`";
+pub const NOT_UPGRADED: &str = "users, tokens, ACLs and quotas cannot be stored while the cluster may have nodes of an earlier \
+                                release: upgrade all nodes, then run `weir cluster upgrade`";
 
 /// Whether every node that reads this metadata knows the records of users, tokens, access rules and quotas.
 pub fn knows_security(image: &Image) -> bool {

@@ -26,7 +26,7 @@ pub enum InvalidTopicName {
         name: String,
     },
     /// It is longer than [`MAX_TOPIC_NAME_LEN`].
-    #[error("Topic name is invalid: it has {len} characters, and {MAX_TOPIC_NAME_LEN} are allowed.")]
+    #[error("Topic name is invalid: it has {len} characters, but at most {MAX_TOPIC_NAME_LEN} are allowed.")]
     TooLong {
         /// Its length in bytes.
         len: usize,

@@ -30,12 +30,12 @@ const MAX_BATCH_BYTES: usize = 64 << 20;
 #[derive(Debug, thiserror::Error)]
 pub enum MetadataError {
     /// Reading it failed.
-    #[error("the metadata log cannot be read: {0}")]
+    #[error("cannot read the metadata log: {0}")]
     Log(#[from] LogError),
     /// A batch, a record or what it says makes no sense.
     #[error(
-        "the metadata log makes no sense at offset {offset}: {reason}: restore the data directory from a copy, or run `weir \
-         log repair --accept-loss DATA_DIR/__cluster_metadata-0`"
+        "the metadata log is corrupt at offset {offset}: {reason}; restore the data directory from a backup, or run `weir log \
+         repair --accept-loss DATA_DIR/__cluster_metadata-0`"
     )]
     Content {
         /// The offset.
@@ -44,7 +44,7 @@ pub enum MetadataError {
         reason: String,
     },
     /// Its replica here has failed.
-    #[error("the metadata's replica on this node is out of service")]
+    #[error("the metadata replica on this node is out of service")]
     OutOfService,
     /// The append was refused.
     #[error(transparent)]
@@ -53,7 +53,7 @@ pub enum MetadataError {
     #[error(transparent)]
     Journal(JournalError),
     /// Some node may not be able to read the records.
-    #[error("{NOT_UPGRADED}. The same holds for links, text indexes, kv.ttl.ms and kv.value=schema")]
+    #[error("{NOT_UPGRADED}. The same applies to links, text indexes, kv.ttl.ms and kv.value=schema")]
     NotUpgraded,
     /// The data directory cannot note that earlier releases must not open it.
     #[error(transparent)]
@@ -192,7 +192,7 @@ impl Replay {
             let header = BatchHeader::parse(&bytes).map_err(|error| self.senseless(error))?;
             // Offsets lie outside the CRC, and a log leaves no gaps: a record that is passed over could be a topic.
             if !(header.base_offset..header.next_offset()).contains(&self.next) {
-                return Err(self.senseless(format!("a batch of offset {} stands there", header.base_offset)));
+                return Err(self.senseless(format!("found a batch with base offset {} instead", header.base_offset)));
             }
             let batch = bytes.split_to(header.size().min(bytes.len()));
             // A wrong name here would cost a topic.

@@ -103,7 +103,7 @@ impl ApplyMetadata {
                 && let Err(error) = topics.apply()
                 && let Some(repeated) = topics.context.may_say("applying metadata", &error)
             {
-                log::error!(%error, repeated, "committed metadata cannot be applied");
+                log::error!(%error, repeated, "cannot apply committed metadata");
             }
         };
         ApplyMetadata(errands.errand(run), newly_elected.clone())
@@ -121,7 +121,7 @@ impl Follower for ApplyMetadata {
 
     fn failed(&self) {
         self.1.0.store(false, Ordering::Release);
-        log::error!("the metadata log is out of service: this node follows no change of topics meanwhile");
+        log::error!("the metadata log is out of service; this node applies no topic changes until it recovers");
     }
 }
 
@@ -250,7 +250,7 @@ impl Reconciler {
             && let Err(error) = self.apply()
             && let Some(repeated) = self.context.may_say("applying metadata", &error)
         {
-            log::error!(%error, repeated, "committed metadata cannot be applied yet");
+            log::error!(%error, repeated, "cannot apply committed metadata; will retry");
         }
     }
 
@@ -317,7 +317,7 @@ impl Reconciler {
         if let Some(boot_id) = waiting.take()
             && let Err(error) = self.context.journal.started(&boot_id)
         {
-            log::debug!(%error, "the journal is told later that this boot has read all");
+            log::debug!(%error, "cannot record the completed startup recovery in the journal; will retry");
             *waiting = Some(boot_id);
         }
     }
@@ -354,7 +354,7 @@ impl Reconciler {
             return false;
         }
         if !partition.is_stand_in() {
-            log::warn!(%partition, "opening it anew from disk");
+            log::warn!(%partition, "reopening the partition from disk");
         }
         partition.close();
         true
@@ -446,7 +446,7 @@ impl Reconciler {
             return;
         };
         if let Err(error) = self.metadata.keep_out_before(format, &self.context) {
-            tracing::warn!(target: FORMAT_LOG_TARGET, %error, "cannot note that older releases must not open this data");
+            tracing::warn!(target: FORMAT_LOG_TARGET, %error, "cannot raise the data directory format, which keeps older releases from opening it");
         }
     }
 
@@ -498,7 +498,7 @@ impl Reconciler {
                     continue;
                 }
             } else if self.tries.lock().note_opened(id) {
-                log::info!(%partition, "it could not be opened before, and is open");
+                log::info!(%partition, "opened the partition after earlier failures");
             }
             replaced.extend(known.cloned());
             let partition = Arc::new(partition);
@@ -541,7 +541,7 @@ impl Reconciler {
         let is_new = self.tries.lock().note_unopened(id, trouble.clone(), now);
         if is_new {
             let (reason, step) = (&trouble.reason, trouble.step());
-            log::error!(%partition, reason, "a partition cannot be opened: {step}");
+            log::error!(%partition, reason, "cannot open the partition: {step}");
         }
         is_new
     }

@@ -72,7 +72,7 @@ impl Reconciler {
         let of_left = |topics: &mut Topics| left.iter().for_each(|partition| topics.remove_partition(partition.id));
         self.hosted.topics.update(of_left);
         for partition in left {
-            log::info!(%partition, "other nodes hold this partition now: its replica here is removed");
+            log::info!(%partition, "removing the local replica: the partition was reassigned to other nodes");
             partition.close();
             self.remove_directory(&partition, image);
         }
@@ -95,21 +95,21 @@ impl Reconciler {
             && is_there
             && let Err(error) = self.keep_left_out(partition, &dir)
         {
-            log::warn!(%partition, %error, "a log is put aside at the next start");
+            log::warn!(%partition, %error, "cannot move the log aside; will retry at the next start");
             return;
         }
         if is_elsewhere {
             // The next replica here is another member. Before its directory has this name nothing is left of this one.
             let gone = self.context.journal.append(&[(partition.id, Record::GroupRemoved)]);
             if let Err(error) = gone.and_then(|_| self.context.journal.sync()) {
-                log::warn!(%partition, %error, "cannot note that a replica is gone");
+                log::warn!(%partition, %error, "cannot record the replica's removal in the journal");
             }
         }
         if is_there && !is_left_out && self.is_partitions_own(partition, &dir) {
             let aside = partition_dir::name_aside(&dir, partition.id.topic_id, DELETE_SUFFIX);
             if let Err(error) = disk.rename(&dir, &aside) {
                 // As on an overlay filesystem, where it is in a lower layer. Its name is to be free at once.
-                log::info!(dir = %dir.display(), reason = %error, "the directory of a deleted topic cannot be renamed, and is removed");
+                log::info!(dir = %dir.display(), reason = %error, "cannot rename the directory of a deleted topic; removing it directly");
                 if let Err(error) = disk.remove_dir_all(&dir) {
                     log::warn!(dir = %dir.display(), %error, "cannot remove the directory of a deleted topic");
                 }
@@ -122,7 +122,7 @@ impl Reconciler {
             .journal
             .append_lazily(&[(partition.id, Record::GroupRemoved)], now)
         {
-            log::warn!(%partition, %error, "cannot note that a partition is gone");
+            log::warn!(%partition, %error, "cannot record the partition's removal in the journal");
         }
     }
 
@@ -192,7 +192,7 @@ impl Reconciler {
         match self.context.dirs.online().try_fold(false, in_dir) {
             Ok(false) if !self.tries.lock().has_unopened() => self.has_predecessors.store(false, Ordering::Relaxed),
             Ok(_) => {}
-            Err(error) => log::debug!(%error, "what damaged replicas have left is removed later"),
+            Err(error) => log::debug!(%error, "cannot remove the files of corrupt replicas; will retry"),
         }
     }
 }

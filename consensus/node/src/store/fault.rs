@@ -82,28 +82,29 @@ impl PartitionFault {
             FaultKind::Damaged => {
                 let dir = self.directory().unwrap_or("PARTITION");
                 return format!(
-                    "stop the broker and look with `weir log verify {dir}`; then restore the partition from a copy, or give \
-                     up the records from the damaged one on with `weir log repair --accept-loss {dir}`"
+                    "stop the broker and run `weir log verify {dir}`; then restore the partition from a backup, or discard the \
+                     records from the corruption onward with `weir log repair --accept-loss {dir}`"
                 );
             }
             FaultKind::Unavailable if self.reason.contains(TOO_MANY_OPEN_FILES) => {
-                "raise the limit of open files: `prlimit --nofile=1048576 --pid PID` helps at once, `LimitNOFILE=1048576` in the \
-                 systemd unit from the next start on"
+                "raise the open file limit: `prlimit --nofile=1048576 --pid PID` applies immediately, and `LimitNOFILE=1048576` \
+                 in the systemd unit from the next start"
             }
             FaultKind::Unavailable if self.reason.contains(READ_ONLY) => {
-                "look in the system's log (`dmesg`) why the filesystem is read-only, and mount it writable again; where it must \
-                 be unmounted for that, stop the broker first"
+                "check the kernel log (`dmesg`) for why the filesystem is read-only, then remount it read-write; if it must be \
+                 unmounted, stop the broker first"
             }
             FaultKind::Unavailable => {
-                "see to what the reason says; the broker tries again every few seconds and goes on by itself"
+                "fix the reported error; the broker retries every few seconds and resumes automatically"
             }
-            FaultKind::Failed => "look at the disk and the kernel's log, then restart the broker",
+            FaultKind::Failed => "check the disk and the kernel log, then restart the broker",
         };
         text.to_owned()
     }
 
     /// The partition's directory, where the reason begins with a damaged file or directory and a shell takes it as it is.
     pub fn directory(&self) -> Option<&str> {
+        // Tools of earlier releases parse this phrase too, so it must not be reworded.
         let (path, _) = self.reason.split_once(" is damaged at byte ")?;
         let dir = match path.strip_suffix(".log") {
             Some(_) => Path::new(path).parent()?.to_str()?,
@@ -168,7 +169,7 @@ mod tests {
         let poisoned = of(ReplicaError::Poisoned("the journal is poisoned".to_owned()));
         assert!(poisoned.kind == FaultKind::Failed && poisoned.step().contains("restart"));
         let refused = of(ReplicaError::Unavailable("no answer".to_owned()));
-        assert!(refused.kind == FaultKind::Unavailable && refused.step().contains("by itself"));
+        assert!(refused.kind == FaultKind::Unavailable && refused.step().contains("automatically"));
     }
 
     #[test]
@@ -180,7 +181,8 @@ mod tests {
         let one = of("open /data/t-0/0.log: Too many open files (os error 24)");
         assert_eq!(one.cause(), "Too many open files (os error 24)");
         assert!(one.step().contains("LimitNOFILE"));
-        let full = of("writes are refused: disk quota exceeded for /data/t-0/0.log: free some, or raise the quota");
+        let full =
+            of("writes are failing: disk quota exceeded for /data/t-0/0.log: free disk space or raise the quota");
         assert_eq!(full.cause(), "disk quota exceeded");
         let other = of("partition.metadata says: restore that file");
         assert_eq!(other.cause(), other.reason);

@@ -106,7 +106,7 @@ impl Waiting {
 fn is_removed(path: &Path, removed: io::Result<()>) -> bool {
     match removed {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            log::warn!(path = %path.display(), %error, again_in_ms = AGAIN_MS, "cannot remove what is out of use yet");
+            log::warn!(path = %path.display(), %error, again_in_ms = AGAIN_MS, "cannot remove an unused file or directory; will retry");
             false
         }
         _ => true,

@@ -114,5 +114,5 @@ impl fmt::Debug for Cipher {
 
 /// The library does not say why: its arguments are right here, so it found no memory.
 pub(super) fn failed(_: Unspecified) -> io::Error {
-    io::Error::new(io::ErrorKind::OutOfMemory, "the cipher cannot be set up")
+    io::Error::new(io::ErrorKind::OutOfMemory, "cannot initialize the cipher")
 }

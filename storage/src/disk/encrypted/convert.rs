@@ -197,13 +197,13 @@ impl Walk {
             Some(header) if self.encrypts && header.key == ring.newest() => Ok(None),
             Some(header) if ring.find(header.key).is_some() => Ok(Some(Arc::new(file))),
             Some(_) => Err(io::Error::other(format!(
-                "it is under a key that {KEYRING} does not have: restore the newest keyring, or move the file away"
+                "it is encrypted with a key that is not in {KEYRING}: restore the newest keyring, or move the file elsewhere"
             ))),
             None if stored.is_empty()? => Ok(None),
             None if self.has_plain => Ok(self.encrypts.then_some(stored)),
             None => Err(io::Error::other(
-                "it is plain, or damaged. If its disk was not mounted when the directory was encrypted, run `weir log decrypt` \
-                 first; else start the broker once, and see `weir log verify`",
+                "it is unencrypted or corrupt. If its disk was not mounted when the directory was encrypted, run `weir log \
+                 decrypt` first; otherwise start the broker once, then run `weir log verify`",
             )),
         }
     }

@@ -28,7 +28,8 @@ impl Entropy {
 
     pub(super) fn fill(&self, bytes: &mut [u8]) -> io::Result<()> {
         let Some((seed, drawn)) = &self.seeded else {
-            return aws_lc_rs::rand::fill(bytes).map_err(|_| io::Error::other("the system gives no random bytes"));
+            return aws_lc_rs::rand::fill(bytes)
+                .map_err(|_| io::Error::other("the system's random number generator failed"));
         };
         for part in bytes.chunks_mut(SHA256.output_len()) {
             let input = [*seed, drawn.fetch_add(1, Ordering::Relaxed)].map(u64::to_be_bytes);

@@ -10,8 +10,8 @@ use super::KEYRING;
 pub enum EncryptionError {
     /// None of the keys opens the keyring.
     #[error(
-        "{dir} is encrypted with another key (its fingerprint is {needed}; given: {given}): give that key. To change keys, give the \
-         new one on the first line and the old one on the second"
+        "{dir} is encrypted with another key (fingerprint {needed}; given: {given}): provide that key. To rotate keys, put the \
+         new key on the first line and the old key on the second"
     )]
     WrongKey {
         /// The data directory.
@@ -22,23 +22,23 @@ pub enum EncryptionError {
         given: String,
     },
     /// No key was given.
-    #[error("no key is given")]
+    #[error("no encryption key was provided")]
     NoKey,
     /// The directory has data, and no keyring.
-    #[error("{0} has data and no {KEYRING}: if it is encrypted, restore that file from a copy")]
+    #[error("{0} has data but no {KEYRING}: if it is encrypted, restore that file from a backup")]
     NoKeyring(PathBuf),
     /// The keyring is not as it was written.
-    #[error("{0} is damaged: restore it from a copy that was made since the key was last changed")]
+    #[error("{0} is corrupt: restore it from a backup taken after the last key rotation")]
     Damaged(PathBuf),
     /// The keyring is a newer release's.
-    #[error("{0} was written by a newer release of Weir: start that release")]
+    #[error("{0} was written by a newer release of Weir: use that release")]
     Future(PathBuf),
     /// Some files are encrypted, and some are not.
-    #[error("{0} is encrypted in part: finish with `weir log encrypt`, or go back with `weir log decrypt`")]
+    #[error("{0} is partially encrypted: finish with `weir log encrypt`, or revert with `weir log decrypt`")]
     HalfDone(PathBuf),
     /// The keyring is full.
     #[error(
-        "the key of {0} cannot be changed once more: run `weir log decrypt`, then `weir log encrypt` with the new key"
+        "{0} has reached the limit of key rotations: run `weir log decrypt`, then `weir log encrypt` with the new key"
     )]
     TooManyKeys(PathBuf),
     /// The disk refused.

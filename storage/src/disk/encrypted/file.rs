@@ -106,7 +106,8 @@ impl EncryptedFile {
     fn learn(&self, header: Header) -> io::Result<&Cipher> {
         let data_key = self.keys.ring.find(header.key).ok_or_else(|| {
             io::Error::other(format!(
-                "the file is under a key that {KEYRING} does not have: it is of another data directory, or the keyring is an older copy"
+                "the file is encrypted with a key that is not in {KEYRING}: it belongs to another data directory, or the keyring \
+                 is outdated"
             ))
         })?;
         let cipher = Cipher::of_file(data_key, &header.salt)?;
@@ -179,7 +180,7 @@ impl EncryptedFile {
                 0 => Ok(None),
                 _ => Err(io::Error::new(
                     io::ErrorKind::InvalidData,
-                    "the file's header is damaged",
+                    "the file's header is corrupt",
                 )),
             };
         };
@@ -206,7 +207,7 @@ impl EncryptedFile {
             true => Ok(()),
             false => Err(io::Error::new(
                 io::ErrorKind::Unsupported,
-                "a write to an encrypted file has to reach its end",
+                "a write to an encrypted file must extend to the end of the file",
             )),
         }
     }
@@ -269,7 +270,7 @@ impl DiskFile for EncryptedFile {
         }
         self.add_zeroes(self.len()?, position)?;
         let written = self.write_on(parts, total, position)?;
-        written.ok_or_else(|| io::Error::other("the file was cut while it was written to"))
+        written.ok_or_else(|| io::Error::other("the file was truncated during a write"))
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

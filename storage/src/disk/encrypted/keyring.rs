@@ -149,7 +149,7 @@ impl Keyring {
         match records {
             [Ok(ring), Ok(_)] => Ok(Some(ring)),
             [Ok(ring), Err(error)] | [Err(error), Ok(ring)] => {
-                tracing::warn!(%error, "one of the keyring's two records is lost; a start writes it anew of the other");
+                tracing::warn!(%error, "one of the keyring's two records is lost; startup restores it from the other");
                 Ok(Some(Keyring { is_worn: true, ..ring }))
             }
             [Err(EncryptionError::Damaged(_)), Err(error)] | [Err(error), Err(_)] => Err(error),
@@ -235,7 +235,7 @@ impl Keyring {
             }
             Some(ring) => {
                 let (old, new) = (hex(&ring.master), master.fingerprint());
-                tracing::info!(old, new, "changing the key of the data directory");
+                tracing::info!(old, new, "rotating the encryption key of the data directory");
                 ring.with_new_key(entropy)
             }
             None => Keyring::new(entropy),

@@ -185,7 +185,7 @@ impl Disk for EncryptedDisk {
         let key_id = key_id.unwrap_or_else(|| self.keys.ring.newest());
         let data_key = self.keys.ring.find(key_id);
         let data_key =
-            data_key.ok_or_else(|| io::Error::other(format!("it is under a key that {KEYRING} does not have")))?;
+            data_key.ok_or_else(|| io::Error::other(format!("it is encrypted with a key that is not in {KEYRING}")))?;
         Ok(Some(Box::new(CounterMode::new(key_id, data_key, salt)?)))
     }
 }

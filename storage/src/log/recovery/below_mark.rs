@@ -33,7 +33,7 @@ impl Recovery<'_> {
             return Ok(Some(Stopped {
                 segment: marked,
                 position: size,
-                reason: format!("{size} bytes are there, {} were synced", mark.position),
+                reason: format!("found {size} bytes, but {} were synced", mark.position),
             }));
         }
         let remembered = log.newest_snapshot(mark.next_offset)?;
@@ -85,7 +85,7 @@ impl Recovery<'_> {
                 return Ok(Some(Stopped {
                     segment: place,
                     position: end,
-                    reason: format!("it ends before offset {found}, and offset {next} was to follow"),
+                    reason: format!("it ends at offset {found}, expected {next}"),
                 }));
             }
         }
@@ -110,7 +110,7 @@ impl Recovery<'_> {
                 Step::Bad { position, reason } => return Ok(Some((position, reason))),
             };
             if let Some(offset) = expected.offset.filter(|&offset| offset != header.base_offset) {
-                let reason = format!("offset {} stands where {offset} belongs", header.base_offset);
+                let reason = format!("found offset {}, expected {offset}", header.base_offset);
                 return Ok(Some((position, reason)));
             }
             if header.leader_epoch < expected.epoch {
@@ -169,7 +169,7 @@ impl Recovery<'_> {
         for suffix in [INDEX, TIME_INDEX] {
             let path = self.files.path(segment.base_offset(), suffix);
             if let Err(error) = self.files.remove(&path) {
-                tracing::warn!(%error, "cannot remove an index in doubt");
+                tracing::warn!(%error, "cannot remove an index that may be invalid");
             }
         }
         log.dirty.directory = true;

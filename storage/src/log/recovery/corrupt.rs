@@ -133,7 +133,7 @@ impl Recovery<'_> {
         if !self.reads_right(end)? {
             return Ok(Some((damage, end)));
         }
-        tracing::warn!(target: LOG_TARGET, %damage, "this was found before, and reads right again");
+        tracing::warn!(target: LOG_TARGET, %damage, "previously corrupt data now reads correctly");
         self.files.remove(&self.files.dir.join(DAMAGE))?;
         Ok(None)
     }
@@ -236,7 +236,7 @@ impl Log {
     /// Damage was found while the log served: as [`Self::quarantine`], and noted, so that the next start knows it.
     pub fn quarantine_noted(&mut self, damage: Corruption, end: LogPosition) {
         if let Err(error) = self.files.note_damage(&damage, end) {
-            tracing::warn!(target: LOG_TARGET, %damage, %error, "the damage cannot be noted: the next start may not know it");
+            tracing::warn!(target: LOG_TARGET, %damage, %error, "cannot record the corruption; the next start may not detect it");
         }
         self.quarantine(damage, end);
     }

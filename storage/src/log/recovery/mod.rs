@@ -262,7 +262,7 @@ impl Recovery<'_> {
         }
         let is_replaced = |other: i64| base < other && other < cleaned.end_offset;
         for &other in listing.segments.iter().filter(|&&other| is_replaced(other)) {
-            tracing::info!(dir = %self.files.dir.display(), base = other, "removing a segment that was cleaned before the last stop");
+            tracing::info!(dir = %self.files.dir.display(), base = other, "removing a segment that was compacted before the last shutdown");
             for suffix in [LOG, INDEX, TIME_INDEX] {
                 self.files.remove(&self.files.path(other, suffix))?;
             }
@@ -280,7 +280,7 @@ impl Recovery<'_> {
             return Ok(());
         };
         for base in listing.segments.drain(..first) {
-            tracing::info!(dir = %self.files.dir.display(), base, "removing a segment that had expired before the last stop");
+            tracing::info!(dir = %self.files.dir.display(), base, "removing a segment that expired before the last shutdown");
             self.files.remove(&self.files.path(base, LOG))?;
         }
         Ok(())
@@ -337,7 +337,7 @@ impl Recovery<'_> {
             file: display_name(&self.files.path(base, LOG)),
             position: 0,
             offset: base,
-            reason: format!("{} bytes are there, the cleaner wrote {}", segment.size(), cleaned.size),
+            reason: format!("found {} bytes, but the cleaner wrote {}", segment.size(), cleaned.size),
         };
         let end = LogPosition {
             offset: base,
@@ -355,11 +355,11 @@ impl Recovery<'_> {
         let lost = lost.map(|&base| {
             (
                 base,
-                "the journal says that the cleaner wrote this segment, and it is gone",
+                "the segment is missing, but the journal records that the cleaner wrote it",
             )
         });
         let unknown = there.filter(|base| !self.group.cleaned.contains_key(base)).min();
-        let unknown = unknown.map(|&base| (base, "the journal says that the cleaner has replaced this segment"));
+        let unknown = unknown.map(|&base| (base, "the journal records that the cleaner replaced this segment"));
         let (base, reason) = lost.into_iter().chain(unknown).min()?;
         Some(Corruption {
             file: display_name(&self.files.path(base, LOG)),
@@ -378,10 +378,10 @@ impl Recovery<'_> {
         let (base, reason) = match mark.filter(|_| has_synced(self.group)) {
             Some(mark) => (
                 mark.segment_base,
-                "the journal says that this segment was synced, and it is gone",
+                "the segment is missing, but the journal records that it was synced",
             ),
             None if self.stop == StopKind::Rebooted || listing.segments.is_empty() => return None,
-            None => (start(self.group), "it is gone, and later ones are there"),
+            None => (start(self.group), "the segment is missing, but later segments exist"),
         };
         let reason = reason.to_string();
         let is_there = listing.segments.binary_search(&base).is_ok();
@@ -478,7 +478,7 @@ impl Recovery<'_> {
             self.flush_length(&mut log)?;
         }
         if let Err(error) = log.mend_index() {
-            tracing::warn!(%error, "an index that was made anew cannot be written yet");
+            tracing::warn!(%error, "cannot write a rebuilt index yet");
         }
         if log.reader.has_aborts() {
             log.save_aborts();

@@ -69,7 +69,7 @@ impl Recovery<'_> {
         for (place, segment) in segments.iter().enumerate().skip(marked) {
             if place > marked {
                 if segment.base_offset() != end.offset {
-                    let reason = format!("the segment before ends at offset {}", end.offset);
+                    let reason = format!("the previous segment ends at offset {}", end.offset);
                     if self.stop != StopKind::Rebooted {
                         return self.damaged(log, stopped(place, 0, reason));
                     }
@@ -224,7 +224,7 @@ impl Recovery<'_> {
         let bytes = last.size() - end.position + gone;
         tracing::warn!(
             segment = %self.files.path(last.base_offset(), LOG).display(),
-            position = end.position, bytes, reason, "cutting the unsynced tail"
+            position = end.position, bytes, reason, "truncating the unsynced tail"
         );
         // The newest segment first: a stop in between leaves no gap.
         log.drop_segments(&segments[keep..])?;
@@ -258,14 +258,14 @@ pub(in crate::log) fn read_batch(
     };
     let left = segment.size().saturating_sub(position);
     if left < HEADER_LEN as u64 {
-        let reason = format!("{left} bytes are left, a header has {HEADER_LEN}");
+        let reason = format!("only {left} bytes are left, but a batch header needs {HEADER_LEN}");
         return Ok(Err(Fault::Torn(reason)));
     }
     let mut bytes = vec![0; HEADER_LEN];
     read(&mut bytes)?;
     let header = match BatchHeader::parse(&bytes) {
         Ok(header) if header.size() as u64 > left => {
-            let reason = format!("a batch of {} bytes begins where {left} are left", header.size());
+            let reason = format!("a batch of {} bytes starts with only {left} bytes left", header.size());
             return Ok(Err(Fault::Torn(reason)));
         }
         Ok(header) => header,
@@ -314,15 +314,15 @@ fn batch_follows(segment: &Segment, mut position: u64, base_offset: i64) -> io::
 /// A whole batch must also stand where it belongs: at the next offset, in the term that the journal says.
 fn in_place(header: BatchHeader, offset: i64, term: u64) -> Result<BatchHeader, Fault> {
     if header.base_offset != offset {
-        let reason = format!("offset {} stands where {offset} belongs", header.base_offset);
+        let reason = format!("found offset {}, expected {offset}", header.base_offset);
         return Err(Fault::Misplaced(reason));
     }
     if i64::from(header.leader_epoch) != term as i64 {
-        let reason = format!("epoch {} stands where the journal says {term}", header.leader_epoch);
+        let reason = format!("found epoch {}, but the journal has {term}", header.leader_epoch);
         return Err(Fault::Misplaced(reason));
     }
     if header.last_offset_delta < 0 {
-        return Err(Fault::Misplaced("it ends before it begins".to_string()));
+        return Err(Fault::Misplaced("its last offset is below its base offset".to_string()));
     }
     Ok(header)
 }

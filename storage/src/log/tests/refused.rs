@@ -158,7 +158,7 @@ fn a_read_that_fails_is_known_until_it_succeeds() {
     let reader = scenario.log.reader().clone();
     scenario.disk.fail_next(Fault::ReadError, &scenario.path(0, LOG), 2);
     assert!(reader.read(0, reader.end(), 1 << 20).is_err());
-    assert!(reader.refused().is_some_and(|it| it.contains("reads fail")));
+    assert!(reader.refused().is_some_and(|it| it.contains("reads are failing")));
     reader.retry_read();
     assert!(reader.refused().is_some(), "the disk refuses it still");
     reader.retry_read();

@@ -43,7 +43,8 @@ impl AbortedFiles {
             .filter(|it| it.producer_id == header.producer_id);
         if let Some(found) = found.filter(|found| entry.is_none_or(|it| it.first_offset > found.first_offset)) {
             let (producer, first) = (found.producer_id, found.first_offset);
-            let reason = format!("it lacks what producer {producer} has aborted from offset {first} to {offset}");
+            let reason =
+                format!("it lacks the aborted transaction of producer {producer} from offset {first} to {offset}");
             seen.found(path, reason);
         }
     }

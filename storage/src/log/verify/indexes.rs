@@ -74,7 +74,7 @@ impl Indexes {
             self.offsets.pop();
             if u64::from(entry.position) != position || entry.offset != header.last_offset() {
                 let reason = format!(
-                    "offset {} is said to end the batch at byte {}",
+                    "it maps offset {} to the batch at byte {}, which does not match the segment",
                     entry.offset, entry.position
                 );
                 seen.found(&files.path(base, INDEX), reason);
@@ -84,7 +84,9 @@ impl Indexes {
             self.times.pop();
             if entry.offset < header.base_offset || entry.timestamp != self.newest {
                 let TimeEntry { timestamp, offset } = entry;
-                let reason = format!("{timestamp} is said to be the newest up to offset {offset}");
+                let reason = format!(
+                    "it has {timestamp} as the largest timestamp up to offset {offset}, which does not match the segment"
+                );
                 seen.found(&files.path(base, TIME_INDEX), reason);
             }
         }
@@ -101,7 +103,7 @@ impl Indexes {
             seen.found(&files.path(base, TIME_INDEX), reason);
         }
         if is_sealed && self.last_time.is_some_and(|last| last != self.newest) {
-            let reason = format!("it does not end with the newest time {}", self.newest);
+            let reason = format!("it does not end with the largest timestamp, {}", self.newest);
             seen.found(&files.path(base, TIME_INDEX), reason);
         }
     }

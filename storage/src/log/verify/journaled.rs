@@ -56,7 +56,7 @@ impl Journaled<'_> {
             && i64::from(header.leader_epoch) != term as i64
         {
             return Err(format!(
-                "epoch {} stands where the journal says {term}",
+                "found epoch {}, but the journal has {term}",
                 header.leader_epoch
             ));
         }
@@ -69,12 +69,12 @@ impl Journaled<'_> {
         let mark = self.mark()?;
         if end < mark.next_offset {
             return Some(format!(
-                "the journal says that it was synced up to offset {}",
+                "the journal records it as synced up to offset {}",
                 mark.next_offset
             ));
         }
         let is_there = bases.contains(&mark.segment_base);
-        (!is_there).then(|| format!("the journal says that there was a segment at {}", mark.segment_base))
+        (!is_there).then(|| format!("the journal records a segment at offset {}", mark.segment_base))
     }
 
     /// Whether what is bad at `offset` was never synced and is what the next start cuts: all that is there after a power
@@ -102,7 +102,7 @@ pub(in crate::log) fn check_mark(
     let is_crossed = mark.segment_base == base && begin < mark.position && mark.position <= end;
     if is_crossed && (end, header.next_offset()) != (mark.position, mark.next_offset) {
         return Err(format!(
-            "the journal says that offset {} begins at byte {}, and a batch up to offset {} ends at byte {end}",
+            "the journal records offset {} at byte {}, but a batch up to offset {} ends at byte {end}",
             mark.next_offset,
             mark.position,
             header.last_offset()

@@ -74,30 +74,27 @@ pub enum StartError {
     #[error(transparent)]
     Journal(#[from] JournalError),
     /// The metadata's replica.
-    #[error("the cluster's metadata cannot be opened: {0}")]
+    #[error("cannot open the cluster metadata: {0}")]
     Replica(#[from] ReplicaError),
     /// The metadata's log cannot be read for now.
-    #[error(
-        "the cluster's metadata cannot be opened: {0}: nothing of it is known to be damaged: see to what that says, then start \
-         again"
-    )]
+    #[error("cannot open the cluster metadata: {0}; no corruption was found, so fix this error and start again")]
     Unavailable(String),
     /// The metadata's log is damaged.
-    #[error("the cluster's metadata is damaged: {}: {}", .0.reason, .0.step())]
+    #[error("the cluster metadata is corrupt: {}: {}", .0.reason, .0.step())]
     Damaged(PartitionFault),
     /// The metadata's content.
     #[error(transparent)]
     Metadata(#[from] MetadataError),
     /// What the life before wrote cannot be made durable.
     #[error(
-        "the filesystem of the data directory tells of a write that failed: {0}: see the kernel's log. If the disk is sound, \
-         start again; else restart the machine first, so that nothing is read from memory that the disk does not have"
+        "the data directory's filesystem reports a failed write: {0}; check the kernel log. If the disk is healthy, start again. \
+         Otherwise reboot first, so that cached data that never reached the disk is not read"
     )]
     Sync(std::io::Error),
     /// What a node among several cannot do without is damaged.
     #[error(
-        "{reason}. This node is one of a cluster, so put no copy back and repair nothing: say `weir cluster replace {node_id}`, and start it \
-         with an empty --data-dir. It takes its replicas over from the others"
+        "{reason}. This node belongs to a cluster, so do not restore or repair it: run `weir cluster replace {node_id}`, then \
+         start it with an empty --data-dir. It copies its replicas from the other nodes"
     )]
     ToBeReplaced {
         /// `node.id`.
@@ -107,15 +104,14 @@ pub enum StartError {
     },
     /// One node of several is to run by itself.
     #[error(
-        "{0} belongs to a node of a cluster, and cannot be used by itself: start it by `weir serve` with --cluster (or \
-         controller.quorum.voters) as before. If the other nodes are lost for good, see \"A majority is lost\" in \
-         docs/operating/cluster-failures.md"
+        "{0} belongs to a cluster node and cannot be used standalone: run `weir serve` with --cluster (or \
+         controller.quorum.voters) as before. If the other nodes are permanently lost, see docs/operating/cluster-failures.md"
     )]
     NotAlone(PathBuf),
     /// Partitions without a journal.
     #[error(
-        "{0} has partitions and no journal, which says what of them is whole: restore the data directory, its journal \
-         included, from a copy, or choose an empty --data-dir"
+        "{0} has partitions but no journal, which is needed to recover them: restore the data directory, including its journal, \
+         from a backup, or choose an empty --data-dir"
     )]
     JournalLost(PathBuf),
     /// The disk refused.
@@ -134,13 +130,13 @@ impl StartError {
         match self {
             StartError::Damaged(PartitionFault { reason, .. })
             | StartError::Metadata(MetadataError::Content { reason, .. }) => {
-                Some(format!("the cluster's metadata is damaged here: {reason}"))
+                Some(format!("the cluster metadata on this node is corrupt: {reason}"))
             }
             StartError::Metadata(error @ MetadataError::Log(LogError::Damaged(_))) => Some(error.to_string()),
             StartError::Journal(error @ (JournalError::Damaged { .. } | JournalError::NoWholeGeneration { .. })) => {
                 Some(error.to_string())
             }
-            StartError::JournalLost(dir) => Some(format!("{} has partitions and no journal", dir.display())),
+            StartError::JournalLost(dir) => Some(format!("{} has partitions but no journal", dir.display())),
             StartError::Io { path, source } => {
                 let RingLoss(reason) = source.get_ref()?.downcast_ref()?;
                 Some(format!("cannot read {}: {reason}", path.display()))
@@ -333,7 +329,7 @@ impl Node {
                 return Ok(());
             }
         }
-        let leaderless = || StartError::Unavailable("its group has no leader".to_string());
+        let leaderless = || StartError::Unavailable("the metadata quorum has no leader".to_string());
         Err(metadata.trouble().map_or_else(leaderless, StartError::from))
     }
 

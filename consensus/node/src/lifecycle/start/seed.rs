@@ -58,10 +58,10 @@ pub enum SeedError {
     #[error(transparent)]
     Metadata(#[from] MetadataError),
     /// The name of a log.
-    #[error("cannot make {0}: {1}")]
+    #[error("cannot create {0}: {1}")]
     Name(PathBuf, std::io::Error),
     /// What was written does not serve.
-    #[error("{0} cannot be opened: {1}")]
+    #[error("cannot open {0}: {1}")]
     Unopened(String, String),
 }
 

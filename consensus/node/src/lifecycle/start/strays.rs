@@ -77,7 +77,7 @@ pub(super) fn remove(
             let home = context.journal.home(group);
             let is_the_log = home.moving == Moving::Arriving && home.dir == within.id;
             if !is_the_log && let Err(error) = within.disk.remove_dir_all(&within.path.join(&entry.name)) {
-                log::warn!(dir = entry.name, %error, "cannot remove the copy of a partition that was to move");
+                log::warn!(dir = entry.name, %error, "cannot remove the partition copy left by an unfinished move");
             }
             continue;
         }
@@ -89,7 +89,7 @@ pub(super) fn remove(
                 state.is_installing && dir.is_some_and(|dir| install_dir(Path::new(&dir)) == Path::new(&entry.name))
             });
             if !is_wanted && let Err(error) = within.disk.remove_dir_all(&within.path.join(&entry.name)) {
-                log::warn!(dir = entry.name, %error, "cannot remove what was sent for a replica");
+                log::warn!(dir = entry.name, %error, "cannot remove the files received for a replica");
             }
             continue;
         }
@@ -137,7 +137,7 @@ fn complete_strays(
                 let Err(error) = dir.complete_stray(&context.journal, (group, &path), stop, context.clock.wall_ms()) else {
                     return true;
                 };
-                log::warn!(dir = %path.display(), %error, "cannot replay the write-ahead ring into this log: the next start sets it aside");
+                log::warn!(dir = %path.display(), %error, "cannot replay the write-ahead ring into this log; the next start will move the log aside");
                 incomplete.insert(group);
                 false
             });
@@ -171,7 +171,8 @@ fn clear_up_elsewhere(
     {
         log::warn!(
             dir = %dir.display(), expected_in = %right.path.display(),
-            "a partition's directory lies in another one of log.dirs than the journal says, and is left alone: if it was moved by hand, move it back"
+            "ignoring a partition directory that is not in the log directory recorded in the journal; if it was moved manually, \
+             move it back"
         );
     } else {
         clear_up(within, name, &|id| deleted.contains(&id));
@@ -192,7 +193,7 @@ fn clear_up(within: &LogDir, name: &str, is_gone: &dyn Fn(Uuid) -> bool) {
     } else {
         match topic_id_of(&*within.disk, &dir) {
             Ok(Some(id)) if is_gone(id) => {
-                log::info!(dir = %dir.display(), "removing what a deleted topic, or a replica that others hold now, has left");
+                log::info!(dir = %dir.display(), "removing the directory of a deleted topic or reassigned replica");
                 move_aside(&*within.disk, &dir, Some(id), true)
             }
             Ok(Some(id)) => move_aside(&*within.disk, &dir, Some(id), false),
@@ -203,13 +204,13 @@ fn clear_up(within: &LogDir, name: &str, is_gone: &dyn Fn(Uuid) -> bool) {
                 within.disk.remove_dir_all(&dir)
             }
             Ok(None) => {
-                log::warn!(dir = %dir.display(), "this directory is of no topic: it is left alone");
+                log::warn!(dir = %dir.display(), "ignoring a directory that belongs to no topic");
                 Ok(())
             }
             Err(error) => Err(error),
         }
     };
     if let Err(error) = done {
-        log::warn!(dir = %dir.display(), %error, "cannot clear up a directory that is of no topic");
+        log::warn!(dir = %dir.display(), %error, "cannot clean up a directory that belongs to no topic");
     }
 }

@@ -25,7 +25,7 @@ pub fn place(
         .ok()
         .filter(|replicas| *replicas > 0)
     else {
-        return refused("a partition has at least one replica.".into());
+        return refused("a partition needs at least one replica.".into());
     };
     let sites = sites(image);
     let running: Vec<usize> = (0..sites.len()).filter(|place| sites[*place].is_running).collect();
@@ -121,8 +121,8 @@ pub fn check_together(partitions: &[Partition]) -> Result<(), Refusal> {
         true => Ok(()),
         false => Err(Refusal::new(
             RefusalKind::Config,
-            "kv.enable=true: one node has to have a replica of each partition, so that it can answer who asks for any rows: move them, or \
-             make the table anew",
+            "A table (kv.enable=true) needs one node with a replica of every partition, to serve requests for any row. Reassign \
+             the partitions or recreate the table.",
         )),
     }
 }
@@ -159,7 +159,7 @@ pub fn manual(
     let is_active = |id: &i32| image.broker(*id).is_some_and(|broker| !broker.fenced);
     let isr: Vec<i32> = brokers.iter().copied().filter(is_active).collect();
     if isr.is_empty() {
-        return refused("names fenced brokers only.".into());
+        return refused("names only fenced brokers.".into());
     }
     Ok(Partition::created(brokers, &isr))
 }
@@ -180,7 +180,7 @@ pub fn check_room(existing: usize, additional: usize, limit: usize) -> Result<()
         return Ok(());
     }
     let message = format!(
-        "{additional} more partition(s) would exceed weir.max.partitions={limit}: there are {existing} already."
+        "Adding {additional} partition(s) to the existing {existing} would exceed weir.max.partitions={limit}."
     );
     Err(Refusal::new(RefusalKind::Partitions, message))
 }

@@ -44,8 +44,8 @@ impl ConfigBudget {
             let is_new = before.is_empty() && !after.is_empty();
             if self.named > self.max_subscriptions || (is_new && self.subscriptions >= self.max_subscriptions) {
                 return refused(format!(
-                    "There can be at most {} subscriptions to client metrics \
-                     (weir.max.client.metrics.subscriptions), and as many in one request.",
+                    "At most {} client metrics subscriptions are allowed (weir.max.client.metrics.subscriptions), in total and \
+                     per request.",
                     self.max_subscriptions
                 ));
             }
@@ -53,7 +53,7 @@ impl ConfigBudget {
         let (before, after) = (config_bytes(resource, before), config_bytes(resource, after));
         if after > before && self.bytes.saturating_add(after - before) > self.max_bytes {
             return refused(format!(
-                "The configuration of all resources would take more than {} bytes (weir.max.config.bytes).",
+                "The configuration of all resources would exceed {} bytes (weir.max.config.bytes).",
                 self.max_bytes
             ));
         }

@@ -87,6 +87,6 @@ pub fn check_lengths(name: &str, value: Option<&str>) -> Result<(), Refusal> {
     if name.len().max(value.map_or(0, str::len)) <= MAX_STRING_LEN {
         return Ok(());
     }
-    let message = format!("Names and values of properties can have at most {MAX_STRING_LEN} bytes.");
+    let message = format!("Configuration names and values are limited to {MAX_STRING_LEN} bytes.");
     Err(Refusal::new(RefusalKind::Config, message))
 }

@@ -96,7 +96,7 @@ pub fn create_topic(
 /// Whether a new topic may have this name.
 pub fn check_name(context: &Context<'_>, name: &str) -> Result<(), Refusal> {
     if name == CLUSTER_METADATA_TOPIC {
-        let message = format!("{CLUSTER_METADATA_TOPIC} cannot be created: it is no topic.");
+        let message = format!("{CLUSTER_METADATA_TOPIC} cannot be created: the name is reserved for the metadata log.");
         return Err(Refusal::new(RefusalKind::Request, message));
     }
     validate_topic_name(name).map_err(|invalid| Refusal::new(RefusalKind::TopicName, invalid.to_string()))?;
@@ -127,7 +127,7 @@ fn partitions_of(context: &Context<'_>, topic: &NewTopic, id: Uuid) -> Result<Ve
     };
     let count = topic.partitions.unwrap_or(context.settings.num_partitions);
     let Some(count) = usize::try_from(count).ok().filter(|count| *count > 0) else {
-        let message = "Number of partitions is invalid: give at least 1, or -1 for the default.";
+        let message = "Number of partitions is invalid: use at least 1, or -1 for the default.";
         return Err(Refusal::new(RefusalKind::Partitions, message));
     };
     if count > MAX_PARTITIONS_PER_OPERATION {
@@ -140,7 +140,7 @@ fn partitions_of(context: &Context<'_>, topic: &NewTopic, id: Uuid) -> Result<Ve
         false => placed,
     };
     placed.map_err(|error| match topic.replicas {
-        None => error.and("The request names none, so this is default.replication.factor."),
+        None => error.and("The request specifies no replication factor, so default.replication.factor applies."),
         Some(_) => error,
     })
 }
@@ -167,7 +167,7 @@ fn assigned_partitions(context: &Context<'_>, topic: &NewTopic) -> Result<Vec<Pa
         }
     }
     if !partitions.keys().copied().eq(0..partitions.len() as i32) {
-        let message = "The assigned partitions must be consecutive, and begin with 0.";
+        let message = "The assigned partitions must be consecutive and start at 0.";
         return Err(Refusal::new(RefusalKind::ReplicaAssignment, message));
     }
     Ok(partitions.into_values().collect())

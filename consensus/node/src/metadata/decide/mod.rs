@@ -94,6 +94,6 @@ pub fn delete_topic(topic: &Topic) -> Record {
 pub fn too_many_records() -> Refusal {
     Refusal::new(
         RefusalKind::Limit,
-        format!("The request would make more than {MAX_RECORDS_PER_OPERATION} metadata records."),
+        format!("The request would create more than {MAX_RECORDS_PER_OPERATION} metadata records."),
     )
 }

@@ -104,13 +104,13 @@ pub fn admit(image: &Image, node_id: i32, directory: Uuid) -> Decision<Result<Di
 pub fn is_out(image: &Image, node_id: i32, directory: Directory) -> Option<String> {
     let Some(known) = image.broker(node_id) else {
         return Some(format!(
-            "node {node_id} was taken out of the cluster: to join again it needs an empty --data-dir"
+            "node {node_id} was removed from the cluster: to rejoin, start it with an empty --data-dir"
         ));
     };
     let is_older = |known: &Directory| known.id != directory.id && directory.epoch <= known.epoch;
     match known.directory.filter(is_older)? {
         known if known.is_given_up() => Some(format!(
-            "the data directory of node {node_id} was given up: start it with an empty one, which takes over the replicas"
+            "the data directory of node {node_id} was declared lost: start the node with an empty one, which takes over its replicas"
         )),
         _ => Some(is_known_with_other(node_id)),
     }
@@ -118,8 +118,8 @@ pub fn is_out(image: &Image, node_id: i32, directory: Directory) -> Option<Strin
 
 fn is_known_with_other(node_id: i32) -> String {
     format!(
-        "node {node_id} is known with another data directory: start it with that one. If its disk is lost, stop the node and say \
-         `weir cluster replace {node_id}`: then the next empty directory takes its place"
+        "node {node_id} is registered with a different data directory: start it with that one. If that disk is lost, stop the \
+         node, run `weir cluster replace {node_id}`, and start it with an empty directory"
     )
 }
 

@@ -16,7 +16,7 @@ use crate::metadata::record::{ConfigRecord, PartitionRecord, ProducerIdsRecord, 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ImageError {
     /// A topic is created with an id that is in use.
-    #[error("metadata creates topic '{name}' with id {id}, which topic '{holder}' has")]
+    #[error("metadata creates topic '{name}' with id {id}, which already belongs to topic '{holder}'")]
     TopicIdInUse {
         /// Name in the record.
         name: String,

@@ -76,7 +76,7 @@ impl fmt::Display for ConfigResource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind = match self.kind {
             ResourceType::Topic => "topic",
-            ResourceType::Broker if self.name.is_empty() => return f.write_str("default of all brokers"),
+            ResourceType::Broker if self.name.is_empty() => return f.write_str("cluster-wide broker default"),
             ResourceType::Broker => "broker",
             ResourceType::ClientMetrics => "client metrics",
             ResourceType::Group => "group",

@@ -102,7 +102,7 @@ pub enum RecordError {
     #[error("metadata record holds a varint of more than 32 bits")]
     VarintTooLong,
     /// The frame version is not 1.
-    #[error("metadata record has frame version {found}, only {FRAME_VERSION} is known")]
+    #[error("metadata record has frame version {found}, expected {FRAME_VERSION}")]
     UnknownFrame {
         /// Frame version that was found.
         found: u32,
@@ -136,7 +136,7 @@ pub enum RecordError {
     #[error("metadata record holds a string that is not UTF-8")]
     NotUtf8,
     /// Bytes follow the last field.
-    #[error("metadata record of type {api_key} is followed by {count} bytes that belong to no field")]
+    #[error("metadata record of type {api_key} has {count} trailing bytes")]
     TrailingBytes {
         /// Api key of the record.
         api_key: u32,

@@ -76,12 +76,12 @@ impl Node {
             if !broker.fenced && self.sessions.is_silent(broker.id, session_ms, now_ms) {
                 log::warn!(
                     node = broker.id,
-                    "a broker was not heard for {session_ms} ms, and is fenced"
+                    "fencing a broker after {session_ms} ms without a heartbeat"
                 );
                 self.decide("fencing a broker", |image| set_fenced(image, broker.id, true));
             } else if broker.fenced && is_registered && self.sessions.was_heard(broker.id, HEARD_MS, now_ms) {
-                log::info!(node = broker.id, "a broker is heard again");
-                self.decide("letting a broker in again", |image| set_fenced(image, broker.id, false));
+                log::info!(node = broker.id, "unfencing a broker: its heartbeats have resumed");
+                self.decide("unfencing a broker", |image| set_fenced(image, broker.id, false));
             }
         }
     }
@@ -89,7 +89,7 @@ impl Node {
     /// As the controller: see [`grow_internal_topics`].
     pub fn grow_internal_topics(&self, names: &[&str], replicas: i16) {
         if self.is_controller() {
-            self.decide("giving internal topics their replicas", |image| {
+            self.decide("adding replicas to internal topics", |image| {
                 grow_internal_topics(image, names, replicas)
             });
         }
@@ -111,7 +111,7 @@ impl Node {
         if let Err(error) = self.propose(decide)
             && let Some(repeated) = self.may_say(what, &error)
         {
-            log::warn!(%error, repeated, "{what} is tried again");
+            log::warn!(%error, repeated, "{what} failed; will retry");
         }
     }
 
@@ -131,7 +131,7 @@ impl Node {
         };
         let (image, own) = (self.image(), self.meta.node_id);
         if place.first == place.own && image.broker(own).is_some_and(|known| known.directory.is_none()) {
-            self.decide("noting this node's directory", |image| {
+            self.decide("registering this node's data directory", |image| {
                 note_founder(image, own, place.directory)
             });
         }
@@ -145,7 +145,7 @@ impl Node {
             let next: Option<MembershipChange> = replica.membership().next_change(&voters, &followers, has_caught_up);
             if let Some(change) = next {
                 if let Err(error) = replica.propose_membership(&change) {
-                    log::debug!(?change, %error, "a change of the metadata's members waits");
+                    log::debug!(?change, %error, "metadata quorum membership change postponed");
                 }
                 self.flusher.push(&metadata, Urgency::Now);
             }

@@ -51,7 +51,7 @@ impl Source for Offer {
     fn doubt(&mut self, segment: usize) {
         if let Some((outline, _)) = self.segments.get(segment) {
             self.reader
-                .doubt(outline.base_offset, "another replica has refused its batches");
+                .doubt(outline.base_offset, "another replica rejected its batches");
         }
     }
 }
@@ -60,7 +60,7 @@ impl Source for Offer {
 #[derive(Debug, thiserror::Error)]
 pub enum InstallError {
     /// What has come stays, and the next try goes on with it.
-    #[error("the transfer broke off: {0}")]
+    #[error("the transfer was interrupted: {0}")]
     BrokeOff(#[from] io::Error),
     /// What came is wrong, or cannot be written.
     #[error(transparent)]
@@ -171,7 +171,7 @@ impl Node {
             // After an error here the journal may have decided for the files: they are not this transfer's any more.
             Ok(segments) => match self.reconciler.install((group, &dir), manifest, segments)? {
                 true => {
-                    log::info!(%partition, end = manifest.end, "the replica was taken over from its leader");
+                    log::info!(%partition, end = manifest.end, "installed the replica's log from the leader");
                     return Ok(true);
                 }
                 false => Ok(false),
@@ -252,7 +252,7 @@ impl Node {
         let mut piece = vec![0; PIECE.min(outline.size - position) as usize];
         while position < outline.size {
             if partition.is_closed() {
-                return Err(io::Error::other("the replica is gone").into());
+                return Err(io::Error::other("the replica no longer exists").into());
             }
             if self.space.of(partition).is_full() {
                 return Err(no_room(partition));
@@ -291,7 +291,7 @@ impl Node {
 
     fn drop_incoming(&self, dir: &std::path::Path) {
         if let Some(Err(error)) = self.context.dirs.around(dir).map(|it| it.disk.remove_dir_all(dir)) {
-            log::debug!(dir = %dir.display(), %error, "files of a replica stay until the next start");
+            log::debug!(dir = %dir.display(), %error, "cannot remove the files received for a replica; they stay until the next start");
         }
     }
 

@@ -124,7 +124,9 @@ impl Node {
     /// A change of a partition's replicas is over, as its leader says.
     pub(crate) fn settled(&self, group: GroupId, partition_epoch: i32) {
         if self.is_controller() {
-            self.decide("ending a reassignment", |image| settle(image, group, partition_epoch));
+            self.decide("completing a reassignment", |image| {
+                settle(image, group, partition_epoch)
+            });
         }
     }
 }

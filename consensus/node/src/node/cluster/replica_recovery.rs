@@ -64,13 +64,16 @@ impl Node {
             if leader.in_sync.contains(&node) || leader.indispensable.contains(&node) {
                 continue;
             }
-            self.decide("making a damaged replica anew", |image| {
+            self.decide("rebuilding a corrupt replica", |image| {
                 let record = renew(image, group, member, Renewal::Replica { node });
                 let record = record.filter(|_| self.rebuilds.may_be((group, node), now_ms));
                 if let Some(topic) = image.topic_by_id(group.topic_id).filter(|_| record.is_some()) {
-                    log::warn!(topic = %topic.name, partition = group.partition, node, "a damaged replica is made anew");
+                    log::warn!(topic = %topic.name, partition = group.partition, node, "rebuilding a corrupt replica");
                 }
-                Decision { records: record.into_iter().collect(), response: () }
+                Decision {
+                    records: record.into_iter().collect(),
+                    response: (),
+                }
             });
         }
     }
@@ -87,10 +90,10 @@ impl Node {
     pub fn recover(&self, image: &Image, group: GroupId, node: i32) -> Result<Record, Refusal> {
         let refusal = |message: String| Refusal::new(RefusalKind::Limit, message);
         let known = image.partition(group);
-        let known = known.ok_or_else(|| Refusal::new(RefusalKind::NoTopic, "there is no such partition"))?;
+        let known = known.ok_or_else(|| Refusal::new(RefusalKind::NoTopic, "the partition does not exist"))?;
         if let Some(leader) = self.living_leader(group) {
             return Err(refusal(format!(
-                "node {} leads it: nothing has to be given up",
+                "node {} is its leader, so it needs no recovery",
                 leader.node_id
             )));
         }
@@ -110,12 +113,12 @@ impl Node {
                 .is_old(group, chosen.member, self.context.clock.monotonic_ms())
         {
             return Err(refusal(format!(
-                "node {untold} has not said yet how much it has: ask again in some seconds"
+                "node {untold} has not reported its log end yet: retry in a few seconds"
             )));
         }
         let record = chosen.and_then(|it| renew(image, group, it.member, Renewal::Group { node, term }));
         record.ok_or_else(|| {
-            refusal(format!("node {node} has not said that its replica finds no leader: see that it runs, and ask again in some seconds"))
+            refusal(format!("node {node} has not reported its replica as leaderless: check that the node is running, and retry in a few seconds"))
         })
     }
 }

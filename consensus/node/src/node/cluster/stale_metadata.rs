@@ -38,9 +38,9 @@ impl Node {
         let is_stale = !self.is_metadata_confirmed() && !self.nodes_ahead().is_empty();
         match (self.is_stale.swap(is_stale, Ordering::Relaxed), is_stale) {
             (false, true) => {
-                log::info!("other nodes have newer metadata: they lead in place of this node until it has caught up")
+                log::info!("this node's metadata is stale; transferring its leaderships until it has caught up")
             }
-            (true, false) => log::info!("no other node has newer metadata any more"),
+            (true, false) => log::info!("this node's metadata is no longer stale"),
             _ => {}
         }
     }

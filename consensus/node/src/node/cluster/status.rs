@@ -177,8 +177,7 @@ fn refuse_to_give_up(node: &NodeStatus) -> Option<Refusal> {
     let id = node.id;
     if node.lives {
         let message = format!(
-            "node {id} was heard a moment ago: stop it first, and ask again in {} s. One whose disk is well needs only to be \
-             started again",
+            "node {id} sent a heartbeat recently: stop it, and retry in {} s. If its disk is healthy, it only needs a restart",
             HEARD_MS / 1_000
         );
         return Some(Refusal::new(RefusalKind::Limit, message));
@@ -197,8 +196,8 @@ fn refuse_to_give_up(node: &NodeStatus) -> Option<Refusal> {
         more => format!(" and {more} more"),
     };
     let message = format!(
-        "without the data of node {id} no majority has all of {}{more}: bring back other nodes first, or wait until they have \
-         caught up (`weir cluster status`). If they are lost as well: `weir cluster recover`",
+        "without the data of node {id}, no majority has all records of {}{more}: restart the other nodes first, or wait until \
+         they have caught up (`weir cluster status`). If they are also lost, run `weir cluster recover`",
         named.join(", ")
     );
     Some(Refusal::new(RefusalKind::Limit, message))
@@ -342,7 +341,7 @@ mod tests {
         assert_eq!(dead.not_spread, [("t".into(), 1)]);
         assert_eq!(refuse_to_give_up(&dead), None);
         let alive = stand(2, &[1, 3]);
-        assert!(refuse_to_give_up(&alive).is_some_and(|it| it.message.contains("stop it first")));
+        assert!(refuse_to_give_up(&alive).is_some_and(|it| it.message.contains("stop it,")));
         let needed = stand(3, &[1, 3]);
         assert!(refuse_to_give_up(&needed).is_some_and(|it| it.message.contains("t-0")));
     }

@@ -149,7 +149,7 @@ impl Node {
         noted.map_err(|_| MoveError::Storage)?;
         self.moves.wish(group, to);
         if !is_on_its_way {
-            log::info!(%partition, to = %to.path.display(), "moving to another directory");
+            log::info!(%partition, to = %to.path.display(), "moving the partition to another log directory");
         }
         Ok(())
     }
@@ -201,7 +201,7 @@ impl Node {
         if home.moving != Moving::To(to.id) || (partition.is_closed() && !partition.is_leaving()) {
             return true;
         }
-        log::error!(%partition, to = %to.path.display(), %error, "cannot be moved, and stays where it is");
+        log::error!(%partition, to = %to.path.display(), %error, "cannot move the partition; it stays in its current log directory");
         self.moves.wished.lock().remove(&partition.id);
         self.call_off(partition.id, home).is_ok()
     }
@@ -313,12 +313,12 @@ impl Node {
                 let noted = journal.append(&[(group, Record::Home(Home { dir, moving }))]);
                 noted.map(|_| true).map_err(io::Error::other)
             }
-            false => Err(io::Error::other("the move was called off")),
+            false => Err(io::Error::other("the move was cancelled")),
         });
         self.reconciler.open_again(partition);
         if decided.is_ok() {
             self.moves.wished.lock().remove(&group);
-            log::info!(%partition, to = %to.path.display(), "moved to another directory");
+            log::info!(%partition, to = %to.path.display(), "moved the partition to another log directory");
         }
         decided
     }
@@ -361,6 +361,6 @@ impl Node {
 
 fn discard(to: &LogDir, copy: &Copy) {
     if let Err(error) = to.disk.remove_dir_all(&copy.dir) {
-        log::warn!(dir = %copy.dir.display(), %error, "a copy that is not needed stays until the next start");
+        log::warn!(dir = %copy.dir.display(), %error, "cannot remove an unused partition copy; it stays until the next start");
     }
 }

@@ -28,7 +28,7 @@ pub fn check_first(disk: &dyn Disk, first: &Path, further: &[PathBuf]) -> Result
     if let Some((dir, _)) = used.iter().find(|(_, meta)| value_of(meta, "dir.id").is_none()) {
         return Err(DataDirError::Unfit(
             dir.clone(),
-            "it has a node's journal, and has to stand first in log.dirs".to_owned(),
+            "it contains a node's journal and must be first in log.dirs".to_owned(),
         ));
     }
     match used.into_iter().next() {
@@ -71,7 +71,7 @@ impl Dirs {
             if dirs.find(id).is_none() {
                 let listed = Listed::new(id, &first.join(id.to_string()));
                 dirs.add(&listed, listed.path.clone(), disk.clone()).fail(&format!(
-                    "the journal has partitions in it, and {ROSTER} does not list it"
+                    "the journal assigns partitions to it, but {ROSTER} does not list it"
                 ));
             }
         }
@@ -98,7 +98,7 @@ impl Dirs {
             match why_absent {
                 Some(why) => dir.fail(&why),
                 None => match roster.mark(&*dir.disk, &path, id, &first.path) {
-                    Ok(()) if is_new => log::info!(dir = %path.display(), "a new directory takes partitions"),
+                    Ok(()) if is_new => log::info!(dir = %path.display(), "added a new log directory"),
                     Ok(()) => {}
                     Err(source) if is_new => return Err(DataDirError::Io { path, source }),
                     Err(error) => dir.fail(&error),
@@ -108,11 +108,11 @@ impl Dirs {
         }
         for listed in before {
             if !homes.contains(&listed.id) && !listed.replaced.iter().any(|id| homes.contains(id)) {
-                log::info!(dir = %listed.path.display(), "a directory without partitions has left log.dirs");
+                log::info!(dir = %listed.path.display(), "a log directory without partitions was removed from log.dirs");
                 continue;
             }
             self.add(&listed, listed.path.clone(), first.disk.clone())
-                .fail(&"it has partitions, and is none of those in log.dirs");
+                .fail(&"it holds partitions but is missing from log.dirs");
             roster.listed.push(listed);
         }
         Ok(())
@@ -152,7 +152,12 @@ fn identify(roster: &Roster, named: &[(PathBuf, Arc<dyn Disk>)]) -> Result<Vec<(
         let meant = meant.or_else(|| missed.iter().position(was_swapped).filter(|_| is_known));
         ids.push(match (&found[place], meant) {
             (Found::Own(id), _) => match found[..place].iter().position(|it| *it == Found::Own(*id)) {
-                Some(other) => return unfit(format!("it is {}, or a copy of that", named[other].0.display())),
+                Some(other) => {
+                    return unfit(format!(
+                        "it is the same directory as {}, or a copy of it",
+                        named[other].0.display()
+                    ));
+                }
                 None => (*id, None),
             },
             (_, Some(meant)) => {

@@ -76,7 +76,9 @@ impl LogDir {
         let ask = || {
             let meta = text_of(&*self.disk, &self.path.join(META))?.unwrap_or_default();
             if value_of(&meta, "dir.id") != Some(&self.id.to_string()) {
-                return Err(io::Error::other(format!("its {META} is gone, or another one's")));
+                return Err(io::Error::other(format!(
+                    "its {META} is missing or belongs to another directory"
+                )));
             }
             self.disk.sync_dir(&self.path)?;
             self.measure()
@@ -97,7 +99,9 @@ impl Dirs {
         for dir in self.online().skip(1) {
             if dir.waited_ms(passed_ms) > self.timeout_ms {
                 let ms = self.timeout_ms;
-                dir.fail(&format!("it has not answered for {ms} ms (log.dir.failure.timeout.ms)"));
+                dir.fail(&format!(
+                    "its disk has not responded for {ms} ms (log.dir.failure.timeout.ms)"
+                ));
             }
         }
         if self.all().iter().any(|dir| dir.is_offline()) {

@@ -103,10 +103,10 @@ impl LogDir {
     /// Takes it out of service. The first never is: without the journal nothing serves.
     pub(crate) fn fail(&self, why: &dyn std::fmt::Display) {
         assert!(!self.is_first(), "the first directory was to go offline");
-        let reason = format!("the directory {} is offline: {why}", self.whole_path().display());
+        let reason = format!("log directory {} is offline: {why}", self.whole_path().display());
         if self.offline.set(reason.clone()).is_ok() {
             log::error!(
-                "{reason}: its partitions are out of service here, and the others go on; see docs/operating/disks.md"
+                "{reason}; its partitions are offline on this node, and other directories are unaffected; see docs/operating/disks.md"
             );
         }
     }

@@ -51,7 +51,7 @@ impl Marks {
             }
             if let Err(error) = context.journal.append_lazily(&records, context.clock.monotonic_ms()) {
                 if let Some(repeated) = context.may_say("marks", &error) {
-                    log::warn!(%error, repeated, "cannot note how far the partitions are synced: the next start reads more");
+                    log::warn!(%error, repeated, "cannot record the synced offsets in the journal; the next start will read more data");
                 }
                 replicas.iter_mut().for_each(|replica| replica.mark_refused());
                 self.later(some.to_vec());

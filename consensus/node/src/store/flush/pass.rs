@@ -306,7 +306,7 @@ fn sync_journal(flushes: &[PendingFlush], flusher: &Flusher) -> Result<(), Journ
         return journal.sync().map(|_| ()).inspect_err(|error| {
             counters.failures.fetch_add(1, Ordering::Relaxed);
             if let Some(repeated) = flusher.context.may_say("syncing the journal", error) {
-                log::error!(%error, repeated, "the journal cannot be synced");
+                log::error!(%error, repeated, "cannot sync the journal");
             }
         });
     }
@@ -317,8 +317,8 @@ fn sync_journal(flushes: &[PendingFlush], flusher: &Flusher) -> Result<(), Journ
 /// its next start recovers.
 pub(crate) fn or_abort(flush: impl FnOnce()) {
     if catch_unwind(AssertUnwindSafe(flush)).is_err() {
-        let message = "weir: what syncs the logs has failed, and nothing can be made durable without it: the process ends; \
-                       start it again, and it recovers as after a kill\n";
+        let message = "weir: the log flusher panicked, so writes cannot be made durable; aborting. Restart the process: it \
+                       recovers as after a kill\n";
         // Standard error may be closed.
         let _ = std::io::stderr().write_all(message.as_bytes());
         std::process::abort();
@@ -390,6 +390,6 @@ fn names_lost() -> LogError {
     LogError::Io {
         operation: "sync",
         path: "the names of new files".into(),
-        source: std::io::Error::other("the filesystem could not be synced"),
+        source: std::io::Error::other("the filesystem sync failed"),
     }
 }

@@ -36,7 +36,7 @@ impl FilesystemSync {
                 true
             }
             Err(error) if error.kind() == io::ErrorKind::Unsupported => {
-                log::info!(reason = %error, "each file is synced for itself");
+                log::info!(reason = %error, "syncfs is unavailable; syncing files individually");
                 self.is_unsupported.store(true, Ordering::Relaxed);
                 false
             }
@@ -44,7 +44,7 @@ impl FilesystemSync {
                 counters.filesystem_syncs.fetch_add(1, Ordering::Relaxed);
                 counters.failures.fetch_add(1, Ordering::Relaxed);
                 counters.filesystem_failures.fetch_add(1, Ordering::Release);
-                log::error!(%error, "syncfs failed: syncing file by file");
+                log::error!(%error, "syncfs failed; syncing files individually");
                 false
             }
         }

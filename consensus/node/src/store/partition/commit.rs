@@ -11,7 +11,7 @@ use super::waiters::Committed;
 
 /// The end of a batch, which the high watermark has to reach. Until it is awaited, hurried or dropped, nobody is woken to
 /// send or flush the batch, so that one pass takes all that arrives together.
-#[must_use = "what it stands for is flushed when it is awaited, hurried or dropped"]
+#[must_use = "the batch is flushed only when this is awaited, hurried or dropped"]
 pub struct Commit {
     partition: Arc<Partition>,
     end: BatchEnd,

@@ -109,7 +109,7 @@ pub(crate) fn put_in_place(
     let told = journal.append(&[(group, Record::Installed { is_in_place: true })]);
     told.and_then(|_| journal.sync()).map_err(|error: JournalError| {
         let error = std::io::Error::other(error.to_string());
-        io("note the place of", dir)(error)
+        io("record the installation of", dir)(error)
     })?;
     Ok(())
 }

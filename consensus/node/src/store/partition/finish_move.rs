@@ -54,7 +54,7 @@ impl OpenPartition<'_> {
                 .filter(|it| it.id != self.dir.id && !it.is_offline() && !it.is_stalled())
             {
                 if let Err(error) = self.leave(left) {
-                    log::warn!(dir = %left.path.display(), %error, "what a partition that has moved has left stays there");
+                    log::warn!(dir = %left.path.display(), %error, "cannot remove the old directory of a moved partition");
                 }
             }
             self.state.home.moving = Moving::No;

@@ -127,7 +127,7 @@ impl Partition {
             // The files of a deleted topic may be gone before its last flush.
             Err(_) if self.is_closed() => {}
             Err(error) => {
-                log::error!(partition = %self, %error, "out of service");
+                log::error!(partition = %self, %error, "the partition is out of service");
                 self.announce_failure();
             }
         }

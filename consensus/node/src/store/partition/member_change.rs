@@ -54,7 +54,7 @@ impl OpenPartition<'_> {
     /// Makes this replica the group's only member, in `term` or later.
     pub(crate) fn refound(&mut self, term: u64) -> Result<(), ReplicaError> {
         let replica = self.open()?;
-        log::warn!(dir = %self.files.dir.display(), end = replica.reader().end_offset(), "the partition begins anew with this replica's log");
+        log::warn!(dir = %self.files.dir.display(), end = replica.reader().end_offset(), "unclean recovery: the partition restarts from this replica's log");
         let is_read = replica.damage().is_none();
         self.note(replica.refound(&self.state, self.member, term))?;
         if is_read {
@@ -91,7 +91,7 @@ impl OpenPartition<'_> {
             // This one was still being made in the place of that one.
             _ if disk.list(&damaged).is_ok() => disk.remove_dir_all(dir)?,
             _ => {
-                log::warn!(dir = %dir.display(), kept = %damaged.display(), "this replica is made anew from its leader");
+                log::warn!(dir = %dir.display(), kept = %damaged.display(), "rebuilding this replica from the leader");
                 move_dir(disk, dir, &damaged)?;
             }
         }

@@ -207,7 +207,7 @@ impl Partition {
             .with_log(|held| held.set_config(log))
             .and_then(|()| replica.set_durability(durability));
         if let Err(error) = result {
-            log::debug!(partition = %self, %error, "settings of a partition out of service");
+            log::debug!(partition = %self, %error, "cannot apply settings: the partition is out of service");
         }
     }
 
@@ -295,7 +295,7 @@ impl Partition {
         match act(&mut replica) {
             Ok(value) => Some(value),
             Err(error) => {
-                log::debug!(partition = %self, %error, "not done on a partition out of service");
+                log::debug!(partition = %self, %error, "skipped an operation: the partition is out of service");
                 let has_failed = !was_down && replica.role() == Role::Down;
                 drop(replica);
                 if has_failed {

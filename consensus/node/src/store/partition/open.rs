@@ -109,7 +109,7 @@ impl OpenPartition<'_> {
         }
         let unreadable = |reason| self.recovery().unreadable(reason);
         let recovered = match self.is_lost() {
-            true => Ok(unreadable("its disk was lost, and is replaced".to_owned())),
+            true => Ok(unreadable("its disk was lost and has been replaced".to_owned())),
             false => self.take_over_directory().and_then(|()| self.recover()),
         };
         let mut recovered = match recovered {
@@ -194,8 +194,7 @@ impl OpenPartition<'_> {
             Some(other) if self.state.synced_mark.is_some() => {
                 let (own, other) = (topic_id::encode(self.id.topic_id), topic_id::encode(other));
                 Err(io("use")(std::io::Error::other(format!(
-                    "{PARTITION_METADATA} says that it is of the topic with id {other}, and {own} was written here: restore \
-                     that file"
+                    "{PARTITION_METADATA} has topic id {other}, but this log was written for topic id {own}: restore that file"
                 ))))
             }
             Some(other) => {
@@ -203,7 +202,7 @@ impl OpenPartition<'_> {
                 partition_dir::move_aside(&**disk, &self.files.dir, Some(other), is_deleted).map_err(io("rename"))
             }
             None if self.state.synced_mark.is_some() || entries.is_empty() => Ok(()),
-            None if partition_dir::has_no_records(&**disk, &self.files.dir).map_err(io("look into"))? => {
+            None if partition_dir::has_no_records(&**disk, &self.files.dir).map_err(io("inspect"))? => {
                 disk.remove_dir_all(&self.files.dir).map_err(io("remove"))
             }
             None => partition_dir::move_aside(&**disk, &self.files.dir, None, false).map_err(io("rename")),
@@ -215,7 +214,7 @@ impl OpenPartition<'_> {
     fn topic_id_on_disk(&self) -> std::io::Result<Option<Uuid>> {
         match partition_dir::topic_id_of(&*self.files.disk, &self.files.dir) {
             Err(error) if is_lost(&error) && self.state.synced_mark.is_some() => {
-                log::warn!(dir = %self.files.dir.display(), %error, "{PARTITION_METADATA} cannot be read, and is made anew");
+                log::warn!(dir = %self.files.dir.display(), %error, "cannot read {PARTITION_METADATA}; recreating it");
                 Ok(None)
             }
             told => told,

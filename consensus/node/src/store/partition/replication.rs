@@ -315,7 +315,7 @@ impl Partition {
         let (leader, epoch) = self.known_leader().unwrap_or((-1, 0));
         let known = (i64::from(leader) << 32) | i64::from(epoch);
         if self.replication.said.swap(known, Ordering::Relaxed) != known {
-            log::debug!(partition = %self, leader, epoch, "the group's leader");
+            log::debug!(partition = %self, leader, epoch, "the partition leader changed");
         }
     }
 
@@ -342,7 +342,7 @@ impl Partition {
             if let Some(change) = members.next_change(target, &[], has_caught_up) {
                 *confirmation = None;
                 if let Err(error) = replica.propose_membership(&change) {
-                    log::debug!(partition = %self, ?change, %error, "a change of the members waits");
+                    log::debug!(partition = %self, ?change, %error, "membership change postponed");
                 }
                 return Ok(false);
             }

@@ -58,7 +58,7 @@ impl Drain {
         }
         drop(state);
         if let Err(error) = dir.watched(|| ring.free_below(tail)) {
-            log::error!(dir = %dir.path.display(), %error, "cannot write the write-ahead ring: segments are synced directly until a restart");
+            log::error!(dir = %dir.path.display(), %error, "cannot write the write-ahead ring; syncing segments directly until a restart");
         }
         dir.ring.state.lock().is_draining = false;
         if ring.has_failed() {
@@ -157,7 +157,7 @@ impl Flusher {
         let create = || {
             if dir.disk.free_bytes(&dir.path)? / ROOM_FACTOR < bytes {
                 return Err(io::Error::other(format!(
-                    "less than {ROOM_FACTOR} times its size is free"
+                    "free disk space is less than {ROOM_FACTOR} times the ring size"
                 )));
             }
             let is_cancelled = || dir.ring.state.lock().is_stopped || dir.is_offline();
@@ -168,12 +168,12 @@ impl Flusher {
         };
         let phase = match create() {
             Ok(ring) => {
-                log::info!(file = %ring.name().path(&dir.path).display(), bytes = ring.size(), "small flushes use a write-ahead ring");
+                log::info!(file = %ring.name().path(&dir.path).display(), bytes = ring.size(), "using a write-ahead ring for small flushes");
                 Phase::Active(Arc::new(ring))
             }
             Err(error) if error.kind() == io::ErrorKind::Interrupted => Phase::Off,
             Err(error) => {
-                log::info!(dir = %dir.path.display(), reason = %error, "no write-ahead ring: segments are synced directly");
+                log::info!(dir = %dir.path.display(), reason = %error, "not using a write-ahead ring; syncing segments directly");
                 Phase::Off
             }
         };

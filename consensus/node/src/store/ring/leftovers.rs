@@ -92,7 +92,7 @@ fn read(dir: &LogDir, id: Uuid, stop: StopKind) -> io::Result<Leftover> {
     match problem {
         // After a kill the page cache still has the segments.
         Some(problem) if stop != StopKind::Rebooted || name.is_salvaged || Defect::RingLossIgnored.is_planted() => {
-            log::warn!("{problem}: starting without what is lost of it")
+            log::warn!("{problem}; starting without the lost part")
         }
         Some(problem) => return Err(io::Error::new(io::ErrorKind::InvalidData, RingLoss(problem))),
         None => {}
@@ -103,7 +103,7 @@ fn read(dir: &LogDir, id: Uuid, stop: StopKind) -> io::Result<Leftover> {
 /// Acknowledged batches may be lost, and nobody can tell of which partitions.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "{0}, so records that were acknowledged just before the machine stopped may be lost: restore the data directory from a copy, or \
+    "{0}, so records acknowledged just before the machine stopped may be lost: restore the data directory from a backup, or \
      accept the loss with `weir log repair --accept-loss`"
 )]
 pub(crate) struct RingLoss(pub(crate) String);

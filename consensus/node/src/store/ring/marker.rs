@@ -56,7 +56,7 @@ impl NodeContext {
         };
         dir.ring.leftovers.lock().push(Leftover::empty(name));
         if let Some(repeated) = self.may_say("removing a write-ahead ring", &error) {
-            log::warn!(%error, repeated, "cannot remove a write-ahead ring yet: until then older releases refuse the directory");
+            log::warn!(%error, repeated, "cannot remove a write-ahead ring; will retry. Until then, older releases cannot open the directory");
         }
     }
 

@@ -73,7 +73,7 @@ impl RingWrite {
         });
         if let Err(error) = written {
             counters.failures.fetch_add(1, Ordering::Relaxed);
-            log::error!(dir = %dir.path.display(), %error, "cannot write the write-ahead ring: segments are synced directly until a restart");
+            log::error!(dir = %dir.path.display(), %error, "cannot write the write-ahead ring; syncing segments directly until a restart");
             self.are_durable.fill(false);
         }
     }

@@ -66,8 +66,8 @@ fn a_directory_that_is_not_there_is_left_alone_and_loses_nothing() {
     let c = (PATHS[2], &disks[2]);
     for (further, why) in [
         (vec![(PATHS[1], &empty), c], "mount its disk"),
-        (vec![(PATHS[1], &others[1]), c], "belongs to another"),
-        (vec![c], "none of those in log.dirs"),
+        (vec![(PATHS[1], &others[1]), c], "a different first directory"),
+        (vec![c], "missing from log.dirs"),
     ] {
         let before = others[1].list(Path::new(PATHS[1])).unwrap();
         let node = start_with(&disks[0], &further).unwrap();
@@ -108,8 +108,8 @@ fn what_would_begin_a_new_node_or_take_anothers_directory_is_refused() {
             .unwrap_err()
             .to_string()
     };
-    assert!(refusal(&disks[1], PATHS[1]).contains("mount its disk"));
-    assert!(refusal(&disks[0], PATHS[0]).contains("has to stand first"));
+    assert!(refusal(&disks[1], PATHS[1]).contains("mount the first disk"));
+    assert!(refusal(&disks[0], PATHS[0]).contains("must be first"));
     assert!(
         read_meta(&disks[1], Path::new(PATHS[1]))
             .unwrap_err()
@@ -118,7 +118,7 @@ fn what_would_begin_a_new_node_or_take_anothers_directory_is_refused() {
     );
     let fresh = SimulatedDisk::new(9);
     let taken = start_with(&fresh, &[(PATHS[1], &disks[1])]).unwrap_err();
-    assert!(taken.to_string().contains("belongs to another"), "{taken}");
+    assert!(taken.to_string().contains("a different first directory"), "{taken}");
 }
 
 #[test]
@@ -138,7 +138,7 @@ fn a_disk_that_fails_takes_only_its_partitions_out() {
     assert!(
         third
             .out_of_service()
-            .is_some_and(|why| why.contains("has not answered"))
+            .is_some_and(|why| why.contains("has not responded"))
     );
     assert_eq!((third.leader_epoch(), node.out_of_service().len()), (None, 2));
     drop(kept);
