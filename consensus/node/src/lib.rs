@@ -7,7 +7,7 @@
 //!
 //! Each top-level module uses only those listed before it.
 //!
-//! 1. `base`: clock, ids, logging and the limits of the host.
+//! 1. `base`: clock, ids and logging.
 //! 2. `data_dir`: the files that identify a data directory, and the names of partition directories.
 //! 3. [`metadata`]: metadata records, the image that they produce, and the decisions that create them.
 //! 4. [`config`]: the table of settings, and the settings of a partition that follow from it.
@@ -39,7 +39,8 @@ mod tests;
 pub use base::clock::watch::{ClockWatch, SettledClock};
 pub use base::clock::{Clock, SystemClock};
 pub use base::log_limiter::LogLimiter;
-pub use base::{METADATA_TOPIC, METADATA_TOPIC_ID, host_limits, topic_id};
+pub use base::{METADATA_TOPIC, METADATA_TOPIC_ID, topic_id};
+pub use config::host_limits;
 pub use config::partition_settings::{CatchUpRules, InSyncRules, PartitionSettings, RowCheck, TopicSettings};
 pub use data_dir::new_dir::{NewDir, NewDirError};
 pub use data_dir::partition_dir::{count_strays, is_partition_name, strays_of, tagged_strays, topic_id_of};

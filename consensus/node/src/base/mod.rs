@@ -1,7 +1,6 @@
-//! Basics that need nothing else of the node: time, ids, logging and the limits of the host.
+//! Basics that need nothing else of the node: time, ids and logging.
 
 pub(crate) mod clock;
-pub mod host_limits;
 pub(crate) mod log;
 pub(crate) mod log_limiter;
 pub mod topic_id;

@@ -7,6 +7,7 @@
 mod dynamic;
 mod error;
 pub mod hint;
+pub mod host_limits;
 mod host_port;
 mod node;
 pub(crate) mod partition_settings;
