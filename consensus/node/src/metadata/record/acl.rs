@@ -2,8 +2,7 @@
 
 use uuid::Uuid;
 
-use super::wire::{Reader, Writer};
-use super::{Body, RecordError};
+use super::wire::plain_body;
 
 /// An access rule was made. Kinds are numbered as in Kafka's protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,38 +25,9 @@ pub struct AccessControlEntryRecord {
     pub permission_type: i8,
 }
 
-impl Body for AccessControlEntryRecord {
-    const API_KEY: u32 = 18;
-    const WRITE_VERSION: u32 = 0;
-    const HIGHEST_VERSION: u32 = 0;
-
-    fn write(&self, out: &mut Writer) -> Result<(), RecordError> {
-        out.uuid(self.id);
-        out.i8(self.resource_type);
-        out.string(&self.resource_name)?;
-        out.i8(self.pattern_type);
-        out.string(&self.principal)?;
-        out.string(&self.host)?;
-        out.i8(self.operation);
-        out.i8(self.permission_type);
-        out.no_tagged_fields();
-        Ok(())
-    }
-
-    fn read(input: &mut Reader<'_>, _version: u32) -> Result<Self, RecordError> {
-        let record = Self {
-            id: input.uuid()?,
-            resource_type: input.i8()?,
-            resource_name: input.string()?,
-            pattern_type: input.i8()?,
-            principal: input.string()?,
-            host: input.string()?,
-            operation: input.i8()?,
-            permission_type: input.i8()?,
-        };
-        input.skip_tagged_fields()?;
-        Ok(record)
-    }
+plain_body! {
+    AccessControlEntryRecord, api_key = 18:
+    id, resource_type, resource_name, pattern_type, principal, host, operation, permission_type
 }
 
 /// An access rule was removed.
@@ -67,20 +37,4 @@ pub struct RemoveAccessControlEntryRecord {
     pub id: Uuid,
 }
 
-impl Body for RemoveAccessControlEntryRecord {
-    const API_KEY: u32 = 19;
-    const WRITE_VERSION: u32 = 0;
-    const HIGHEST_VERSION: u32 = 0;
-
-    fn write(&self, out: &mut Writer) -> Result<(), RecordError> {
-        out.uuid(self.id);
-        out.no_tagged_fields();
-        Ok(())
-    }
-
-    fn read(input: &mut Reader<'_>, _version: u32) -> Result<Self, RecordError> {
-        let record = Self { id: input.uuid()? };
-        input.skip_tagged_fields()?;
-        Ok(record)
-    }
-}
+plain_body!(RemoveAccessControlEntryRecord, api_key = 19: id);

@@ -6,7 +6,7 @@
 
 use uuid::Uuid;
 
-use super::wire::{Reader, Writer};
+use super::wire::{Reader, Writer, plain_body};
 use super::{Body, RecordError};
 
 /// A broker registered, or did so again with other addresses.
@@ -172,24 +172,4 @@ pub struct UnregisterBrokerRecord {
     pub broker_epoch: i64,
 }
 
-impl Body for UnregisterBrokerRecord {
-    const API_KEY: u32 = 1;
-    const WRITE_VERSION: u32 = 0;
-    const HIGHEST_VERSION: u32 = 0;
-
-    fn write(&self, out: &mut Writer) -> Result<(), RecordError> {
-        out.i32(self.broker_id);
-        out.i64(self.broker_epoch);
-        out.no_tagged_fields();
-        Ok(())
-    }
-
-    fn read(input: &mut Reader<'_>, _version: u32) -> Result<Self, RecordError> {
-        let record = Self {
-            broker_id: input.i32()?,
-            broker_epoch: input.i64()?,
-        };
-        input.skip_tagged_fields()?;
-        Ok(record)
-    }
-}
+plain_body!(UnregisterBrokerRecord, api_key = 1: broker_id, broker_epoch);

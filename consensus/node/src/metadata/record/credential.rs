@@ -2,8 +2,7 @@
 
 use std::fmt;
 
-use super::wire::{Reader, Writer};
-use super::{Body, RecordError};
+use super::wire::plain_body;
 
 /// A user's password was set for one mechanism, as what SCRAM keeps of it (RFC 5802). `Debug` shows neither salt nor keys.
 #[derive(Clone, PartialEq, Eq)]
@@ -32,34 +31,9 @@ impl fmt::Debug for UserScramCredentialRecord {
     }
 }
 
-impl Body for UserScramCredentialRecord {
-    const API_KEY: u32 = 11;
-    const WRITE_VERSION: u32 = 0;
-    const HIGHEST_VERSION: u32 = 0;
-
-    fn write(&self, out: &mut Writer) -> Result<(), RecordError> {
-        out.string(&self.name)?;
-        out.i8(self.mechanism);
-        out.bytes(&self.salt);
-        out.bytes(&self.stored_key);
-        out.bytes(&self.server_key);
-        out.i32(self.iterations);
-        out.no_tagged_fields();
-        Ok(())
-    }
-
-    fn read(input: &mut Reader<'_>, _version: u32) -> Result<Self, RecordError> {
-        let record = Self {
-            name: input.string()?,
-            mechanism: input.i8()?,
-            salt: input.bytes()?,
-            stored_key: input.bytes()?,
-            server_key: input.bytes()?,
-            iterations: input.i32()?,
-        };
-        input.skip_tagged_fields()?;
-        Ok(record)
-    }
+plain_body! {
+    UserScramCredentialRecord, api_key = 11:
+    name, mechanism, salt, stored_key, server_key, iterations
 }
 
 /// A user's password was removed for one mechanism.
@@ -71,24 +45,4 @@ pub struct RemoveUserScramCredentialRecord {
     pub mechanism: i8,
 }
 
-impl Body for RemoveUserScramCredentialRecord {
-    const API_KEY: u32 = 22;
-    const WRITE_VERSION: u32 = 0;
-    const HIGHEST_VERSION: u32 = 0;
-
-    fn write(&self, out: &mut Writer) -> Result<(), RecordError> {
-        out.string(&self.name)?;
-        out.i8(self.mechanism);
-        out.no_tagged_fields();
-        Ok(())
-    }
-
-    fn read(input: &mut Reader<'_>, _version: u32) -> Result<Self, RecordError> {
-        let record = Self {
-            name: input.string()?,
-            mechanism: input.i8()?,
-        };
-        input.skip_tagged_fields()?;
-        Ok(record)
-    }
-}
+plain_body!(RemoveUserScramCredentialRecord, api_key = 22: name, mechanism);

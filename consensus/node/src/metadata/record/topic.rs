@@ -2,8 +2,7 @@
 
 use uuid::Uuid;
 
-use super::wire::{Reader, Writer};
-use super::{Body, RecordError};
+use super::wire::plain_body;
 
 /// A topic was created.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,27 +13,7 @@ pub struct TopicRecord {
     pub topic_id: Uuid,
 }
 
-impl Body for TopicRecord {
-    const API_KEY: u32 = 2;
-    const WRITE_VERSION: u32 = 0;
-    const HIGHEST_VERSION: u32 = 0;
-
-    fn write(&self, out: &mut Writer) -> Result<(), RecordError> {
-        out.string(&self.name)?;
-        out.uuid(self.topic_id);
-        out.no_tagged_fields();
-        Ok(())
-    }
-
-    fn read(input: &mut Reader<'_>, _version: u32) -> Result<Self, RecordError> {
-        let record = Self {
-            name: input.string()?,
-            topic_id: input.uuid()?,
-        };
-        input.skip_tagged_fields()?;
-        Ok(record)
-    }
-}
+plain_body!(TopicRecord, api_key = 2: name, topic_id);
 
 /// A topic was removed, with its partitions and its configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,22 +22,4 @@ pub struct RemoveTopicRecord {
     pub topic_id: Uuid,
 }
 
-impl Body for RemoveTopicRecord {
-    const API_KEY: u32 = 9;
-    const WRITE_VERSION: u32 = 0;
-    const HIGHEST_VERSION: u32 = 0;
-
-    fn write(&self, out: &mut Writer) -> Result<(), RecordError> {
-        out.uuid(self.topic_id);
-        out.no_tagged_fields();
-        Ok(())
-    }
-
-    fn read(input: &mut Reader<'_>, _version: u32) -> Result<Self, RecordError> {
-        let record = Self {
-            topic_id: input.uuid()?,
-        };
-        input.skip_tagged_fields()?;
-        Ok(record)
-    }
-}
+plain_body!(RemoveTopicRecord, api_key = 9: topic_id);

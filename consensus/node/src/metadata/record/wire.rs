@@ -109,6 +109,10 @@ impl<'a> Reader<'a> {
         self.nullable_string()?.ok_or(RecordError::UnexpectedNull)
     }
 
+    fn strings(&mut self) -> Result<Vec<String>, RecordError> {
+        self.structures(Self::string)
+    }
+
     pub(super) fn nullable_string(&mut self) -> Result<Option<String>, RecordError> {
         let Some(len) = self.compact_length()? else {
             return Ok(None);
@@ -287,3 +291,61 @@ impl Writer {
         self.unsigned_varint(0);
     }
 }
+
+/// A type with one encoding in all records.
+pub(super) trait Field: Sized {
+    fn write(&self, out: &mut Writer) -> Result<(), RecordError>;
+    fn read(input: &mut Reader<'_>) -> Result<Self, RecordError>;
+}
+
+macro_rules! fields {
+    ($($kind:ty: $read:expr, |$out:ident, $value:ident| $write:expr;)*) => {$(
+        impl Field for $kind {
+            fn write(&self, $out: &mut Writer) -> Result<(), RecordError> {
+                let $value = self;
+                $write;
+                Ok(())
+            }
+
+            fn read(input: &mut Reader<'_>) -> Result<Self, RecordError> {
+                $read(input)
+            }
+        }
+    )*};
+}
+
+fields! {
+    i8: Reader::i8, |out, value| out.i8(*value);
+    i16: Reader::i16, |out, value| out.i16(*value);
+    i32: Reader::i32, |out, value| out.i32(*value);
+    i64: Reader::i64, |out, value| out.i64(*value);
+    Uuid: Reader::uuid, |out, value| out.uuid(*value);
+    Vec<u8>: Reader::bytes, |out, value| out.bytes(value);
+    String: Reader::string, |out, value| out.string(value)?;
+    Option<String>: Reader::nullable_string, |out, value| out.nullable_string(value.as_deref())?;
+    Vec<String>: Reader::strings, |out, value| out.structures(value, |out, it| out.string(it))?;
+}
+
+/// Implements `Body` for a record that has only version 0 and no tagged fields. List the fields in wire order.
+macro_rules! plain_body {
+    ($record:ident, api_key = $api_key:literal: $($field:ident),*) => {
+        impl super::Body for $record {
+            const API_KEY: u32 = $api_key;
+            const WRITE_VERSION: u32 = 0;
+            const HIGHEST_VERSION: u32 = 0;
+
+            fn write(&self, out: &mut super::Writer) -> Result<(), super::RecordError> {
+                $(super::wire::Field::write(&self.$field, out)?;)*
+                out.no_tagged_fields();
+                Ok(())
+            }
+
+            fn read(input: &mut super::Reader<'_>, _version: u32) -> Result<Self, super::RecordError> {
+                let record = Self { $($field: super::wire::Field::read(input)?),* };
+                input.skip_tagged_fields()?;
+                Ok(record)
+            }
+        }
+    };
+}
+pub(super) use plain_body;
