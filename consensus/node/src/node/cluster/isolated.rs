@@ -18,7 +18,7 @@ enum PeerState {
     /// It is heard, and does not say that it lacks a leader.
     Content,
     /// It is heard, and says so.
-    Stranded,
+    Offline,
     Silent,
     /// The controller does not hear it either.
     Fenced,
@@ -76,7 +76,7 @@ impl Node {
         let is_stranded = || known.member(id).is_none_or(|it| self.offline.of(group, it).is_some());
         match self.lives(id) {
             _ if self.sessions.has_died(id) => PeerState::Dead,
-            true if is_stranded() => PeerState::Stranded,
+            true if is_stranded() => PeerState::Offline,
             true => PeerState::Content,
             false if is_fenced() => PeerState::Fenced,
             false => PeerState::Silent,
@@ -98,7 +98,7 @@ mod tests {
         assert_eq!(named(Some(3), Content, Silent), [3]);
         assert_eq!(named(Some(2), Content, Silent), [2, 3], "node 2 may have handed over");
         assert_eq!(named(None, Content, Fenced), [3], "node 2 follows somebody");
-        let five = [(2, Silent), (3, Silent), (4, Silent), (5, OfflineReplica)];
+        let five = [(2, Silent), (3, Silent), (4, Silent), (5, Offline)];
         assert_eq!(turns(Some(3), &five, 5), [3, 2, 3, 4]);
     }
 
@@ -107,7 +107,7 @@ mod tests {
         for (two, three) in [
             (Dead, Silent),
             (Fenced, Fenced),
-            (OfflineReplica, Fenced),
+            (Offline, Fenced),
             (Content, Dead),
         ] {
             let said = Some(3).filter(|_| three != Silent);

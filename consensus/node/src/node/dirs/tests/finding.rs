@@ -131,9 +131,9 @@ fn a_disk_that_fails_takes_only_its_partitions_out() {
     let third = of(&node, 2);
     let kept = third.lock_replica();
     node.log_dirs()[2].watched(|| {
-        node.watch_dirs(30_000);
+        node.context.dirs.watch(30_000, &node.hosted);
         assert_eq!(why_offline(&node).len(), 1);
-        node.watch_dirs(1);
+        node.context.dirs.watch(1, &node.hosted);
     });
     assert!(
         third
