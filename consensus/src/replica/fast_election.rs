@@ -42,7 +42,7 @@ impl Replica {
 
 impl Core {
     /// Before each tick.
-    pub(super) fn keep_haste(&mut self) {
+    pub(super) fn keep_fast_election(&mut self) {
         let raft = &mut self.node.raft;
         let Some(fast_election) = &mut self.fast_election else {
             return;

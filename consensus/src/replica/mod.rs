@@ -457,7 +457,7 @@ impl Replica {
             core.release_if_idle();
             core.tries_refused = true;
             if core.node.raft.state == StateRole::Leader || core.is_persisted() {
-                core.keep_haste();
+                core.keep_fast_election();
                 core.node.tick();
                 core.forget_coalescing();
                 core.beat_between();

@@ -1,4 +1,4 @@
-//! The directory that a [seed](super::seed) is made in. It may be where a volume is mounted, so it cannot get its name last; its `weir.meta` can.
+//! The directory that a [`Seed`](crate::Seed) is made in. It may be where a volume is mounted, so it cannot get its name last; its `weir.meta` can.
 //!
 //! Order: a `weir.meta` that no release starts on is durable before anything else is made. The node's files are written in a folder
 //! inside, and moved up; these names are synced; then their `weir.meta` takes the place of the first.

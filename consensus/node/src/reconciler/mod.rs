@@ -258,7 +258,7 @@ impl Reconciler {
     pub(crate) fn open_missing(&self) {
         let _nothing_changes = self.applying.lock();
         let image = self.metadata.image_full();
-        self.tend_successions(&image);
+        self.continue_member_changes(&image);
         let open = self.hosted.topics.load().partitions().count();
         if open < self.count_here(&image) || self.tries.lock().has_unopened() {
             self.open_topics(&image, false, None);
@@ -503,7 +503,7 @@ impl Reconciler {
             replaced.extend(known.cloned());
             let partition = Arc::new(partition);
             if in_image.is_shared() {
-                partition.keep_company(&self.errands, &self.flusher);
+                partition.start_replication(&self.errands, &self.flusher);
             }
             opened.push(partition);
             if opened.len() % SYNC_AFTER_OPENED == 0 {

@@ -63,7 +63,7 @@ impl Reconciler {
             if !in_image.replicas.contains(&self.node_id) {
                 left.push(partition.clone());
             } else if in_image.is_shared() && !partition.has_company() {
-                partition.keep_company(&self.errands, &self.flusher);
+                partition.start_replication(&self.errands, &self.flusher);
             }
         }
         if left.is_empty() {
@@ -182,7 +182,7 @@ impl Reconciler {
     }
 
     /// Goes on with that, and removes what damaged replicas have left once nobody can need it.
-    pub(super) fn tend_successions(&self, image: &Image) {
+    pub(super) fn continue_member_changes(&self, image: &Image) {
         if !self.has_predecessors.load(Ordering::Relaxed) || self.make_way(image) {
             return;
         }

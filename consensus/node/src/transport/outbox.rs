@@ -159,7 +159,7 @@ impl Outbox {
         self.push(OutboundFrame::Lacking(group));
     }
 
-    pub(crate) fn push_hand_over(&self, group: GroupId, to: i32) {
+    pub(crate) fn push_leader_transfer(&self, group: GroupId, to: i32) {
         self.push(OutboundFrame::HandOver(group, to));
     }
 

@@ -109,7 +109,7 @@ impl Node {
             .run();
         let metadata = Arc::new(metadata);
         if self.meta.place.is_some() {
-            metadata.keep_company(&self.errands, &self.flusher);
+            metadata.start_replication(&self.errands, &self.flusher);
         }
         self.hosted.set_metadata(metadata.clone());
         self.flusher.doubt_names_after(failures);

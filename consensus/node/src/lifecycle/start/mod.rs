@@ -231,7 +231,7 @@ impl OpenNode {
         let flusher = Flusher::new(context.clone(), hosted.clone(), queue, counters, self.max_cached_bytes);
         let flusher = Arc::new(flusher.with_further());
         if meta.place.is_some() {
-            hosted.metadata().keep_company(&errands, &flusher);
+            hosted.metadata().start_replication(&errands, &flusher);
         }
         let metadata = Arc::new(Metadata::new(hosted.clone(), &meta.cluster_id));
         let removals = Arc::new(Removals::new(context.clone()));

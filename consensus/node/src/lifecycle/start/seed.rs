@@ -6,7 +6,7 @@
 //! Unless a log is told of them, nothing is remembered of producers: one that has outlived its broker goes on at whatever sequence
 //! number it has. Terms are skipped, so that a client which has seen later leaders than the batches tell of takes this one for the newest.
 //!
-//! Until [`Seed::finish`] has returned the directory looks whole and is not: a [`NewDir`](super::new_dir::NewDir) keeps others from it.
+//! Until [`Seed::finish`] has returned the directory looks whole and is not: a [`NewDir`](crate::NewDir) keeps others from it.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

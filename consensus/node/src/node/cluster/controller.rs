@@ -55,7 +55,7 @@ impl Node {
         self.report_offline();
         self.handle_full_disk();
         self.transfer_leaderships_if_stale();
-        self.tend_members();
+        self.maintain_members();
         self.drop_paused_installs();
         self.follow_starts();
         if !self.is_controller() {

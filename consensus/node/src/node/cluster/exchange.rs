@@ -104,7 +104,7 @@ impl Node {
             Frame::Stranded(stranded) => self.on_offline_report(from, stranded),
             Frame::Full => self.peers.full_disks.told(from, self.context.clock.monotonic_ms()),
             Frame::Lacking(group) => self.lacks(group, from),
-            Frame::HandOver(group, to) => self.asked_to_hand_over(group, to),
+            Frame::HandOver(group, to) => self.on_transfer_request(group, to),
             Frame::Settled(group, partition_epoch) => self.settled(group, partition_epoch),
             Frame::Alive(applied) => self.sessions.heard(from, applied, self.context.clock.monotonic_ms()),
         }

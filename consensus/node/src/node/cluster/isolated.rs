@@ -104,12 +104,7 @@ mod tests {
 
     #[test]
     fn nobody_is_named_where_nobody_can_lead() {
-        for (two, three) in [
-            (Dead, Silent),
-            (Fenced, Fenced),
-            (Offline, Fenced),
-            (Content, Dead),
-        ] {
+        for (two, three) in [(Dead, Silent), (Fenced, Fenced), (Offline, Fenced), (Content, Dead)] {
             let said = Some(3).filter(|_| three != Silent);
             assert_eq!(turns(said, &[(2, two), (3, three)], 3), [0; 0], "{two:?} {three:?}");
         }

@@ -39,17 +39,17 @@ impl Node {
     /// Asks the leader of a partition to hand over to this node, if that has everything.
     pub fn ask_hand_over(&self, group: GroupId, to: i32) {
         match self.peers.leaders().of(group) {
-            Some(leader) if leader.node_id == self.meta.node_id => self.asked_to_hand_over(group, to),
+            Some(leader) if leader.node_id == self.meta.node_id => self.on_transfer_request(group, to),
             Some(leader) => self.peers.each(|id, outbox| {
                 if id == leader.node_id {
-                    outbox.push_hand_over(group, to);
+                    outbox.push_leader_transfer(group, to);
                 }
             }),
             None => {}
         }
     }
 
-    pub(super) fn asked_to_hand_over(&self, group: GroupId, to: i32) {
+    pub(super) fn on_transfer_request(&self, group: GroupId, to: i32) {
         let partition = self.hosted.topics.partition_by_id(group.topic_id, group.partition);
         if let Some(partition) = partition.filter(|it| leads_others(it)) {
             partition.hand_over(Some(to), self.context.clock.monotonic_ms());

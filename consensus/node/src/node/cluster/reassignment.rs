@@ -66,12 +66,12 @@ impl Node {
     pub(crate) fn hurry_changes(&self) {
         let is_seen = self.changes.seen.load(Ordering::Relaxed) == self.image().offset();
         if !is_seen || self.changes.are_under_way.load(Ordering::Relaxed) {
-            self.tend_members();
+            self.maintain_members();
         }
     }
 
     /// Takes the next step for each partition that this node leads.
-    pub(super) fn tend_members(&self) {
+    pub(super) fn maintain_members(&self) {
         let (image, topics) = (self.image(), self.hosted.topics.load_full());
         let mut before = std::mem::take(&mut *self.changes.briefings.lock());
         let mut briefings = BTreeMap::new();
@@ -103,7 +103,7 @@ impl Node {
         let mut target: Vec<u64> = wanted.target().filter_map(|node| wanted.member(node)).collect();
         target.sort_unstable();
         let epoch = wanted.partition_epoch;
-        let is_settled = partition.tend_members(&target, epoch, self.context.clock.monotonic_ms());
+        let is_settled = partition.maintain_members(&target, epoch, self.context.clock.monotonic_ms());
         if partition.wants_flush() {
             self.flusher.push(partition, Urgency::Now);
         }

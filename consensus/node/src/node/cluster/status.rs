@@ -258,7 +258,7 @@ impl Node {
     }
 
     /// Why the data directory of a node cannot be given up now, if that is so: see
-    /// [`give_up`](crate::metadata::decide::decommission).
+    /// [`give_up`](crate::metadata::decide::give_up).
     pub fn refuses_to_give_up(&self, node_id: i32) -> Option<Refusal> {
         let standing = self.standing();
         let node = standing.nodes.iter().find(|node| node.id == node_id);

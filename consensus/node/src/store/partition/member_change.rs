@@ -25,7 +25,7 @@ const DAMAGED_SUFFIX: &str = "-damaged";
 
 impl OpenPartition<'_> {
     /// Sees to it that directory and journal are those of the member that is to be opened.
-    pub(super) fn succeed(&mut self) -> Result<(), ReplicaError> {
+    pub(super) fn change_member(&mut self) -> Result<(), ReplicaError> {
         if !self.is_in_cluster || self.state.member == Some(self.member) {
             return Ok(());
         }

@@ -77,7 +77,11 @@ impl OpenPartition<'_> {
     /// Opens the partition. Damage, and a disk that refuses, put it out of service and leave the others alone. Answers as
     /// well whether its log was read, so that what the last stop may have torn is known.
     pub(crate) fn run(mut self) -> (Partition, bool) {
-        let (replica, was_read) = match self.arrive().and_then(|()| self.succeed()).and_then(|()| self.open()) {
+        let (replica, was_read) = match self
+            .arrive()
+            .and_then(|()| self.change_member())
+            .and_then(|()| self.open())
+        {
             Ok(replica) => (replica, true),
             Err(error) => {
                 let reader = self.recovery().unavailable(reason_of(&error));

@@ -145,12 +145,12 @@ impl Partition {
     }
 
     /// Other nodes have replicas, from now on: what they send is stepped by the errands' threads where it writes to the disk.
-    pub(crate) fn keep_company(self: &Arc<Self>, errands: &Arc<Errands>, flusher: &Arc<Flusher>) {
+    pub(crate) fn start_replication(self: &Arc<Self>, errands: &Arc<Errands>, flusher: &Arc<Flusher>) {
         let (partition, flusher) = (Arc::downgrade(self), Arc::downgrade(flusher));
         let tend = move || {
             let (partition, flusher) = (partition.upgrade()?, flusher.upgrade()?);
             // Not within the errand: heartbeats are answered though the sync hangs.
-            let is_flush_due = partition.tend();
+            let is_flush_due = partition.process_inbox();
             is_flush_due.then(|| Box::new(move || flusher.flush_here_if_fast(&partition)) as Sequel)
         };
         let errands = self.dir().errands.as_ref().unwrap_or(errands);
@@ -299,7 +299,7 @@ impl Partition {
                 return false;
             }
             is_flush_due = needs_flush;
-            self.say_leader();
+            self.log_leader_change();
             if self.known_leader().is_some() {
                 self.made_at.store(SETTLED, Ordering::Release);
             }
@@ -311,7 +311,7 @@ impl Partition {
     }
 
     /// Notes in the log when the group has another leader.
-    fn say_leader(&self) {
+    fn log_leader_change(&self) {
         let (leader, epoch) = self.known_leader().unwrap_or((-1, 0));
         let known = (i64::from(leader) << 32) | i64::from(epoch);
         if self.replication.said.swap(known, Ordering::Relaxed) != known {
@@ -320,7 +320,7 @@ impl Partition {
     }
 
     /// What the errand does: steps what waits, and reads what a slow follower lacks. Whether it is to be flushed now.
-    fn tend(self: &Arc<Self>) -> bool {
+    fn process_inbox(self: &Arc<Self>) -> bool {
         let is_flush_due = self.take_in();
         self.read_on();
         // One read, then other groups have their turn: who lets go of the replica asks again while more is wanted.
@@ -333,7 +333,7 @@ impl Partition {
 
     /// Brings the group a step nearer to these members, which are sorted, if this replica leads it. Whether it has them, and all
     /// know that: who is none of them may forget everything.
-    pub(crate) fn tend_members(&self, target: &[u64], partition_epoch: i32, now_ms: u64) -> bool {
+    pub(crate) fn maintain_members(&self, target: &[u64], partition_epoch: i32, now_ms: u64) -> bool {
         let is_there = self.who_is_there(now_ms);
         let mut confirmation = self.replication.confirmation.lock();
         let settled = self.with_replica(|replica| {

@@ -72,7 +72,7 @@ impl Flusher {
     pub(crate) fn run_ring(&self) {
         or_abort(|| {
             while self.wait_for_ring_work() {
-                self.tend_ring();
+                self.maintain_ring();
             }
         });
     }
@@ -98,10 +98,10 @@ impl Flusher {
 
     /// For a node without threads: makes the write-ahead rings that are wanted, and drains those that are due.
     pub fn tend_rings(&self) {
-        self.lanes().for_each(Flusher::tend_ring);
+        self.lanes().for_each(Flusher::maintain_ring);
     }
 
-    fn tend_ring(&self) {
+    fn maintain_ring(&self) {
         if let Some(pass) = self.begin_drain() {
             self.finish(pass);
         }
