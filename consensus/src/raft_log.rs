@@ -306,11 +306,7 @@ impl RaftLog {
             return Ok(slot.end);
         }
         if index < self.first_index {
-            return Ok(LogPosition {
-                offset: self.begin,
-                segment_base: self.begin,
-                position: 0,
-            });
+            return Ok(LogPosition::segment_start(self.begin));
         }
         let slots = self.walk(index, index + 1)?;
         slots
@@ -335,14 +331,7 @@ impl RaftLog {
     /// The beginning of segment `base`, with the index of the last entry before it.
     pub(crate) fn start_of(&self, base: i64) -> (u64, LogPosition) {
         let index = self.anchors.get(&base).copied().unwrap_or(self.first_index - 1);
-        (
-            index,
-            LogPosition {
-                offset: base,
-                segment_base: base,
-                position: 0,
-            },
-        )
+        (index, LogPosition::segment_start(base))
     }
 
     /// Forgets the entries from `index` on.

@@ -181,14 +181,7 @@ impl RaftLog {
         let (base, before) = anchor.map_or((start, self.first_index - 1), |(&base, &before)| (base, before));
         match self.walked.get() {
             Some((next, place)) if next <= index && next > before => (next - 1, place),
-            _ => (
-                before,
-                LogPosition {
-                    offset: base,
-                    segment_base: base,
-                    position: 0,
-                },
-            ),
+            _ => (before, LogPosition::segment_start(base)),
         }
     }
 

@@ -274,11 +274,7 @@ impl Log {
         self.dirty.directory = true;
         self.dirty.checkpoint_due = true;
         self.active = Active::new(segment, now_ms, true);
-        *self.reader.end.write() = LogPosition {
-            offset: end.offset,
-            segment_base: end.offset,
-            position: 0,
-        };
+        *self.reader.end.write() = LogPosition::segment_start(end.offset);
         Ok(())
     }
 }

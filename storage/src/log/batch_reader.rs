@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::error::{Corruption, LogError};
-use super::files::{LOG, display_name};
+use super::files::LOG;
 use super::reader::{LogPosition, LogReader};
 use super::recovery::{Fault, read_batch};
 use super::segment::Segment;
@@ -184,12 +184,7 @@ impl BatchReader {
             segment_base: self.segment.base_offset(),
             position: self.position,
         };
-        let damage = Corruption {
-            file: display_name(&path),
-            position: end.position,
-            offset: end.offset,
-            reason,
-        };
+        let damage = Corruption::new(&path, end.position, end.offset, reason);
         NextBatch::Damaged(damage, end)
     }
 }

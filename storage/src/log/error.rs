@@ -1,8 +1,9 @@
 //! What can go wrong with a log, with the place and the values that a person needs to act on it.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use super::files::display_name;
 use crate::disk::{NoSpace, is_lost};
 use crate::producer_state::SequenceError;
 
@@ -74,6 +75,17 @@ pub struct Corruption {
     pub reason: String,
 }
 
+impl Corruption {
+    pub(super) fn new(file: &Path, position: u64, offset: i64, reason: String) -> Self {
+        Corruption {
+            file: display_name(file),
+            position,
+            offset,
+            reason,
+        }
+    }
+}
+
 impl LogError {
     /// Whether it says nothing of what is on the disk: another try may find all in order. The disk's own word that it has lost
     /// what was asked for is not of that kind, nor is damage.
@@ -91,11 +103,16 @@ impl LogError {
         let path = path.into();
         match NoSpace::of(&source).filter(|_| !operation.starts_with("sync")) {
             Some(room) => LogError::Full { path, room },
-            None => LogError::Io {
-                operation,
-                path,
-                source,
-            },
+            None => LogError::plain_io(operation, path, source),
+        }
+    }
+
+    /// [`LogError::Io`], even if the cause is a full disk.
+    pub fn plain_io(operation: &'static str, path: PathBuf, source: io::Error) -> Self {
+        LogError::Io {
+            operation,
+            path,
+            source,
         }
     }
 }

@@ -190,11 +190,7 @@ impl Log {
             0,
             LiveIndex::new(base_offset),
         ));
-        let at = LogPosition {
-            offset: base_offset,
-            segment_base: base_offset,
-            position: 0,
-        };
+        let at = LogPosition::segment_start(base_offset);
         let mut log = Log::assemble(
             files,
             config,

@@ -36,6 +36,17 @@ pub struct LogPosition {
     pub position: u64,
 }
 
+impl LogPosition {
+    /// The start of the segment with this base offset.
+    pub const fn segment_start(base: i64) -> Self {
+        LogPosition {
+            offset: base,
+            segment_base: base,
+            position: 0,
+        }
+    }
+}
+
 /// The byte of a place that is known by its offset alone: who reads up to there looks it up.
 const UNPLACED: u64 = u64::MAX;
 

@@ -391,11 +391,7 @@ fn first_damage(
 }
 
 fn at_start_of(base: i64) -> LogPosition {
-    LogPosition {
-        offset: base,
-        segment_base: base,
-        position: 0,
-    }
+    LogPosition::segment_start(base)
 }
 
 /// In a segment that the cleaner wrote Raft has no entries: what is good of it stays, and Raft begins anew in a segment

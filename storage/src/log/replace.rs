@@ -295,11 +295,7 @@ impl Log {
                 mark.offset == end_offset,
                 "a segment above the high watermark was cleaned"
             );
-            mark = LogPosition {
-                offset: end_offset,
-                segment_base: end_offset,
-                position: 0,
-            };
+            mark = LogPosition::segment_start(end_offset);
         }
         self.publish(mark);
         self.swap_segments(segments);

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 
 use super::aborted::place_of;
 use super::error::{Corruption, LogError};
-use super::files::{LOG, SNAPSHOT, display_name};
+use super::files::{LOG, SNAPSHOT};
 use super::reader::LogPosition;
 use super::unstable::Unstable;
 use super::walk::{HeaderWalk, Step};
@@ -284,14 +284,7 @@ fn replay(
 ) -> Result<(), LogError> {
     let path = files.path(segment.base_offset(), LOG);
     let io = |error| LogError::io("read", &path, error);
-    let damaged = |position, reason| {
-        LogError::Damaged(Corruption {
-            file: display_name(&path),
-            position,
-            offset: segment.base_offset(),
-            reason,
-        })
-    };
+    let damaged = |position, reason| LogError::Damaged(Corruption::new(&path, position, segment.base_offset(), reason));
     let mut walk = HeaderWalk::new(segment.file().clone(), position, segment.size());
     let mut next = segment.base_offset();
     while next < until {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::batch_reader::BatchCursor;
 use super::error::{Corruption, LogError};
-use super::files::{LOG, display_name};
+use super::files::LOG;
 use super::reader::{LogPosition, LogReader};
 use super::recovery::{Fault, read_batch};
 use super::segment::Segment;
@@ -40,11 +40,7 @@ impl Scrub {
 
     /// One that begins with a segment.
     pub fn of_segment(base_offset: i64) -> Self {
-        Scrub::from(LogPosition {
-            offset: base_offset,
-            segment_base: base_offset,
-            position: 0,
-        })
+        Scrub::from(LogPosition::segment_start(base_offset))
     }
 
     /// Whether the batch at `place` was read, and those before it, and found to be good.
@@ -105,14 +101,7 @@ impl Scrub {
                 let (base, is_cleaned) = (segment.base_offset(), segment.cleaned().is_some());
                 let (path, at) = match is_cleaned {
                     // Any of its batches may be the wrong one.
-                    true => (
-                        path(),
-                        LogPosition {
-                            offset: base,
-                            segment_base: base,
-                            position: 0,
-                        },
-                    ),
+                    true => (path(), LogPosition::segment_start(base)),
                     false => (
                         reader.files().path(following, LOG),
                         LogPosition {
@@ -165,11 +154,7 @@ impl Scrub {
             self.at = Some((segment.clone(), BatchCursor::at(self.next.offset)));
         } else {
             let base = segment.base_offset();
-            self.next = LogPosition {
-                offset: base,
-                segment_base: base,
-                position: 0,
-            };
+            self.next = LogPosition::segment_start(base);
             self.at = Some((segment.clone(), BatchCursor::at_start(segment)));
         }
         Some(place)
@@ -177,10 +162,5 @@ impl Scrub {
 }
 
 fn damage(path: &std::path::Path, at: LogPosition, reason: String) -> Corruption {
-    Corruption {
-        file: display_name(path),
-        position: at.position,
-        offset: at.offset,
-        reason,
-    }
+    Corruption::new(path, at.position, at.offset, reason)
 }

@@ -316,12 +316,7 @@ fn verify_snapshots(files: &LogFiles, snapshots: &[i64], seen: &mut Verified) {
 impl Verified {
     /// Damage behind the last good batch.
     fn damage_at(&self, path: &Path, position: u64, reason: String) -> Corruption {
-        Corruption {
-            file: display_name(path),
-            position,
-            offset: self.next_offset,
-            reason,
-        }
+        Corruption::new(path, position, self.next_offset, reason)
     }
 
     fn found(&mut self, path: &Path, reason: String) {

@@ -248,16 +248,7 @@ impl<'a> OffsetIndexView<'a> {
     }
 
     fn first_slot(&self, is_behind: impl Fn(OffsetEntry) -> bool) -> usize {
-        let (mut low, mut high) = (0, self.len());
-        while low < high {
-            let middle = low + (high - low) / 2;
-            if is_behind(self.entry(middle)) {
-                high = middle;
-            } else {
-                low = middle + 1;
-            }
-        }
-        low
+        partition_point(self.len(), |slot| is_behind(self.entry(slot)))
     }
 
     fn entry(&self, slot: usize) -> OffsetEntry {
@@ -271,8 +262,22 @@ impl<'a> OffsetIndexView<'a> {
 }
 
 /// The offset as the file holds it; `None` where it does not fit.
-fn relative(base_offset: i64, offset: i64) -> Option<i32> {
+pub(crate) fn relative(base_offset: i64, offset: i64) -> Option<i32> {
     i32::try_from(offset.checked_sub(base_offset)?)
         .ok()
         .filter(|relative| *relative >= 0)
+}
+
+/// The first of `len` slots that is past the point, by binary search; `len` if none is.
+pub(crate) fn partition_point(len: usize, is_past: impl Fn(usize) -> bool) -> usize {
+    let (mut low, mut high) = (0, len);
+    while low < high {
+        let middle = low + (high - low) / 2;
+        if is_past(middle) {
+            high = middle;
+        } else {
+            low = middle + 1;
+        }
+    }
+    low
 }

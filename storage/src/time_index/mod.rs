@@ -20,6 +20,8 @@
 #[cfg(test)]
 mod tests;
 
+use crate::offset_index::{partition_point, relative};
+
 /// Bytes of one entry.
 pub const ENTRY_SIZE: usize = 12;
 
@@ -86,13 +88,7 @@ impl TimeIndexBuilder {
     /// index as it was.
     pub fn push(&mut self, timestamp: i64, offset: i64) -> Result<bool, TimeIndexError> {
         let base_offset = self.base_offset;
-        let Some(relative) = offset
-            .checked_sub(base_offset)
-            .and_then(|r| i32::try_from(r).ok())
-            .filter(|r| *r >= 0)
-        else {
-            return Err(TimeIndexError::TooFar { base_offset, offset });
-        };
+        let relative = relative(base_offset, offset).ok_or(TimeIndexError::TooFar { base_offset, offset })?;
         let last = self.last();
         if timestamp <= last.map_or(-1, |last| last.timestamp) {
             return Ok(false);
@@ -235,16 +231,7 @@ impl<'a> TimeIndexView<'a> {
 
     /// The first slot whose entry is past the point, by halving; the number of entries where none is.
     fn first_slot(&self, past: impl Fn(TimeEntry) -> bool) -> usize {
-        let (mut low, mut high) = (0, self.len());
-        while low < high {
-            let middle = low + (high - low) / 2;
-            if past(self.entry(middle)) {
-                high = middle;
-            } else {
-                low = middle + 1;
-            }
-        }
-        low
+        partition_point(self.len(), |slot| past(self.entry(slot)))
     }
 
     fn entry(&self, slot: usize) -> TimeEntry {

@@ -383,11 +383,7 @@ impl Cleaner {
             match walk.step() {
                 Ok(Step::Batch { header, .. }) => Ok(header.max_timestamp),
                 Ok(_) => Ok(-1),
-                Err(source) => Err(LogError::Io {
-                    operation: "read",
-                    path: path(),
-                    source,
-                }),
+                Err(source) => Err(LogError::plain_io("read", path(), source)),
             }
         };
         let config = &partition.settings().log.compaction;

@@ -124,11 +124,9 @@ pub(crate) fn replay(
         let Some(slice) = reader.read(replay.next, limit, READ_BYTES)? else {
             break;
         };
-        let bytes = slice.read().map_err(|source| LogError::Io {
-            operation: "read",
-            path: reader.files().dir.clone(),
-            source,
-        })?;
+        let bytes = slice
+            .read()
+            .map_err(|source| LogError::plain_io("read", reader.files().dir.clone(), source))?;
         replay.apply(bytes.into(), &mut see)?;
     }
     Ok(replay.finish())

@@ -223,11 +223,11 @@ impl Reconciler {
         let decided = journal.append(&records).and_then(|_| journal.sync());
         let placed = match &decided {
             Ok(_) => finish_install::put_in_place(&partition.dir().disk, journal, group, &dir),
-            Err(error) => Err(LogError::Io {
-                operation: "note",
-                path: dir.clone(),
-                source: io::Error::other(error.to_string()),
-            }),
+            Err(error) => Err(LogError::plain_io(
+                "note",
+                dir.clone(),
+                io::Error::other(error.to_string()),
+            )),
         };
         // What was opened in this life is as after a kill.
         self.tries.lock().note_rebuilt(group);

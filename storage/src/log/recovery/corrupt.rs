@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::super::error::{Corruption, LogError};
-use super::super::files::{DAMAGE, LOG, LogFiles, display_name, parse_name};
+use super::super::files::{DAMAGE, LOG, LogFiles, parse_name};
 use super::super::reader::LogPosition;
 use super::super::scrub::{Scrub, Scrubbed};
 use super::super::segment::LiveIndex;
@@ -78,11 +78,7 @@ impl Recovery<'_> {
         let segments = log.reader.segments();
         let segment = &segments[stopped.segment];
         let base = segment.base_offset();
-        let mut end = LogPosition {
-            offset: base,
-            segment_base: base,
-            position: 0,
-        };
+        let mut end = LogPosition::segment_start(base);
         let mut epoch = -1;
         let mut bytes = Vec::new();
         let mut walk = HeaderWalk::new(segment.file().clone(), 0, stopped.position.min(segment.size()));
@@ -115,12 +111,7 @@ impl Recovery<'_> {
             end.offset = header.next_offset();
             end.position = position + header.size() as u64;
         }
-        let damage = Corruption {
-            file: display_name(&self.files.path(base, LOG)),
-            position: end.position,
-            offset: end.offset,
-            reason: stopped.reason,
-        };
+        let damage = Corruption::new(&self.files.path(base, LOG), end.position, end.offset, stopped.reason);
         log.quarantine(damage.clone(), end);
         Ok(self.only_readable(log, damage))
     }
@@ -170,14 +161,7 @@ impl Recovery<'_> {
             position: size,
         };
         let (from, budget) = match is_gap {
-            true => (
-                LogPosition {
-                    offset: base,
-                    segment_base: base,
-                    position: 0,
-                },
-                SCRUBBED_AT_ONCE,
-            ),
+            true => (LogPosition::segment_start(base), SCRUBBED_AT_ONCE),
             false => (place, 1),
         };
         let log = self.assemble(segments, limit)?;

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use super::error::{Corruption, LogError};
 use super::files::{
     CLEANED, DELETED, FAILED_SYNC, INDEX, KEYS, LEADER_EPOCH_CHECKPOINT, LOG, LogFiles, SNAPSHOT, TEMPORARY,
-    TIME_INDEX, TXN_INDEX, display_name, parse_name,
+    TIME_INDEX, TXN_INDEX, parse_name,
 };
 use super::reader::LogPosition;
 use super::replace::IN_ORDER;
@@ -149,11 +149,7 @@ impl Recovery<'_> {
 
     fn open_listed(self, mut listing: Listing, ring: &RingBatches) -> Result<Recovered, LogError> {
         if let Some(damage) = self.missing(&listing) {
-            let end = LogPosition {
-                offset: damage.offset,
-                segment_base: damage.offset,
-                position: 0,
-            };
+            let end = LogPosition::segment_start(damage.offset);
             return self.quarantined(&listing, damage, end);
         }
         if let Some((damage, end)) = self.noted_damage()? {
@@ -333,17 +329,13 @@ impl Recovery<'_> {
             |segment: &&Arc<Segment>| segment.cleaned().is_some_and(|cleaned| cleaned.size != segment.size());
         let segment = segments.iter().find(is_wrong)?;
         let (base, cleaned) = (segment.base_offset(), segment.cleaned()?);
-        let damage = Corruption {
-            file: display_name(&self.files.path(base, LOG)),
-            position: 0,
-            offset: base,
-            reason: format!("found {} bytes, but the cleaner wrote {}", segment.size(), cleaned.size),
-        };
-        let end = LogPosition {
-            offset: base,
-            segment_base: base,
-            position: 0,
-        };
+        let damage = Corruption::new(
+            &self.files.path(base, LOG),
+            0,
+            base,
+            format!("found {} bytes, but the cleaner wrote {}", segment.size(), cleaned.size),
+        );
+        let end = LogPosition::segment_start(base);
         Some((damage, end))
     }
 
@@ -361,12 +353,12 @@ impl Recovery<'_> {
         let unknown = there.filter(|base| !self.group.cleaned.contains_key(base)).min();
         let unknown = unknown.map(|&base| (base, "the journal records that the cleaner replaced this segment"));
         let (base, reason) = lost.into_iter().chain(unknown).min()?;
-        Some(Corruption {
-            file: display_name(&self.files.path(base, LOG)),
-            position: 0,
-            offset: base,
-            reason: reason.to_string(),
-        })
+        Some(Corruption::new(
+            &self.files.path(base, LOG),
+            0,
+            base,
+            reason.to_string(),
+        ))
     }
 
     /// A synced mark vouches for its segment; and without a power cut no segment goes at all.
@@ -385,12 +377,7 @@ impl Recovery<'_> {
         };
         let reason = reason.to_string();
         let is_there = listing.segments.binary_search(&base).is_ok();
-        (!is_there).then(|| Corruption {
-            file: display_name(&self.files.path(base, LOG)),
-            position: 0,
-            offset: base,
-            reason,
-        })
+        (!is_there).then(|| Corruption::new(&self.files.path(base, LOG), 0, base, reason))
     }
 
     /// All segments, the last one as the active one.

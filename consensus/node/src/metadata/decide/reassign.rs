@@ -24,14 +24,10 @@ pub fn reassign(partition: &Partition, group: GroupId, target: &[i32]) -> Option
         !partition.replicas.contains(node) || adding.contains(node) || removing.contains(node)
     };
     Some(Record::PartitionChange(PartitionChangeRecord {
-        partition_id: group.partition,
-        topic_id: group.topic_id,
-        isr: None,
-        leader: None,
         replicas: Some(target.iter().copied().chain(rest()).collect()),
         removing_replicas: Some(rest().collect()),
         adding_replicas: Some(target.iter().filter(is_new).copied().collect()),
-        renewal: None,
+        ..PartitionChangeRecord::unchanged(group.partition, group.topic_id)
     }))
 }
 

@@ -11,14 +11,8 @@ use crate::metadata::record::{PartitionChangeRecord, Record, Renewal};
 pub fn renew(image: &Image, group: GroupId, member: u64, renewal: Renewal) -> Option<Record> {
     let is_member = image.partition(group)?.member(node_of(member)?) == Some(member);
     is_member.then_some(Record::PartitionChange(PartitionChangeRecord {
-        partition_id: group.partition,
-        topic_id: group.topic_id,
-        isr: None,
-        leader: None,
-        replicas: None,
-        removing_replicas: None,
-        adding_replicas: None,
         renewal: Some(renewal),
+        ..PartitionChangeRecord::unchanged(group.partition, group.topic_id)
     }))
 }
 

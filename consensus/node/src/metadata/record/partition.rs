@@ -138,6 +138,22 @@ pub struct PartitionChangeRecord {
     pub renewal: Option<Renewal>,
 }
 
+impl PartitionChangeRecord {
+    /// A record that changes nothing.
+    pub(crate) fn unchanged(partition_id: i32, topic_id: Uuid) -> Self {
+        Self {
+            partition_id,
+            topic_id,
+            isr: None,
+            leader: None,
+            replicas: None,
+            removing_replicas: None,
+            adding_replicas: None,
+            renewal: None,
+        }
+    }
+}
+
 /// What of a partition begins anew.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Renewal {
@@ -194,16 +210,7 @@ impl Body for PartitionChangeRecord {
     }
 
     fn read(input: &mut Reader<'_>, _version: u32) -> Result<Self, RecordError> {
-        let mut record = Self {
-            partition_id: input.i32()?,
-            topic_id: input.uuid()?,
-            isr: None,
-            leader: None,
-            replicas: None,
-            removing_replicas: None,
-            adding_replicas: None,
-            renewal: None,
-        };
+        let mut record = Self::unchanged(input.i32()?, input.uuid()?);
         input.tagged_fields(|tag, field| {
             match tag {
                 0 => record.isr = field.nullable_i32_array()?,

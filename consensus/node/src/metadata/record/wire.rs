@@ -37,14 +37,7 @@ impl<'a> Reader<'a> {
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], RecordError> {
-        let Some((front, rest)) = self.bytes.split_first_chunk::<N>() else {
-            return Err(RecordError::Truncated {
-                needed: N,
-                left: self.bytes.len(),
-            });
-        };
-        self.bytes = rest;
-        Ok(*front)
+        Ok(self.take(N)?.try_into().expect("N bytes were taken"))
     }
 
     pub(super) fn i8(&mut self) -> Result<i8, RecordError> {

@@ -379,17 +379,13 @@ pub(crate) fn sync_log((_, flush, result): &mut PendingFlush) {
 }
 
 fn poisoned_by(error: &JournalError) -> LogError {
-    LogError::Io {
-        operation: "sync",
-        path: "the journal".into(),
-        source: std::io::Error::other(error.to_string()),
-    }
+    LogError::plain_io("sync", "the journal".into(), std::io::Error::other(error.to_string()))
 }
 
 fn names_lost() -> LogError {
-    LogError::Io {
-        operation: "sync",
-        path: "the names of new files".into(),
-        source: std::io::Error::other("the filesystem sync failed"),
-    }
+    LogError::plain_io(
+        "sync",
+        "the names of new files".into(),
+        std::io::Error::other("the filesystem sync failed"),
+    )
 }

@@ -46,14 +46,7 @@ impl Partition {
 
     /// The same where nobody is behind the gate `gone` any more. If another has taken its place, that one is asked.
     pub fn append_past(&self, gone: &dyn Gate, batch: &ProducedBatch, now_ms: i64) -> Result<Append, AppendError> {
-        let replica = self.lock_replica();
-        match self.gate.get() {
-            Some(gate) if !std::ptr::addr_eq(Arc::as_ptr(&gate), gone) => {
-                drop(replica);
-                gate.append(self, batch, now_ms)
-            }
-            _ => self.append_to(replica, (batch, None), now_ms),
-        }
+        self.append_past_in(gone, batch, None, now_ms)
     }
 
     /// The batch in the log that this one repeats, if it does. Nothing is appended.

@@ -81,11 +81,7 @@ pub(crate) fn put_in_place(
     let new = install_dir(dir);
     let io = |operation: &'static str, path: &Path| {
         let path = path.to_owned();
-        move |source| LogError::Io {
-            operation,
-            path,
-            source,
-        }
+        move |source| LogError::plain_io(operation, path, source)
     };
     // Before the old log goes it is certain that the new one counts.
     journal.sync().map_err(|error| {

@@ -153,11 +153,10 @@ impl OpenPartition<'_> {
     }
 
     fn recover(&self) -> Result<Recovered, LogError> {
-        let ring = self.dir.ring_batches(self.id).map_err(|source| LogError::Io {
-            operation: "read the write-ahead ring of",
-            path: self.dir.path.clone(),
-            source,
-        })?;
+        let ring = self
+            .dir
+            .ring_batches(self.id)
+            .map_err(|source| LogError::plain_io("read the write-ahead ring of", self.dir.path.clone(), source))?;
         let recovered = self.recovery().run_with(&ring)?;
         if recovered.damage.is_none() {
             self.dir.ring.release(self.id);
@@ -178,11 +177,7 @@ impl OpenPartition<'_> {
         let disk = &self.files.disk;
         let io = |operation: &'static str| {
             let path = self.files.dir.clone();
-            move |source| LogError::Io {
-                operation,
-                path,
-                source,
-            }
+            move |source| LogError::plain_io(operation, path, source)
         };
         let entries = match disk.list(&self.files.dir) {
             Ok(entries) => entries,
