@@ -40,32 +40,8 @@ impl<'a> Reader<'a> {
         Ok(self.take(N)?.try_into().expect("N bytes were taken"))
     }
 
-    pub(super) fn i8(&mut self) -> Result<i8, RecordError> {
-        Ok(i8::from_be_bytes(self.array()?))
-    }
-
     pub(super) fn bool(&mut self) -> Result<bool, RecordError> {
         Ok(self.i8()? != 0)
-    }
-
-    pub(super) fn i16(&mut self) -> Result<i16, RecordError> {
-        Ok(i16::from_be_bytes(self.array()?))
-    }
-
-    pub(super) fn u16(&mut self) -> Result<u16, RecordError> {
-        Ok(u16::from_be_bytes(self.array()?))
-    }
-
-    pub(super) fn i32(&mut self) -> Result<i32, RecordError> {
-        Ok(i32::from_be_bytes(self.array()?))
-    }
-
-    pub(super) fn i64(&mut self) -> Result<i64, RecordError> {
-        Ok(i64::from_be_bytes(self.array()?))
-    }
-
-    pub(super) fn f64(&mut self) -> Result<f64, RecordError> {
-        Ok(f64::from_be_bytes(self.array()?))
     }
 
     pub(super) fn bytes(&mut self) -> Result<Vec<u8>, RecordError> {
@@ -184,32 +160,8 @@ impl Writer {
         self.bytes.freeze()
     }
 
-    pub(super) fn i8(&mut self, value: i8) {
-        self.bytes.put_i8(value);
-    }
-
     pub(super) fn bool(&mut self, value: bool) {
         self.bytes.put_u8(u8::from(value));
-    }
-
-    pub(super) fn i16(&mut self, value: i16) {
-        self.bytes.put_i16(value);
-    }
-
-    pub(super) fn u16(&mut self, value: u16) {
-        self.bytes.put_u16(value);
-    }
-
-    pub(super) fn i32(&mut self, value: i32) {
-        self.bytes.put_i32(value);
-    }
-
-    pub(super) fn i64(&mut self, value: i64) {
-        self.bytes.put_i64(value);
-    }
-
-    pub(super) fn f64(&mut self, value: f64) {
-        self.bytes.put_f64(value);
     }
 
     pub(super) fn bytes(&mut self, value: &[u8]) {
@@ -284,6 +236,25 @@ impl Writer {
         self.unsigned_varint(0);
     }
 }
+
+/// Gives [`Reader`] and [`Writer`] a big-endian method for each type, named after it.
+macro_rules! numbers {
+    ($($number:ident),*) => {$(
+        impl Reader<'_> {
+            pub(super) fn $number(&mut self) -> Result<$number, RecordError> {
+                Ok($number::from_be_bytes(self.array()?))
+            }
+        }
+
+        impl Writer {
+            pub(super) fn $number(&mut self, value: $number) {
+                self.bytes.put_slice(&value.to_be_bytes());
+            }
+        }
+    )*};
+}
+
+numbers!(i8, i16, u16, i32, i64, f64);
 
 /// A type with one encoding in all records.
 pub(super) trait Field: Sized {
