@@ -13,10 +13,10 @@ use parking_lot::RwLock;
 
 pub use by_time::TimestampedOffset;
 
-use super::batch_reader::{BatchReader, Met};
-use super::error::{Damage, LogError};
+use super::batch_reader::{BatchReader, NextBatch};
+use super::error::{Corruption, LogError};
 use super::files::{LOG, LogFiles};
-use super::refused::Refused;
+use super::io_failures::IoFailures;
 use super::segment::Segment;
 use super::walk::{HeaderWalk, Step};
 use crate::disk::{DiskFile, read_exact_at};
@@ -34,6 +34,17 @@ pub struct LogPosition {
     pub segment_base: i64,
     /// The byte in the segment.
     pub position: u64,
+}
+
+impl LogPosition {
+    /// The start of the segment with this base offset.
+    pub const fn segment_start(base: i64) -> Self {
+        LogPosition {
+            offset: base,
+            segment_base: base,
+            position: 0,
+        }
+    }
 }
 
 /// The byte of a place that is known by its offset alone: who reads up to there looks it up.
@@ -97,7 +108,7 @@ impl Slice {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Suspected {
     /// What it met.
-    pub damage: Damage,
+    pub damage: Corruption,
     /// Where.
     pub at: LogPosition,
 }
@@ -116,11 +127,11 @@ pub struct LogReader {
     /// The high watermark's offset, for who asks at each read. Changes with it.
     pub(super) committed: AtomicI64,
     pub(super) epochs: RwLock<LeaderEpochs>,
-    pub(super) damage: ArcSwapOption<Damage>,
+    pub(super) damage: ArcSwapOption<Corruption>,
     pub(super) suspected: ArcSwapOption<Suspected>,
     /// Why the log could not be opened: nothing of it can be read then.
     pub(super) unavailable: OnceLock<String>,
-    pub(super) refused: Refused,
+    pub(super) refused: IoFailures,
 }
 
 impl LogReader {
@@ -183,7 +194,7 @@ impl LogReader {
     }
 
     /// The damage that was found, if any.
-    pub fn damage(&self) -> Option<Arc<Damage>> {
+    pub fn damage(&self) -> Option<Arc<Corruption>> {
         self.damage.load_full()
     }
 
@@ -199,7 +210,7 @@ impl LogReader {
     }
 
     /// Notes damage found by whoever read there; the lowest stays.
-    pub fn set_damage(&self, damage: Damage) {
+    pub fn set_damage(&self, damage: Corruption) {
         let worse = self
             .damage
             .load()
@@ -307,9 +318,9 @@ impl LogReader {
         let mut batches = BatchReader::at(segment.clone(), *position, end_offset, chunk);
         while batches.position() < position + len {
             match batches.next(self)? {
-                Met::Batch { .. } => {}
-                Met::End => break,
-                Met::Damaged(Damage { reason, .. }, at) => {
+                NextBatch::Batch { .. } => {}
+                NextBatch::End => break,
+                NextBatch::Damaged(Corruption { reason, .. }, at) => {
                     return Err(self.met_damage(segment, at.position, at.offset.max(from), reason));
                 }
             }
@@ -471,7 +482,7 @@ impl LogReader {
                     let is_misplaced = expected.is_some_and(|expected| expected != header.base_offset);
                     if !has_gaps && (is_misplaced || is_found && header.base_offset > offset) {
                         let belongs = expected.unwrap_or(offset);
-                        let reason = format!("offset {} stands where {belongs} belongs", header.base_offset);
+                        let reason = format!("found offset {}, expected {belongs}", header.base_offset);
                         return Err(self.met_damage(segment, position, belongs, reason));
                     }
                     if is_found {
@@ -578,7 +589,7 @@ impl LogReader {
         if let LogError::Damaged(damage) = &error
             && self.suspected.load().is_none()
         {
-            tracing::warn!(%damage, "a reader met what looks like damage: it is read again from the disk");
+            tracing::warn!(%damage, "a read found possible corruption; rereading from disk to verify");
             self.suspected.store(Some(Arc::new(Suspected {
                 damage: damage.clone(),
                 at: LogPosition {
@@ -592,7 +603,7 @@ impl LogReader {
     }
 
     fn found_damage(&self, segment: &Segment, position: u64, offset: i64, reason: String) -> LogError {
-        LogError::Damaged(Damage {
+        LogError::Damaged(Corruption {
             file: file_name(&self.files, segment),
             position,
             offset,

@@ -11,13 +11,13 @@
 //! [`plan`] only reads. [`RepairPlan::apply`] changes the files; then the caller appends [`RepairPlan::records`] to the
 //! journal in one write, and syncs it.
 
-mod given;
 mod records;
+mod unused_offset;
 
 use bytes::Bytes;
 
-use super::batch_reader::Place;
-use super::error::{Damage, LogError};
+use super::batch_reader::BatchCursor;
+use super::error::{Corruption, LogError};
 use super::files::{
     CLEANED, DAMAGE, INDEX, LEADER_EPOCH_CHECKPOINT, LOG, LogFiles, REPAIR, SNAPSHOT, TIME_INDEX, TXN_INDEX, parse_name,
 };
@@ -65,7 +65,7 @@ pub struct RepairPlan {
 
 /// Reads the whole log and says what a repair does; `None` where nothing is damaged. `found` is damage that a start
 /// reported: it can know better, from the journal, than the files alone show.
-pub fn plan(files: &LogFiles, group: &GroupState, found: Option<&Damage>) -> Result<Option<RepairPlan>, LogError> {
+pub fn plan(files: &LogFiles, group: &GroupState, found: Option<&Corruption>) -> Result<Option<RepairPlan>, LogError> {
     plan_with(files, group, found, &RingBatches::default())
 }
 
@@ -73,7 +73,7 @@ pub fn plan(files: &LogFiles, group: &GroupState, found: Option<&Damage>) -> Res
 pub fn plan_with(
     files: &LogFiles,
     group: &GroupState,
-    found: Option<&Damage>,
+    found: Option<&Corruption>,
     ring: &RingBatches,
 ) -> Result<Option<RepairPlan>, LogError> {
     refuse_while_replacing(files, group)?;
@@ -88,7 +88,7 @@ pub fn plan_with(
     let Some(mut reason) = reason else {
         return Ok(lost_beginning(&segments, group, end));
     };
-    let mut given = given::read(files, &segments, group, end)?;
+    let mut given = unused_offset::read(files, &segments, group, end)?;
     if !Defect::RingOffsetsReusedByRepair.is_planted() {
         given.next_offset = given.next_offset.max(ring.end_offset().unwrap_or(0));
     }
@@ -170,7 +170,7 @@ impl RepairPlan {
             .disk
             .create_dir_all(&files.dir)
             .map_err(io("create the directory", &files.dir))?;
-        given::note(files, self.end.offset, self.is_end_certain)?;
+        unused_offset::note(files, self.end.offset, self.is_end_certain)?;
         files.sync_names()?;
         let entries = files.disk.list(&files.dir).map_err(io("list", &files.dir))?;
         for entry in entries {
@@ -238,9 +238,9 @@ fn refuse_while_replacing(files: &LogFiles, group: &GroupState) -> Result<(), Lo
     let path = files.path(base, &format!("{LOG}.{CLEANED}"));
     match files.disk.open(&path) {
         Ok(_) => Err(LogError::Io {
-            operation: "repair while there is",
+            operation: "cannot repair a log with the pending compacted segment",
             path,
-            source: std::io::Error::other("start the broker first, which puts it in its place"),
+            source: std::io::Error::other("start the broker once to complete the compaction"),
         }),
         Err(_) => Ok(()),
     }
@@ -320,13 +320,13 @@ fn first_damage(
     let mut end = at_start_of(first);
     let is_gone = mark.is_some_and(|mark| !segments.iter().any(|&(base, _)| base == mark.segment_base));
     if let Some(mark) = mark.filter(|mark| is_gone && mark.segment_base < first) {
-        let reason = format!("the segment at offset {} is gone", mark.segment_base);
+        let reason = format!("the segment at offset {} is missing", mark.segment_base);
         return Ok((at_start_of(log_start(group).min(first)), Some(reason)));
     }
     let mut epoch = -1;
     for &(base, size) in segments {
         if base >= limit && base > first {
-            return Ok((end, Some("nothing from here on can be read".to_string())));
+            return Ok((end, Some("the rest of the log is unreadable".to_string())));
         }
         if base != end.offset {
             return Ok((end, Some(format!("the next segment begins at offset {base}"))));
@@ -338,7 +338,7 @@ fn first_damage(
         let mut walk = HeaderWalk::new(file.clone(), 0, size);
         let mut bytes = Vec::new();
         let cleaned = group.cleaned.get(&base);
-        let mut stamps = Place::at(base);
+        let mut stamps = BatchCursor::at(base);
         loop {
             let (position, header) = match walk.step().map_err(io)? {
                 Step::End => break,
@@ -356,7 +356,7 @@ fn first_damage(
             }
             let term = term_at(group, header.base_offset).filter(|&term| i64::from(header.leader_epoch) != term as i64);
             if let Some(term) = term {
-                let reason = format!("epoch {} stands where the journal says {term}", header.leader_epoch);
+                let reason = format!("found epoch {}, but the journal has {term}", header.leader_epoch);
                 return Ok((end, Some(reason)));
             }
             let behind = position + header.size() as u64;
@@ -364,7 +364,7 @@ fn first_damage(
                 return Ok((end, Some(reason)));
             }
             if header.next_offset() > limit {
-                return Ok((end, Some("nothing from here on can be read".to_string())));
+                return Ok((end, Some("the rest of the log is unreadable".to_string())));
             }
             epoch = header.leader_epoch;
             end.offset = header.next_offset();
@@ -374,7 +374,7 @@ fn first_damage(
         if let Some(cleaned) = cleaned {
             if (size, stamps.stamps()) != (cleaned.size, cleaned.stamps) {
                 // Any of its batches may be the wrong one.
-                let reason = "it is not what the cleaner wrote";
+                let reason = "it differs from what the cleaner wrote";
                 return Ok((at_start_of(base), Some(reason.to_string())));
             }
             end.offset = cleaned.end_offset;
@@ -387,15 +387,11 @@ fn first_damage(
     };
     let missing = has_synced(group) && (is_gone || is_short(end));
     let is_bad = missing || end.offset > limit;
-    Ok((end, is_bad.then(|| "what was synced behind it is gone".to_string())))
+    Ok((end, is_bad.then(|| "synced data after it is missing".to_string())))
 }
 
 fn at_start_of(base: i64) -> LogPosition {
-    LogPosition {
-        offset: base,
-        segment_base: base,
-        position: 0,
-    }
+    LogPosition::segment_start(base)
 }
 
 /// In a segment that the cleaner wrote Raft has no entries: what is good of it stays, and Raft begins anew in a segment
@@ -411,7 +407,7 @@ fn cut_cleaned(
     let path = files.path(end.segment_base, LOG);
     let io = |error| LogError::io("read", &path, error);
     let mut walk = HeaderWalk::new(files.disk.open(&path).map_err(io)?, 0, end.position);
-    let mut stamps = Place::at(end.segment_base);
+    let mut stamps = BatchCursor::at(end.segment_base);
     while let Step::Batch { header, .. } = walk.step().map_err(io)? {
         stamps.pass_header(&header);
     }

@@ -6,8 +6,8 @@
 use std::sync::atomic::Ordering;
 
 use super::aborted::place_of;
-use super::error::{Damage, LogError};
-use super::files::{LOG, SNAPSHOT, display_name};
+use super::error::{Corruption, LogError};
+use super::files::{LOG, SNAPSHOT};
 use super::reader::LogPosition;
 use super::unstable::Unstable;
 use super::walk::{HeaderWalk, Step};
@@ -18,8 +18,8 @@ use crate::producer_state::{Appendix, ProducerStates};
 use crate::record_batch::{BatchHeader, Marker, verify_crc};
 use crate::txn_index::{Aborted, Witness};
 
-/// What is remembered of the batches below an offset.
-pub(super) struct Remembered {
+/// The state produced by the batches below an offset.
+pub(super) struct ReplayedState {
     pub(super) producers: ProducerStates,
     appendix: Appendix,
     /// The offset.
@@ -36,12 +36,12 @@ impl Log {
     /// The newest whole snapshot at or below `end`; an empty state at the log's start without one. One from before the log's start
     /// does not know of batches that have expired since, nor one from before Raft's start of those that the cleaner has dropped:
     /// without a later one, what the cleaner has kept says what it can.
-    pub(super) fn newest_snapshot(&self, end: i64) -> Result<Remembered, LogError> {
+    pub(super) fn newest_snapshot(&self, end: i64) -> Result<ReplayedState, LogError> {
         let usable = self.first_uncleaned()..=end;
         for &offset in self.snapshots.iter().rev().filter(|&offset| usable.contains(offset)) {
             match self.look_at_snapshot(offset)? {
                 Ok((states, appendix)) => {
-                    return Ok(Remembered {
+                    return Ok(ReplayedState {
                         producers: states.in_room(&self.config.producer_room),
                         appendix,
                         from: offset,
@@ -57,7 +57,7 @@ impl Log {
     }
 
     /// What the batches say that the cleaner has kept below `end`: the last one of each producer is among them.
-    fn remembered_of_cleaned(&self, end: i64) -> Result<Remembered, LogError> {
+    fn remembered_of_cleaned(&self, end: i64) -> Result<ReplayedState, LogError> {
         let (mut producers, mut appendix) = (self.config.no_producers(), Appendix::default());
         // The lowest first offset of a transaction whose marker may be among what cannot be read.
         let mut in_doubt = None;
@@ -72,7 +72,7 @@ impl Log {
             });
             match walked {
                 Err(error) if !error.says_nothing() => {
-                    tracing::warn!(%error, "not all producers of a cleaned segment can be told");
+                    tracing::warn!(%error, "cannot recover all producers of a compacted segment");
                     in_doubt = producers.open_transactions().chain(in_doubt).min();
                 }
                 walked => walked?,
@@ -84,7 +84,7 @@ impl Log {
             });
             appendix.aborted.extend(witness);
         }
-        Ok(Remembered {
+        Ok(ReplayedState {
             producers,
             appendix,
             from,
@@ -95,7 +95,7 @@ impl Log {
     /// outer one nothing of it.
     pub(super) fn look_at_snapshot(&self, offset: i64) -> Result<Result<(ProducerStates, Appendix), String>, LogError> {
         let Some(bytes) = self.files.read_derived(&self.files.path(offset, SNAPSHOT))? else {
-            return Ok(Err("it is gone, or the disk has lost it".to_string()));
+            return Ok(Err("it is missing or unreadable".to_string()));
         };
         Ok(ProducerStates::decode_snapshot_with(&bytes, self.config.max_producers).map_err(|error| error.to_string()))
     }
@@ -129,8 +129,8 @@ impl Log {
     }
 
     /// At a start: goes back to what is remembered. The batches from there on are to be noted.
-    pub(super) fn resume(&mut self, remembered: Remembered) -> Result<(), LogError> {
-        let Remembered {
+    pub(super) fn resume(&mut self, remembered: ReplayedState) -> Result<(), LogError> {
+        let ReplayedState {
             producers,
             appendix,
             from,
@@ -206,7 +206,7 @@ impl Log {
 
     /// After a cut: makes the producers' state as of `end`. When a producer was last heard of is known better than its batches say.
     pub(super) fn rebuild_producers(&mut self, end: i64) -> Result<(), LogError> {
-        let Remembered {
+        let ReplayedState {
             mut producers, from, ..
         } = self.newest_snapshot(end)?;
         let segments = self.reader.segments();
@@ -230,7 +230,7 @@ impl Log {
     pub(super) fn resume_below_damage(&mut self, end: i64, now_ms: i64) {
         let segments = self.reader.segments();
         if let Err(error) = self.replay_below(end, now_ms) {
-            tracing::warn!(%error, "it is not known which records below the damage are committed");
+            tracing::warn!(%error, "cannot determine which records before the corruption are committed");
             self.unstable.reset(0, [segments[0].base_offset()].into_iter());
         }
         self.publish(self.reader.high_watermark());
@@ -284,14 +284,7 @@ fn replay(
 ) -> Result<(), LogError> {
     let path = files.path(segment.base_offset(), LOG);
     let io = |error| LogError::io("read", &path, error);
-    let damaged = |position, reason| {
-        LogError::Damaged(Damage {
-            file: display_name(&path),
-            position,
-            offset: segment.base_offset(),
-            reason,
-        })
-    };
+    let damaged = |position, reason| LogError::Damaged(Corruption::new(&path, position, segment.base_offset(), reason));
     let mut walk = HeaderWalk::new(segment.file().clone(), position, segment.size());
     let mut next = segment.base_offset();
     while next < until {

@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
-use super::batch_reader::Place;
-use super::error::{Damage, LogError};
-use super::files::{LOG, display_name};
+use super::batch_reader::BatchCursor;
+use super::error::{Corruption, LogError};
+use super::files::LOG;
 use super::reader::{LogPosition, LogReader};
 use super::recovery::{Fault, read_batch};
 use super::segment::Segment;
@@ -18,7 +18,7 @@ pub struct Scrub {
     /// Where the next batch begins.
     next: LogPosition,
     /// The segment that is being read, and what may come next in it.
-    at: Option<(Arc<Segment>, Place)>,
+    at: Option<(Arc<Segment>, BatchCursor)>,
 }
 
 /// What a step saw.
@@ -29,7 +29,7 @@ pub enum Scrubbed {
     /// This many good bytes, the last that there are.
     End(u64),
     /// The first bad batch, and where the good ones end.
-    Damaged(Damage, LogPosition),
+    Damaged(Corruption, LogPosition),
 }
 
 impl Scrub {
@@ -40,11 +40,7 @@ impl Scrub {
 
     /// One that begins with a segment.
     pub fn of_segment(base_offset: i64) -> Self {
-        Scrub::from(LogPosition {
-            offset: base_offset,
-            segment_base: base_offset,
-            position: 0,
-        })
+        Scrub::from(LogPosition::segment_start(base_offset))
     }
 
     /// Whether the batch at `place` was read, and those before it, and found to be good.
@@ -105,14 +101,7 @@ impl Scrub {
                 let (base, is_cleaned) = (segment.base_offset(), segment.cleaned().is_some());
                 let (path, at) = match is_cleaned {
                     // Any of its batches may be the wrong one.
-                    true => (
-                        path(),
-                        LogPosition {
-                            offset: base,
-                            segment_base: base,
-                            position: 0,
-                        },
-                    ),
+                    true => (path(), LogPosition::segment_start(base)),
                     false => (
                         reader.files().path(following, LOG),
                         LogPosition {
@@ -162,25 +151,16 @@ impl Scrub {
             && self.next.segment_base == segment.base_offset()
             && segment.cleaned().is_none();
         if is_resumed {
-            self.at = Some((segment.clone(), Place::at(self.next.offset)));
+            self.at = Some((segment.clone(), BatchCursor::at(self.next.offset)));
         } else {
             let base = segment.base_offset();
-            self.next = LogPosition {
-                offset: base,
-                segment_base: base,
-                position: 0,
-            };
-            self.at = Some((segment.clone(), Place::at_start(segment)));
+            self.next = LogPosition::segment_start(base);
+            self.at = Some((segment.clone(), BatchCursor::at_start(segment)));
         }
         Some(place)
     }
 }
 
-fn damage(path: &std::path::Path, at: LogPosition, reason: String) -> Damage {
-    Damage {
-        file: display_name(path),
-        position: at.position,
-        offset: at.offset,
-        reason,
-    }
+fn damage(path: &std::path::Path, at: LogPosition, reason: String) -> Corruption {
+    Corruption::new(path, at.position, at.offset, reason)
 }

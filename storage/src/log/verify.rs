@@ -9,8 +9,8 @@ mod journaled;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use super::batch_reader::Place;
-use super::error::{Damage, LogError};
+use super::batch_reader::BatchCursor;
+use super::error::{Corruption, LogError};
 use super::files::{CLEANED, LOG, LogFiles, SNAPSHOT, display_name, parse_name};
 use super::recovery::StopKind;
 use super::recovery::still_damaged;
@@ -40,10 +40,10 @@ pub struct Verified {
     /// The offset after the last good batch.
     pub next_offset: i64,
     /// The first damage. Nothing behind it was read.
-    pub damage: Option<Damage>,
+    pub damage: Option<Corruption>,
     /// What is bad behind the synced mark, where the journal was asked: it was never synced, and the next start cuts it.
     /// Nothing behind it was read.
-    pub torn_tail: Option<Damage>,
+    pub torn_tail: Option<Corruption>,
     /// The damage is a gap between two segments: a file is missing. The first offset that is not there, and the first
     /// that is there again.
     pub gap: Option<(i64, i64)>,
@@ -170,7 +170,7 @@ impl Walk<'_> {
         indexes: &mut Indexes,
     ) -> Result<(), LogError> {
         let base = segment.base_offset();
-        let mut place = Place::at_start(segment);
+        let mut place = BatchCursor::at_start(segment);
         let io = |error| LogError::io("read", path, error);
         let mut walk = HeaderWalk::new(segment.file().clone(), 0, segment.size());
         let mut bytes = Vec::new();
@@ -216,11 +216,11 @@ impl Walk<'_> {
     }
 
     /// At the end of a segment that the cleaner wrote: is it what the journal says? The next one begins where that says.
-    fn end_cleaned(&mut self, path: &Path, cleaned: &CleanedSegment, size: u64, place: &Place) {
+    fn end_cleaned(&mut self, path: &Path, cleaned: &CleanedSegment, size: u64, place: &BatchCursor) {
         let reason = if size != cleaned.size {
-            format!("{size} bytes are there, the cleaner wrote {}", cleaned.size)
+            format!("found {size} bytes, but the cleaner wrote {}", cleaned.size)
         } else if place.stamps() != cleaned.stamps {
-            "offsets or epochs in it are not those that the cleaner wrote".to_string()
+            "its offsets or epochs differ from those that the cleaner wrote".to_string()
         } else {
             self.seen.next_offset = cleaned.end_offset;
             return;
@@ -237,7 +237,7 @@ impl Walk<'_> {
             self.seen.gap = Some((end, base));
             format!("the offsets from {end} to {} are missing before it", base - 1)
         } else {
-            format!("the segment before it ends at offset {end}")
+            format!("the previous segment ends at offset {end}")
         };
         self.bad(path, 0, reason, false);
     }
@@ -281,10 +281,10 @@ pub(super) fn check(bytes: &[u8], header: &BatchHeader, expected: Expected, epoc
         None => found == next_offset,
     };
     if !is_there {
-        return Err(format!("offset {found} stands where {next_offset} belongs"));
+        return Err(format!("found offset {found}, expected {next_offset}"));
     }
     if header.last_offset_delta < 0 {
-        return Err("it ends before it begins".to_string());
+        return Err("its last offset is below its base offset".to_string());
     }
     if header.leader_epoch < epoch {
         return Err(format!("epoch {} follows {epoch}", header.leader_epoch));
@@ -298,7 +298,7 @@ fn verify_snapshots(files: &LogFiles, snapshots: &[i64], seen: &mut Verified) {
         if offset > seen.next_offset {
             seen.found(
                 &path,
-                format!("it is of offset {offset}, the log ends at {}", seen.next_offset),
+                format!("it is for offset {offset}, but the log ends at {}", seen.next_offset),
             );
             continue;
         }
@@ -315,13 +315,8 @@ fn verify_snapshots(files: &LogFiles, snapshots: &[i64], seen: &mut Verified) {
 
 impl Verified {
     /// Damage behind the last good batch.
-    fn damage_at(&self, path: &Path, position: u64, reason: String) -> Damage {
-        Damage {
-            file: display_name(path),
-            position,
-            offset: self.next_offset,
-            reason,
-        }
+    fn damage_at(&self, path: &Path, position: u64, reason: String) -> Corruption {
+        Corruption::new(path, position, self.next_offset, reason)
     }
 
     fn found(&mut self, path: &Path, reason: String) {

@@ -11,7 +11,7 @@
 //! after it is damage, unless the cache has it whole (then a sync had failed, and the disk never got it).
 
 mod below_mark;
-mod damaged;
+mod corrupt;
 mod failed_sync;
 mod from_ring;
 mod missing;
@@ -20,10 +20,10 @@ mod terms;
 
 use std::sync::Arc;
 
-use super::error::{Damage, LogError};
+use super::error::{Corruption, LogError};
 use super::files::{
     CLEANED, DELETED, FAILED_SYNC, INDEX, KEYS, LEADER_EPOCH_CHECKPOINT, LOG, LogFiles, SNAPSHOT, TEMPORARY,
-    TIME_INDEX, TXN_INDEX, display_name, parse_name,
+    TIME_INDEX, TXN_INDEX, parse_name,
 };
 use super::reader::LogPosition;
 use super::replace::IN_ORDER;
@@ -34,7 +34,7 @@ use crate::leader_epochs::LeaderEpochs;
 use crate::planted::{Bug, is_planted};
 use crate::record_batch::BatchHeader;
 use crate::ring::RingBatches;
-pub use damaged::still_damaged;
+pub use corrupt::still_damaged;
 pub(super) use tail::{Fault, read_batch};
 pub(super) use terms::{Terms, has_dropped, has_synced, log_start, start, synced_mark, term_at};
 
@@ -89,7 +89,7 @@ pub struct Recovered {
     /// The journal's entries, and anchors, from this index on belong to no log that there is: they are to be cut.
     pub drop_entries_from: Option<u64>,
     /// Damage that was found: the partition is quarantined.
-    pub damage: Option<Damage>,
+    pub damage: Option<Corruption>,
     /// Bytes that were cut off the tail.
     pub cut_bytes: u64,
     /// They were written whole, and a sync of them had failed: what counted before its sync is lost as by a power cut.
@@ -149,11 +149,7 @@ impl Recovery<'_> {
 
     fn open_listed(self, mut listing: Listing, ring: &RingBatches) -> Result<Recovered, LogError> {
         if let Some(damage) = self.missing(&listing) {
-            let end = LogPosition {
-                offset: damage.offset,
-                segment_base: damage.offset,
-                position: 0,
-            };
+            let end = LogPosition::segment_start(damage.offset);
             return self.quarantined(&listing, damage, end);
         }
         if let Some((damage, end)) = self.noted_damage()? {
@@ -262,7 +258,7 @@ impl Recovery<'_> {
         }
         let is_replaced = |other: i64| base < other && other < cleaned.end_offset;
         for &other in listing.segments.iter().filter(|&&other| is_replaced(other)) {
-            tracing::info!(dir = %self.files.dir.display(), base = other, "removing a segment that was cleaned before the last stop");
+            tracing::info!(dir = %self.files.dir.display(), base = other, "removing a segment that was compacted before the last shutdown");
             for suffix in [LOG, INDEX, TIME_INDEX] {
                 self.files.remove(&self.files.path(other, suffix))?;
             }
@@ -280,7 +276,7 @@ impl Recovery<'_> {
             return Ok(());
         };
         for base in listing.segments.drain(..first) {
-            tracing::info!(dir = %self.files.dir.display(), base, "removing a segment that had expired before the last stop");
+            tracing::info!(dir = %self.files.dir.display(), base, "removing a segment that expired before the last shutdown");
             self.files.remove(&self.files.path(base, LOG))?;
         }
         Ok(())
@@ -328,49 +324,45 @@ impl Recovery<'_> {
     }
 
     /// A cleaned segment is as long as the journal says.
-    fn cut_short(&self, segments: &[Arc<Segment>]) -> Option<(Damage, LogPosition)> {
+    fn cut_short(&self, segments: &[Arc<Segment>]) -> Option<(Corruption, LogPosition)> {
         let is_wrong =
             |segment: &&Arc<Segment>| segment.cleaned().is_some_and(|cleaned| cleaned.size != segment.size());
         let segment = segments.iter().find(is_wrong)?;
         let (base, cleaned) = (segment.base_offset(), segment.cleaned()?);
-        let damage = Damage {
-            file: display_name(&self.files.path(base, LOG)),
-            position: 0,
-            offset: base,
-            reason: format!("{} bytes are there, the cleaner wrote {}", segment.size(), cleaned.size),
-        };
-        let end = LogPosition {
-            offset: base,
-            segment_base: base,
-            position: 0,
-        };
+        let damage = Corruption::new(
+            &self.files.path(base, LOG),
+            0,
+            base,
+            format!("found {} bytes, but the cleaner wrote {}", segment.size(), cleaned.size),
+        );
+        let end = LogPosition::segment_start(base);
         Some((damage, end))
     }
 
     /// Below Raft's beginning stand the segments that the cleaner wrote, and no others.
-    fn misses_cleaned(&self, listing: &Listing) -> Option<Damage> {
+    fn misses_cleaned(&self, listing: &Listing) -> Option<Corruption> {
         let (from, until) = (log_start(self.group), start(self.group));
         let there = listing.segments.iter().filter(|&&base| from <= base && base < until);
         let lost = self.group.cleaned.keys().find(|base| !listing.segments.contains(base));
         let lost = lost.map(|&base| {
             (
                 base,
-                "the journal says that the cleaner wrote this segment, and it is gone",
+                "the segment is missing, but the journal records that the cleaner wrote it",
             )
         });
         let unknown = there.filter(|base| !self.group.cleaned.contains_key(base)).min();
-        let unknown = unknown.map(|&base| (base, "the journal says that the cleaner has replaced this segment"));
+        let unknown = unknown.map(|&base| (base, "the journal records that the cleaner replaced this segment"));
         let (base, reason) = lost.into_iter().chain(unknown).min()?;
-        Some(Damage {
-            file: display_name(&self.files.path(base, LOG)),
-            position: 0,
-            offset: base,
-            reason: reason.to_string(),
-        })
+        Some(Corruption::new(
+            &self.files.path(base, LOG),
+            0,
+            base,
+            reason.to_string(),
+        ))
     }
 
     /// A synced mark vouches for its segment; and without a power cut no segment goes at all.
-    fn missing(&self, listing: &Listing) -> Option<Damage> {
+    fn missing(&self, listing: &Listing) -> Option<Corruption> {
         if let Some(damage) = self.misses_cleaned(listing) {
             return Some(damage);
         }
@@ -378,19 +370,14 @@ impl Recovery<'_> {
         let (base, reason) = match mark.filter(|_| has_synced(self.group)) {
             Some(mark) => (
                 mark.segment_base,
-                "the journal says that this segment was synced, and it is gone",
+                "the segment is missing, but the journal records that it was synced",
             ),
             None if self.stop == StopKind::Rebooted || listing.segments.is_empty() => return None,
-            None => (start(self.group), "it is gone, and later ones are there"),
+            None => (start(self.group), "the segment is missing, but later segments exist"),
         };
         let reason = reason.to_string();
         let is_there = listing.segments.binary_search(&base).is_ok();
-        (!is_there).then(|| Damage {
-            file: display_name(&self.files.path(base, LOG)),
-            position: 0,
-            offset: base,
-            reason,
-        })
+        (!is_there).then(|| Corruption::new(&self.files.path(base, LOG), 0, base, reason))
     }
 
     /// All segments, the last one as the active one.
@@ -478,7 +465,7 @@ impl Recovery<'_> {
             self.flush_length(&mut log)?;
         }
         if let Err(error) = log.mend_index() {
-            tracing::warn!(%error, "an index that was made anew cannot be written yet");
+            tracing::warn!(%error, "cannot write a rebuilt index yet");
         }
         if log.reader.has_aborts() {
             log.save_aborts();

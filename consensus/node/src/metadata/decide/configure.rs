@@ -1,7 +1,7 @@
 //! What is set on a topic, a broker, a group, a subscription or a link.
 
 use super::assignment::check_together;
-use super::{ConfigRoom, Context, Refusal, RefusalKind, says_table};
+use super::{ConfigBudget, Context, Refusal, RefusalKind, says_table};
 use crate::metadata::features::{WEIR_VERSION, finalize, knows_security};
 use crate::metadata::image::{Overrides, ResourceType};
 use crate::metadata::record::{ConfigRecord, MAX_STRING_LEN, ProducerIdsRecord, Record};
@@ -13,7 +13,7 @@ pub const SKIPPED_PRODUCER_IDS: i64 = 1 << 40;
 /// may become others.
 pub fn configure<'a>(
     context: &Context<'_>,
-    room: &mut ConfigRoom,
+    room: &mut ConfigBudget,
     kind: ResourceType,
     name: &str,
     overrides: &Overrides,
@@ -87,6 +87,6 @@ pub fn check_lengths(name: &str, value: Option<&str>) -> Result<(), Refusal> {
     if name.len().max(value.map_or(0, str::len)) <= MAX_STRING_LEN {
         return Ok(());
     }
-    let message = format!("Names and values of properties can have at most {MAX_STRING_LEN} bytes.");
+    let message = format!("Configuration names and values are limited to {MAX_STRING_LEN} bytes.");
     Err(Refusal::new(RefusalKind::Config, message))
 }

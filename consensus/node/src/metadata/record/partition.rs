@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::wire::{Reader, Writer};
 use super::{Body, RecordError};
-use crate::metadata::image::{Moved, Refounded};
+use crate::metadata::image::{Moved, UncleanRecovery};
 
 /// A partition was created.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,7 +64,7 @@ impl Body for PartitionRecord {
                     out.i32_array(&epochs);
                 });
                 let mut fields = vec![(MOVED, value)];
-                if let Some(Refounded { member, term }) = moved.refounded {
+                if let Some(UncleanRecovery { member, term }) = moved.refounded {
                     let value = encoded(|out| {
                         out.i64(member as i64);
                         out.i64(term as i64);
@@ -109,7 +109,7 @@ impl Body for PartitionRecord {
                 });
             } else if let (REFOUNDED, Some(moved)) = (tag, &mut record.moved) {
                 let (member, term) = (value.i64()? as u64, value.i64()? as u64);
-                moved.refounded = Some(Refounded { member, term });
+                moved.refounded = Some(UncleanRecovery { member, term });
             }
             Ok(())
         })?;
@@ -136,6 +136,22 @@ pub struct PartitionChangeRecord {
     pub adding_replicas: Option<Vec<i32>>,
     /// What begins anew: in tagged fields of our own.
     pub renewal: Option<Renewal>,
+}
+
+impl PartitionChangeRecord {
+    /// A record that changes nothing.
+    pub(crate) fn unchanged(partition_id: i32, topic_id: Uuid) -> Self {
+        Self {
+            partition_id,
+            topic_id,
+            isr: None,
+            leader: None,
+            replicas: None,
+            removing_replicas: None,
+            adding_replicas: None,
+            renewal: None,
+        }
+    }
 }
 
 /// What of a partition begins anew.
@@ -194,16 +210,7 @@ impl Body for PartitionChangeRecord {
     }
 
     fn read(input: &mut Reader<'_>, _version: u32) -> Result<Self, RecordError> {
-        let mut record = Self {
-            partition_id: input.i32()?,
-            topic_id: input.uuid()?,
-            isr: None,
-            leader: None,
-            replicas: None,
-            removing_replicas: None,
-            adding_replicas: None,
-            renewal: None,
-        };
+        let mut record = Self::unchanged(input.i32()?, input.uuid()?);
         input.tagged_fields(|tag, field| {
             match tag {
                 0 => record.isr = field.nullable_i32_array()?,
