@@ -23,9 +23,7 @@ pub enum Error {
     #[error("{0} {1}")]
     Unfit(PathBuf, String),
     /// Bytes that Kafka had synced are not what it wrote.
-    #[error(
-        "{path} is damaged at byte {position}: {reason}. Have Kafka mend it, or leave that replica's directory out"
-    )]
+    #[error("{path} is corrupt at byte {position}: {reason}. Let Kafka repair it, or omit that replica's directory")]
     Damaged {
         /// The file.
         path: PathBuf,

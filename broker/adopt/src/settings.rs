@@ -44,13 +44,13 @@ pub(crate) fn sift(
 fn unwanted(resource: &ConfigResource, name: &str, value: &str, node_id: i32) -> Option<&'static str> {
     let of_broker = resource.kind == ResourceType::Broker;
     if of_broker && !resource.name.is_empty() && resource.name != node_id.to_string() {
-        Some("it is of another node")
+        Some("it belongs to another node")
     } else if of_broker && OF_MACHINE.iter().any(|part| name.contains(part)) {
-        Some("it is of Kafka's machine, so put it into the file of settings")
+        Some("it is specific to Kafka's host; set it in the configuration file")
     } else if name.contains("replication.throttled") {
-        Some("it is of a move of replicas, which is over")
+        Some("it belongs to a finished reassignment")
     } else if name == "min.insync.replicas" && value.trim() != "1" {
-        Some("there is one replica, so set it again when there are more")
+        Some("there is only one replica; set it again after adding more")
     } else {
         None
     }

@@ -44,7 +44,10 @@ impl Plan {
         let there = absolute.ancestors().find_map(|path| path.canonicalize().ok());
         let is_above = |kafkas: PathBuf| there.as_ref().is_some_and(|there| there.starts_with(kafkas));
         match self.dirs.iter().any(|dir| dir.path.canonicalize().is_ok_and(is_above)) {
-            true => Err(unfit(data_dir, "lies in Kafka's directory: name one beside it")),
+            true => Err(unfit(
+                data_dir,
+                "is inside Kafka's directory: choose a directory outside it",
+            )),
             false => Ok(NewDir::check_empty(data_dir)?),
         }
     }
@@ -101,7 +104,7 @@ impl Partition {
                 if is_shared && header.leader_epoch < epoch {
                     return Err(unfit(
                         &segment.path,
-                        "has a leader epoch that goes back: add --copy, which mends that",
+                        "has a decreasing leader epoch: add --copy to repair it",
                     ));
                 }
                 epoch = epoch.max(header.leader_epoch);

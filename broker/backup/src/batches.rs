@@ -13,7 +13,7 @@ pub(crate) struct Batch {
 impl Batch {
     /// The one that some bytes begin with.
     pub(crate) fn of(bytes: Bytes) -> Result<Self, String> {
-        split(bytes).next().ok_or("a batch is cut short")?
+        split(bytes).next().ok_or("a batch is truncated")?
     }
 
     /// Whether a record is missing between `position` and its end.
@@ -35,7 +35,7 @@ pub(crate) fn split(mut bytes: Bytes) -> impl Iterator<Item = Result<Batch, Stri
             return Some(Err(error.to_string()));
         }
         if !(0..i64::MAX / 2).contains(&header.base_offset) || header.last_offset_delta < 0 || header.record_count < 0 {
-            return Some(Err("a batch has offsets that cannot be".to_owned()));
+            return Some(Err("a batch has invalid offsets".to_owned()));
         }
         bytes = rest.split_off(header.size());
         Some(Ok(Batch { header, bytes: rest }))

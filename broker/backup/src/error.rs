@@ -13,7 +13,7 @@ pub enum Error {
     #[error(transparent)]
     Cluster(#[from] ClientError),
     /// The folder or the object store.
-    #[error("cannot use {place}: {source}")]
+    #[error("cannot access {place}: {source}")]
     Store {
         /// As it was named.
         place: String,
@@ -21,7 +21,7 @@ pub enum Error {
         source: Box<object_store::Error>,
     },
     /// A file is not as it was written.
-    #[error("{file} is damaged: {reason}")]
+    #[error("{file} is corrupt: {reason}")]
     Damaged {
         /// With its place.
         file: String,
@@ -32,13 +32,13 @@ pub enum Error {
     #[error("{0} is missing")]
     Missing(String),
     /// A later release has written it.
-    #[error("{0} is of a newer release of Weir: use that one")]
+    #[error("{0} was written by a newer release of Weir: use that release")]
     Future(String),
     /// The place has none.
-    #[error("{0} has no backup: `weir backup {0}` takes one")]
+    #[error("{0} contains no backup: create one with `weir backup {0}`")]
     NoBackup(String),
     /// No backup has that id.
-    #[error("{place} has no backup {id}: `weir backup list {place}` names them")]
+    #[error("{place} has no backup {id}: list the backups with `weir backup list {place}`")]
     NoSuchBackup {
         /// As it was named.
         place: String,
@@ -46,7 +46,9 @@ pub enum Error {
         id: String,
     },
     /// The backup has no topic of that name.
-    #[error("backup {id} has no topic {topic}: if it was deleted before, name an earlier moment with --until")]
+    #[error(
+        "backup {id} has no topic {topic}: if the topic was deleted before then, choose an earlier time with --until"
+    )]
     NoSuchTopic {
         /// The backup.
         id: String,
@@ -55,7 +57,8 @@ pub enum Error {
     },
     /// The place is another cluster's.
     #[error(
-        "{place} has backups of the cluster {theirs}, and this is {ours}: give each cluster a place of its own, a restored one too"
+        "{place} contains backups of cluster {theirs}, but this is cluster {ours}: use a separate location for each cluster, including \
+         a restored one"
     )]
     OtherCluster {
         /// As it was named.
@@ -66,24 +69,24 @@ pub enum Error {
         ours: String,
     },
     /// A new backup would not count as the newest.
-    #[error("backup {0} lies in the future of this machine's clock: set the clock, or choose another place")]
+    #[error("backup {0} is dated later than this host's clock: correct the clock, or choose another location")]
     ClockBehind(String),
     /// Each round has met something that calls for another.
     #[error(
-        "{0} changed faster than a backup could follow, by compaction or deletion: run it nearer to the cluster, or give the topic a \
-         min.compaction.lag.ms"
+        "{0} was compacted or deleted faster than the backup could read it: run the backup closer to the cluster, or set \
+         min.compaction.lag.ms on the topic"
     )]
     Restless(String),
     /// Transactions keep waiting for their markers.
-    #[error("the transactions of {0} are decided and do not end: see `weir cluster health`")]
+    #[error("the transactions of {0} are decided but do not complete: run `weir cluster health`")]
     Unmarked(String),
     /// It was taken for dead, and its files may be gone.
-    #[error("this backup was held up for so long that another has taken it for killed: run it again")]
+    #[error("this backup stalled for so long that another one treated it as killed: run it again")]
     GivenUp,
     /// No backup has the records that lead up to the moment.
     #[error(
-        "{partitions} cannot be restored as of that moment: records were compacted away before a backup had them. Restore a backup as \
-         it was taken (--backup {id}), leave these out (--topic), or let them end where records are missing (--accept-loss)"
+        "{partitions} cannot be restored to that point in time: records were compacted away before they were backed up. Restore a \
+         whole backup (--backup {id}), exclude these topics (--topic), or truncate them at the first missing record (--accept-loss)"
     )]
     Compacted {
         /// Some of them.
@@ -92,7 +95,7 @@ pub enum Error {
         id: String,
     },
     /// Files of two moments must not mix.
-    #[error("{0} is not empty: restore into a new or an empty directory")]
+    #[error("{0} is not empty: restore into a new or empty directory")]
     NotEmpty(PathBuf),
     /// The data directory.
     #[error("cannot write to {path}: {source}")]

@@ -222,11 +222,11 @@ impl Manifest {
             return Err(Error::Future(file.to_owned()));
         }
         if head.crc32c != crc32c::crc32c(body) {
-            return Err(damaged(&"its checksum is wrong"));
+            return Err(damaged(&"checksum mismatch"));
         }
         let manifest: Manifest = serde_json::from_slice(body).map_err(|error| damaged(&error))?;
         match manifest.topics.iter().find(|topic| !topic.is_sound()) {
-            Some(topic) => Err(damaged(&format!("what it says of {:?} cannot be", topic.name))),
+            Some(topic) => Err(damaged(&format!("its entry for {:?} is invalid", topic.name))),
             None => Ok(manifest),
         }
     }

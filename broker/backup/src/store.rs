@@ -74,7 +74,7 @@ impl Store {
         let bytes = self.get(path).await?;
         self.check_size(path, piece, Some(bytes.len() as u64))?;
         if crc32c::crc32c(&bytes) != piece.crc32c {
-            return Err(self.damaged(path, "its checksum is wrong"));
+            return Err(self.damaged(path, "checksum mismatch"));
         }
         let batches: Result<_, _> = split(bytes).collect();
         batches.map_err(|reason| self.damaged(path, reason))
@@ -90,7 +90,7 @@ impl Store {
         match size {
             None => Err(Error::Missing(self.name_of(path))),
             Some(size) if size == piece.bytes => Ok(()),
-            Some(size) => Err(self.damaged(path, format!("it has {size} bytes of {}", piece.bytes))),
+            Some(size) => Err(self.damaged(path, format!("it has {size} bytes, expected {}", piece.bytes))),
         }
     }
 

@@ -23,34 +23,34 @@ use weir_config::encryption;
 
 /// Files that are open at once.
 const MAX_DESCRIPTORS: usize = 128;
-const WITHOUT_CONFIG: &str = "Kafka's server.properties is not in its directories. Start Weir with it, or topics without a retention \
-                              of their own lose what is older than 7 days, and no access rule is in force";
+const WITHOUT_CONFIG: &str = "Kafka's server.properties is not part of its log directories. Start Weir with that file; otherwise \
+    topics without their own retention lose records older than 7 days, and ACLs are not enforced";
 
 /// Arguments of `weir adopt`.
 #[derive(Debug, Args)]
 pub struct AdoptArgs {
-    /// All of a stopped Kafka's log.dirs, and its metadata.log.dir if it has one
+    /// All log.dirs of a stopped Kafka broker, and its metadata.log.dir if set
     #[arg(value_name = "DIR", value_delimiter = ',', value_hint = ValueHint::DirPath, required_unless_present = "from")]
     dirs: Vec<PathBuf>,
-    /// The same of further nodes of its cluster, copied or mounted here
+    /// The same directories of other nodes in the cluster, copied or mounted on this host
     #[arg(long, value_name = "DIR", value_delimiter = ',', num_args = 1.., value_hint = ValueHint::DirPath)]
     from: Vec<PathBuf>,
-    /// The data directory to make: a new or an empty one
+    /// Data directory to create; must be new or empty
     #[arg(long, value_name = "DIR", required_unless_present = "check")]
     data_dir: Option<PathBuf>,
-    /// The server.properties that Weir will be started with, to have it looked at too
+    /// Also check the server.properties that Weir will be started with
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Only say what would come along, and what not
+    /// Only report what would and would not be adopted
     #[arg(long)]
     check: bool,
-    /// Copy all segments, and share none with Kafka's directory
+    /// Copy all segments instead of sharing them with Kafka's directory
     #[arg(long)]
     copy: bool,
-    /// Go on though records may be missing
+    /// Continue even if records may be missing
     #[arg(long)]
     accept_loss: bool,
-    /// The id of the node that will start on it [default: that of --config, or Kafka's lowest]
+    /// Id of the node that will use the directory [default: from --config, or Kafka's lowest]
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
     node_id: Option<i32>,
     #[command(flatten)]
@@ -78,7 +78,7 @@ pub(super) fn run(args: &AdoptArgs) -> Result<(), ToolError> {
         args.output.show(&Adopted { found, written: None })?;
         return match is_refused {
             true => Err(ToolError::Failed(
-                "records may be missing, so nothing is adopted\n  name the directories that have them, or add --accept-loss".to_owned(),
+                "records may be missing, so nothing was adopted\n  pass the directories that contain them, or add --accept-loss".to_owned(),
             )),
             false => Ok(()),
         };
@@ -144,7 +144,7 @@ impl AdoptArgs {
         let written = written?;
         give_to_owner(data_dir).map_err(|error| {
             let dir = data_dir.display();
-            ToolError::Failed(format!("{dir} is made, and its files are still root's: {error}"))
+            ToolError::Failed(format!("created {dir}, but its files are still owned by root: {error}"))
         })?;
         Ok(written)
     }
@@ -155,7 +155,7 @@ impl Report for Adopted {
         let it = &self.found;
         let size = match self.written {
             Some(written) => format!(
-                "{}, {} of it copied",
+                "{} ({} copied)",
                 human_bytes(it.bytes),
                 human_bytes(written.copied_bytes)
             ),
@@ -168,11 +168,11 @@ impl Report for Adopted {
             ("partitions", Cell::plain(it.partitions)),
             ("size", Cell::plain(size)),
             ("users", Cell::plain(it.users)),
-            ("access rules", Cell::plain(it.rules)),
+            ("ACLs", Cell::plain(it.rules)),
         ]);
         if self.written.is_some() {
             return page.line(Cell::good(format!(
-                "adopted: start `weir serve` on it, with node.id={}",
+                "adopted: run `weir serve` on the new directory with node.id={}",
                 it.node_id
             )));
         }

@@ -18,7 +18,7 @@ impl std::str::FromStr for NameValue {
                 name: name.trim().to_owned(),
                 value: value.to_owned(),
             }),
-            _ => Err("it must be NAME=VALUE".to_owned()),
+            _ => Err("expected NAME=VALUE".to_owned()),
         }
     }
 }

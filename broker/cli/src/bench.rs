@@ -33,43 +33,43 @@ const ROOM: u64 = 3;
 /// Arguments of `weir bench`.
 #[derive(Debug, Args)]
 pub struct BenchArgs {
-    /// What to measure [default: all]
+    /// Workloads to run [default: all]
     #[arg(value_enum, value_name = "LOAD")]
     loads: Vec<Load>,
-    /// How long each load runs
+    /// Duration of each workload
     #[arg(long, default_value = "5", value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=3600))]
     seconds: u64,
-    /// Bytes of a record's value
+    /// Size of each record's value
     #[arg(long, default_value_t = RECORD_BYTES, value_name = "BYTES", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     record_bytes: u32,
-    /// Bytes of a batch before compression
+    /// Batch size before compression
     #[arg(long, default_value = "65536", value_name = "BYTES", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     batch_bytes: u32,
-    /// How batches are compressed
+    /// Compression codec
     #[arg(short = 'z', long, value_enum, default_value = "none", value_name = "CODEC")]
     compression: CodecName,
-    /// Whom a write waits for: all replicas in sync, or the leader
+    /// Acknowledgments that a write waits for
     #[arg(
         long,
         value_enum,
         default_value = "all",
-        value_name = "WHOM",
+        value_name = "ACKS",
         allow_negative_numbers = true
     )]
     acks: AcksOf,
-    /// Partitions of the topic
+    /// Number of partitions
     #[arg(short = 'p', long, default_value = "4", value_name = "N", value_parser = clap::value_parser!(i32).range(1..=1000))]
     partitions: i32,
-    /// Replicas of each partition [default: the cluster's]
+    /// Replication factor [default: the cluster's]
     #[arg(short = 'r', long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
-    /// Connections that write, and that read
+    /// Number of producer connections, and of consumer connections
     #[arg(long, default_value = "4", value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1000))]
     connections: u16,
-    /// Records per second of the end-to-end load
+    /// Records per second in the end-to-end workload
     #[arg(long, default_value = "1000", value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     rate: u32,
-    /// Write no more than so many MiB, if that is reached before the time is over
+    /// Stop producing early after this many MiB
     #[arg(long, default_value = "1024", value_name = "MIB", value_parser = clap::value_parser!(u64).range(1..=1 << 20))]
     max_mib: u64,
     #[command(flatten)]
@@ -81,20 +81,20 @@ pub struct BenchArgs {
 /// What is measured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Load {
-    /// Write as fast as it goes
+    /// Maximum write throughput
     Produce,
-    /// Read as fast as it goes
+    /// Maximum read throughput
     Fetch,
-    /// At a steady rate: how long a record takes from a producer to a consumer
+    /// Latency from producer to consumer at a fixed rate
     EndToEnd,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum AcksOf {
-    /// All replicas in sync
+    /// All in-sync replicas
     #[value(alias = "-1")]
     All,
-    /// The leader
+    /// The leader only
     #[value(name = "1", alias = "leader")]
     Leader,
 }
@@ -137,7 +137,7 @@ impl Report for Results {
         let columns = [
             "load",
             ">records/s",
-            ">values",
+            ">throughput",
             ">p50 ms",
             ">p99 ms",
             ">max ms",
@@ -184,10 +184,10 @@ pub(super) fn run(args: &BenchArgs) -> Result<(), ToolError> {
         };
         cluster.create_topic(&topic, false).await?;
         args.output
-            .tell(&format!("measuring with topic {name}, which is deleted at the end"));
+            .tell(&format!("benchmarking with topic {name}, which is deleted afterwards"));
         let measured = tokio::select! {
             measured = measure(args, &cluster, &name) => measured,
-            () = stopped() => Err(ToolError::Failed("broken off".to_owned())),
+            () = stopped() => Err(ToolError::Failed("interrupted".to_owned())),
         };
         let deleted = cluster.delete_topics(&[&name]).await;
         let deleted = deleted.and_then(|outcomes| outcomes.into_iter().collect::<Result<(), _>>());
@@ -195,7 +195,7 @@ pub(super) fn run(args: &BenchArgs) -> Result<(), ToolError> {
         args.output.show(&results)?;
         deleted.map_err(|problem| {
             ToolError::Failed(format!(
-                "topic {name} is still there: {}\n  delete it with `weir topic delete {name}`",
+                "cannot delete topic {name}: {}\n  delete it with `weir topic delete {name}`",
                 explain(&problem)
             ))
         })?;
@@ -211,7 +211,7 @@ async fn has_room(cluster: &Cluster, bytes: u64) -> Result<(), ToolError> {
     for dir in cluster.disks().await?.dirs {
         if let Some((_, free)) = dir.space.filter(|(_, free)| *free < bytes.saturating_mul(ROOM)) {
             return Err(ToolError::Failed(format!(
-                "broker {} has {} free in {}, too little to write up to {}\n  write less with --max-mib",
+                "broker {} has {} free in {}, not enough to write up to {}\n  lower --max-mib",
                 dir.broker,
                 human_bytes(free),
                 dir.path,
@@ -311,7 +311,7 @@ async fn in_background(
     load: impl FnOnce() -> Result<Measured, Problem> + Send + 'static,
 ) -> Result<Measured, ToolError> {
     let done = tokio::task::spawn_blocking(load).await;
-    let done = done.map_err(|problem| ToolError::Failed(format!("the load ended early: {problem}")))?;
+    let done = done.map_err(|problem| ToolError::Failed(format!("the workload ended early: {problem}")))?;
     done.map_err(|problem| {
         ToolError::Failed(match problem {
             Problem::Connect(server, problem) => format!("cannot connect to {server}: {}", in_words(&problem)),

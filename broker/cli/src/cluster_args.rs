@@ -25,7 +25,7 @@ const DEFAULT_TIMEOUT: u64 = 30;
 /// Which cluster, and how patiently.
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct ClusterArgs {
-    /// Brokers to ask first, Weir's or Apache Kafka's; one is enough [env: WEIR_BOOTSTRAP] [default: 127.0.0.1:9092]
+    /// Bootstrap brokers, Weir or Apache Kafka; one is enough [env: WEIR_BOOTSTRAP] [default: 127.0.0.1:9092]
     #[arg(
         long,
         short = 'b',
@@ -35,13 +35,13 @@ pub(super) struct ClusterArgs {
         help_heading = "Cluster"
     )]
     bootstrap_server: Vec<HostPort>,
-    /// A cluster that `weir profile add` has named [env: WEIR_PROFILE] [default: that of `weir profile use`]
+    /// Connection profile (see `weir profile add`) [env: WEIR_PROFILE] [default: the one set by `weir profile use`]
     #[arg(long, value_name = "NAME", help_heading = "Cluster", add = ArgValueCandidates::new(complete::profiles))]
     profile: Option<String>,
-    /// A Kafka client's properties, for TLS and the login [env: WEIR_COMMAND_CONFIG]
+    /// Kafka client properties file for TLS and SASL [env: WEIR_COMMAND_CONFIG]
     #[arg(long, aliases = ["consumer.config", "producer.config"], value_name = "FILE", help_heading = "Cluster")]
     command_config: Option<PathBuf>,
-    /// How long anything may take [default: 30]
+    /// Timeout for each operation [default: 30]
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=86400), help_heading = "Cluster")]
     timeout: Option<u64>,
 }
@@ -155,12 +155,12 @@ impl ClusterArgs {
 /// Says why nothing is seen yet. Nobody may be reading.
 fn tell_delay(delay: &Delay) {
     let text = match delay {
-        Delay::Connecting { broker } => format!("still connecting to {broker}, which does not answer"),
+        Delay::Connecting { broker } => format!("still connecting to {broker}, which is not responding"),
         Delay::Overtaken { partition, from, to } => {
-            format!("{partition}: the records from {from} to {to} are gone before they were read")
+            format!("{partition}: offsets {from} to {to} were deleted before they were read")
         }
         Delay::Failing { problem, left } => {
-            format!("{}\n  it is tried again for {} s", explain(problem), left.as_secs())
+            format!("{}\n  retrying for {} s", explain(problem), left.as_secs())
         }
     };
     let _ = writeln!(std::io::stderr(), "weir: {text}");
@@ -209,7 +209,7 @@ pub(super) async fn unknown_topic(cluster: &Cluster, name: &str) -> ToolError {
     let topics = cluster.topics().await.unwrap_or_default();
     let near = did_you_mean(name, topics.iter().map(|topic| topic.name.as_str()));
     ToolError::Failed(format!(
-        "there is no topic {name}{near}\n  list the topics with `weir topic list`, or make it with `weir topic create {name}`"
+        "topic {name} does not exist{near}\n  list the topics with `weir topic list`, or create it with `weir topic create {name}`"
     ))
 }
 
@@ -284,7 +284,7 @@ mod tests {
         assert!(matches!(wrong, Err(ToolError::Usage(said)) if said.starts_with("WEIR_BOOTSTRAP: \"a:b\": ")));
         let missing = args.choose(|name| (name == "WEIR_PROFILE").then(|| "aa".to_owned()), profiles);
         assert!(
-            matches!(missing, Err(ToolError::Failed(said)) if said.contains("there is no profile aa; did you mean a?"))
+            matches!(missing, Err(ToolError::Failed(said)) if said.contains("profile aa does not exist; did you mean a?"))
         );
     }
 }

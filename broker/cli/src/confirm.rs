@@ -23,11 +23,11 @@ pub(super) fn confirm(is_agreed: bool, question: &str) -> Result<(), ToolError> 
     }
     if !is_interactive() {
         return Err(ToolError::Usage(format!(
-            "{question} Nobody can be asked here: agree with --yes"
+            "{question} There is no terminal to ask on: confirm with --yes"
         )));
     }
     let mut stderr = io::stderr();
-    let failed = |problem: io::Error| ToolError::Failed(format!("nobody can be asked: {problem}"));
+    let failed = |problem: io::Error| ToolError::Failed(format!("cannot ask for confirmation: {problem}"));
     write!(stderr, "{question} [y/N] ")
         .and_then(|()| stderr.flush())
         .map_err(failed)?;
@@ -35,6 +35,6 @@ pub(super) fn confirm(is_agreed: bool, question: &str) -> Result<(), ToolError> 
     io::stdin().lock().read_line(&mut answer).map_err(failed)?;
     match answer.trim().to_lowercase().as_str() {
         "y" | "yes" => Ok(()),
-        _ => Err(ToolError::Failed("nothing was done".to_owned())),
+        _ => Err(ToolError::Failed("cancelled; nothing was changed".to_owned())),
     }
 }

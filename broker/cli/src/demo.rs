@@ -28,13 +28,13 @@ const STOPS_WITHIN: Duration = Duration::from_secs(15);
 /// Arguments of `weir demo`.
 #[derive(Debug, Args)]
 pub struct DemoArgs {
-    /// How many brokers
+    /// Number of brokers
     #[arg(long, value_name = "COUNT", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: u16,
-    /// Where their data and logs lie; the next demo goes on with them
+    /// Directory for their data and logs; the next demo reuses it
     #[arg(long, value_name = "DIR", default_value = "weir-demo")]
     data_dir: PathBuf,
-    /// The first broker's port for clients; the others take the next ones
+    /// Client port of the first broker; the others use the following ports
     #[arg(long, value_name = "PORT", default_value_t = 9092, value_parser = clap::value_parser!(u16).range(1..=65000))]
     port: u16,
     #[command(flatten)]
@@ -104,12 +104,12 @@ impl Node {
     fn shown(&self, status: Option<&Status>) -> String {
         let id = self.id;
         match &self.process {
-            Err(_) => format!("{id} is gone"),
+            Err(_) => format!("{id} is down"),
             Ok(process) => {
                 let known = status.and_then(|status| status.nodes.iter().find(|node| node.id == i32::from(id)));
                 match known.filter(|known| known.lives) {
                     Some(known) => format!("{id} leads {} (process {})", known.leads, process.id()),
-                    None => format!("{id} starts"),
+                    None => format!("{id} is starting"),
                 }
             }
         }
@@ -142,7 +142,8 @@ impl Node {
 
 /// Runs `weir demo`.
 pub(super) fn run(args: &DemoArgs) -> Result<(), ToolError> {
-    let program = std::env::current_exe().map_err(|problem| ToolError::Failed(format!("where is weir? {problem}")))?;
+    let program = std::env::current_exe()
+        .map_err(|problem| ToolError::Failed(format!("cannot locate the weir executable: {problem}")))?;
     let mut nodes = Vec::new();
     for id in 1..=args.nodes {
         let node = Node {
@@ -160,8 +161,8 @@ pub(super) fn run(args: &DemoArgs) -> Result<(), ToolError> {
         .collect();
     let list: Vec<String> = addresses.iter().map(HostPort::to_string).collect();
     args.output.tell(&format!(
-        "{} brokers at {}, data and logs in {}\n  in another terminal: export WEIR_BOOTSTRAP={}\n  kill one, and see others lead; it \
-         comes back after {} s. Ctrl-C stops all",
+        "{} brokers at {}, data and logs in {}\n  in another terminal: export WEIR_BOOTSTRAP={}\n  kill a broker to see a failover; it \
+         restarts after {} s. Ctrl-C stops all brokers",
         args.nodes,
         list.join(", "),
         args.data_dir.display(),
@@ -185,7 +186,7 @@ pub(super) fn run(args: &DemoArgs) -> Result<(), ToolError> {
                 let lacking = status.map_or(0, |status| status.lacking.len());
                 let line = match lacking {
                     0 => shown.join(" | "),
-                    lacking => format!("{} | {lacking} partitions lack replicas", shown.join(" | ")),
+                    lacking => format!("{} | {lacking} partitions are degraded", shown.join(" | ")),
                 };
                 if line != said {
                     args.output.tell(&line);

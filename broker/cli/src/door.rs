@@ -22,7 +22,7 @@ use weir_config::HostPort;
 
 /// The most bytes of an answer.
 const MAX_BYTES: usize = 1 << 30;
-const SPEAKS_TLS: &str = "it speaks TLS, so security.protocol has to be SSL or SASL_SSL";
+const SPEAKS_TLS: &str = "the listener uses TLS: set security.protocol to SSL or SASL_SSL";
 
 /// Brokers, of which one is asked.
 pub(crate) struct Door {
@@ -74,7 +74,7 @@ impl Door {
             let response = self.begin(asked).await?;
             let headers = response.headers().clone();
             let body = axum::body::to_bytes(Body::new(response.into_body()), MAX_BYTES).await;
-            let body = body.map_err(|problem| ToolError::Failed(format!("the answer broke off: {problem}")))?;
+            let body = body.map_err(|problem| ToolError::Failed(format!("the response was cut off: {problem}")))?;
             Ok(Answer { headers, body })
         };
         self.in_time(answer).await
@@ -92,7 +92,7 @@ impl Door {
     async fn in_time<T>(&self, answer: impl Future<Output = Result<T, ToolError>>) -> Result<T, ToolError> {
         let late = || {
             ToolError::Failed(format!(
-                "no answer within {} s: wait longer with --timeout. Of a write look first whether it was done",
+                "no response within {} s: raise --timeout. Before retrying a write, check whether it was applied",
                 self.timeout.as_secs()
             ))
         };
@@ -110,7 +110,7 @@ impl Door {
             }
         }
         Err(ToolError::Failed(format!(
-            "no broker can be reached: {}\n  start one there (`weir serve`), or name another address with --bootstrap-server \
+            "cannot connect to any broker: {}\n  start a broker there (`weir serve`), or set another address with --bootstrap-server \
              HOST:PORT or WEIR_BOOTSTRAP",
             problems.join("; ")
         )))
@@ -127,10 +127,10 @@ async fn send(
     let no_http = |problem: hyper::Error| match tls::refusal(&problem) {
         Some(refusal) => not_in(&refusal),
         None if problem.is_parse() && !security.has_tls() => {
-            not_in(&"its answer is no HTTP; if it speaks TLS, security.protocol has to be SSL or SASL_SSL")
+            not_in(&"the response is not HTTP; if the listener uses TLS, set security.protocol to SSL or SASL_SSL")
         }
         None => ToolError::Failed(format!(
-            "{broker} gave no answer over HTTP: {problem}\n  rows are served by Weir alone, where weir.doors has http"
+            "{broker} did not respond over HTTP: {problem}\n  this command needs a Weir broker with http in weir.doors"
         )),
     };
     let server = socket.peer_addr().map_err(|problem| not_in(&problem))?.ip();
@@ -154,7 +154,7 @@ async fn send(
         .uri(&asked.path)
         .header(header::HOST, broker.to_string())
         .body(Body::from(asked.body))
-        .map_err(|problem| ToolError::Failed(format!("this cannot be asked: {problem}")))?;
+        .map_err(|problem| ToolError::Failed(format!("cannot build the request: {problem}")))?;
     request.headers_mut().extend(asked.headers);
     let response = match sender.send_request(request).await {
         Ok(response) => response,
@@ -170,8 +170,8 @@ async fn send(
     }
     if status == StatusCode::UNAUTHORIZED {
         return Err(not_in(match security.sasl() {
-            Some(_) => &"it refuses the login: name, password or token are wrong",
-            None => &"it wants a login, so security.protocol has to be SASL_SSL or SASL_PLAINTEXT",
+            Some(_) => &"authentication failed: wrong user name, password or token",
+            None => &"the listener requires authentication: set security.protocol to SASL_SSL or SASL_PLAINTEXT",
         }));
     }
     let body = axum::body::to_bytes(Body::new(response.into_body()), MAX_BYTES).await;
@@ -181,7 +181,7 @@ async fn send(
         Err(_) if !security.has_tls() && String::from_utf8_lossy(&body).contains("TLS") => {
             return Err(not_in(&SPEAKS_TLS));
         }
-        Err(_) => format!("{broker} answers {status}"),
+        Err(_) => format!("{broker} responded with {status}"),
     }))
 }
 
@@ -206,7 +206,7 @@ impl Lines {
             }
             let frame = std::future::poll_fn(|cx| Pin::new(&mut self.body).poll_frame(cx)).await;
             let Some(frame) = frame else { return Ok(None) };
-            let frame = frame.map_err(|problem| ToolError::Failed(format!("the answer broke off: {problem}")))?;
+            let frame = frame.map_err(|problem| ToolError::Failed(format!("the response was cut off: {problem}")))?;
             self.read.extend(frame.into_data().unwrap_or_default());
         }
     }
@@ -220,7 +220,7 @@ pub(crate) fn table(name: &str) -> String {
 /// The path of a row.
 pub(crate) fn row(table_name: &str, key: &str) -> Result<String, ToolError> {
     match key {
-        "" => Err(ToolError::Usage("a key has one byte at least".to_owned())),
+        "" => Err(ToolError::Usage("the key must not be empty".to_owned())),
         key => Ok(format!("{}/{}", table(table_name), escaped(key))),
     }
 }

@@ -30,15 +30,15 @@ pub(super) fn escape(tail: &[u8]) -> Result<(u8, usize), String> {
             let value = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
             return value
                 .map(|value| (value, 3))
-                .ok_or_else(|| "after \\x there must be two hexadecimal digits".to_owned());
+                .ok_or_else(|| "\\x must be followed by two hexadecimal digits".to_owned());
         }
         Some(other) => {
             return Err(format!(
-                "there is no escape \\{}; write \\\\ for a backslash",
+                "unknown escape \\{}; use \\\\ for a backslash",
                 char::from(*other)
             ));
         }
-        None => return Err("a backslash stands at the end; write \\\\ for one".to_owned()),
+        None => return Err("trailing backslash; use \\\\ for a literal one".to_owned()),
     };
     Ok((byte, 1))
 }
@@ -46,7 +46,7 @@ pub(super) fn escape(tail: &[u8]) -> Result<(u8, usize), String> {
 /// A delimiter: one byte or more.
 pub(super) fn delimiter(text: &str) -> Result<Delimiter, String> {
     match unescape(text)? {
-        bytes if bytes.is_empty() => Err("it must not be empty".to_owned()),
+        bytes if bytes.is_empty() => Err("must not be empty".to_owned()),
         bytes => Ok(Delimiter(bytes)),
     }
 }

@@ -15,10 +15,10 @@ use super::error::ToolError;
 /// Arguments of `weir completions`.
 #[derive(Debug, Args)]
 pub struct CompletionsArgs {
-    /// For which shell
+    /// Shell to generate the script for
     #[arg(value_enum)]
     shell: Shell,
-    /// One that asks this program each time, and so completes names of topics, groups and profiles, too
+    /// Call weir on each completion, to also complete the names of topics, groups and profiles
     #[arg(long)]
     dynamic: bool,
 }
@@ -26,7 +26,7 @@ pub struct CompletionsArgs {
 /// Arguments of `weir man`.
 #[derive(Debug, Args)]
 pub struct ManArgs {
-    /// Write weir.1, weir-topic.1 and so on there; without it, weir.1 is printed
+    /// Write all pages (weir.1, weir-topic.1, ...) to this directory instead of printing weir.1
     #[arg(value_name = "DIR")]
     dir: Option<PathBuf>,
 }
@@ -37,8 +37,12 @@ pub(super) fn completions(args: &CompletionsArgs) -> Result<(), ToolError> {
     if args.dynamic {
         let shells = Shells::builtins();
         let shell = shells.completer(&args.shell.to_string());
-        let shell =
-            shell.ok_or_else(|| ToolError::Failed(format!("{} cannot ask: leave out --dynamic", args.shell)))?;
+        let shell = shell.ok_or_else(|| {
+            ToolError::Failed(format!(
+                "{} does not support dynamic completion: omit --dynamic",
+                args.shell
+            ))
+        })?;
         shell
             .write_registration(VARIABLE, "weir", "weir", &own_name(), &mut script)
             .map_err(ToolError::from_output)?;

@@ -32,50 +32,50 @@ pub struct IcebergArgs {
 
 #[derive(Debug, Subcommand)]
 enum IcebergCommand {
-    /// Append the records that a table lacks, each once; a table that does not exist is made
+    /// Append a topic's new records to an Iceberg table, exactly once; creates the table if needed
     Append(AppendArgs),
 }
 
 #[derive(Debug, Args)]
 struct AppendArgs {
-    /// Name of the topic
+    /// Topic name
     #[arg(add = ArgValueCompleter::new(complete::topics))]
     topic: String,
-    /// The table: a folder, or s3://BUCKET/PATH
-    #[arg(value_hint = ValueHint::DirPath)]
+    /// Table location: a directory or s3://BUCKET/PATH
+    #[arg(value_name = "LOCATION", value_hint = ValueHint::DirPath)]
     place: String,
-    /// Go on until it is stopped
+    /// Keep appending until stopped
     #[arg(long)]
     follow: bool,
-    /// With --follow, the time from one commit to the next: seconds, or 30m, 1h, 1d
+    /// Commit interval for --follow: seconds, or 30m, 1h, 1d
     #[arg(long, value_name = "TIME", value_parser = period, default_value = "5m", requires = "follow")]
     every: Duration,
-    /// Which values have fields that get columns
-    #[arg(long, value_enum, default_value = "any", value_name = "WHICH")]
+    /// Which values are split into columns
+    #[arg(long, value_enum, default_value = "any", value_name = "KIND")]
     values: ValuesName,
-    /// Give a field's column a type: boolean, int, long, double, string, timestamptz or json
+    /// Set the type of a field's column: boolean, int, long, double, string, timestamptz or json
     #[arg(long, value_name = "FIELD=TYPE")]
     column: Vec<Declared>,
-    /// So many snapshots stay, to travel back to; all rows stay in any case
+    /// Number of snapshots to keep for time travel; rows are never removed
     #[arg(long, value_name = "N", default_value = "100")]
     keep: NonZeroUsize,
-    /// Commit a file as soon as its records take so much memory
+    /// Commit a file as soon as its records use this much memory
     #[arg(long, value_name = "BYTES", default_value_t = 128 << 20)]
     #[arg(value_parser = RangedU64ValueParser::<usize>::new().range(1..=MAX_COMMIT_BYTES))]
     commit_bytes: usize,
-    /// Go on where records have left the log before the table had them
+    /// Continue if records were deleted from the log before they were appended
     #[arg(long)]
     accept_gaps: bool,
-    /// Register the table in this REST catalog, and tell that of each commit
+    /// Register the table in this REST catalog and update the catalog after each commit
     #[arg(long, value_name = "URL", requires = "name", help_heading = "Catalog")]
     catalog: Option<String>,
-    /// The table's name there
+    /// Table name in the catalog
     #[arg(long, value_name = "NAMESPACE.TABLE", requires = "catalog", help_heading = "Catalog")]
     name: Option<String>,
-    /// Which of its warehouses
+    /// Warehouse in the catalog
     #[arg(long, value_name = "NAME", requires = "catalog", help_heading = "Catalog")]
     warehouse: Option<String>,
-    /// A file with its bearer token, which is read for each request
+    /// File with the catalog's bearer token; read for each request
     #[arg(long, value_name = "FILE", requires = "catalog", help_heading = "Catalog")]
     catalog_token_file: Option<PathBuf>,
     #[command(flatten)]
@@ -84,7 +84,7 @@ struct AppendArgs {
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum ValuesName {
-    /// JSON objects, and values that name a schema of the registry
+    /// JSON objects, and values with a schema registry id
     Any,
     /// JSON objects
     Json,
@@ -100,7 +100,7 @@ pub(super) fn run(args: &IcebergArgs) -> Result<(), ToolError> {
             biased;
             () = signals::stopped() => match args.follow {
                 true => Ok(()),
-                false => Err(ToolError::Failed("stopped\n  the same command goes on where the table ends".to_owned())),
+                false => Err(ToolError::Failed("interrupted\n  run the same command to resume".to_owned())),
             },
             ended = append(args) => ended,
         }
@@ -130,10 +130,7 @@ async fn append(args: &AppendArgs) -> Result<(), ToolError> {
             }
             Err(problem) if newest.is_some() && problem.may_pass() => {
                 let seconds = args.every.as_secs();
-                say(format!(
-                    "weir: {}\n  it is tried again in {seconds} s at most",
-                    told(&problem)
-                ));
+                say(format!("weir: {}\n  retrying within {seconds} s", told(&problem)));
             }
             Err(problem) => return Err(ToolError::Failed(told(&problem))),
         }
@@ -173,7 +170,11 @@ fn tell(args: &AppendArgs, event: Event) {
         opaque,
         mut columns,
     } = match event {
-        Event::Gap(gap) => return say(format!("weir: {gap} have left the log: THE TABLE LACKS THEM")),
+        Event::Gap(gap) => {
+            return say(format!(
+                "weir: {gap} were deleted from the log: THEY ARE MISSING FROM THE TABLE"
+            ));
+        }
         Event::Appended(appended) => appended,
     };
     let plural = if records == 1 { "" } else { "s" };

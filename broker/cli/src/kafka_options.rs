@@ -6,33 +6,33 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 const HABITS: [(&[&str], &str); 11] = [
     (
         &["--topic"],
-        "a topic is named without --topic, as in `weir topic create NAME` and `weir consume NAME`",
+        "pass the topic without --topic, as in `weir topic create NAME` and `weir consume NAME`",
     ),
     (
         &["--group"],
-        "a group is named without --group, as in `weir group describe NAME`",
+        "pass the group without --group, as in `weir group describe NAME`",
     ),
-    (&["--reset-offsets"], "write `weir group reset NAME`"),
+    (&["--reset-offsets"], "use `weir group reset NAME`"),
     (
         &["--entity-type", "--entity-name", "--entity-default"],
-        "write --topic NAME, --broker ID, --all-brokers or --group NAME",
+        "use --topic NAME, --broker ID, --all-brokers or --group NAME",
     ),
     (
         &["--add-config", "--delete-config"],
-        "write `weir config set --topic NAME retention.ms=1000`; with --unset a setting is taken back",
+        "use `weir config set --topic NAME retention.ms=1000`; --unset reverts a setting",
     ),
     (
         &["--create", "--list", "--describe", "--alter", "--delete"],
-        "what is to be done is a word of its own, as in `weir topic create NAME` and `weir group list`",
+        "actions are subcommands, as in `weir topic create NAME` and `weir group list`",
     ),
     (
         &["--from-beginning"],
-        "`weir consume` begins there unless --offset says something else",
+        "`weir consume` starts at the beginning unless --offset is given",
     ),
-    (&["--max-messages"], "write --count N"),
+    (&["--max-messages"], "use --count N"),
     (
         &["--partition"],
-        "`weir consume` takes TOPIC:0,2 for partitions, `weir produce` --partition",
+        "`weir consume` selects partitions with TOPIC:0,2, and `weir produce` with --partition",
     ),
     (
         &[
@@ -43,9 +43,9 @@ const HABITS: [(&[&str], &str); 11] = [
             "--producer-property",
             "--consumer-property",
         ],
-        "keys, headers and formats have options of their own: see --help",
+        "keys, headers and formats have their own options: see --help",
     ),
-    (&["--broker-list", "--zookeeper"], "write --bootstrap-server HOST:PORT"),
+    (&["--broker-list", "--zookeeper"], "use --bootstrap-server HOST:PORT"),
 ];
 
 /// An error of the command line with a tip that helps: clap's own, to pass an unknown option as a value, would make a topic called

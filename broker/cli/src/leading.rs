@@ -9,27 +9,27 @@ use clap::{Arg, Args, Command};
 /// What the tools share and may be said first. Here they only have a name: what they mean is read where they are moved to.
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct LeadingArgs {
-    /// Brokers to ask first
+    /// Bootstrap brokers
     #[arg(long, short = 'b', value_name = "HOST:PORT", help_heading = HEADING)]
     bootstrap_server: Option<String>,
-    /// A cluster that `weir profile add` has named
+    /// Connection profile (see `weir profile add`)
     #[arg(long, value_name = "NAME", help_heading = HEADING)]
     profile: Option<String>,
-    /// A Kafka client's properties, for TLS and the login
+    /// Kafka client properties file for TLS and SASL
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     command_config: Option<String>,
-    /// How long anything may take
+    /// Timeout for each operation
     #[arg(long, value_name = "SECONDS", help_heading = HEADING)]
     timeout: Option<String>,
-    /// How the result is printed: table, json or yaml
+    /// Output format: table, json or yaml
     #[arg(long, value_name = "FORMAT", help_heading = HEADING)]
     output: Option<String>,
-    /// When colours are used: auto, always or never
+    /// When to use color: auto, always or never
     #[arg(long, value_name = "WHEN", help_heading = HEADING)]
     color: Option<String>,
 }
 
-const HEADING: &str = "Options of the tools, before or after their name";
+const HEADING: &str = "Client options (before or after the command)";
 
 impl LeadingArgs {
     /// One that was given without a tool that it could be for.

@@ -104,9 +104,9 @@ pub use transaction::TransactionArgs;
 pub use user::UserArgs;
 
 /// Said at the end of every help.
-const EXIT_STATUS: &str = "Exit status: 0 where it was done, 1 where it failed, 2 where the command line is wrong.";
+const EXIT_STATUS: &str = "Exit status: 0 on success, 1 on failure, 2 on a usage error.";
 
-/// A Kafka-wire-compatible streaming broker, and tools for it and for Apache Kafka.
+/// A Kafka-compatible broker in which a topic can also be a table, with client commands for Weir and Apache Kafka.
 #[derive(Debug, Parser)]
 #[command(name = "weir", version, args_conflicts_with_subcommands = true, after_help = EXIT_STATUS)]
 pub struct Cli {
@@ -121,96 +121,96 @@ pub struct Cli {
 /// What to do.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Run the broker (what `weir` alone does)
+    /// Run the broker (the default command)
     Serve(Box<ServeArgs>),
-    /// Make, list, describe, change and delete topics
+    /// Create, list, describe, alter and delete topics
     #[command(after_help = EXIT_STATUS)]
     Topic(TopicArgs),
     /// List, describe, reset and delete consumer groups
     #[command(after_help = EXIT_STATUS)]
     Group(GroupArgs),
-    /// List and describe transactions, find those that hang, and abort them
+    /// List, describe and abort transactions, and find hanging ones
     #[command(after_help = EXIT_STATUS)]
     Transaction(TransactionArgs),
-    /// Send records from standard input
+    /// Produce records from standard input
     #[command(after_help = EXIT_STATUS)]
     Produce(ProduceArgs),
-    /// Write records to standard output
+    /// Consume records to standard output
     #[command(after_help = EXIT_STATUS)]
     Consume(ConsumeArgs),
-    /// Read, write and search the rows of tables
+    /// Read, write, query, import and export the rows of tables
     #[command(after_help = EXIT_STATUS)]
     Kv(KvArgs),
-    /// Ask tables and topics a question in SQL
+    /// Run a SQL query on tables and topics
     #[command(after_help = EXIT_STATUS)]
     Sql(SqlArgs),
-    /// Work with tables line by line, with history and completion; also in SQL
+    /// Start an interactive shell for tables and SQL
     #[command(after_help = EXIT_STATUS)]
     Shell(ShellArgs),
-    /// Keep a topic's records as an Apache Iceberg table, in a folder or in S3
+    /// Export a topic to an Apache Iceberg table in a directory or S3
     #[command(after_help = EXIT_STATUS)]
     Iceberg(IcebergArgs),
-    /// List, print and change settings of topics, brokers and groups
+    /// List, get and change the settings of topics, brokers and groups
     #[command(after_help = EXIT_STATUS)]
     Config(ConfigArgs),
-    /// Allow and deny users operations; list, remove and explain these rules
+    /// Add, list, remove and check ACLs
     #[command(after_help = EXIT_STATUS)]
     Acl(AclArgs),
-    /// Set, list and remove quotas of users, client ids and addresses
+    /// Set, list and remove quotas for users, client ids and IP addresses
     #[command(after_help = EXIT_STATUS)]
     Quota(QuotaArgs),
-    /// Describe the cluster: brokers, health, features
+    /// Describe the cluster, check its health, and manage its nodes
     #[command(after_help = EXIT_STATUS)]
     Cluster(ClusterCommandArgs),
     /// Add, list and delete users, and change their passwords
     #[command(after_help = EXIT_STATUS)]
     User(UserArgs),
-    /// Back up a running cluster to a folder or an object store; list, verify and prune backups
+    /// Back up a running cluster to a directory or object store; list, verify and prune backups
     ///
-    /// Only what the newest backup there lacks is copied. The files are not encrypted, and users are not in them.
+    /// Backups are incremental. They are not encrypted and do not include users.
     #[command(after_help = EXIT_STATUS)]
     Backup(BackupArgs),
-    /// Make a new data directory of a backup, as it was taken or as of a moment
+    /// Restore a backup into a new data directory, optionally to a point in time
     ///
-    /// With --key-file or --key-command the directory is encrypted.
+    /// With --key-file or --key-command, the directory is encrypted.
     #[command(after_help = EXIT_STATUS)]
     Restore(RestoreArgs),
-    /// Make a new data directory of a stopped Apache Kafka's, with every offset as it is
+    /// Create a data directory from those of a stopped Apache Kafka, preserving all offsets
     ///
-    /// Kafka's directories are only read. With --key-file or --key-command the new one is encrypted.
+    /// Kafka's directories are only read. With --key-file or --key-command, the new directory is encrypted.
     #[command(after_help = EXIT_STATUS)]
     Adopt(AdoptArgs),
-    /// Follow topics of another cluster, Kafka's or Weir's, with the same offsets; and switch to them
+    /// Mirror topics from another Kafka or Weir cluster with identical offsets, and cut over to them
     #[command(after_help = EXIT_STATUS)]
     Link(LinkArgs),
-    /// Say what to change of a cluster and of this machine, worst first
+    /// Check the cluster and this host for problems, most severe first
     ///
-    /// Run it on a broker's machine, as the broker's user, to have disk, limits, memory and clock looked at too. The exit status is 1
-    /// where there is a problem; warnings and advice leave it at 0.
+    /// Run it on a broker's host, as the broker's user, to also check disk, limits, memory and clock. The exit status is 1 if there is
+    /// a problem; warnings and advice leave it at 0.
     #[command(after_help = EXIT_STATUS)]
     Doctor(DoctorArgs),
-    /// Pack what a maintainer needs to find a fault
+    /// Collect diagnostics for a bug report
     #[command(after_help = EXIT_STATUS)]
     Debug(DebugArgs),
-    /// Run several brokers on this machine as one cluster, to try it out
+    /// Run a local cluster of several brokers to try Weir
     #[cfg(target_os = "linux")]
     #[command(after_help = EXIT_STATUS)]
     Demo(DemoArgs),
-    /// Measure how fast a cluster writes and reads, with a topic that is deleted after
+    /// Measure a cluster's throughput and latency, using a temporary topic
     #[cfg(target_os = "linux")]
     #[command(after_help = EXIT_STATUS)]
     Bench(BenchArgs),
-    /// Give clusters names, and choose one
+    /// Manage named connection profiles
     #[command(after_help = EXIT_STATUS)]
     Profile(ProfileArgs),
-    /// Look at the logs of a broker that is not running, Weir's or Apache Kafka's
+    /// Dump, verify, repair, encrypt and decrypt the log files of a stopped broker; also reads Apache Kafka's
     #[command(after_help = EXIT_STATUS)]
     Log(LogArgs),
-    /// Print the tables' service for gRPC, as a .proto file
+    /// Print the .proto file of the gRPC table service
     Proto,
-    /// Print a script that completes this command line in a shell
+    /// Print a shell completion script
     Completions(CompletionsArgs),
-    /// Print the manual page, or write all of them into a directory
+    /// Print the man page, or write all man pages to a directory
     Man(ManArgs),
 }
 
@@ -233,7 +233,7 @@ impl Cli {
         match cli.leading.without_command() {
             Some(option) if cli.command.is_none() => Err(command.error(
                 ErrorKind::MissingSubcommand,
-                format!("{option} is for the tools: name one, as in `weir topic list {option} …`"),
+                format!("{option} requires a client command, as in `weir topic list {option} …`"),
             )),
             _ => Ok(cli),
         }

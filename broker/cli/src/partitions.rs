@@ -25,11 +25,11 @@ pub(super) async fn named_partitions(cluster: &Cluster, topics: &[String]) -> Re
             let index: i32 = number
                 .trim()
                 .parse()
-                .map_err(|_| ToolError::Usage(format!("{text}: {number:?} is no partition number")))?;
+                .map_err(|_| ToolError::Usage(format!("{text}: {number:?} is not a partition number")))?;
             if !topic.partitions.iter().any(|it| it.index == index) {
                 let count = topic.partitions.len();
                 return Err(ToolError::Failed(format!(
-                    "topic {name} has no partition {index}: it has {count}, from 0 on"
+                    "topic {name} has no partition {index}: it has {count}, numbered from 0"
                 )));
             }
             partitions.push((name.to_owned(), index));

@@ -18,7 +18,7 @@ const SECONDS: std::ops::Range<i64> = 100_000_000..100_000_000_000;
 #[serde(
     untagged,
     deny_unknown_fields,
-    expecting = "a key, value or header is a string, {\"base64\": \"…\"} or null"
+    expecting = "a key, value or header must be a string, {\"base64\": \"…\"} or null"
 )]
 pub(super) enum Text {
     /// UTF-8.
@@ -88,7 +88,7 @@ impl Text {
             Text::Encoded { base64 } => {
                 let bytes = STANDARD
                     .decode(base64)
-                    .map_err(|problem| format!("bad base64: {problem}"))?;
+                    .map_err(|problem| format!("invalid base64: {problem}"))?;
                 Ok(bytes.into())
             }
         }
@@ -96,7 +96,7 @@ impl Text {
 }
 
 fn milliseconds<'de, D: serde::Deserializer<'de>>(source: D) -> Result<Option<i64>, D::Error> {
-    let wrong = |_| serde::de::Error::custom("a timestamp is a whole number, in ms since 1970");
+    let wrong = |_| serde::de::Error::custom("a timestamp must be an integer, in ms since 1970");
     Option::deserialize(source).map_err(wrong)
 }
 
@@ -104,12 +104,12 @@ fn milliseconds<'de, D: serde::Deserializer<'de>>(source: D) -> Result<Option<i6
 pub(super) fn parse(line: &[u8], now_ms: i64) -> Result<NewRecord, String> {
     // A list would be taken for the fields in their order.
     if !line.trim_ascii_start().starts_with(b"{") {
-        return Err("it is no object".to_owned());
+        return Err("expected an object".to_owned());
     }
     let record: NewRecordJson = serde_json::from_slice(line).map_err(|problem| match problem.to_string() {
         // An object that is itself what is to be sent.
         text if text.starts_with("unknown field") => {
-            format!("{text}; to send each line as a value, leave out --input json")
+            format!("{text}; to send each line as a value, omit --input json")
         }
         text => text,
     })?;
@@ -117,7 +117,7 @@ pub(super) fn parse(line: &[u8], now_ms: i64) -> Result<NewRecord, String> {
     let is_of_people = record.timestamp_type.is_none();
     if let Some(time) = record.timestamp.filter(|time| is_of_people && SECONDS.contains(time)) {
         return Err(format!(
-            "its timestamp is in ms since 1970, and {time} would lie in the seventies: write {time}000 if it is in seconds"
+            "timestamps are in ms since 1970, so {time} would be in the 1970s: use {time}000 if it is in seconds"
         ));
     }
     let headers = record
@@ -161,13 +161,15 @@ mod tests {
         let said = |line: &str| parse(line.as_bytes(), 0).unwrap_err();
         assert!(said(r#"{"vlaue":"x"}"#).starts_with("unknown field `vlaue`, expected one of `timestamp`, `key`"));
         assert!(said(r#"{"headers":[{"name":"a","val":"x"}]}"#).starts_with("unknown field `val`"));
-        assert!(said(r#"{"id":1}"#).ends_with("to send each line as a value, leave out --input json"));
-        assert!(said(r#"{"timestamp":1700000000}"#).contains("write 1700000000000 if it is in seconds"));
-        assert!(said(r#"{"timestamp":"2026-01-31"}"#).starts_with("a timestamp is a whole number, in ms"));
+        assert!(said(r#"{"id":1}"#).ends_with("to send each line as a value, omit --input json"));
+        assert!(said(r#"{"timestamp":1700000000}"#).contains("use 1700000000000 if it is in seconds"));
+        assert!(said(r#"{"timestamp":"2026-01-31"}"#).starts_with("a timestamp must be an integer, in ms"));
         assert!(parse(br#"{"timestamp":1700000000,"timestamp_type":"create"}"#, 0).is_ok());
         assert_eq!(parse(br#"{"timestamp":null}"#, 5).unwrap().timestamp, 5);
-        assert!(said(r#"{"value":{"a":1}}"#).starts_with("a key, value or header is a string, "));
-        assert!(said(r#"{"value":{"base64":"aGk=","name":"x"}}"#).starts_with("a key, value or header is a string, "));
+        assert!(said(r#"{"value":{"a":1}}"#).starts_with("a key, value or header must be a string, "));
+        assert!(
+            said(r#"{"value":{"base64":"aGk=","name":"x"}}"#).starts_with("a key, value or header must be a string, ")
+        );
         assert!(parse(b"[1]", 0).is_err() && parse(b"{\"key\":{\"base64\":\"?\"}}", 0).is_err());
     }
 }

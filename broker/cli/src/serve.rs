@@ -18,62 +18,62 @@ const MAX_FILE_BYTES: u64 = 1 << 20;
 /// Arguments of `weir serve`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct ServeArgs {
-    /// A properties file with Kafka's names, as server.properties
+    /// Configuration file in the format of Kafka's server.properties
     #[arg(long, value_name = "FILE", env = "WEIR_CONFIG")]
     pub config: Option<PathBuf>,
-    /// A properties file for what is said nowhere else, as packages have one
+    /// Defaults file (lowest precedence), as installed by packages
     #[arg(long, value_name = "FILE", env = "WEIR_DEFAULTS")]
     pub defaults: Option<PathBuf>,
-    /// Read KAFKA_* variables, as Apache Kafka's container image does: KAFKA_NUM_PARTITIONS is num.partitions; they win over
-    /// the file
+    /// Read KAFKA_* environment variables, as Apache Kafka's container image does (KAFKA_NUM_PARTITIONS sets num.partitions); they
+    /// override the file
     #[arg(long, env = "WEIR_KAFKA_ENV", value_parser = clap::builder::FalseyValueParser::new())]
     pub kafka_env: bool,
-    /// Where the data lies [default: data]
+    /// Data directory [default: data]
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
-    /// Keep the data in memory, or in DIR, and remove it when the broker ends: for tests. Takes free ports
+    /// For tests: keep the data in memory, or in DIR, remove it on exit, and listen on free ports
     #[arg(long, value_name = "DIR", num_args = 0..=1, require_equals = true, conflicts_with = "data_dir")]
     pub ephemeral: Option<Option<PathBuf>>,
-    /// Stop when standard input closes, so that the broker goes with the program that started it
+    /// Stop when standard input closes, so that the broker exits with its parent process
     #[arg(long)]
     pub stop_with_stdin: bool,
-    /// What an ephemeral broker starts beside itself: removes DIR when standard input closes
+    /// Cleanup process of an ephemeral broker: removes DIR when standard input closes
     #[arg(long, value_name = "DIR", hide = true)]
     pub remove_with_stdin: Option<PathBuf>,
-    /// Where to listen for clients; port 0 takes a free one [default: 127.0.0.1:9092]
+    /// Listen address for clients; port 0 picks a free port [default: 127.0.0.1:9092]
     #[arg(long, value_name = "HOST:PORT", value_parser = address)]
     pub listen: Option<HostPort>,
-    /// Where clients are told to connect to [default: where it listens]
+    /// Address advertised to clients [default: the listen address]
     #[arg(long, value_name = "HOST:PORT", value_parser = address)]
     pub advertise: Option<HostPort>,
-    /// Where to listen for /livez, /readyz, /metrics, the console and the schema registry [default: 127.0.0.1:9644]
+    /// Listen address for /livez, /readyz, /metrics, the console and the schema registry [default: 127.0.0.1:9644]
     #[arg(long, value_name = "HOST:PORT", value_parser = address)]
     pub admin_listen: Option<HostPort>,
-    /// This node's number in its cluster [default: 1]
+    /// Id of this node in its cluster [default: 1]
     #[arg(long, value_name = "ID")]
     pub node_id: Option<i32>,
-    /// The nodes of the cluster, as 1@HOST:PORT,2@HOST:PORT: the same on each, at every start
+    /// Cluster nodes as 1@HOST:PORT,2@HOST:PORT; must be the same on every node and at every start
     #[arg(long, value_name = "NODES")]
     pub cluster: Option<String>,
-    /// Where to listen for the other nodes [default: this node's address in --cluster]
+    /// Listen address for other nodes [default: this node's address in --cluster]
     #[arg(long, value_name = "HOST:PORT", value_parser = address)]
     pub peer_listen: Option<HostPort>,
-    /// The secret that all nodes of the cluster know
+    /// File with the secret shared by all nodes of the cluster
     #[arg(long, value_name = "FILE")]
     pub cluster_secret_file: Option<PathBuf>,
-    /// A super user, made at a start that finds no users
+    /// Super user to create if there are no users at startup
     #[arg(long, value_name = "NAME", env = "WEIR_ADMIN_USER")]
     pub admin_user: Option<String>,
-    /// A file with that user's password [default: the variable WEIR_ADMIN_PASSWORD has it]
+    /// File with that user's password [default: the WEIR_ADMIN_PASSWORD environment variable]
     #[arg(long, value_name = "FILE", env = "WEIR_ADMIN_PASSWORD_FILE")]
     pub admin_password_file: Option<PathBuf>,
-    /// Set a property; wins over the file
+    /// Set a property; overrides the configuration file
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub set: Vec<String>,
-    /// What to log: a level, or directives as in info,broker=debug
+    /// Log level, or directives such as info,broker=debug
     #[arg(long, value_name = "LEVEL", env = "WEIR_LOG", default_value = "info")]
     pub log: String,
-    /// How to log
+    /// Log format
     #[arg(long, value_name = "FORMAT", env = "WEIR_LOG_FORMAT", value_enum, default_value_t)]
     pub log_format: LogFormat,
 }
@@ -81,10 +81,10 @@ pub struct ServeArgs {
 /// The form of log lines.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable lines.
     #[default]
     Human,
-    /// An object a line.
+    /// One JSON object per line.
     Json,
 }
 
@@ -100,7 +100,7 @@ pub enum LoadError {
         source: io::Error,
     },
     /// The file is too large to be one.
-    #[error("{} has more than {MAX_FILE_BYTES} bytes: give a properties file to --config", .path.display())]
+    #[error("{} has more than {MAX_FILE_BYTES} bytes: --config expects a properties file", .path.display())]
     TooLarge {
         /// The file.
         path: PathBuf,
@@ -161,7 +161,7 @@ impl ServeArgs {
             return Ok(set);
         }
         let problem = format!(
-            "{} is where data stays, and --ephemeral removes it: give one of them",
+            "{} cannot be used with --ephemeral, which removes the data on exit",
             set.name
         );
         Err(ConfigError::Syntax {
@@ -297,7 +297,7 @@ fn path_text(path: &Path) -> Result<String, ConfigError> {
     match path.to_str() {
         Some(text) if !text.contains(',') && text.trim() == text && !text.is_empty() => Ok(text.to_owned()),
         _ => {
-            let problem = format!("{path:?} cannot be a data directory: give a path of UTF-8 without a comma");
+            let problem = format!("{path:?} cannot be a data directory: use a UTF-8 path without a comma");
             Err(ConfigError::Syntax {
                 origin: Origin::Flag("--data-dir"),
                 problem,

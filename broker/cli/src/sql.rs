@@ -17,10 +17,10 @@ const NUMBERS: [&str; 6] = ["smallint", "integer", "bigint", "real", "double pre
 /// Arguments of `weir sql`.
 #[derive(Debug, Args)]
 pub struct SqlArgs {
-    /// The query, as in "select city, count(*) from users group by city"; - reads it from standard input
+    /// SQL query, such as "select city, count(*) from users group by city"; - reads it from standard input
     #[arg(value_name = "QUERY")]
     query: String,
-    /// How the rows are printed
+    /// Output format
     #[arg(long, value_enum, default_value = "table", value_name = "FORMAT")]
     output: RowFormat,
     #[command(flatten)]
@@ -29,11 +29,11 @@ pub struct SqlArgs {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum RowFormat {
-    /// Columns, for people
+    /// Human-readable columns
     Table,
-    /// One document, with "columns" and "rows"
+    /// One document with "columns" and "rows"
     Json,
-    /// A line with the names, and one for each row; NULL is an empty field without quotes
+    /// A header line, then one line per row; NULL is an empty unquoted field
     Csv,
 }
 
@@ -58,7 +58,7 @@ pub(super) fn run(args: &SqlArgs) -> Result<(), ToolError> {
         "-" => io::read_to_string(io::stdin()),
         query => Ok(query.to_owned()),
     };
-    let query = query.map_err(|problem| ToolError::Failed(format!("the query cannot be read: {problem}")))?;
+    let query = query.map_err(|problem| ToolError::Failed(format!("cannot read the query: {problem}")))?;
     block_on(async { ask(&Door::new(&args.cluster)?, query, args.output).await })
 }
 
@@ -71,7 +71,7 @@ pub(super) async fn ask(door: &Door, query: String, output: RowFormat) -> Result
         ..Asked::default()
     };
     let body = door.ask(asked).await?.body;
-    let unreadable = |problem| ToolError::Failed(format!("the answer cannot be read: {problem}"));
+    let unreadable = |problem| ToolError::Failed(format!("cannot decode the broker's response: {problem}"));
     let answer = || serde_json::from_slice::<Answer<'_>>(&body).map_err(unreadable);
     match output {
         RowFormat::Table => OutputArgs::of(Format::Table).show(&answer()?),

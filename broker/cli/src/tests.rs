@@ -181,7 +181,7 @@ fn options_for_tools_need_one() {
             .unwrap_err()
             .to_string()
     };
-    assert!(said("weir -b h:1").contains("--bootstrap-server is for the tools: name one"));
-    assert!(said("weir --data-dir d -b h:1").contains("name one"));
+    assert!(said("weir -b h:1").contains("--bootstrap-server requires a client command"));
+    assert!(said("weir --data-dir d -b h:1").contains("requires a client command"));
     assert!(said("weir --data-dir d topic list").contains("cannot be used with"));
 }

@@ -4,8 +4,8 @@ use jiff::civil::{Date, DateTime};
 use jiff::{Span, Timestamp, Zoned};
 
 /// What is accepted, for messages.
-const EXPECTED: &str = "it must be a time: -1h or 15m (ago), +1h (to come), now, today, yesterday, 2026-01-31, \"2026-01-31 08:00\" (both in this \
-                        machine's time zone), 2026-01-31T08:00:00Z, or ms since 1970";
+const EXPECTED: &str = "expected a time: -1h or 15m (ago), +1h (from now), now, today, yesterday, 2026-01-31, \"2026-01-31 08:00\" \
+    (both in the local time zone), 2026-01-31T08:00:00Z, or ms since 1970";
 
 /// Numbers below, but for 0, are seconds or dates without dashes: no record is so old.
 const SOONEST_MS: i64 = 100_000_000_000;
@@ -16,11 +16,11 @@ pub(super) fn parse_time(text: &str) -> Result<i64, String> {
 }
 
 fn time_at(text: &str, now: &Zoned) -> Result<i64, String> {
-    const TOO_EARLY: &str = "it lies before 1970";
+    const TOO_EARLY: &str = "the time is before 1970";
     let ms = match text.parse::<i64>() {
         Ok(1..SOONEST_MS) => {
             return Err(format!(
-                "as ms since 1970 it lies in the seventies: give milliseconds, as {text}000 for seconds, or a date, as 2026-01-31"
+                "as ms since 1970, this is in the 1970s: give milliseconds ({text}000 if it is in seconds), or a date such as 2026-01-31"
             ));
         }
         Ok(ms) => ms,

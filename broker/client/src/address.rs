@@ -35,7 +35,7 @@ pub(super) async fn dial(address: &HostPort, limit: Duration) -> Result<TcpStrea
     };
     timeout(limit, connecting).await.unwrap_or_else(|_| {
         Err(Unreachable {
-            reason: format!("nothing answers there within {} s", limit.as_secs_f32()),
+            reason: format!("connection timed out after {} s", limit.as_secs_f32()),
             is_unknown_name: false,
         })
     })
@@ -46,7 +46,7 @@ fn unknown_name(host: &str, problem: Option<&Error>) -> Unreachable {
         .map(|problem| format!(" ({})", in_words(problem)))
         .unwrap_or_default();
     Unreachable {
-        reason: format!("the name {host} does not resolve{detail}"),
+        reason: format!("cannot resolve host {host}{detail}"),
         is_unknown_name: true,
     }
 }
@@ -57,10 +57,10 @@ pub fn in_words(problem: &Error) -> String {
         return refusal;
     }
     match problem.kind() {
-        ErrorKind::ConnectionRefused => "the connection is refused: nothing listens there".to_owned(),
-        ErrorKind::ConnectionReset => "the other side broke it off".to_owned(),
-        ErrorKind::TimedOut => "nothing answers there".to_owned(),
-        ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable => "there is no way to it from here".to_owned(),
+        ErrorKind::ConnectionRefused => "connection refused".to_owned(),
+        ErrorKind::ConnectionReset => "connection reset by peer".to_owned(),
+        ErrorKind::TimedOut => "connection timed out".to_owned(),
+        ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable => "no route to host".to_owned(),
         _ => {
             let text = problem.to_string();
             let text = text
@@ -93,7 +93,7 @@ mod tests {
         let name = "x".repeat(64);
         let unknown = to(&name, 1).await;
         assert!(unknown.is_unknown_name, "{unknown:?}");
-        let expected = format!("the name {name} does not resolve (");
+        let expected = format!("cannot resolve host {name} (");
         assert!(unknown.reason.starts_with(&expected), "{unknown:?}");
         assert_eq!(in_words(&Error::from_raw_os_error(24)), "Too many open files");
     }

@@ -187,7 +187,7 @@ impl Cluster {
         Err(ClientError::NoBroker {
             addresses: list.collect::<Vec<_>>().join(", "),
             reason: match &reasons[..] {
-                [] => "there is no address".to_owned(),
+                [] => "no address was given".to_owned(),
                 [(_, only)] => only.clone(),
                 all => {
                     let each = all.iter().map(|(address, reason)| format!("{address}: {reason}"));
@@ -205,7 +205,7 @@ impl Cluster {
         }
         let Some(node) = state.nodes.get(&id).cloned() else {
             return Err(ClientError::NoLeader {
-                subject: format!("broker {id} is not known, and what it leads"),
+                subject: format!("a partition of unknown broker {id}"),
             });
         };
         let name = format!("{id} at {}", node.address);
@@ -220,7 +220,7 @@ impl Cluster {
             opening.map_err(|found| unreachable(found.reason, state.is_wrong(&node, found.is_unknown_name)))?;
         if state.is_foreign(&connection).await? {
             return Err(unreachable(
-                "a broker of another cluster answers there".to_owned(),
+                "the broker at that address belongs to another cluster".to_owned(),
                 true,
             ));
         }
@@ -268,7 +268,7 @@ impl Cluster {
             let port = u16::try_from(broker.port).map_err(|_| ClientError::Protocol {
                 broker: connection.peer().to_owned(),
                 reason: format!(
-                    "it says that broker {} listens on port {}",
+                    "the metadata lists broker {} with the invalid port {}",
                     broker.node_id.0, broker.port
                 ),
             })?;
@@ -335,7 +335,7 @@ impl Cluster {
             None if !answer.host.is_empty() => (answer.node_id.0, &answer.host, answer.port),
             None => return Err(lacks(connection.peer(), key)),
         };
-        let port = u16::try_from(port).map_err(|_| lacks(connection.peer(), "a port of the coordinator"))?;
+        let port = u16::try_from(port).map_err(|_| lacks(connection.peer(), "a valid coordinator port"))?;
         let address = HostPort {
             host: host.to_string(),
             port,
@@ -440,7 +440,7 @@ impl Cluster {
             timeout: patience,
             ..
         } = &self.options;
-        let silent = |seconds| format!("it listens, and did not answer within {seconds} s");
+        let silent = |seconds| format!("connected, but no response within {seconds} s");
         let mut opening = pin!(async {
             let secured = match &self.way {
                 Some(way) => {
@@ -463,7 +463,7 @@ impl Cluster {
                         Err(problem @ ClientError::Login { .. }) => return Err(problem),
                         Err(ClientError::Lost { reason, .. }) if security.has_tls() || reason.contains("TLS") => reason,
                         Err(ClientError::Lost { reason, .. }) => {
-                            format!("it listens, and does not speak Kafka's protocol: {reason}")
+                            format!("connected, but the peer does not speak the Kafka protocol: {reason}")
                         }
                         Err(ClientError::TimedOut { seconds, .. }) => silent(seconds),
                         Err(other) => other.to_string(),

@@ -192,7 +192,7 @@ impl Connection {
             .in_flight
             .acquire()
             .await
-            .map_err(|_| self.lost("it was closed".to_owned()))?;
+            .map_err(|_| self.lost("closed by the client".to_owned()))?;
         let (frame, correlation) = self.frame(request, version)?;
         let receiver = self.expect(correlation)?;
         let limit = self.timeout + held;
@@ -219,12 +219,12 @@ impl Connection {
 
     fn why_closed(&self) -> ClientError {
         let reason = self.waiting.lock().closed.clone();
-        self.lost(reason.unwrap_or_else(|| "it was closed".to_owned()))
+        self.lost(reason.unwrap_or_else(|| "closed by the client".to_owned()))
     }
 
     /// Ends the connection: part of a request may be written, and nothing more can be said behind it.
     fn too_late(&self, key: i16, limit: Duration) -> ClientError {
-        self.waiting.lock().close("an answer did not come in time".to_owned());
+        self.waiting.lock().close("a response timed out".to_owned());
         ClientError::TimedOut {
             broker: self.peer.clone(),
             api: api_name(key),
@@ -244,9 +244,9 @@ impl Connection {
         header
             .encode(&mut frame, R::header_version(version))
             .and_then(|()| request.encode(&mut frame, version.min(R::VERSIONS.max)))
-            .map_err(|problem| self.protocol(format!("cannot write {} v{version}: {problem}", api_name(R::KEY))))?;
+            .map_err(|problem| self.protocol(format!("cannot encode {} v{version}: {problem}", api_name(R::KEY))))?;
         let length = i32::try_from(frame.len() - 4)
-            .map_err(|_| self.protocol("a request of more than 2 GiB cannot be sent".to_owned()))?;
+            .map_err(|_| self.protocol("cannot send a request larger than 2 GiB".to_owned()))?;
         frame[..4].copy_from_slice(&length.to_be_bytes());
         Ok((frame, correlation))
     }
@@ -295,7 +295,7 @@ impl Connection {
 
     fn malformed(&self, key: i16, version: i16, problem: &dyn std::fmt::Display) -> ClientError {
         let api = api_name(key);
-        self.protocol(format!("its answer to {api} v{version} is malformed: {problem}"))
+        self.protocol(format!("malformed response to {api} v{version}: {problem}"))
     }
 
     fn lost(&self, reason: String) -> ClientError {
@@ -327,7 +327,7 @@ async fn read_answers(mut reader: ReadHalf<Stream>, waiting: Arc<Mutex<Waiting>>
             Ok(answer) => {
                 let correlation = answer.as_ref().get_i32();
                 let Some(sender) = waiting.lock().answers.remove(&correlation) else {
-                    break format!("it answered {correlation}, which nobody asked");
+                    break format!("response with unexpected correlation id {correlation}");
                 };
                 // Who asked may have given up.
                 let _ = sender.send(answer);
@@ -341,7 +341,7 @@ async fn read_answers(mut reader: ReadHalf<Stream>, waiting: Arc<Mutex<Waiting>>
 /// One answer, from its correlation id on.
 async fn read_answer(reader: &mut ReadHalf<Stream>) -> Result<Bytes, String> {
     let length = reader.read_i32().await.map_err(|problem| match problem.kind() {
-        std::io::ErrorKind::UnexpectedEof => "the broker closed it".to_owned(),
+        std::io::ErrorKind::UnexpectedEof => "closed by the broker".to_owned(),
         _ => in_words(&problem),
     })?;
     let length = usize::try_from(length)
@@ -353,7 +353,7 @@ async fn read_answer(reader: &mut ReadHalf<Stream>) -> Result<Bytes, String> {
         let left = (length - answer.len()) as u64;
         let read = (&mut *reader).take(left).read_buf(&mut answer).await;
         if read.map_err(|problem| in_words(&problem))? == 0 {
-            return Err("the broker closed it in the middle of an answer".to_owned());
+            return Err("closed by the broker in the middle of a response".to_owned());
         }
     }
     Ok(answer.freeze())
@@ -363,11 +363,9 @@ async fn read_answer(reader: &mut ReadHalf<Stream>) -> Result<Bytes, String> {
 fn not_kafka(begin: i32) -> String {
     match begin.to_be_bytes() {
         // An alert or a handshake, and the version.
-        [0x15 | 0x16, 3, ..] => "it speaks TLS, so security.protocol has to be SSL or SASL_SSL".to_owned(),
+        [0x15 | 0x16, 3, ..] => "the listener uses TLS: set security.protocol to SSL or SASL_SSL".to_owned(),
         [b'H', b'T', b'T', b'P'] => "it is an HTTP server".to_owned(),
-        _ => format!(
-            "it announced an answer of {begin} bytes, and 4 to {MAX_ANSWER_BYTES} are possible: is it a Kafka broker?"
-        ),
+        _ => format!("invalid response size {begin} (expected 4 to {MAX_ANSWER_BYTES} bytes): is this a Kafka broker?"),
     }
 }
 
@@ -389,6 +387,6 @@ mod tests {
         let said = |begin: [u8; 4]| not_kafka(i32::from_be_bytes(begin));
         assert!(said([0x15, 3, 3, 0]).contains("TLS"));
         assert!(said(*b"HTTP").contains("HTTP"));
-        assert!(said(*b"SSH-").contains("is it a Kafka broker?"));
+        assert!(said(*b"SSH-").contains("is this a Kafka broker?"));
     }
 }

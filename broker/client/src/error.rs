@@ -113,7 +113,7 @@ impl fmt::Display for ErrorCode {
 #[derive(Debug, Clone, Error)]
 pub enum ClientError {
     /// None of the addresses answers.
-    #[error("no broker answers at {addresses}: {reason}")]
+    #[error("cannot connect to a broker at {addresses}: {reason}")]
     NoBroker {
         /// Where was tried.
         addresses: String,
@@ -133,7 +133,7 @@ pub enum ClientError {
         is_wrong: bool,
     },
     /// The connection went while an answer was awaited. What was asked may have been done.
-    #[error("the connection to {broker} is gone: {reason}")]
+    #[error("lost the connection to {broker}: {reason}")]
     Lost {
         /// Its address.
         broker: String,
@@ -141,13 +141,13 @@ pub enum ClientError {
         reason: String,
     },
     /// A broker ends each connection at the first question: its listener wants a login before.
-    #[error("{broker} speaks Kafka's protocol, and ends each connection at the first question")]
+    #[error("{broker} speaks the Kafka protocol, but closes every connection at the first request")]
     WantsLogin {
         /// Its address.
         broker: String,
     },
     /// A login has failed.
-    #[error("cannot log in at {broker}: {reason}")]
+    #[error("authentication failed at {broker}: {reason}")]
     Login {
         /// Its address.
         broker: String,
@@ -155,7 +155,7 @@ pub enum ClientError {
         reason: String,
     },
     /// No answer came in time. What was asked may have been done.
-    #[error("{broker} did not answer {api} within {seconds} s")]
+    #[error("{broker} did not respond to {api} within {seconds} s")]
     TimedOut {
         /// Its address.
         broker: String,
@@ -173,7 +173,7 @@ pub enum ClientError {
         reason: String,
     },
     /// What came of a partition is no log: records would be missing, or wrong.
-    #[error("{subject}: the records from offset {offset} on cannot be read: {reason}")]
+    #[error("{subject}: cannot read the records from offset {offset}: {reason}")]
     Unreadable {
         /// Topic and partition.
         subject: String,
@@ -183,7 +183,7 @@ pub enum ClientError {
         reason: String,
     },
     /// The broker does not serve an API, or not at a version that is known here.
-    #[error("{broker} does not serve {api} (its versions: {theirs}, ours: {ours})")]
+    #[error("{broker} does not support {api} (broker versions: {theirs}, client versions: {ours})")]
     Unsupported {
         /// Its address.
         broker: String,
@@ -213,7 +213,7 @@ pub enum ClientError {
         trouble: Trouble,
     },
     /// The cluster has no broker of that id.
-    #[error("there is no broker {id}: the cluster has {known}")]
+    #[error("broker {id} does not exist; the cluster has brokers {known}")]
     UnknownBroker {
         /// The id.
         id: i32,
@@ -221,7 +221,7 @@ pub enum ClientError {
         known: String,
     },
     /// The partition has no leader now.
-    #[error("{subject} has no leader now")]
+    #[error("{subject} currently has no leader")]
     NoLeader {
         /// Topic and partition.
         subject: String,
@@ -275,6 +275,6 @@ pub(super) fn check(code: i16, message: Option<&str>, subject: impl FnOnce() -> 
 pub(super) fn lacks(broker: &str, subject: &str) -> ClientError {
     ClientError::Protocol {
         broker: broker.to_owned(),
-        reason: format!("the answer does not mention {subject}"),
+        reason: format!("the response does not include {subject}"),
     }
 }

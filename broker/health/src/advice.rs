@@ -3,20 +3,21 @@
 use client::{ClientError, ErrorCode};
 
 /// The advice after a TLS or authentication failure.
-pub const SECURITY_ADVICE: &str = "security.protocol, ssl.* and sasl.* are read from the file of --command-config, as Kafka's tools have it: see docs/security/tls.md";
+pub const SECURITY_ADVICE: &str = "set security.protocol, ssl.* and sasl.* in a Kafka client properties file and pass it with \
+    --command-config; see docs/security/tls.md";
 
 /// What the user can do about the error, if that is known.
 pub fn advice(problem: &ClientError) -> Option<String> {
     if let ClientError::Connect { told_by, is_wrong, .. } = problem {
         return Some(match is_wrong {
             true => format!(
-                "the broker at {told_by} advertises that address to its clients: set one there that can be reached from \
-                 here, as advertised.listeners=PLAINTEXT://{told_by} (`weir serve --advertise {told_by}`); where other \
-                 clients use that address, add a listener for those from here"
+                "the broker at {told_by} advertises that address: set one that is reachable from here, such as \
+                 advertised.listeners=PLAINTEXT://{told_by} (`weir serve --advertise {told_by}`); if other clients need the \
+                 current address, add a second listener"
             ),
             false => format!(
-                "the broker at {told_by} says that it listens there: look whether it runs, and whether its \
-                 advertised.listeners can be reached from here"
+                "the broker at {told_by} advertises that address: check that the broker there is running and that its \
+                 advertised.listeners is reachable from here"
             ),
         });
     }
@@ -25,20 +26,19 @@ pub fn advice(problem: &ClientError) -> Option<String> {
         ClientError::NoBroker { reason, .. } if reason.contains("TLS") => SECURITY_ADVICE,
         ClientError::Login { .. } => SECURITY_ADVICE,
         ClientError::NoBroker { .. } => {
-            "start a broker there (`weir serve`), or name another address with --bootstrap-server HOST:PORT or WEIR_BOOTSTRAP"
+            "start a broker there (`weir serve`), or set another address with --bootstrap-server HOST:PORT or WEIR_BOOTSTRAP"
         }
-        ClientError::Lost { .. } => "look whether a change was made, and run the command again",
+        ClientError::Lost { .. } => "check whether the change was applied, then retry",
         ClientError::WantsLogin { .. } => {
-            "that is what a listener does which wants a login (SASL): give --command-config a file with security.protocol \
-             (SASL_SSL or SASL_PLAINTEXT), sasl.mechanism, sasl.username and sasl.password"
+            "the listener probably requires SASL authentication: pass --command-config a file with security.protocol (SASL_SSL or \
+             SASL_PLAINTEXT), sasl.mechanism, sasl.username and sasl.password"
         }
-        ClientError::TimedOut { .. } => "look whether the broker is overloaded, or wait longer with --timeout",
-        ClientError::Unsupported { .. } => "a broker of another release may serve it",
-        ClientError::NoLeader { .. } => "see which brokers are missing with `weir cluster health`",
-        ClientError::UnknownBroker { .. } => "see the brokers and their ids with `weir cluster`",
+        ClientError::TimedOut { .. } => "check whether the broker is overloaded, or raise --timeout",
+        ClientError::Unsupported { .. } => "a different broker version may support it",
+        ClientError::NoLeader { .. } => "run `weir cluster health` to see which brokers are down",
+        ClientError::UnknownBroker { .. } => "list the brokers and their ids with `weir cluster`",
         ClientError::Unreadable { .. } => {
-            "see with `weir cluster health` whether the broker knows of damage; `weir log verify DATA_DIR` reads everything \
-             through once the broker is stopped"
+            "run `weir cluster health` to check for known corruption; with the broker stopped, `weir log verify DATA_DIR` checks all data"
         }
         ClientError::Protocol { .. } | ClientError::Connect { .. } => return None,
         ClientError::Refused { subject, code, message } => return of_refusal(subject, *code, message.as_deref()),
@@ -49,18 +49,19 @@ pub fn advice(problem: &ClientError) -> Option<String> {
 fn of_refusal(subject: &str, code: ErrorCode, message: Option<&str>) -> Option<String> {
     let (topic, group) = (topic_of(subject), subject.strip_prefix("group ").unwrap_or("GROUP"));
     let text = match code {
-        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => "it is not there, or was deleted meanwhile: see `weir topic list`",
-        ErrorCode::TOPIC_ALREADY_EXISTS => "take another name, or add --if-not-exists",
+        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
+            "the topic or partition does not exist, or was just deleted; see `weir topic list`"
+        }
+        ErrorCode::TOPIC_ALREADY_EXISTS => "choose another name, or add --if-not-exists",
         ErrorCode::NON_EMPTY_GROUP | ErrorCode::UNKNOWN_MEMBER_ID => {
             return Some(format!(
-                "stop the group's members first: `weir group describe {group}` names them; static ones leave when their \
-                 session ends"
+                "stop the group's members first (`weir group describe {group}` lists them); static members leave when their session times out"
             ));
         }
         ErrorCode::GROUP_ID_NOT_FOUND => "list the groups with `weir group list`",
         ErrorCode::OFFSET_OUT_OF_RANGE => {
             return Some(format!(
-                "see which offsets are there with `weir topic describe {topic}`, or read from the beginning"
+                "see the available offsets with `weir topic describe {topic}`, or read from the beginning"
             ));
         }
         ErrorCode(10) => {
@@ -70,27 +71,27 @@ fn of_refusal(subject: &str, code: ErrorCode, message: Option<&str>) -> Option<S
             ));
         }
         ErrorCode(17) if message.is_some_and(|it| it.contains("collide")) => {
-            "take a name that differs from that topic's in more than '.' and '_': metrics cannot tell the two apart"
+            "choose a name that differs from that topic's in more than '.' and '_', which metric names do not distinguish"
         }
-        ErrorCode(17) => "a name has letters, digits, '.', '_' and '-', at most 249 of them, and is not . or ..",
-        ErrorCode(37) => "a topic's partitions can only become more",
-        ErrorCode(38) => "the replication factor can be as high as there are brokers: see `weir cluster`",
+        ErrorCode(17) => "a topic name has at most 249 letters, digits, '.', '_' and '-', and cannot be . or ..",
+        ErrorCode(37) => "the partition count of a topic must be at least 1 and can only be increased",
+        ErrorCode(38) => "the replication factor cannot exceed the number of brokers; see `weir cluster`",
         ErrorCode(19 | 20) => {
             return Some(format!(
                 "see which replicas are in sync with `weir topic describe {topic}`"
             ));
         }
         ErrorCode(29..=31 | 53 | 65) => {
-            "this client is not allowed to: ask who runs the cluster, to whom `weir acl check` and the audit log say why"
+            "permission denied: an administrator can find the reason with `weir acl check` or in the audit log"
         }
         ErrorCode(54) => {
             "start the brokers with authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
         }
         ErrorCode::NOT_CONTROLLER => {
-            "this broker reaches no controller, and nothing was changed: see `weir cluster health`, or try another broker"
+            "this broker cannot reach a controller, so nothing was changed; run `weir cluster health`, or try another broker"
         }
         ErrorCode::KAFKA_STORAGE_ERROR => {
-            "its broker cannot read or write it: see `weir cluster health`, and the broker's log"
+            "the broker cannot read or write the partition's log; see `weir cluster health` and the broker's log"
         }
         _ => return None,
     };

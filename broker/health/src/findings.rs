@@ -96,7 +96,7 @@ pub fn group_by_cause(findings: &[Finding]) -> Vec<(String, &Finding)> {
         };
         let partitions: usize = all.iter().map(|it| it.partitions.len()).sum();
         let subject = format!(
-            "{partitions} partitions of {} topics, as {}",
+            "{partitions} partitions of {} topics, such as {}",
             all.len(),
             finding.subject()
         );
@@ -138,7 +138,7 @@ fn of_brokers(facts: &Facts) -> Vec<Finding> {
     let mut troubled = facts.disks.dirs.iter().filter_map(|dir| {
         let trouble = dir.metadata_trouble.as_ref()?;
         let detail = format!(
-            "no topic or setting can be changed: the metadata log is {}: {}",
+            "topics and settings cannot be changed: the metadata log is {}: {}",
             trouble.kind, trouble.reason
         );
         Some((dir.broker, trouble, detail))
@@ -152,12 +152,13 @@ fn of_brokers(facts: &Facts) -> Vec<Finding> {
     {
         let (detail, step) = match troubled.next() {
             Some((broker, trouble, detail)) => (
-                format!("there is no controller: on broker {broker} {detail}"),
+                format!("there is no controller: on broker {broker}, {detail}"),
                 trouble.step(),
             ),
             None => (
                 "there is no controller".to_owned(),
-                "look whether most of the controllers run: without one nothing can be changed".to_owned(),
+                "check that a majority of the controller nodes is running; no metadata can change without a controller"
+                    .to_owned(),
             ),
         };
         findings.push(of_broker(Severity::Problem, "no_controller", None, detail, step));
@@ -172,11 +173,12 @@ fn of_brokers(facts: &Facts) -> Vec<Finding> {
         )
     }));
     for (broker, problem) in &facts.disks.silent {
-        let step = advice(problem).unwrap_or_else(|| "look whether it runs, and can be reached from here".to_owned());
+        let step =
+            advice(problem).unwrap_or_else(|| "check that the broker is running and reachable from here".to_owned());
         let detail = match problem {
             ClientError::Connect { broker, reason, .. } => {
                 let address = broker.rsplit(' ').next().unwrap_or(broker);
-                format!("{address}, the address that it advertises, cannot be reached: {reason}")
+                format!("its advertised address {address} is unreachable: {reason}")
             }
             other => other.to_string(),
         };
@@ -195,7 +197,7 @@ fn of_brokers(facts: &Facts) -> Vec<Finding> {
         .filter(|id| !facts.nodes.iter().any(|node| node.id == **id))
     {
         let count = partitions().filter(|it| it.replicas.contains(missing)).count();
-        let detail = format!("it is stopped or cut off, and has replicas of {count} partitions");
+        let detail = format!("stopped or unreachable, with replicas of {count} partitions");
         let mut nodes = facts.status.iter().flat_map(|status| &status.nodes);
         let step = bring_back(*missing, nodes.any(|it| it.id == *missing && it.to_be_replaced));
         findings.push(of_broker(
@@ -211,8 +213,8 @@ fn of_brokers(facts: &Facts) -> Vec<Finding> {
 
 fn bring_back(node: i32, is_given_up: bool) -> String {
     match is_given_up {
-        true => "its disk was given up: start it with an empty data directory".to_owned(),
-        false => format!("start it again; if its disk is lost, `weir cluster replace {node}`"),
+        true => "the node is marked for replacement: start it with an empty data directory".to_owned(),
+        false => format!("restart it; if its disk is lost, run `weir cluster replace {node}`"),
     }
 }
 
@@ -225,30 +227,33 @@ fn of_nodes(status: &Status, disks: &Disks, is_told: impl Fn(i32) -> bool) -> Ve
         if !node.lives {
             let (detail, step) = match disks.dirs.iter().any(|dir| dir.broker == node.id) {
                 true => (
-                    "it runs, and the node that was asked does not hear it",
-                    "look at the network between the nodes".to_owned(),
+                    "running, but unreachable from the node that was queried",
+                    "check the network between the nodes".to_owned(),
                 ),
-                false => ("it is not heard", bring_back(node.id, node.to_be_replaced)),
+                false => (
+                    "unreachable from the other nodes",
+                    bring_back(node.id, node.to_be_replaced),
+                ),
             };
             return Some(found(Severity::Problem, "broker_missing", detail, step));
         }
         // Of other partitions it is told that they are not in sync.
         let is_needed = node.needed_by.contains(&format!("{METADATA_TOPIC}-0"));
         (is_needed && all_live && status.controller.is_some()).then(|| {
-            let detail = "without it there would be no controller, for another node lags behind the metadata";
-            let step = "do not stop it before `weir cluster status` says that it can be spared".to_owned();
+            let detail = "stopping it would leave no controller, because another node lags behind the metadata log";
+            let step = "do not stop it until `weir cluster status` shows that it is safe to stop".to_owned();
             found(Severity::Warning, "needed", detail, step)
         })
     };
     let untold = status.nodes.iter().filter(|node| !is_told(node.id));
     let relayed = status.relayed.iter().map(|&RelayedLink { from, to, through }| {
-        let detail = format!("it cannot connect to broker {to}; broker {through} relays their traffic");
+        let detail = format!("cannot connect to broker {to}; broker {through} relays their traffic");
         let step = format!("repair the network between them before you stop broker {through}");
         of_broker(Severity::Problem, "link_down", Some(from), detail, step)
     });
     let unheard = status.unheard.iter().map(|&(from, to)| {
-        let detail = format!("it does not hear broker {from}, which runs");
-        let step = "look at the network between them, and at both logs";
+        let detail = format!("receives no heartbeats from broker {from}, which is running");
+        let step = "check the network between them, and the logs of both";
         of_broker(Severity::Problem, "link_down", Some(to), detail, step)
     });
     untold.filter_map(of_node).chain(relayed).chain(unheard).collect()
@@ -267,29 +272,29 @@ fn of_disks(disks: &Disks) -> Vec<Finding> {
             ));
         };
         if let Some(code) = dir.error {
-            let step = "see the broker's log, mend the disk, and start the broker again";
+            let step = "check the broker's log, repair the disk, and restart the broker";
             note(
                 Severity::Problem,
                 "disk_offline",
-                format!("the directory is out of service ({code})"),
+                format!("the directory is offline ({code})"),
                 step,
             );
         }
         if dir.strays > 0 {
             let dirs = if dir.strays == 1 { "directory" } else { "directories" };
             let detail = format!(
-                "{} {dirs} (…-stray) with records of topics that the metadata does not have",
+                "{} {dirs} (…-stray) with records of topics that are not in the metadata",
                 dir.strays
             );
-            let step = "put the records back (see \"Directories of no topic\" in docs/operating/troubleshooting.md), or remove the directories";
+            let step = "restore the records (see stray directories in docs/operating/troubleshooting.md), or remove the directories";
             note(Severity::Warning, "stray_data", detail, step);
         }
         let Some((total, free)) = dir.space.filter(|(total, _)| *total > 0) else {
             continue;
         };
         let is_below = |(percent, bytes): (u64, u64)| free < total / 100 * percent && free < bytes;
-        let step = "make room: shorten retention.ms or retention.bytes of large topics (`weir topic list`), or enlarge the disk";
-        let detail = format!("{} of {} are free", human_bytes(free), human_bytes(total));
+        let step = "free up disk space: lower retention.ms or retention.bytes of large topics (`weir topic list`), or enlarge the disk";
+        let detail = format!("{} of {} free", human_bytes(free), human_bytes(total));
         if free < FULL_BYTES || is_below(FULL) {
             note(Severity::Problem, "disk_full", detail, step);
         } else if is_below(LOW) {
@@ -344,8 +349,7 @@ fn of_partition(facts: &Facts, topic: &str, partition: &Partition) -> Option<Fin
         let detail = format!("{kind}: {}", trouble.reason);
         let step = match trouble.kind == node::TroubleKind::Damaged && replicas > 1 {
             true => {
-                "look at that disk. The replica is made anew once the others have a leader; if they get none, `weir \
-                     cluster recover`"
+                "check that disk. The replica is rebuilt when the others have a leader; if they cannot elect one, run `weir cluster recover`"
                     .to_owned()
             }
             false => trouble.step(),
@@ -357,30 +361,30 @@ fn of_partition(facts: &Facts, topic: &str, partition: &Partition) -> Option<Fin
         });
     }
     if partition.leader.is_none() {
-        let detail = "it has no leader, and nobody can read or write it".to_owned();
-        let step = "start the brokers that have its replicas: `weir topic describe` names them";
+        let detail = "no leader, so reads and writes fail".to_owned();
+        let step = "start the brokers that hold its replicas (`weir topic describe` lists them)";
         let step = match facts.status {
-            Some(_) => format!("{step}. If they are lost for good, `weir cluster recover`"),
+            Some(_) => format!("{step}. If they are permanently lost, run `weir cluster recover`"),
             None => step.to_owned(),
         };
         return finding(Severity::Problem, "no_leader", detail, &step);
     }
     if let Some(problem) = facts.unanswered.get(&name).filter(|it| !is_told_elsewhere(it)) {
         let (detail, step) = match problem {
-            ClientError::Refused { code, .. } => (format!("its leader answers {code}"), None),
+            ClientError::Refused { code, .. } => (format!("its leader responds with {code}"), None),
             other => (other.to_string(), advice(other)),
         };
-        let step = step.unwrap_or_else(|| "see the log of its leader".to_owned());
+        let step = step.unwrap_or_else(|| "check the leader's log".to_owned());
         return finding(Severity::Problem, "unavailable", detail, &step);
     }
     if in_sync < least {
-        let detail = format!("{in_sync} of {replicas} replicas are in sync, and acks=all needs {least}");
-        let step = "start the brokers that are missing, or look at their logs";
+        let detail = format!("{in_sync} of {replicas} replicas are in sync, but acks=all requires {least}");
+        let step = "start the missing brokers, or check their logs";
         return finding(Severity::Problem, "below_min_isr", detail, step);
     }
     if in_sync < replicas {
         let detail = format!("{in_sync} of {replicas} replicas are in sync");
-        let step = "they may be catching up; look at the brokers if it stays";
+        let step = "the others may be catching up; check the brokers if this persists";
         return finding(Severity::Warning, "not_in_sync", detail, step);
     }
     None
@@ -578,10 +582,7 @@ mod tests {
             strays: 0,
             metadata_trouble: None,
         }];
-        assert_eq!(
-            cluster_findings(&facts)[0].step,
-            "look at the network between the nodes"
-        );
+        assert_eq!(cluster_findings(&facts)[0].step, "check the network between the nodes");
         facts.nodes.pop();
         facts.topics[0].partitions = vec![partition(0, -1, &[3], &[3])];
         let found = [problem("broker_missing", "broker 3"), problem("no_leader", "t-0")];
@@ -611,7 +612,7 @@ mod tests {
         let [(subject, told)] = &group_by_cause(&findings)[..] else {
             panic!("one line")
         };
-        assert_eq!(subject, "80 partitions of 40 topics, as t0, partitions 0, 1");
+        assert_eq!(subject, "80 partitions of 40 topics, such as t0, partitions 0, 1");
         assert!(told.detail.contains("open /d/t0-0/0.log: Too many") && told.step.contains("LimitNOFILE"));
     }
 

@@ -8,8 +8,7 @@ use client::admin::TableProblem;
 use crate::{Facts, Finding, Severity};
 
 const MORE_MEMORY: &str = "raise weir.tables.memory.bytes and restart the broker, or delete rows, indexes or tables";
-const RETRY: &str =
-    "fix the cause and read the table: it is loaded again on request, after a lack of memory once a minute";
+const RETRY: &str = "fix the cause, then read the table to load it again; after running out of memory, loading is retried at most once a minute";
 
 /// Asks each broker that has answered before.
 pub async fn table_findings(cluster: &Cluster, facts: &Facts) -> Vec<Finding> {
@@ -20,7 +19,12 @@ pub async fn table_findings(cluster: &Cluster, facts: &Facts) -> Vec<Finding> {
             Ok(problems) => findings.extend(judge(broker, problems)),
             Err(error) => {
                 let detail = format!("the state of its tables is unknown: {error}");
-                findings.push(problem("broker_unreachable", broker, detail, "look whether it runs"));
+                findings.push(problem(
+                    "broker_unreachable",
+                    broker,
+                    detail,
+                    "check that the broker is running",
+                ));
             }
         }
     }
@@ -36,11 +40,11 @@ fn judge(broker: i32, problems: Vec<TableProblem>) -> Vec<Finding> {
             continue;
         };
         if index == TableProblem::MISPLACED_KEYS {
-            let step = "make kv.partitioner and the producers' partitioner match: the broker's log says how";
+            let step = "make kv.partitioner match the producers' partitioner; the broker's log has the details";
             warnings.push(Finding {
                 severity: Severity::Warning,
                 topic: Some(topic),
-                ..problem("misplaced_keys", broker, format!("on broker {broker} {reason}"), step)
+                ..problem("misplaced_keys", broker, format!("on broker {broker}, {reason}"), step)
             });
             continue;
         }

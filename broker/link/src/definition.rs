@@ -67,21 +67,21 @@ impl Definition {
                 || is_of_security(name)
         };
         if let Some(unknown) = settings.keys().find(|name| !is_known(name)) {
-            return Err(format!("a link has no setting {unknown}"));
+            return Err(format!("unknown link setting {unknown}"));
         }
         let text = |name: &str| settings.get(name).map_or("", |value| value.trim());
         if text(TOKEN_ENDPOINT).to_ascii_lowercase().starts_with("file:") {
             return Err(format!(
-                "{TOKEN_ENDPOINT} names no file here, for a broker would send that to the source: name a provider"
+                "{TOKEN_ENDPOINT} must not be a file, because a broker would send its contents to the source: use a token provider's URL"
             ));
         }
         let flag = |name: &str, default: bool| match text(name) {
             "" => Ok(default),
-            value => value.parse().map_err(|_| format!("{name} is true or false")),
+            value => value.parse().map_err(|_| format!("{name} must be true or false")),
         };
         let address = |text: &str| {
             let address = text.trim().parse::<HostPort>().ok().filter(|it| !it.host.is_empty());
-            address.ok_or_else(|| format!("{BOOTSTRAP} names brokers as HOST:PORT, and {text:?} is none"))
+            address.ok_or_else(|| format!("{BOOTSTRAP} must list brokers as HOST:PORT, but contains {text:?}"))
         };
         let rate = |text: &str| text.parse().ok().filter(|rate| *rate > 0);
         let definition = Definition {
@@ -92,7 +92,7 @@ impl Definition {
             has_rules: flag(ACLS, true)?,
             max_rate: match text(MAX_RATE) {
                 "" => None,
-                text => Some(rate(text).ok_or(format!("{MAX_RATE} is a number of bytes above 0"))?),
+                text => Some(rate(text).ok_or(format!("{MAX_RATE} must be a positive number of bytes"))?),
             },
             takes_over: flag(TAKE_OVER, false)?,
             is_promoted: flag(PROMOTED, false)?,
@@ -100,7 +100,7 @@ impl Definition {
         };
         match definition.topics.is_empty() {
             true => Err(format!(
-                "{TOPICS} names no topic: give names, or patterns such as orders.*"
+                "{TOPICS} selects no topic: list names, or patterns such as orders.*"
             )),
             false => Ok(definition),
         }
@@ -142,7 +142,7 @@ pub fn check_marks(image: &Image, settings: &Overrides, current: &Overrides) -> 
         .filter(|link| current.get(marks::LINK) != Some(*link))
     {
         Some(link) if image.overrides(ResourceType::Link, link).is_empty() => Err(format!(
-            "there is no link {link}: {} is set by `weir link create`",
+            "link {link} does not exist: {} is set by `weir link create`",
             marks::LINK
         )),
         _ => Ok(()),
@@ -160,20 +160,20 @@ pub fn check_change(image: &Image, name: &str, settings: &Overrides) -> Result<(
     if settings.is_empty() {
         return match marks::topics_of(image, name).next().filter(|_| !current.is_empty()) {
             Some((topic, _)) => Err(format!(
-                "the link keeps topics, such as {topic}: promote it first, with `weir link promote {name}`"
+                "the link still mirrors topics, such as {topic}: promote it first with `weir link promote {name}`"
             )),
             None => Ok(()),
         };
     }
     if validate_topic_name(name).is_err() {
-        return Err("a link's name has 1 to 249 letters, digits, dots, dashes and underscores".to_owned());
+        return Err("a link name must have 1 to 249 letters, digits, dots, dashes and underscores".to_owned());
     }
     if current.is_empty() && image.resource_count(ResourceType::Link) >= MAX_LINKS {
-        return Err(format!("a cluster has at most {MAX_LINKS} links: delete one"));
+        return Err(format!("a cluster can have at most {MAX_LINKS} links: delete one"));
     }
     let was_promoted = Definition::new(name, current).is_ok_and(|link| link.is_promoted);
     match Definition::new(name, settings)?.is_promoted {
-        false if was_promoted => Err("a promotion is not taken back: make another link".to_owned()),
+        false if was_promoted => Err("a promotion cannot be undone: create a new link".to_owned()),
         _ => Ok(()),
     }
 }

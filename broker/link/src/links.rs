@@ -210,7 +210,7 @@ impl Links {
             match Threads::start(link) {
                 Ok(threads) => drop(self.running.lock().insert(name, threads)),
                 Err(error) => {
-                    tracing::error!(link = name, %error, "a link's threads cannot start, which is tried again")
+                    tracing::error!(link = name, %error, "cannot start the link's threads; retrying")
                 }
             }
         }

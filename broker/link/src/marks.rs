@@ -41,7 +41,7 @@ pub(crate) fn check_origin(settings: &Overrides, origin: &str) -> Result<(), Str
     match noted == origin || (noted.ends_with('/') && origin.starts_with(noted)) {
         true => Ok(()),
         false => Err(format!(
-            "the source's topic was made anew, or another cluster answers ({origin}, not {noted}): {ANEW}"
+            "the source topic was recreated, or the source is a different cluster (found {origin}, expected {noted}): {ANEW}"
         )),
     }
 }
@@ -55,4 +55,4 @@ pub(crate) fn is_unproven(settings: &Overrides) -> bool {
 pub(crate) const UNPROVEN: char = '?';
 
 /// What helps where a copy cannot go on.
-pub(crate) const ANEW: &str = "keep what you need of the topic here and delete it, then it is copied anew";
+pub(crate) const ANEW: &str = "save what you need from the mirror topic and delete it, so that it is mirrored again";

@@ -133,7 +133,7 @@ pub async fn names(cluster: &Cluster) -> Result<Vec<String>, ClientError> {
             subject: "the links".to_owned(),
             code: ErrorCode(code),
             message: (code == ErrorCode::UNSUPPORTED_VERSION.0)
-                .then(|| "this cluster has none: name the Weir that is to have the copies".to_owned()),
+                .then(|| "this cluster does not support links: connect to the destination Weir cluster".to_owned()),
         }),
     }
 }

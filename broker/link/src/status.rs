@@ -50,7 +50,7 @@ impl Status {
         let surveys = reports.iter().filter_map(|report| report.survey.as_ref());
         let Some(survey) = surveys.min_by_key(|survey| survey.age_ms) else {
             return Status {
-                obstacles: vec!["the controller has not looked at the source yet".to_owned()],
+                obstacles: vec!["the controller has not checked the source yet".to_owned()],
                 ..Status::default()
             };
         };
@@ -92,9 +92,9 @@ fn flaw(found: &Surveyed, copying: &Copying) -> Option<&'static str> {
     if found.is_in_doubt {
         Some("deletions may have been missed")
     } else if found.problem.is_some() || copying.problem.is_some() {
-        Some("not copied now")
+        Some("not being mirrored")
     } else if found.lag != Some(0) {
-        Some("not all is here yet")
+        Some("not caught up yet")
     } else if copying.in_transaction > 0 {
         Some("a transaction is open at the source")
     } else if copying.settled.len() < found.partitions {
@@ -117,11 +117,11 @@ fn obstacles(survey: &Survey, reports: &[Report]) -> Vec<String> {
     let flawed = flawed.iter().map(|(flaw, names)| format!("{flaw}: {}", some_of(names)));
     let mut obstacles: Vec<String> = flawed.chain(survey.obstacles.iter().cloned()).collect();
     if survey.topics.is_empty() {
-        obstacles.push("the source has no topic that fits the patterns and that the link may see".to_owned());
+        obstacles.push("no source topic matches the patterns and is visible to the link".to_owned());
     } else if survey.quiet_ms < QUIET_MS {
         let seconds = QUIET_MS / 1000;
         obstacles.push(format!(
-            "the source has not been without new records for {seconds} s: stop its producers"
+            "the source has not been idle for {seconds} s: stop its producers"
         ));
     }
     obstacles

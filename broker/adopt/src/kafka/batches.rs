@@ -73,17 +73,18 @@ impl<'a> Batches<'a> {
         self.batch.resize(left.min(HEADER_LEN as u64) as usize, 0);
         self.file.read_exact(&mut self.batch).map_err(reading(self.path))?;
         if is_old(&self.batch) {
-            let advice = "has messages of Kafka before 0.11, which Weir does not serve: let them expire, or copy that topic to a new one";
+            let advice = "contains messages in a format older than Kafka 0.11, which Weir does not support: let them expire, or copy \
+                the topic to a new one";
             return Err(unfit(self.path, advice));
         }
         let header = BatchHeader::parse(&self.batch).map_err(|problem| self.damaged(problem))?;
         if header.size() as u64 > left {
-            return Err(self.damaged("the file ends within a batch"));
+            return Err(self.damaged("the file ends in the middle of a batch"));
         }
         let (first, last) = (header.base_offset, header.last_offset());
         match first <= last && self.offsets.contains(&first) && self.offsets.contains(&last) {
             true => Ok(Some(header)),
-            false => Err(self.damaged(format!("offsets {first} to {last} do not belong there"))),
+            false => Err(self.damaged(format!("offsets {first} to {last} are outside the segment's range"))),
         }
     }
 

@@ -18,7 +18,7 @@ const META: &str = "meta.properties";
 const LOCK: &str = ".lock";
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 const METADATA: &str = "__cluster_metadata-0";
-const RUNS: &str = "is in use by Kafka: stop it first";
+const RUNS: &str = "is in use by Kafka: stop Kafka first";
 
 /// A directory on which Kafka does not run.
 pub(crate) struct LogDir {
@@ -52,7 +52,7 @@ impl LogDir {
         let Some(meta) = text(&path.join(META))? else {
             return Err(unfit(
                 path,
-                format!("has no {META}: name the directories of Kafka's log.dirs"),
+                format!("has no {META}: pass the directories listed in Kafka's log.dirs"),
             ));
         };
         let value = |name: &str| {
@@ -62,12 +62,12 @@ impl LogDir {
         if value("broker.id").is_some() {
             return Err(unfit(
                 path,
-                "is of a Kafka with ZooKeeper: migrate it to KRaft, or copy with MirrorMaker",
+                "belongs to a ZooKeeper-based Kafka: migrate it to KRaft first, or copy the topics with MirrorMaker",
             ));
         }
         let node = value("node.id").and_then(|id| id.parse().ok()).filter(|id| *id >= 0);
         let Some((cluster_id, node)) = value("cluster.id").zip(node) else {
-            return Err(unfit(&path.join(META), "does not name a cluster.id and a node.id"));
+            return Err(unfit(&path.join(META), "does not contain a cluster.id and a node.id"));
         };
         let lock = lock(path)?;
         let starts = checkpoint(&path.join("log-start-offset-checkpoint"))?;
@@ -105,7 +105,7 @@ impl LogDir {
             true => Ok(()),
             false => Err(unfit(
                 &self.path,
-                "has changed while it was read: keep Kafka stopped, and try again",
+                "changed while it was being read: keep Kafka stopped and retry",
             )),
         }
     }
@@ -144,5 +144,10 @@ fn checkpoint(path: &Path) -> Result<HashMap<String, i64>> {
         }
         _ => None,
     };
-    offsets.ok_or_else(|| unfit(path, "is damaged: have Kafka start and stop in order on this directory"))
+    offsets.ok_or_else(|| {
+        unfit(
+            path,
+            "is corrupt: start Kafka on this directory and shut it down cleanly",
+        )
+    })
 }

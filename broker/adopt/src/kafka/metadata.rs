@@ -92,7 +92,7 @@ impl MetadataLog {
         for segment in &self.log.segments {
             if segment.base > next {
                 let lack = format!(
-                    "lacks the offsets {next} to {}: name another node's directory",
+                    "is missing offsets {next} to {}: use another node's directory",
                     segment.base
                 );
                 return Err(unfit(&self.log.dir, lack));
@@ -102,7 +102,7 @@ impl MetadataLog {
             }
         }
         if next == 0 {
-            return Err(unfit(&self.log.dir, "is empty: this Kafka has never run"));
+            return Err(unfit(&self.log.dir, "is empty: Kafka has never run on it"));
         }
         Ok(Cluster {
             image: replay.image.finish(0, 0),
@@ -128,7 +128,9 @@ impl Replay {
                     let offset = record.offset;
                     unfit(
                         path,
-                        format!("cannot be understood at offset {offset}, and may be of a newer Kafka: {problem}"),
+                        format!(
+                            "cannot be decoded at offset {offset}, and may be from a newer Kafka version: {problem}"
+                        ),
                     )
                 })?;
             }
@@ -163,7 +165,7 @@ impl Replay {
             }
             Record::PartitionChange(change) => {
                 let standing = self.partitions.get_mut(&(change.topic_id, change.partition_id));
-                let standing = standing.ok_or("it changes a partition that is not there")?;
+                let standing = standing.ok_or("the record changes a partition that does not exist")?;
                 standing.change(change, eligible_leaders(bytes).map_err(said)?);
                 return Ok(());
             }

@@ -72,7 +72,7 @@ impl Replica {
             if name.ends_with(".swap") {
                 return Err(unfit(
                     dir,
-                    "was being compacted when Kafka ended: have it start and stop in order",
+                    "was being compacted when Kafka stopped: start Kafka and shut it down cleanly",
                 ));
             }
             match parse_name(&name) {

@@ -87,8 +87,8 @@ impl Plan {
             let (kept, left) = sift(&resource, image.overrides(kind, name), node_id, judge);
             for (setting, reason) in left {
                 match setting.as_str() {
-                    "remote.storage.enable" => notes.lose("records in tiered storage do not come along", name),
-                    _ => notes.note(format!("{setting} is left out ({reason})"), &resource),
+                    "remote.storage.enable" => notes.lose("records in tiered storage are not adopted", name),
+                    _ => notes.note(format!("{setting} is not adopted ({reason})"), &resource),
                 }
             }
             kept
@@ -182,7 +182,10 @@ fn open(paths: &[PathBuf]) -> Result<Vec<LogDir>> {
         if let Some(first) = dirs.first().filter(|first| first.cluster_id != dir.cluster_id) {
             return Err(unfit(
                 path,
-                format!("is of another cluster than {}: name those of one", first.path.display()),
+                format!(
+                    "belongs to a different cluster than {}: pass the directories of one cluster only",
+                    first.path.display()
+                ),
             ));
         }
         dirs.push(dir);
@@ -196,14 +199,14 @@ fn newest_metadata(dirs: &[LogDir], notes: &mut Notes) -> Result<Cluster> {
     let Some(copy) = copies.iter().max_by_key(|it| (it.reach(), it.broken_off().is_none())) else {
         return Err(unfit(
             &dirs[0].path,
-            "has no __cluster_metadata-0: also name the node's other log.dirs, and its metadata.log.dir",
+            "has no __cluster_metadata-0: also pass the node's other log.dirs and its metadata.log.dir",
         ));
     };
     // Kafka does not note how much of it is synced, so damage looks like a crash.
     if let Some((dir, offset)) = copy.broken_off() {
         notes.lose(
-            "the metadata cannot be read to its end, so later topics, settings and rules are unknown",
-            format!("{} from offset {offset} on", dir.display()),
+            "the metadata log cannot be read to its end, so later topics, settings and ACLs are unknown",
+            format!("{} from offset {offset}", dir.display()),
         );
     }
     copy.read()
@@ -215,7 +218,10 @@ fn cluster_id(said: &str, notes: &mut Notes) -> String {
     if (1..=MAX_CLUSTER_ID_LEN).contains(&said.len()) && said.bytes().all(is_plain) {
         return said.to_owned();
     }
-    notes.note("the cluster gets a new id, for this one is not a plain word", said);
+    notes.note(
+        "the cluster gets a new id, because Kafka's id has an unsupported length or characters",
+        said,
+    );
     topic_id::encode(Uuid::new_v4())
 }
 
@@ -240,7 +246,7 @@ fn replicas(dirs: &[LogDir], topic: &str, group: GroupId, standing: &Standing) -
             return Err(unfit(
                 &path,
                 format!(
-                    "is on the same node as {}: name one copy of each directory",
+                    "belongs to the same node as {}: pass only one copy of each directory",
                     twin.dir.display()
                 ),
             ));
@@ -257,12 +263,12 @@ fn chosen(name: &str, standing: &Standing, mut replicas: Vec<(i32, Replica)>, no
         end: replica.end,
     };
     let Some(choice) = standing.choose(&replicas.iter().map(reach).collect::<Vec<_>>()) else {
-        notes.lose("no directory has it, so it would be empty", name);
+        notes.lose("not found in any directory, so it would be empty", name);
         return None;
     };
     let (node, taken) = replicas.swap_remove(choice.place);
     if !choice.is_clean {
-        notes.lose("no replica that was in sync is among the directories", name);
+        notes.lose("the directories contain no in-sync replica", name);
     }
     let committed = replicas
         .iter()
@@ -270,12 +276,12 @@ fn chosen(name: &str, standing: &Standing, mut replicas: Vec<(i32, Replica)>, no
         .fold(taken.marks.committed, i64::max);
     if taken.end < committed {
         notes.lose(
-            "records that were committed are gone",
+            "committed records are missing",
             format!("{name} from offset {} to {committed}", taken.end),
         );
     } else if taken.torn_bytes > 0 {
         notes.note(
-            "Kafka has not stopped in order, and what it had not written whole is left out",
+            "Kafka did not shut down cleanly, and incompletely written batches are skipped",
             name,
         );
     }
@@ -283,7 +289,7 @@ fn chosen(name: &str, standing: &Standing, mut replicas: Vec<(i32, Replica)>, no
         let which = format!("{name} ends at {}, not {}", replica.end, taken.end);
         if replica.end > taken.end || (0..replica.epoch).contains(&taken.epoch) {
             notes.note(
-                format!("node {other} has records that node {node} has not, and Kafka would drop them"),
+                format!("node {other} has records that node {node} does not have, and Kafka would discard them"),
                 which,
             );
         } else if replica.end < taken.end {
@@ -298,7 +304,7 @@ fn chosen(name: &str, standing: &Standing, mut replicas: Vec<(i32, Replica)>, no
 fn note_share_states(image: &Image, notes: &mut Notes) {
     if image.topic(SHARE_GROUP_STATE_TOPIC).is_some() {
         notes.note(
-            "it grows without end, so set cleanup.policy=compact on it once every share group has consumed from Weir",
+            "this topic grows without bound; set cleanup.policy=compact on it after every share group has consumed from Weir",
             SHARE_GROUP_STATE_TOPIC,
         );
     }
@@ -308,7 +314,7 @@ fn note_share_states(image: &Image, notes: &mut Notes) {
 fn note_unclean(dirs: &[LogDir], notes: &mut Notes) {
     for dir in dirs.iter().filter(|dir| !dir.is_clean && !dir.partitions.is_empty()) {
         notes.note(
-            "Kafka has crashed, or still ran when this was copied, and then has later records",
+            "Kafka crashed, or was still running when this was copied and then has newer records",
             dir.path.display(),
         );
     }
@@ -322,7 +328,7 @@ fn note_absent<'a>(dirs: &[LogDir], partitions: impl Iterator<Item = &'a Standin
         .filter(|node| dirs.iter().all(|dir| dir.node != **node))
     {
         notes.lose(
-            "the directories of a node with replicas are not named, and may have later records",
+            "the directories of a node with replicas were not passed, and may contain newer records",
             format!("node {node}"),
         );
     }
@@ -334,7 +340,7 @@ fn note_strays<'a>(dirs: &[LogDir], replicas: impl Iterator<Item = &'a Replica>,
         .iter()
         .flat_map(|dir| dir.partitions.keys().map(|name| dir.path.join(name)));
     for path in all.filter(|path| !known.contains(path)) {
-        notes.note("no replica by the metadata, and left out", path.display());
+        notes.note("skipped, because the metadata lists no such replica", path.display());
     }
 }
 

@@ -33,12 +33,12 @@ fn the_furthest_replica_in_sync_is_taken() {
     let all = nodes(&topic(&[1, 2, 3], &[1, 2]), &[(2, 5), (2, 6), (1, 9)]);
     let notes = [
         "node 1 is behind: t-0 ends at 5, not 6",
-        "node 3 has records that node 2 has not, and Kafka would drop them: t-0 ends at 9, not 6",
+        "node 3 has records that node 2 does not have, and Kafka would discard them: t-0 ends at 9, not 6",
     ];
     assert_eq!(outcome(&all), (6, notes.map(String::from).into(), vec![]));
     let (end, _, losses) = outcome(&all[2..]);
     assert!(
-        end == 9 && losses[0].contains("in sync") && losses[1].ends_with("node 1; node 2"),
+        end == 9 && losses[0].contains("no in-sync replica") && losses[1].ends_with("node 1; node 2"),
         "{losses:?}"
     );
 }
@@ -63,10 +63,10 @@ fn a_directory_of_an_earlier_topic_is_not_this_ones() {
     all[0].write("t-0/partition.metadata", "version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAAw");
     let (end, notes, losses) = outcome(&all);
     assert!(
-        end == 0 && notes[0].starts_with("no replica by the metadata"),
+        end == 0 && notes[0].starts_with("skipped, because the metadata lists no such replica"),
         "{notes:?}"
     );
-    assert_eq!(losses, ["no directory has it, so it would be empty: t-0"]);
+    assert_eq!(losses, ["not found in any directory, so it would be empty: t-0"]);
 }
 
 #[test]
@@ -101,8 +101,8 @@ fn settings_are_those_of_the_newest_metadata() {
         .map(|(name, value)| format!("{name}={value}"))
         .collect();
     assert_eq!(settings, ["a=snapshot", "b=ended"]);
-    assert!(plan.found.notes[0].starts_with("min.insync.replicas is left out"));
-    assert_eq!(plan.found.notes[1], "unknown is left out (no such): topic 't'");
+    assert!(plan.found.notes[0].starts_with("min.insync.replicas is not adopted"));
+    assert_eq!(plan.found.notes[1], "unknown is not adopted (no such): topic 't'");
 }
 
 #[test]
@@ -110,10 +110,10 @@ fn metadata_that_is_not_understood_is_refused() {
     assert!(refusal(&[Kafka::new(1, &[bare(99)]).path()]).contains("newer Kafka"));
     let kafka = Kafka::new(1, &topic(&[1], &[1]));
     kafka.segment("__cluster_metadata-0", 7, &of_values(7, &[bare(20)]));
-    assert!(refusal(&[kafka.path()]).contains("lacks the offsets 2 to 7"));
+    assert!(refusal(&[kafka.path()]).contains("is missing offsets 2 to 7"));
     let other = Kafka::new(2, &[]);
     other.write("meta.properties", "node.id=2\ncluster.id=other\n");
-    assert!(refusal(&[kafka.path(), other.path()]).contains("another cluster"));
+    assert!(refusal(&[kafka.path(), other.path()]).contains("a different cluster"));
 }
 
 #[test]
@@ -126,7 +126,7 @@ fn damage_in_the_metadata_hides_no_topic() {
     let found = plan(&[all[0].path()]).unwrap().found;
     assert_eq!((found.topics, found.losses.len()), (0, 1));
     assert!(
-        found.losses[0].ends_with("__cluster_metadata-0 from offset 1 on"),
+        found.losses[0].ends_with("__cluster_metadata-0 from offset 1"),
         "{found:?}"
     );
     all.push(Kafka::new(2, &metadata));
@@ -151,7 +151,7 @@ fn a_copy_of_a_kafka_that_runs_is_told_of() {
     all[0].crash();
     let (end, notes, losses) = outcome(&all);
     assert_eq!((end, notes.len(), losses), (3, 1, vec![]));
-    assert!(notes[0].contains("still ran when this was copied"), "{notes:?}");
+    assert!(notes[0].contains("still running when this was copied"), "{notes:?}");
 }
 
 #[test]

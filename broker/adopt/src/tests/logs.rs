@@ -84,17 +84,17 @@ fn damage_is_refused_and_leaves_nothing() {
     assert!(
         refused
             .to_string()
-            .contains("00000000000000000000.log is damaged at byte 0"),
+            .contains("00000000000000000000.log is corrupt at byte 0"),
         "{refused}"
     );
     assert!(!data.exists());
     // A crash explains it only where it was not synced, and then it is a loss.
     kafka.crash();
-    assert!(refusal(&[kafka.path()]).contains("is damaged"));
+    assert!(refusal(&[kafka.path()]).contains("is corrupt"));
     kafka.mark(0, 0, 2);
     assert_eq!(
         plan(&[kafka.path()]).unwrap().found.losses,
-        ["records that were committed are gone: t-0 from offset 0 to 2"]
+        ["committed records are missing: t-0 from offset 0 to 2"]
     );
 }
 
@@ -120,11 +120,11 @@ fn what_cannot_be_served_is_told_before() {
         &[&[0; 11][..], &[22, 0, 0, 0, 0, 1], &[0; 9], &[255; 8]].concat(),
     );
     kafka.segment("t-0", 1, &batch(1, 1, 0));
-    assert!(refusal(&[kafka.path()]).contains("before 0.11"));
+    assert!(refusal(&[kafka.path()]).contains("older than Kafka 0.11"));
     kafka.write("t-0/00000000000000000000.log.swap", "");
     assert!(refusal(&[kafka.path()]).contains("being compacted"));
     kafka.write("log-start-offset-checkpoint", "0\n2\nt 0 1\n");
-    assert!(refusal(&[kafka.path()]).contains("checkpoint is damaged"));
+    assert!(refusal(&[kafka.path()]).contains("checkpoint is corrupt"));
     kafka.write("meta.properties", "version=0\nbroker.id=1\n");
     assert!(refusal(&[kafka.path()]).contains("ZooKeeper"));
 }
@@ -133,7 +133,7 @@ fn what_cannot_be_served_is_told_before() {
 fn kafkas_directory_is_left_alone() {
     let (kafka, home) = (alone(), tempfile::tempdir().unwrap());
     let within = adopt(plan(&[kafka.path()]).unwrap(), &kafka.path().join("a/b"), false).unwrap_err();
-    assert!(within.to_string().contains("lies in Kafka's directory"), "{within}");
+    assert!(within.to_string().contains("is inside Kafka's directory"), "{within}");
     let plan = plan(&[kafka.path()]).unwrap();
     fs::File::open(kafka.path())
         .unwrap()
@@ -143,7 +143,7 @@ fn kafkas_directory_is_left_alone() {
         adopt(plan, home.path(), false)
             .unwrap_err()
             .to_string()
-            .contains("has changed")
+            .contains("changed while it was being read")
     );
     assert!(files(home.path()).is_empty());
 }

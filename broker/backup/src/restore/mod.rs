@@ -32,8 +32,8 @@ use offsets::Ends;
 use plan::Plan;
 use shares::ShareRecords;
 
-const UNKNOWN_ENDS: &str = "transactions that were open where records are missing are aborted, for no backup has their end; other \
-                            partitions may have their records";
+const UNKNOWN_ENDS: &str = "transactions that were open at the first missing record are aborted, because no backup has their outcome; \
+    other partitions may contain their records";
 
 /// What is to be restored.
 #[derive(Debug, Clone, Default)]

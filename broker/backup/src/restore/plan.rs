@@ -19,20 +19,19 @@ use crate::{Error, Manifest, SIDE_BY_SIDE, Store, some_of};
 /// The topic of the schema registry.
 const REGISTRY: &str = "_schemas";
 
-const EARLIER: &str = "records from before the moment may be missing: they were deleted before a backup had them";
+const EARLIER: &str = "records from before that time may be missing: they were deleted before they were backed up";
 const ENDS_EARLY: &str =
-    "ends before the moment, where records were compacted away; transactions may be restored in part";
-const OLD_OFFSETS: &str = "offsets of groups were compacted away: some may be older than the moment, or missing";
-const CUT_BACK: &str = "as of the earlier backup, for the log was cut back before the later one";
-const DELETED: &str = "as of the earlier backup, for it was deleted before the later one";
-const NOT_YET: &str = "left out: not in the earlier backup, and the later one has no record from before the moment";
-const INHERITED: &str =
-    "defaults that came from the old broker's configuration, such as retention, are now set on the topic";
-const EXPIRED: &str = "has records older than its retention, which the broker deletes after its start; to keep them, start it with \
-                       --set log.retention.check.interval.ms=86400000 and raise retention.ms on the topic";
+    "truncated before that time, at records that were compacted away; transactions may be partially restored";
+const OLD_OFFSETS: &str = "group offsets were compacted away: some may be older than that time, or missing";
+const CUT_BACK: &str = "restored from the earlier backup, because the log was truncated before the later one";
+const DELETED: &str = "restored from the earlier backup, because it was deleted before the later one";
+const NOT_YET: &str = "skipped: not in the earlier backup, and the later one has no record from before that time";
+const INHERITED: &str = "defaults from the old broker's configuration, such as retention, are now topic settings";
+const EXPIRED: &str = "has records older than its retention, which the broker deletes after startup; to keep them, start it with --set \
+    log.retention.check.interval.ms=86400000 and raise retention.ms on the topic";
 const SHARED_VALUES: &str =
-    "two rows have the same value in a unique index; `weir kv stats` names them, and one of them has to be changed";
-const ONE_REPLICA: &str = "one replica instead of several: in a cluster, `weir cluster replicate` adds the others";
+    "two rows have the same value in a unique index; find them with `weir kv stats` and change one";
+const ONE_REPLICA: &str = "restored with one replica; in a cluster, add the others with `weir cluster replicate`";
 
 /// What a restore writes.
 #[derive(Debug, Default)]
@@ -133,11 +132,10 @@ impl Plan {
         let mut notes: Vec<String> = notes.collect();
         match (&around.earlier, &around.later) {
             (_, None) if wanted.until_ms.is_some() => {
-                notes.push("no backup is later than that moment: this is the newest".into())
+                notes.push("there is no backup after that time, so the newest one was restored".into())
             }
-            (None, _) => {
-                notes.push("no backup is as old as that moment: topics and settings are those of the oldest".into())
-            }
+            (None, _) => notes
+                .push("there is no backup before that time, so topics and settings come from the oldest one".into()),
             _ => {}
         }
         Ok(Plan {

@@ -50,21 +50,21 @@ pub(super) async fn read(cluster: &Cluster) -> Result<Others, ClientError> {
     let users: Vec<String> = cluster.users().await?.into_iter().map(|user| user.name).collect();
     if !users.is_empty() {
         others.left_out.push(format!(
-            "users are not in a backup, for brokers give out nothing of a password: after a restore add {} again (`weir user add`)",
+            "users are not backed up, because brokers do not return credentials: after a restore, add {} again (`weir user add`)",
             some_of(&users)
         ));
     }
     if !unread.is_empty() {
         let names = some_of(&unread);
         others.left_out.push(format!(
-            "secrets and settings of listeners are not in a backup: after a restore set {names} again"
+            "secrets and listener settings are not backed up: after a restore, set {names} again"
         ));
     }
     match shares(cluster).await {
         Ok(shares) => others.shares = shares,
         // The records are worth a backup without them.
         Err(error) => others.left_out.push(format!(
-            "the offsets of share groups are not in this backup ({error}): after a restore set them with `weir group reset --share`"
+            "share group offsets are not in this backup ({error}): after a restore, set them with `weir group reset --share`"
         )),
     }
     Ok(others)
@@ -124,7 +124,7 @@ async fn rules(cluster: &Cluster) -> Result<Vec<Rule>, ClientError> {
     let ask = async || {
         let answer = cluster.any().await?.call(&request).await?;
         if answer.error_code != SECURITY_DISABLED {
-            check(answer.error_code, || "access rules".to_owned())?;
+            check(answer.error_code, || "ACLs".to_owned())?;
         }
         Ok(answer.resources)
     };

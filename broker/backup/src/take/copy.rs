@@ -63,7 +63,7 @@ impl<S: Source> Taking<'_, S> {
             for batch in split(bytes) {
                 let batch = batch.map_err(|reason| unreadable(at, position, reason))?;
                 if batch.header.next_offset() <= position {
-                    return Err(unreadable(at, position, "offsets go back".to_owned()));
+                    return Err(unreadable(at, position, "offsets decrease".to_owned()));
                 }
                 has_holes |= batch.has_hole_from(position);
                 if has_holes && !takes_holes {
@@ -84,7 +84,11 @@ impl<S: Source> Taking<'_, S> {
                 }
             }
             if position == asked {
-                return Err(unreadable(at, position, "no whole batch has come".to_owned()));
+                return Err(unreadable(
+                    at,
+                    position,
+                    "the response contains no complete batch".to_owned(),
+                ));
             }
         }
         if let Some(rest) = filling {

@@ -78,7 +78,7 @@ impl<S: Source> Taking<'_, S> {
             },
         };
         if fate == Fate::Replaced {
-            let what = "the log was cut back since the last backup, which has records that it has no more; all was copied anew";
+            let what = "the log was truncated since the last backup, which has records that are now gone; it was copied again in full";
             self.note(what, format!("{}-{}", at.0.name, at.1));
         }
         if fate == Fate::Replaced || chain.history.is_empty() {
@@ -110,7 +110,7 @@ impl<S: Source> Taking<'_, S> {
         chain.pieces.retain(|piece| piece.end > start);
         if chain.end < start {
             if chain.history != self.id {
-                let what = "records were deleted before a backup had them, by retention or on request";
+                let what = "records were deleted, by retention or on request, before they were backed up";
                 self.note(what, format!("{}-{}", at.0.name, at.1));
             }
             chain.begin_anew(start);
@@ -144,7 +144,7 @@ impl<S: Source> Taking<'_, S> {
             }
             before = Some(copied.chain.pieces.clone());
         }
-        let what = "reading it takes longer than its delete.retention.ms, so a key that was deleted meanwhile may be in the backup";
+        let what = "reading it takes longer than its delete.retention.ms, so the backup may contain keys that were deleted meanwhile";
         self.note(what, format!("{}-{}", at.0.name, at.1));
         Ok(false)
     }

@@ -29,7 +29,7 @@ const MAX_ROUNDS: usize = 12;
 /// How often a backup says that it runs.
 const SIGN_EACH: Duration = Duration::from_secs(60);
 
-const DELETED: &str = "deleted while the backup ran, and not in it";
+const DELETED: &str = "deleted during the backup, and not included";
 
 /// A backup that was taken.
 #[derive(Debug, Serialize)]
@@ -107,7 +107,7 @@ impl<S: Source> Taking<'_, S> {
             }
             for topic in earlier.into_values() {
                 let what =
-                    "in the last backup and not in this one: deleted since, or this user may describe it no more";
+                    "in the previous backup but not in this one: deleted, or this user may no longer describe it";
                 self.note(what, topic.name);
             }
             let manifest = Manifest {
@@ -141,7 +141,7 @@ impl<S: Source> Taking<'_, S> {
         }
         let mut manifest = match self.store.manifest(&id).await {
             Err(Error::Damaged { file, .. }) => {
-                self.note("it is damaged, so all was copied anew", file);
+                self.note("it is corrupt, so everything was copied again", file);
                 return Ok(BTreeMap::new());
             }
             read => read?,
@@ -159,7 +159,8 @@ impl<S: Source> Taking<'_, S> {
             for (chain, index) in partitions.iter_mut().zip(0..) {
                 let is_whole = (chain.pieces.iter()).all(|it| sizes.of(&it.path(name, index)) == Some(it.bytes));
                 if !is_whole {
-                    let what = "files of earlier backups are missing or cut short, and all was copied anew";
+                    let what =
+                        "files of earlier backups are missing or truncated, so the partition was copied again in full";
                     self.note(what, format!("{name}-{index}"));
                 }
                 if is_full || !is_whole {

@@ -150,7 +150,7 @@ fn no_later_commit_counts_for_a_transaction_whose_end_no_backup_has() {
         let ([log, ..], notes) = rig.restore_with_notes(until(moment_ms)).unwrap();
         assert_eq!(committed(&log), expected);
         assert!(log.is_sorted_by(|one, next| one.header.next_offset() <= next.header.base_offset));
-        let is_told = |note: &String| note.starts_with("a-0: transactions that were open where records are missing");
+        let is_told = |note: &String| note.starts_with("a-0: transactions that were open at the first missing record");
         assert!(notes.iter().any(is_told), "{notes:?}");
     }
 }
@@ -164,7 +164,7 @@ fn a_log_that_was_cut_back_is_not_joined_to_what_it_was() {
         rig.world.0.borrow_mut().cut_back(0, 3);
         rig.write(0, 100..100 + added);
         let between_ms = rig.steps(&[]);
-        assert!(rig.take().unwrap().notes[0].contains("cut back"));
+        assert!(rig.take().unwrap().notes[0].contains("log was truncated"));
         assert_eq!(
             rig.values(Wanted::default()),
             Vec::from_iter((0..3).chain(100..100 + added))
@@ -324,7 +324,7 @@ fn a_topic_that_is_seen_no_more_is_named() {
     let rig = Rig::new();
     assert_eq!(rig.take().unwrap().notes, Vec::<String>::new());
     rig.steps(&[Step::Hide]);
-    assert!(rig.take().unwrap().notes[0].starts_with("a: in the last backup and not in this one"));
+    assert!(rig.take().unwrap().notes[0].starts_with("a: in the previous backup but not in this one"));
 
     // After the first round has listed it, and before that has its end.
     let rig = Rig::new();
@@ -333,7 +333,7 @@ fn a_topic_that_is_seen_no_more_is_named() {
     rig.world.0.borrow_mut().lagging = 3;
     assert_eq!(
         rig.take().unwrap().notes,
-        ["a: deleted while the backup ran, and not in it"]
+        ["a: deleted during the backup, and not included"]
     );
 }
 
@@ -346,7 +346,7 @@ fn a_moment_tells_of_records_that_were_deleted_before_the_first_backup() {
     rig.take().unwrap();
     let notes = rig.restore_into(dir.path(), until(before_ms)).unwrap().notes;
     assert!(
-        notes[0].starts_with("a-0: records from before the moment may be missing"),
+        notes[0].starts_with("a-0: records from before that time may be missing"),
         "{notes:?}"
     );
 }

@@ -12,16 +12,16 @@ use crate::output::OutputArgs;
 
 #[derive(Debug, Args)]
 pub(super) struct AddArgs {
-    /// A user's name, or * for everybody
+    /// User name, or * for all users
     #[arg(value_parser = words::user)]
     user: Principal,
-    /// Such as read, or read,write, or all
+    /// Comma-separated operations, such as read, read,write or all
     #[arg(value_parser = words::operations)]
     operations: Operations,
-    /// Such as topic:orders, group:billing-* for all that begin so, transactional-id:* for all, or cluster
+    /// Resources, such as topic:orders, group:billing-* (prefix), transactional-id:* (all) or cluster
     #[arg(required = true, value_name = "RESOURCE", value_parser = words::resources)]
     resources: Vec<Resources>,
-    /// Only for clients at this address, or in a range as 10.0.0.0/8
+    /// Apply only to clients at this IP address or in this range, such as 10.0.0.0/8
     #[arg(long, default_value = ALL, value_parser = words::host)]
     host: String,
     #[command(flatten)]

@@ -17,16 +17,16 @@ use crate::output::{Cell, OutputArgs, Page, Report};
 
 #[derive(Debug, Args)]
 pub(super) struct CheckArgs {
-    /// A user's name; who does not log in is ANONYMOUS
+    /// User name; unauthenticated clients are ANONYMOUS
     #[arg(value_parser = words::user)]
     user: Principal,
-    /// Such as read
+    /// Operation, such as read
     #[arg(value_parser = words::operation)]
     operation: Operation,
-    /// Such as topic:orders, or cluster
+    /// Resource, such as topic:orders or cluster
     #[arg(value_parser = words::resources)]
     resource: Resources,
-    /// The address that the user connects from
+    /// IP address that the user connects from
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1")]
     host: IpAddr,
     #[command(flatten)]
@@ -46,7 +46,7 @@ impl Report for Checked {
     fn draw(&self, page: &mut Page) {
         page.line(match self.allowed {
             true => Cell::good(format!("allowed: {}", self.reason)),
-            false => Cell::bad(format!("refused: {}", self.reason)),
+            false => Cell::bad(format!("denied: {}", self.reason)),
         });
     }
 }
@@ -55,13 +55,13 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), ToolError> {
     let Resources { kind, name, pattern } = &args.resource;
     if *pattern == Pattern::Prefixed || args.operation == Operation::All {
         return Err(ToolError::Usage(
-            "name one operation and one resource, as in: read topic:orders".to_owned(),
+            "specify one operation and one resource, such as: read topic:orders".to_owned(),
         ));
     }
     let cluster = args.cluster.connect().await?;
     let rules = cluster.rules().await?;
     let mut authorizer = Authorizer::new(policy(&cluster).await.unwrap_or_else(|| {
-        eprintln!("weir: the broker does not show super.users and allow.everyone.if.no.acl.found: only the rules are looked at");
+        eprintln!("weir: the broker does not report super.users and allow.everyone.if.no.acl.found, so only the ACLs are checked");
         Policy::default()
     }));
     rules.into_iter().for_each(|rule| authorizer.insert(rule));

@@ -14,25 +14,25 @@ use crate::output::OutputArgs;
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
-    /// Only the rules that name this user; * is those for everybody
+    /// Only ACLs for this user; * selects the ACLs for all users
     #[arg(long, value_parser = words::user)]
     user: Option<Principal>,
-    /// Only those that name this operation
+    /// Only ACLs for this operation
     #[arg(long, value_parser = words::operation)]
     operation: Option<Operation>,
-    /// Only those that name their resources so, as topic:orders or group:billing-*
+    /// Only ACLs with exactly this resource pattern, such as topic:orders or group:billing-*
     #[arg(long, value_parser = words::resources)]
     resource: Option<Resources>,
-    /// Only those that hold for this resource: by its name, a prefix or *
+    /// Only ACLs that apply to this resource by name, prefix or wildcard
     #[arg(long, value_name = "RESOURCE", value_parser = words::resources, conflicts_with = "resource")]
     about: Option<Resources>,
-    /// Only those that name this host
+    /// Only ACLs for this host
     #[arg(long)]
     host: Option<String>,
-    /// Only those that allow
+    /// Only ACLs that allow
     #[arg(long)]
     allowing: bool,
-    /// Only those that deny
+    /// Only ACLs that deny
     #[arg(long, conflicts_with = "allowing")]
     denying: bool,
     #[command(flatten)]
@@ -45,7 +45,7 @@ pub(super) struct ListArgs {
 pub(super) struct RemoveArgs {
     #[command(flatten)]
     chosen: ListArgs,
-    /// Do not ask first
+    /// Do not ask for confirmation
     #[arg(long, short)]
     yes: bool,
 }
@@ -78,7 +78,7 @@ impl ListArgs {
 pub(super) async fn list(args: &ListArgs) -> Result<(), ToolError> {
     let rules = args.rules(&*args.cluster.connect().await?).await?;
     if rules.is_empty() {
-        args.output.tell("no rules");
+        args.output.tell("no ACLs");
     }
     args.output.show(&AllShown::of(&rules))
 }
@@ -86,21 +86,21 @@ pub(super) async fn list(args: &ListArgs) -> Result<(), ToolError> {
 pub(super) async fn remove(RemoveArgs { chosen, yes }: &RemoveArgs) -> Result<(), ToolError> {
     if chosen.filter() == Filter::default() {
         return Err(ToolError::Usage(
-            "say which rules, as with --user or --resource".to_owned(),
+            "select the ACLs to remove, for example with --user or --resource".to_owned(),
         ));
     }
     let cluster = chosen.cluster.connect().await?;
     let rules = chosen.rules(&cluster).await?;
     if rules.is_empty() {
         return Err(ToolError::Failed(
-            "there is no such rule\n  see them with `weir acl list`".to_owned(),
+            "no ACL matches\n  list the ACLs with `weir acl list`".to_owned(),
         ));
     }
     let listed: String = rules
         .iter()
         .map(|rule| format!("{}\n", rule.to_string().escape_debug()))
         .collect();
-    confirm(*yes, &format!("remove these?\n{listed}"))?;
+    confirm(*yes, &format!("Remove these ACLs?\n{listed}"))?;
     cluster.delete_rules(&rules).await?;
     chosen.output.tell("removed:");
     chosen.output.show(&AllShown::of(&rules))

@@ -22,17 +22,17 @@ pub struct AclArgs {
 
 #[derive(Debug, Subcommand)]
 enum AclCommand {
-    /// Allow a user operations on resources
+    /// Allow a user to perform operations on resources
     Allow(add::AddArgs),
-    /// Deny a user operations on resources, whatever other rules allow
+    /// Deny a user operations on resources; overrides ACLs that allow them
     Deny(add::AddArgs),
-    /// List the rules, or some of them
+    /// List ACLs
     List(choose::ListArgs),
-    /// Remove the rules that `list` shows with the same options
+    /// Remove the ACLs that `list` shows with the same options
     Remove(choose::RemoveArgs),
-    /// Say whether a user may do something, and which rule decides
+    /// Check whether a user may perform an operation, and show the deciding ACL
     ///
-    /// The exit status is 1 where it is refused.
+    /// The exit status is 1 if the operation is denied.
     Check(check::CheckArgs),
 }
 

@@ -14,14 +14,14 @@ pub(super) struct Resources {
 /// `alice`, or `User:alice`. A name may have colons of its own.
 pub(super) fn user(text: &str) -> Result<Principal, String> {
     match text.strip_prefix("User:").unwrap_or(text) {
-        "" => Err("give a user's name, or * for everybody".to_owned()),
+        "" => Err("expected a user name, or * for all users".to_owned()),
         name => Ok(Principal::user(name)),
     }
 }
 
 pub(super) fn operation(text: &str) -> Result<Operation, String> {
     let names: Vec<_> = Operation::EACH.iter().map(|it| it.name()).collect();
-    Operation::named(text).ok_or_else(|| format!("the operations are {}", names.join(", ")))
+    Operation::named(text).ok_or_else(|| format!("expected one of {}", names.join(", ")))
 }
 
 /// Several, with commas between them.
@@ -40,7 +40,7 @@ pub(super) fn resources(text: &str) -> Result<Resources, String> {
         (Some(kind), name) if kind != ResourceType::Cluster && !name.is_empty() => (kind, name),
         _ => {
             return Err(
-                "write cluster, or topic, group, transactional-id, delegation-token or user with :NAME behind it"
+                "expected cluster, or TYPE:NAME where TYPE is topic, group, transactional-id, delegation-token or user"
                     .to_owned(),
             );
         }
@@ -57,7 +57,7 @@ pub(super) fn resources(text: &str) -> Result<Resources, String> {
         name.to_owned()
     };
     if kind == ResourceType::Topic && name != ALL && name.contains(ALL) {
-        return Err("a * stands alone, or at the end".to_owned());
+        return Err("* must be the whole name or its last character".to_owned());
     }
     Ok(Resources { kind, name, pattern })
 }
@@ -65,7 +65,9 @@ pub(super) fn resources(text: &str) -> Result<Resources, String> {
 /// A rule for any other host would never hold.
 pub(super) fn host(text: &str) -> Result<String, String> {
     match Hosts::of(text) {
-        Hosts::None => Err("give an address, a range as 10.0.0.0/8, or *: names are not looked up".to_owned()),
+        Hosts::None => {
+            Err("expected an IP address, a range such as 10.0.0.0/8, or *; host names are not resolved".to_owned())
+        }
         _ => Ok(text.to_owned()),
     }
 }

@@ -25,13 +25,13 @@ pub(super) use restore::run as restore;
 pub struct BackupArgs {
     #[command(subcommand)]
     command: Option<BackupCommand>,
-    /// A folder, or s3://BUCKET/PATH with keys in the variables AWS_…
-    #[arg(value_name = "PLACE", required = true)]
+    /// Backup location: a directory, or s3://BUCKET/PATH with credentials in the AWS_* environment variables
+    #[arg(value_name = "LOCATION", required = true)]
     place: Option<String>,
-    /// Afterwards remove all but the newest N backups
+    /// After the backup, remove all but the newest N backups
     #[arg(long, value_name = "N")]
     keep: Option<NonZeroUsize>,
-    /// Copy everything, and build on no file of an earlier backup
+    /// Take a full backup that reuses no file of an earlier one
     #[arg(long)]
     full: bool,
     #[command(flatten)]
@@ -42,27 +42,27 @@ pub struct BackupArgs {
 
 #[derive(Debug, Subcommand)]
 enum BackupCommand {
-    /// List the backups of a place, the oldest first
+    /// List the backups in a location, oldest first
     #[command(after_help = super::EXIT_STATUS)]
     List(PlaceArgs),
-    /// Read the newest backup through, and name each file that is missing or damaged
+    /// Read the newest backup and report missing or corrupt files
     #[command(after_help = super::EXIT_STATUS)]
     Verify {
         #[command(flatten)]
         at: PlaceArgs,
-        /// This one instead
+        /// Verify this backup instead
         #[arg(long, value_name = "ID")]
         backup: Option<String>,
-        /// All of them
+        /// Verify all backups
         #[arg(long, conflicts_with = "backup")]
         all: bool,
     },
-    /// Remove old backups, and the files that only they need
+    /// Remove old backups and the files that only they use
     #[command(after_help = super::EXIT_STATUS)]
     Prune {
         #[command(flatten)]
         at: PlaceArgs,
-        /// So many of the newest stay
+        /// Number of backups to keep
         #[arg(long, value_name = "N")]
         keep: NonZeroUsize,
     },
@@ -70,8 +70,8 @@ enum BackupCommand {
 
 #[derive(Debug, Args)]
 struct PlaceArgs {
-    /// A folder, or s3://BUCKET/PATH with keys in the variables AWS_…
-    #[arg(value_name = "PLACE")]
+    /// Backup location: a directory, or s3://BUCKET/PATH with credentials in the AWS_* environment variables
+    #[arg(value_name = "LOCATION")]
     place: String,
     #[command(flatten)]
     output: OutputArgs,
@@ -100,7 +100,7 @@ async fn take(args: &BackupArgs) -> Result<(), ToolError> {
     args.output.show(&Made { taken, pruned })?;
     match failure {
         Some(error) => Err(ToolError::Failed(format!(
-            "the backup is taken, and old ones stay: {error}"
+            "the backup succeeded, but old backups were not removed: {error}"
         ))),
         None => Ok(()),
     }
@@ -160,8 +160,8 @@ impl From<Error> for ToolError {
         match error {
             Error::Cluster(problem) => problem.into(),
             Error::Missing(_) | Error::Damaged { .. } => ToolError::Failed(format!(
-                "{error}\n  `weir backup verify --all` names all such files; an earlier backup (--backup), or other topics (--topic), \
-                 may be whole"
+                "{error}\n  `weir backup verify --all` lists all such files; an earlier backup (--backup) or other topics (--topic) \
+                 may be intact"
             )),
             error => ToolError::Failed(error.to_string()),
         }

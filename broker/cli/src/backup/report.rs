@@ -74,9 +74,11 @@ impl Report for Verified {
 impl Report for Pruned {
     fn draw(&self, page: &mut Page) {
         page.line(Cell::plain(match &self.waits_for {
-            Some(id) => format!("nothing is removed while backup {id} runs, or for ten minutes after it was killed"),
+            Some(id) => {
+                format!("nothing is removed while backup {id} is running, or for ten minutes after it was killed")
+            }
             None => format!(
-                "old backups removed: {}, with {}",
+                "old backups removed: {} ({})",
                 self.backups.len(),
                 human_bytes(self.bytes)
             ),
@@ -93,7 +95,7 @@ impl Report for Restored {
             ("partitions", Cell::plain(self.partitions)),
             ("size", Cell::plain(human_bytes(self.bytes))),
             ("groups", Cell::plain(self.groups)),
-            ("access rules", Cell::plain(self.rules)),
+            ("ACLs", Cell::plain(self.rules)),
             ("quotas", Cell::plain(self.quotas)),
         ]);
         draw_notes(&self.notes, page);

@@ -23,22 +23,22 @@ const MAX_DESCRIPTORS: usize = 128;
 pub struct RestoreArgs {
     #[command(flatten)]
     at: PlaceArgs,
-    /// The data directory to make: a new or an empty one
+    /// Data directory to create; must be new or empty
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
-    /// As of this moment: 2026-01-31T12:00, 2h (ago), or ms since 1970 [default: the newest backup]
+    /// Restore to this point in time: 2026-01-31T12:00, 2h (ago), or ms since 1970 [default: the newest backup]
     #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     until: Option<i64>,
-    /// This backup, as it was taken; `weir backup list` names them
+    /// Restore this backup (see `weir backup list`)
     #[arg(long, value_name = "ID", conflicts_with = "until")]
     backup: Option<String>,
-    /// Only these topics
+    /// Restore only these topics
     #[arg(long = "topic", value_name = "NAME", value_delimiter = ',')]
     topics: Vec<String>,
-    /// Where records from before that moment were compacted away, let the partition end there
+    /// Truncate a partition if records from before that time were compacted away
     #[arg(long, requires = "until")]
     accept_loss: bool,
-    /// The id of the node that will start on it
+    /// Id of the node that will use the directory
     #[arg(long, value_name = "ID", default_value_t = 1, value_parser = clap::value_parser!(i32).range(0..))]
     node_id: i32,
     #[command(flatten)]
@@ -68,7 +68,9 @@ pub(crate) fn run(args: &RestoreArgs) -> Result<(), ToolError> {
     let restored = block_on(restoring)?;
     give_to_owner(&args.data_dir).map_err(|error| {
         let dir = args.data_dir.display();
-        ToolError::Failed(format!("{dir} is restored, and its files are still root's: {error}"))
+        ToolError::Failed(format!(
+            "restored {dir}, but its files are still owned by root: {error}"
+        ))
     })?;
     args.at.output.show(&restored)
 }

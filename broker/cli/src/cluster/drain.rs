@@ -22,13 +22,13 @@ const PAUSE: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Args)]
 pub(super) struct DrainArgs {
-    /// The id of the node
+    /// Node id
     #[arg(value_name = "NODE")]
     node: i32,
-    /// Only say which replicas would go where
+    /// Only show the planned reassignments
     #[arg(long)]
     dry_run: bool,
-    /// Let a drained node get new replicas again; nothing moves back
+    /// Allow new replicas on a drained node again; existing replicas do not move back
     #[arg(long, conflicts_with = "dry_run")]
     undo: bool,
     #[command(flatten)]
@@ -72,15 +72,15 @@ impl Report for Drained {
             };
             page.table(&["partition", "replicas"], self.moved.iter().map(row).collect());
         } else {
-            page.line(Cell::plain(format!("{count} of node {id} moved")));
+            page.line(Cell::plain(format!("moved {count} of node {id}")));
         }
         page.line(match &self.stay[..] {
-            [] if self.is_planned => Cell::good(format!("node {id} would hold nothing")),
+            [] if self.is_planned => Cell::good(format!("node {id} would have no replicas")),
             [] => Cell::good(format!(
-                "node {id} holds nothing: stop it, and `weir cluster replace {id}` takes it out of the cluster"
+                "node {id} has no replicas: stop it, then remove it from the cluster with `weir cluster replace {id}`"
             )),
             stay => Cell::bad(format!(
-                "{} on node {id}, since there are too few others: start more nodes, or lower the number of replicas",
+                "{} on node {id}, because there are too few other nodes: add nodes, or lower the replication factor",
                 match stay {
                     [one] => format!("{one} stays"),
                     all => format!("{} stay", named(all)),
@@ -97,7 +97,7 @@ struct Undone {
 
 impl Report for Undone {
     fn draw(&self, page: &mut Page) {
-        page.line(Cell::good(format!("node {} gets new replicas again", self.node)));
+        page.line(Cell::good(format!("node {} accepts new replicas again", self.node)));
     }
 }
 
@@ -214,7 +214,7 @@ pub(super) fn run(args: &DrainArgs) -> Result<(), ToolError> {
         if !nodes.iter().any(|node| node.id == args.node) && !topics.iter().any(has_replicas) {
             let known: Vec<String> = nodes.iter().map(|node| node.id.to_string()).collect();
             return Err(ToolError::Failed(format!(
-                "there is no node {}: the cluster has {}",
+                "node {} does not exist; the cluster has nodes {}",
                 args.node,
                 known.join(", ")
             )));
@@ -267,7 +267,7 @@ pub(super) fn run(args: &DrainArgs) -> Result<(), ToolError> {
                 }
                 if left != std::mem::replace(&mut said, left) {
                     args.output.tell(&format!(
-                        "{left} partitions are on their way; they go on if you leave with Ctrl-C"
+                        "{left} partitions are being reassigned; Ctrl-C does not cancel the reassignment"
                     ));
                 }
                 tokio::time::sleep(PAUSE).await;

@@ -18,14 +18,14 @@ use weir_health::{Facts, Finding, Severity, cluster_findings, facts_of, group_by
 
 #[derive(Debug, Args)]
 pub(super) struct HealthArgs {
-    /// Look again every so many seconds, until Ctrl-C, and print what has changed
+    /// Repeat the check at this interval until Ctrl-C, and print the result when it changes
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "10",
         value_parser = clap::value_parser!(u64).range(1..=86400))]
     watch: Option<u64>,
-    /// Only ask the admin port of a Weir broker whether it serves, as the health check of a container does
+    /// Only check readiness at a Weir broker's admin port, for container health checks
     #[arg(long, conflicts_with = "watch")]
     ready: bool,
-    /// The admin port for --ready
+    /// Admin address for --ready
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9644", requires = "ready")]
     admin: HostPort,
     #[command(flatten)]

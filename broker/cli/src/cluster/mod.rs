@@ -24,7 +24,7 @@ use super::output::{Cell, OutputArgs, Page, Report};
 pub struct ClusterCommandArgs {
     #[command(subcommand)]
     command: Option<ClusterCommand>,
-    /// The versions of each API that the broker serves, too
+    /// Also list the API versions that the broker supports
     #[arg(long)]
     apis: bool,
     #[command(flatten)]
@@ -35,29 +35,31 @@ pub struct ClusterCommandArgs {
 
 #[derive(Debug, Subcommand)]
 enum ClusterCommand {
-    /// Say what somebody has to do something about: damage, missing leaders, replicas and brokers, full disks
+    /// Check for corruption, missing leaders, replicas and brokers, and full disks
     ///
-    /// The exit status is 0 where nobody has to act, though there may be warnings, and 1 where somebody has to.
+    /// The exit status is 0 if there are no problems (there may be warnings), and 1 if an operator must act.
     #[command(after_help = super::EXIT_STATUS)]
     Health(health::HealthArgs),
-    /// Say of each node whether it is there, and whether the cluster can spare it now
+    /// Show each node's state and whether it is safe to stop
     ///
-    /// Ask it before you stop or replace a node, and again before the next one. Only Weir answers it.
+    /// Run this before you stop or replace each node. Works with Weir only.
     Status(status::StatusArgs),
-    /// Give up the data of a node whose disk is lost: the next empty node with its id takes over the replicas
+    /// Replace a node whose disk is lost: the next empty node with its id takes over its replicas
     ///
-    /// A node that holds no replica leaves the cluster.
+    /// A node without replicas is removed from the cluster.
     Replace(replace::ReplaceArgs),
-    /// Give topics more replicas, such as those of a broker that was alone or was restored, and wait until these have everything
-    Replicate(replicate::ReplicateArgs),
-    /// Have other nodes take over what a node leads and holds, as far as they can
-    Drain(drain::DrainArgs),
-    /// Have partitions whose majority is lost for good go on with the replica that has most
+    /// Raise the replication factor of topics, and wait until the new replicas are in sync
     ///
-    /// Records that only the lost replicas had are gone, and their offsets are given again. Without --accept-loss it only says what
-    /// it would do. Where the cluster has no controller any more, begin with --data-dir.
+    /// Use this after a standalone or restored broker has become part of a cluster.
+    Replicate(replicate::ReplicateArgs),
+    /// Move a node's leaderships and replicas to other nodes, as far as possible
+    Drain(drain::DrainArgs),
+    /// Recover partitions that have permanently lost their majority (unclean recovery)
+    ///
+    /// Each partition continues from its most complete surviving replica. Records that only the lost replicas had are gone, and their
+    /// offsets are reused. Without --accept-loss, only prints the plan. If the cluster has no controller, start with --data-dir.
     Recover(recover::RecoverArgs),
-    /// Switch on the newest protocols of transactions and groups, on a cluster that an earlier release has begun
+    /// Finalize a rolling upgrade and enable the newest transaction and group protocols
     Upgrade(upgrade::UpgradeArgs),
 }
 
@@ -110,7 +112,7 @@ impl Report for Description {
             ("topics", Cell::plain(self.topics)),
             ("partitions", Cell::plain(self.partitions)),
             ("without a leader", count(self.partitions_without_leader)),
-            ("not in sync", count(self.partitions_not_in_sync)),
+            ("under-replicated", count(self.partitions_not_in_sync)),
             ("out of service", count(self.partitions_out_of_service)),
         ]);
         page.heading("brokers");
@@ -201,8 +203,7 @@ pub(super) fn run(args: &ClusterCommandArgs) -> Result<(), ToolError> {
             },
         })?;
         if without_leader + out_of_service + disks.silent.len() > 0 {
-            args.output
-                .tell("something needs help: `weir cluster health` says what");
+            args.output.tell("the cluster has problems: run `weir cluster health`");
         }
         Ok(())
     })

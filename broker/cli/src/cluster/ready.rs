@@ -37,7 +37,7 @@ pub(super) fn run(admin: &HostPort, output: &OutputArgs) -> Result<(), ToolError
     let (is_ready, body) = ask(admin).map_err(|problem| {
         let problem = in_words(&problem);
         ToolError::Failed(format!(
-            "{admin} does not say whether the broker serves: {problem}\n  name its admin port (weir.admin.listen) with --admin"
+            "cannot check readiness at {admin}: {problem}\n  pass the broker's admin address (weir.admin.listen) with --admin"
         ))
     })?;
     let reasons = match is_ready {
@@ -55,7 +55,7 @@ pub(super) fn run(admin: &HostPort, output: &OutputArgs) -> Result<(), ToolError
 }
 
 fn ask(admin: &HostPort) -> std::io::Result<(bool, String)> {
-    let mut last = std::io::Error::other("the name does not resolve");
+    let mut last = std::io::Error::other("cannot resolve the host name");
     for address in (admin.host.as_str(), admin.port).to_socket_addrs()? {
         match TcpStream::connect_timeout(&address, PATIENCE) {
             Ok(stream) => return exchange(stream, admin),
@@ -76,7 +76,7 @@ fn exchange(mut stream: TcpStream, admin: &HostPort) -> std::io::Result<(bool, S
     stream.take(MAX_BYTES).read_to_end(&mut answer)?;
     let answer = String::from_utf8_lossy(&answer);
     let parsed = parse(&answer).map(|(status, body)| (status == 200, body.to_owned()));
-    parsed.ok_or_else(|| std::io::Error::other("it does not answer as an admin port does"))
+    parsed.ok_or_else(|| std::io::Error::other("the response is not from a Weir admin port"))
 }
 
 /// Status and body; only these two statuses are answers of `/readyz`.

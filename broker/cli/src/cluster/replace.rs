@@ -11,10 +11,10 @@ use crate::output::{Cell, OutputArgs, Page, Report};
 
 #[derive(Debug, Args)]
 pub(super) struct ReplaceArgs {
-    /// The id of the node, which has stopped
+    /// Id of the stopped node
     #[arg(value_name = "NODE")]
     node: i32,
-    /// Do not ask first, whatever is lost with it
+    /// Do not ask for confirmation, even if data is lost
     #[arg(long, short)]
     yes: bool,
     #[command(flatten)]
@@ -35,10 +35,10 @@ impl Report for Replaced {
         let id = self.node;
         page.line(Cell::plain(match self.to_be_replaced {
             true => format!(
-                "the data of node {id} is given up: start node {id} with an empty --data-dir and the same --cluster, and it takes over \
-                 the replicas"
+                "the data of node {id} is discarded: start node {id} with an empty --data-dir and the same --cluster to take over its \
+                 replicas"
             ),
-            false => format!("node {id} held nothing, and has left the cluster"),
+            false => format!("node {id} had no replicas and was removed from the cluster"),
         }));
     }
 }
@@ -50,14 +50,14 @@ pub(super) fn run(args: &ReplaceArgs) -> Result<(), ToolError> {
         let Some(node) = node else {
             let known: Vec<String> = before.nodes.iter().map(|node| node.id.to_string()).collect();
             return Err(ToolError::Failed(format!(
-                "there is no node {}: the cluster has {}",
+                "node {} does not exist; the cluster has nodes {}",
                 args.node,
                 known.join(", ")
             )));
         };
         if !node.lives && node.needed_by.is_empty() && !node.not_spread.is_empty() {
             let question = format!(
-                "{} get no leader without the data of node {}, unless `weir cluster recover` has them go on with what is left. Give it up?",
+                "{} cannot elect a leader without the data of node {}, except by `weir cluster recover`. Discard that data?",
                 named(&node.not_spread),
                 args.node
             );

@@ -19,10 +19,10 @@ const LOOK_EACH: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Args)]
 pub(super) struct ReplicateArgs {
-    /// Only these topics [default: all but the brokers' own, which get theirs by themselves]
+    /// Topics to replicate [default: all except internal topics, which are replicated automatically]
     #[arg(value_name = "TOPIC")]
     topics: Vec<String>,
-    /// So many replicas each partition is to have, at least
+    /// Minimum number of replicas per partition
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
     replication_factor: u16,
     #[command(flatten)]
@@ -42,7 +42,7 @@ impl Report for Replicated {
     fn draw(&self, page: &mut Page) {
         page.facts([
             ("replicas", Cell::plain(self.replication_factor)),
-            ("partitions that had fewer", Cell::plain(self.partitions)),
+            ("partitions changed", Cell::plain(self.partitions)),
         ]);
     }
 }
@@ -57,7 +57,8 @@ pub(super) fn run(args: &ReplicateArgs) -> Result<(), ToolError> {
         if nodes.len() < wanted {
             let count = nodes.len();
             return Err(ToolError::Failed(format!(
-                "{wanted} replicas need as many brokers, and {count} run: start the others, or lower --replication-factor"
+                "replication factor {wanted} exceeds the number of running brokers ({count}): start more brokers, or lower \
+                 --replication-factor"
             )));
         }
         let mut held: BTreeMap<i32, usize> = BTreeMap::new();
@@ -80,7 +81,7 @@ pub(super) fn run(args: &ReplicateArgs) -> Result<(), ToolError> {
         }
         if !targets.is_empty() {
             args.output
-                .tell("waiting until the new replicas have everything; they go on if this is ended");
+                .tell("waiting for the new replicas to catch up; Ctrl-C does not cancel the reassignment");
         }
         loop {
             let moving = cluster.reassigned().await?;

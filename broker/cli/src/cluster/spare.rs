@@ -19,10 +19,10 @@ const OWN_ID: &str = "KAFKA_NODE_ID";
 
 #[derive(Debug, Args)]
 pub(super) struct SpareArgs {
-    /// End with 1 unless this node can be spared; without ID the one that KAFKA_NODE_ID names
+    /// Exit with status 1 unless this node is safe to stop; ID defaults to KAFKA_NODE_ID
     #[arg(long, value_name = "ID", num_args = 0..=1)]
     spare: Option<Option<i32>>,
-    /// Wait so long until it can
+    /// Wait up to this long for the node to become safe to stop
     #[arg(long, value_name = "SECONDS", requires = "spare", value_parser = clap::value_parser!(u64).range(1..=86400))]
     wait: Option<u64>,
 }
@@ -31,7 +31,7 @@ impl SpareArgs {
     /// How the cluster stands when the node can be spared or the time is over, and how the command is to end.
     pub(super) async fn awaited(&self, cluster: &ClusterArgs) -> Result<(Status, Result<(), ToolError>), ToolError> {
         let own = || std::env::var(OWN_ID).ok()?.trim().parse().ok();
-        let unnamed = || ToolError::Usage(format!("{OWN_ID} names no node: say which, as in --spare 2"));
+        let unnamed = || ToolError::Usage(format!("{OWN_ID} is not set to a node id: pass one, as in --spare 2"));
         let id = self.spare.map(|id| id.or_else(own).ok_or_else(unnamed)).transpose()?;
         let end = Instant::now() + Duration::from_secs(self.wait.unwrap_or(0));
         let mut spared_since = None;
@@ -65,7 +65,9 @@ impl SpareArgs {
                             continue;
                         }
                         Some(RelayedLink { from, to, .. }) => {
-                            format!("node {id} relays between nodes {from} and {to}\n  repair their link first")
+                            format!(
+                                "node {id} is not safe to stop: it relays traffic between nodes {from} and {to}\n  repair their link first"
+                            )
                         }
                     }
                 }
@@ -75,7 +77,7 @@ impl SpareArgs {
                     continue;
                 }
                 Some(node) => format!(
-                    "node {id} is needed by {}\n  bring the other nodes back, or wait until they have caught up (--wait SECONDS)",
+                    "node {id} is needed by {}\n  restart the other nodes, or wait until they have caught up (--wait SECONDS)",
                     named(&node.needed_by)
                 ),
             };

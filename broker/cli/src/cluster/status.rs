@@ -24,8 +24,8 @@ pub(super) struct StatusArgs {
 
 fn remark(partition: &DegradedPartition) -> Cell {
     match partition.stranded.iter().find(|it| it.damaged) {
-        Some(damaged) => Cell::bad(format!("damaged on node {}", damaged.node)),
-        None => Cell::plain(if partition.moving { "replicas move" } else { "" }),
+        Some(damaged) => Cell::bad(format!("corrupt on node {}", damaged.node)),
+        None => Cell::plain(if partition.moving { "reassigning" } else { "" }),
     }
 }
 
@@ -46,8 +46,8 @@ pub(crate) fn named(names: &[String]) -> String {
 fn state(node: &NodeStatus) -> Cell {
     match (node.lives, node.to_be_replaced) {
         (true, _) => Cell::good("alive"),
-        (false, true) => Cell::bad("waits for an empty node"),
-        (false, false) => Cell::bad("not heard"),
+        (false, true) => Cell::bad("awaiting replacement"),
+        (false, false) => Cell::bad("unreachable"),
     }
 }
 
@@ -55,7 +55,7 @@ fn state(node: &NodeStatus) -> Cell {
 fn safe_to_stop(node: &NodeStatus) -> Cell {
     match (&node.needed_by[..], &node.not_spread[..]) {
         ([], []) => Cell::good("yes"),
-        ([], alone) => Cell::plain(format!("yes, but for {}", named(alone))),
+        ([], alone) => Cell::plain(format!("yes, except for {}", named(alone))),
         (needed, _) => Cell::bad(format!("no: {}", named(needed))),
     }
 }
@@ -68,10 +68,10 @@ impl Report for Status {
             let (leads, replicas) = (Cell::plain(it.leads), Cell::plain(it.replicas));
             vec![Cell::strong(it.id), state(it), leads, replicas, safe_to_stop(it)]
         };
-        let columns = [">id", "state", ">leads", ">replicas", "can be spared"];
+        let columns = [">id", "state", ">leads", ">replicas", "safe to stop"];
         page.table(&columns, self.nodes.iter().map(row).collect());
         if !self.lacking.is_empty() {
-            page.heading("partitions that lack something");
+            page.heading("degraded partitions");
             let list = |ids: &[i32]| ids.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
             let row = |it: &DegradedPartition| {
                 let leader = it.leader.map_or_else(|| Cell::bad("none"), Cell::plain);
@@ -100,7 +100,7 @@ pub(super) async fn ask_at(door: &Door) -> Result<Status, ToolError> {
         path: "/cluster".to_owned(),
         ..Asked::default()
     });
-    let unreadable = |problem| ToolError::Failed(format!("the answer of the broker cannot be read: {problem}"));
+    let unreadable = |problem| ToolError::Failed(format!("cannot decode the broker's response: {problem}"));
     serde_json::from_slice(&answer.await?.body).map_err(unreadable)
 }
 

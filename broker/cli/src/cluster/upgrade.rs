@@ -21,7 +21,7 @@ const RAISED: [&str; 5] = [
 
 #[derive(Debug, Args)]
 pub(super) struct UpgradeArgs {
-    /// Only say what would be raised
+    /// Only show which feature levels would be raised
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -45,16 +45,22 @@ struct Raised {
 
 impl Report for Upgraded {
     fn draw(&self, page: &mut Page) {
-        let done = if self.dry_run { "would be raised" } else { "is raised" };
+        let done = if self.dry_run { "would be raised" } else { "was raised" };
         for Raised { name, from, to } in &self.features {
             page.line(Cell::plain(format!("{name} {done} from {from} to {to}")));
         }
         if self.features.iter().any(|it| it.name == WEIR_VERSION) {
-            let then = if self.dry_run { "after that" } else { "from now on" };
-            page.line(Cell::plain(format!("{then} no node can go back to an earlier release")));
+            let then = if self.dry_run {
+                "after the upgrade,"
+            } else {
+                "from now on,"
+            };
+            page.line(Cell::plain(format!(
+                "{then} no node can be downgraded to an earlier release"
+            )));
         }
         if self.features.is_empty() {
-            page.line(Cell::plain("there is nothing to raise"));
+            page.line(Cell::plain("all feature levels are up to date"));
         }
     }
 }

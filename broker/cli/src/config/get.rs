@@ -11,7 +11,7 @@ use client::admin::ResourceKind;
 
 #[derive(Debug, Args)]
 pub(super) struct GetArgs {
-    /// The setting
+    /// Setting name
     #[arg(value_name = "SETTING")]
     name: String,
     #[command(flatten)]
@@ -49,7 +49,7 @@ pub(super) async fn run(args: &GetArgs) -> Result<(), ToolError> {
     };
     if entry.sensitive {
         return Err(ToolError::Failed(format!(
-            "{} is a secret, which no broker tells",
+            "{} is sensitive, so brokers do not return its value",
             args.name
         )));
     }

@@ -13,10 +13,10 @@ use client::admin::{ConfigSource, ResourceKind};
 pub(super) struct ListArgs {
     #[command(flatten)]
     resource: ResourceArgs,
-    /// All settings, those at their defaults too
+    /// Include settings that have their default value
     #[arg(long, short)]
     all: bool,
-    /// With what each setting means
+    /// Include the description of each setting
     #[arg(long)]
     docs: bool,
     #[command(flatten)]
@@ -44,7 +44,7 @@ struct AllListed(Vec<Listed>);
 impl Report for AllListed {
     fn draw(&self, page: &mut Page) {
         let has_docs = self.0.iter().any(|it| it.documentation.is_some());
-        let columns = ["setting", "value", "set by", "changes", "meaning"];
+        let columns = ["setting", "value", "source", "update", "description"];
         let columns = if has_docs { &columns[..] } else { &columns[..4] };
         let row = |it: &Listed| {
             let mut cells = vec![
@@ -57,13 +57,13 @@ impl Report for AllListed {
                 match it.source {
                     "default" => Cell::dim(it.source),
                     // Protocol and JSON have one word for what a file, a flag and the environment say.
-                    "file" => Cell::plain("its start"),
+                    "file" => Cell::plain("startup"),
                     other => Cell::plain(other),
                 },
                 if it.read_only {
-                    Cell::dim("at a start")
+                    Cell::dim("on restart")
                 } else {
-                    Cell::plain("any time")
+                    Cell::plain("dynamic")
                 },
             ];
             if has_docs {
@@ -98,10 +98,10 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
     if listed.0.is_empty() {
         args.output.tell(match resource.kind {
             ResourceKind::Broker if resource.name.is_empty() => {
-                "nothing is set for all brokers; see what holds for one with `weir config list --all --broker ID`"
+                "no cluster-wide defaults are set; see one broker's settings with `weir config list --all --broker ID`"
             }
-            _ if args.all => "there are no settings here",
-            _ => "nothing is set here; --all shows the defaults",
+            _ if args.all => "no settings",
+            _ => "no settings are overridden; --all includes the defaults",
         });
     }
     args.output.show(&listed)

@@ -26,7 +26,7 @@ pub struct ConfigArgs {
 
 #[derive(Debug, Subcommand)]
 enum ConfigCommand {
-    /// List settings: those that somebody has set, or all
+    /// List overridden settings, or all settings
     List(list::ListArgs),
     /// Print the value of one setting
     Get(get::GetArgs),
@@ -49,22 +49,22 @@ pub(super) fn run(args: &ConfigArgs) -> Result<(), ToolError> {
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("whose").required(true)))]
 pub(super) struct ResourceArgs {
-    /// A topic's
+    /// Settings of this topic
     #[arg(long, group = "whose", value_name = "NAME", add = ArgValueCompleter::new(complete::topics))]
     topic: Option<String>,
-    /// A broker's, by its id
+    /// Settings of the broker with this id
     #[arg(long, group = "whose", value_name = "ID")]
     broker: Option<i32>,
-    /// Those of all brokers that have no own
+    /// Cluster-wide defaults for all brokers
     #[arg(long, group = "whose")]
     all_brokers: bool,
-    /// A consumer group's
+    /// Settings of this consumer group
     #[arg(long, group = "whose", value_name = "NAME", add = ArgValueCompleter::new(complete::groups))]
     group: Option<String>,
-    /// The log levels of a broker, by its id
+    /// Log levels of the broker with this id
     #[arg(long, group = "whose", value_name = "ID")]
     loggers: Option<i32>,
-    /// Those of a subscription to clients' metrics
+    /// Settings of this client metrics subscription
     #[arg(long, group = "whose", value_name = "NAME")]
     client_metrics: Option<String>,
 }
@@ -113,7 +113,7 @@ fn no_setting(resource: &Resource, name: &str, entries: &[ConfigEntry]) -> ToolE
     let near = near_setting(name, entries.iter().map(|entry| entry.name.as_str()));
     let option = option(resource);
     ToolError::Failed(format!(
-        "{resource} has no setting {name}{near}\n  see all with `weir config list --all{option}`"
+        "{resource} has no setting {name}{near}\n  list the settings with `weir config list --all{option}`"
     ))
 }
 
@@ -160,13 +160,13 @@ pub(super) async fn explain_config(
     };
     let hint = shown.map(|shown| {
         let option = option(&shown);
-        format!("\n  see the settings and their values with `weir config list --all{option}`")
+        format!("\n  list the settings and their values with `weir config list --all{option}`")
     });
     let hint = hint.unwrap_or_default();
     ToolError::Failed(match given.iter().find(|(name, _)| !known.contains(name)) {
         Some((name, _)) => {
             let near = near_setting(name, known.iter().copied());
-            format!("{resource} has no setting {name}{near}\n  the broker says: {problem}{hint}")
+            format!("{resource} has no setting {name}{near}\n  broker error: {problem}{hint}")
         }
         None => {
             let written = given

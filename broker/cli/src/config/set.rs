@@ -19,7 +19,7 @@ use model::KeyPartitioner;
 
 #[derive(Debug, Args)]
 pub(super) struct SetArgs {
-    /// Settings and their values
+    /// Settings to change
     #[arg(value_name = "NAME=VALUE")]
     values: Vec<NameValue>,
     #[command(flatten)]
@@ -38,19 +38,19 @@ pub(crate) struct ChangeArgs {
     /// Set a value; may be repeated
     #[arg(long, value_name = "NAME=VALUE")]
     set: Vec<NameValue>,
-    /// Go back to the default; may be repeated
+    /// Revert a setting to its default; may be repeated
     #[arg(long, value_name = "NAME")]
     unset: Vec<String>,
-    /// Add to a list; may be repeated
+    /// Add an item to a list setting; may be repeated
     #[arg(long, value_name = "NAME=VALUE")]
     append: Vec<NameValue>,
-    /// Take from a list; may be repeated
+    /// Remove an item from a list setting; may be repeated
     #[arg(long, value_name = "NAME=VALUE")]
     subtract: Vec<NameValue>,
-    /// Only say whether it could be changed
+    /// Only validate the change
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask, even if the change deletes or hides records
+    /// Do not ask for confirmation, even if the change deletes or hides records
     #[arg(long, short)]
     yes: bool,
 }
@@ -87,7 +87,7 @@ struct Change {
 
 impl Report for Changed {
     fn draw(&self, page: &mut Page) {
-        let does = if self.dry_run { "could be changed" } else { "changed" };
+        let does = if self.dry_run { "would be changed" } else { "changed" };
         page.line(Cell::good(format!("{} {does}", self.of)));
         let row = |it: &Change| {
             vec![
@@ -151,7 +151,7 @@ async fn carry_out(
     output: &OutputArgs,
 ) -> Result<(), ToolError> {
     if changes.is_empty() {
-        let message = "nothing to change: give --set NAME=VALUE, --unset NAME, --append or --subtract";
+        let message = "nothing to change: pass --set NAME=VALUE, --unset NAME, --append or --subtract";
         return Err(ToolError::Usage(message.to_owned()));
     }
     check_unset(cluster, resource, &changes).await?;
@@ -213,7 +213,7 @@ async fn review(
     if let Some(partitioner) = impact.partitioner {
         changes.push(ConfigChange::Set(PARTITIONER.to_owned(), partitioner.to_string()));
         warn(&format!(
-            "the keys of {resource} are partitioned as {} do it, so the table gets {PARTITIONER}={partitioner}\n  every producer must {}",
+            "the keys of {resource} are partitioned the way {} do it, so the table gets {PARTITIONER}={partitioner}\n  every producer must {}",
             partitioner.clients(),
             partitioner.producer_advice()
         ));

@@ -53,7 +53,7 @@ impl FromStr for Format {
                 }
                 b'%' => {
                     let [letter, tail @ ..] = tail else {
-                        return Err("a % stands at the end; write %% for one".to_owned());
+                        return Err("trailing %; use %% for a literal percent sign".to_owned());
                     };
                     match token(*letter)? {
                         None => literal.push(b'%'),
@@ -95,7 +95,7 @@ fn token(letter: u8) -> Result<Option<Token>, String> {
         b'T' => Token::Timestamp,
         other => {
             return Err(format!(
-                "there is no token %{}; there are %t %p %o %k %K %s %S %R %h %T and %%",
+                "unknown token %{}; expected %t %p %o %k %K %s %S %R %h %T or %%",
                 char::from(other)
             ));
         }

@@ -54,7 +54,7 @@ impl Group {
     ) -> Result<Self, ToolError> {
         if let Some(topic) = topics.iter().find(|topic| topic.contains(':')) {
             return Err(ToolError::Usage(format!(
-                "{topic} names partitions, and a group gives them out itself: name the topic alone, or leave out --group"
+                "{topic} selects partitions, but a group assigns them itself: pass only the topic name, or omit --group"
             )));
         }
         let partitions = named_partitions(&cluster, topics).await?;
@@ -82,7 +82,7 @@ impl Group {
             // The others may be busy with what they have read.
             let waiting = async {
                 tokio::time::sleep(SILENCE).await;
-                eprintln!("weir: waiting until the members of group {name} have joined");
+                eprintln!("weir: waiting for the members of group {name} to join");
                 std::future::pending::<()>().await;
             };
             let joined = tokio::select! {
@@ -111,8 +111,8 @@ impl Group {
         const INCONSISTENT_GROUP_PROTOCOL: ErrorCode = ErrorCode(23);
         match problem.code() {
             Some(INCONSISTENT_GROUP_PROTOCOL) => ToolError::Failed(format!(
-                "{problem}\n  the members of group {} share partitions in a way that this tool does not know (it knows range and \
-                 roundrobin): stop them first, or take another group",
+                "{problem}\n  the members of group {} use an unsupported assignor (supported: range, roundrobin): stop them first, or \
+                 use another group",
                 self.name
             )),
             _ => problem.into(),
@@ -130,7 +130,7 @@ impl Group {
                 return Stopped::Done(Err(problem));
             }
             eprintln!(
-                "weir: the other members of group {} have all partitions; waiting for one",
+                "weir: all partitions are assigned to other members of group {}; waiting for an assignment",
                 self.name
             );
         }
@@ -187,7 +187,7 @@ impl Group {
             if next < first {
                 let (topic, index) = &partition;
                 eprintln!(
-                    "weir: {topic}-{index}: the records from {next} to {} are gone before the group has read them",
+                    "weir: {topic}-{index}: offsets {next} to {} were deleted before the group read them",
                     first - 1
                 );
             }

@@ -33,53 +33,53 @@ const UNREAD_INTERVAL: Duration = Duration::from_millis(500);
 /// Arguments of `weir consume`.
 #[derive(Debug, Args)]
 pub struct ConsumeArgs {
-    /// Topics, or some of their partitions, as orders or orders:0,2
+    /// Topics, optionally with partitions: orders or orders:0,2
     #[arg(required = true, value_name = "TOPIC[:PARTITION,…]", add = ArgValueCompleter::new(complete::topics))]
     topics: Vec<String>,
-    /// As a member of a consumer group: go on where it has committed, share the partitions with its other members, and commit
-    /// what was written out. Where the group has committed nothing, --offset says where to begin
+    /// Join this consumer group: resume from its committed offsets, share the partitions with its other members, and commit what was
+    /// printed. --offset applies to partitions without a committed offset
     #[arg(short = 'g', long, value_name = "NAME", add = ArgValueCompleter::new(complete::groups))]
     group: Option<String>,
-    /// Where to begin: beginning, end, an offset, -N for the last N of each partition, s@TIME for the first record that is
-    /// not older; and where to end: e@TIME. TIME is -1h, 2026-01-31, "2026-01-31 08:00" (local time), 2026-01-31T08:00:00Z or
-    /// ms since 1970 [default: beginning]
+    /// Start position: beginning, end, an offset, -N for the last N records of each partition, or s@TIME for the first record at or
+    /// after TIME. End position: e@TIME. TIME is -1h, 2026-01-31, "2026-01-31 08:00" (local time), 2026-01-31T08:00:00Z or ms since
+    /// 1970 [default: beginning]
     #[arg(short = 'o', long = "offset", value_name = "OFFSET", allow_hyphen_values = true)]
     offsets: Vec<OffsetArg>,
-    /// Begin at the first record that is not older: -o s@TIME
+    /// Start at the first record at or after this time; same as -o s@TIME
     #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     from_time: Option<i64>,
-    /// End before the first record that is not older: -o e@TIME
+    /// Stop before the first record at or after this time; same as -o e@TIME
     #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     to_time: Option<i64>,
-    /// End after so many records
+    /// Stop after this many records
     #[arg(short = 'c', long, value_name = "N")]
     count: Option<u64>,
-    /// End where the partitions end now
+    /// Stop at the current end of each partition
     #[arg(short = 'e', long)]
     exit: bool,
-    /// Wait for new records for ever; the default, unless there is an end
+    /// Keep waiting for new records; the default unless an end is given
     #[arg(long, conflicts_with_all = ["exit", "to_time"])]
     follow: bool,
-    /// How a record is written: %t topic, %p partition, %o offset, %k key, %s value, %h headers, %T timestamp in ms, %K and
-    /// %S bytes of key and value (-1 for null), %R the value's length as 4 bytes, %% a percent sign; \n, \r, \t, \0 and \xNN
+    /// Format string: %t topic, %p partition, %o offset, %k key, %s value, %h headers, %T timestamp in ms, %K and %S key and value
+    /// size (-1 for null), %R value size as 4 bytes, %% a percent sign; escapes \n, \r, \t, \0 and \xNN
     #[arg(short = 'f', long, value_name = "FORMAT", conflicts_with_all = ["key_delimiter", "delimiter"])]
     format: Option<Format>,
-    /// Ends a record
+    /// Record delimiter
     #[arg(short = 'D', long, default_value = "\\n", value_name = "TEXT", value_parser = delimiter)]
     delimiter: Delimiter,
-    /// Write the key, and this before the value
+    /// Print the key, followed by this delimiter, before the value
     #[arg(short = 'K', long, value_name = "TEXT", value_parser = delimiter)]
     key_delimiter: Option<Delimiter>,
-    /// Write NULL for a key or value that is null, instead of nothing
+    /// Print NULL for a null key or value
     #[arg(short = 'Z', long)]
     null: bool,
-    /// How records are written
+    /// Output format
     #[arg(long, value_enum, default_value = "text", value_name = "FORMAT")]
     output: RecordFormat,
-    /// Read what transactions have not committed, too
+    /// Include records of open and aborted transactions
     #[arg(long)]
     read_uncommitted: bool,
-    /// Show no progress on a terminal
+    /// Do not show progress
     #[arg(short, long)]
     quiet: bool,
     #[command(flatten)]
@@ -88,12 +88,12 @@ pub struct ConsumeArgs {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum RecordFormat {
-    /// Values, or what --format and --key-delimiter say
+    /// Values, or as set by --format and --key-delimiter
     #[value(alias = "table")]
     Text,
-    /// One object a line
+    /// One object per line
     Json,
-    /// One document for each record
+    /// One document per record
     Yaml,
 }
 
@@ -105,7 +105,7 @@ impl ConsumeArgs {
         });
         match (starts.next(), starts.next(), self.from_time) {
             (Some(_), Some(_), _) | (Some(_), _, Some(_)) => Err(ToolError::Usage(
-                "there is more than one place to begin: give one --offset or --from-time".to_owned(),
+                "more than one start position: pass only one --offset or --from-time".to_owned(),
             )),
             (Some(start), None, None) => Ok(start),
             (None, _, Some(time)) => Ok(Start::Time(time)),
@@ -120,7 +120,7 @@ impl ConsumeArgs {
         });
         match (ends.next().or(self.to_time), self.exit) {
             (Some(_), _) if self.follow => Err(ToolError::Usage(
-                "--follow and an end were given: leave one of them out".to_owned(),
+                "--follow cannot be used with an end position".to_owned(),
             )),
             (Some(time), _) => Ok(End::Time(time)),
             (None, true) => Ok(End::Now),
@@ -145,7 +145,7 @@ impl ConsumeArgs {
 pub(super) fn run(args: &ConsumeArgs) -> Result<(), ToolError> {
     if args.output != RecordFormat::Text && (args.format.is_some() || args.key_delimiter.is_some()) {
         return Err(ToolError::Usage(
-            "--format and --key-delimiter are for text: leave them out, or --output".to_owned(),
+            "--format and --key-delimiter require --output text".to_owned(),
         ));
     }
     let (start, end) = (args.start()?, args.end()?);

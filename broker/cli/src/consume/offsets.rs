@@ -43,7 +43,7 @@ impl FromStr for OffsetArg {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        const EXPECTED: &str = "it must be beginning, end, N, -N, a time as -1h or 2026-01-31, s@TIME or e@TIME";
+        const EXPECTED: &str = "expected beginning, end, N, -N, a time such as -1h or 2026-01-31, s@TIME or e@TIME";
         Ok(match text {
             "beginning" | "earliest" => OffsetArg::Start(Start::Beginning),
             "end" | "latest" => OffsetArg::Start(Start::End),
@@ -77,7 +77,7 @@ pub(super) async fn positions(
     let last = match ask(OffsetSpec::Latest, committed).await {
         // Nobody knows where a damaged partition ends, and what lies below the damage is read all the same.
         Err(problem) if problem.code() == Some(ErrorCode::KAFKA_STORAGE_ERROR) && !start.needs_end() => {
-            eprintln!("weir: {}\n  it is read up to there", explain(&problem));
+            eprintln!("weir: {}\n  reading up to that point", explain(&problem));
             whole(cluster, partitions).await?
         }
         answer => answer?,
@@ -136,7 +136,7 @@ impl Start {
 
 fn out_of_range(partition: &TopicPartition, offset: i64, first: i64, last: i64) -> ToolError {
     ToolError::Failed(format!(
-        "{}-{} has no offset {offset}: it has {first} to {last}\n  begin at one of these, at beginning or at end",
+        "{}-{} has no offset {offset}: the range is {first} to {last}\n  start at an offset in that range, at beginning or at end",
         partition.0, partition.1
     ))
 }

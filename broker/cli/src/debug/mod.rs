@@ -36,18 +36,19 @@ pub struct DebugArgs {
 
 #[derive(Debug, Subcommand)]
 enum DebugCommand {
-    /// Pack what a maintainer needs to find a fault into a .tar.gz; records and secrets are left out
+    /// Collect diagnostics into a .tar.gz for a bug report, without records or secrets
     ///
-    /// The names of topics, groups, users and hosts are in it. Run it on the broker's machine, as the broker's user, to get that too.
+    /// The bundle contains the names of topics, groups, users and hosts. Run it on the broker's host, as the broker's user, to include
+    /// host information.
     #[command(after_help = super::EXIT_STATUS)]
     Bundle(BundleArgs),
 }
 
 #[derive(Debug, Args)]
 struct BundleArgs {
-    /// The file to make; - for standard output [default: weir-bundle-TIME.tar.gz]
+    /// Output file, or - for standard output [default: weir-bundle-TIME.tar.gz]
     file: Option<PathBuf>,
-    /// A file with the broker's log, of which the end is packed; - for standard input
+    /// Include the end of this broker log file; - for standard input
     #[arg(long = "log", value_name = "FILE")]
     logs: Vec<PathBuf>,
     #[command(flatten)]
@@ -78,7 +79,7 @@ impl Report for Made {
         let (file, size) = (self.file.display(), human_bytes(self.bytes));
         page.line(Cell::strong(format!("{file}: {} files, {size}", self.contents.len())));
         for missing in &self.missing {
-            page.line(Cell::dim(format!("without {missing}")));
+            page.line(Cell::dim(format!("not included: {missing}")));
         }
     }
 }
@@ -96,7 +97,7 @@ pub(super) fn run(args: &DebugArgs) -> Result<(), ToolError> {
     let written = written.map_err(|problem| {
         let path = path.display();
         ToolError::Failed(format!(
-            "cannot make {path}: {problem}\n  name another file, or - for standard output"
+            "cannot create {path}: {problem}\n  choose another file, or - for standard output"
         ))
     })?;
     args.output.show(&Made {
@@ -123,7 +124,7 @@ async fn gather(args: &BundleArgs) -> Result<Bundle, ToolError> {
     bundle.add_json("doctor.json", &Diagnosis::of(&facts));
     if let Some(why) = &facts.unreachable {
         let why = why.lines().next().unwrap_or_default();
-        bundle.missing.push(format!("what the cluster says: {why}"));
+        bundle.missing.push(format!("cluster information: {why}"));
     }
     if let Some(cluster) = cluster {
         of_cluster::gather(&cluster, &args.patient.cluster, &facts, &mut bundle).await;
@@ -132,7 +133,7 @@ async fn gather(args: &BundleArgs) -> Result<Bundle, ToolError> {
         of_host::gather(host, &mut bundle);
     }
     if args.logs.is_empty() {
-        let how = "the broker's log: give it with --log FILE, or as `journalctl -u weir | weir debug bundle --log -`";
+        let how = "the broker's log: pass it with --log FILE, or run `journalctl -u weir | weir debug bundle --log -`";
         bundle.missing.push(how.to_owned());
     }
     let about = serde_json::json!({

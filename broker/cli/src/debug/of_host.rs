@@ -48,9 +48,7 @@ pub(super) fn gather(host: &Host, bundle: &mut Bundle) {
     let mut files = Vec::new();
     list(&host.data_dir, Path::new(""), &mut files);
     if files.len() >= MAX_LISTED {
-        bundle
-            .missing
-            .push(format!("the names of files beyond the first {MAX_LISTED}"));
+        bundle.missing.push(format!("file names beyond the first {MAX_LISTED}"));
     }
     bundle.add(name("files.txt"), &files.concat());
     let mut paths: Vec<String> = OF_MACHINE.map(|it| format!("/proc/{it}")).into();

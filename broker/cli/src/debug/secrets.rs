@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use client::admin::ConfigEntry;
 
-const LEFT_OUT: &str = "(left out)";
+const LEFT_OUT: &str = "(redacted)";
 /// A setting with one of these in its name keeps its value to itself, whatever the broker thinks.
 const NAMES: [&str; 7] = [
     "password",

@@ -32,13 +32,13 @@ pub struct DoctorArgs {
 /// What is looked at.
 #[derive(Debug, Args)]
 pub(super) struct PatientArgs {
-    /// A data directory on this machine [default: those that the brokers name, where they are here]
+    /// Data directory on this host [default: the brokers' directories, if they are on this host]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// The admin port of the broker of that directory [default: its weir.admin.listen]
+    /// Admin address of that directory's broker [default: its weir.admin.listen]
     #[arg(long, value_name = "HOST:PORT")]
     admin: Option<HostPort>,
-    /// Ask no broker: for one that does not start, or before there is one
+    /// Check only this host and contact no broker; use it if the broker does not start, or before the first start
     #[arg(long, requires = "data_dir")]
     host_only: bool,
     #[command(flatten)]
@@ -60,7 +60,7 @@ impl Diagnosis {
         let findings = judge::judge(facts);
         let brokers = facts.brokers.iter().map(|it| format!("broker {}", it.id));
         let hosts = facts.hosts.iter().map(|host| match &host.syncs {
-            Some(Ok(syncs)) => format!("{} (a sync takes {:.1} ms)", host.data_dir.display(), syncs.median_ms),
+            Some(Ok(syncs)) => format!("{} (fsync takes {:.1} ms)", host.data_dir.display(), syncs.median_ms),
             _ => host.data_dir.display().to_string(),
         });
         Diagnosis {
@@ -75,7 +75,7 @@ impl Diagnosis {
 impl Report for Diagnosis {
     fn draw(&self, page: &mut Page) {
         if self.findings.is_empty() {
-            page.line(Cell::good("nothing to change"));
+            page.line(Cell::good("no findings"));
         }
         for finding in &self.findings {
             let text = format!("{}: {}", finding.subject, finding.detail);
@@ -87,10 +87,10 @@ impl Report for Diagnosis {
             page.line(Cell::plain(format!("         {}", finding.step)));
         }
         if !self.looked_at.is_empty() {
-            page.line(Cell::dim(format!("looked at {}", self.looked_at.join(", "))));
+            page.line(Cell::dim(format!("checked {}", self.looked_at.join(", "))));
         }
         for unseen in &self.not_looked_at {
-            page.line(Cell::dim(format!("not looked at {unseen}")));
+            page.line(Cell::dim(format!("not checked: {unseen}")));
         }
     }
 }

@@ -13,10 +13,10 @@ use crate::output::OutputArgs;
 
 #[derive(Debug, Args)]
 pub(super) struct DeleteArgs {
-    /// Names of the groups
+    /// Group names
     #[arg(required = true, value_name = "NAME", add = ArgValueCompleter::new(complete::groups))]
     names: Vec<String>,
-    /// Do not ask first
+    /// Do not ask for confirmation
     #[arg(long, short)]
     yes: bool,
     #[command(flatten)]
@@ -28,7 +28,7 @@ pub(super) struct DeleteArgs {
 pub(super) async fn run(args: &DeleteArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
     let list = args.names.join(", ");
-    confirm(args.yes, &format!("delete {list}, with all offsets committed?"))?;
+    confirm(args.yes, &format!("Delete {list} and all committed offsets?"))?;
     let mut outcomes = Outcomes::new("group", "deleted");
     for name in &args.names {
         outcomes.push(match cluster.delete_group(name).await {

@@ -20,7 +20,7 @@ use weir_health::{GroupOffset, GroupProgress, lag_of};
 
 #[derive(Debug, Args)]
 pub(super) struct DescribeArgs {
-    /// Names of the groups
+    /// Group names
     #[arg(required = true, value_name = "NAME", add = ArgValueCompleter::new(complete::groups))]
     names: Vec<String>,
     #[command(flatten)]

@@ -9,7 +9,7 @@ use crate::output::{Cell, OutputArgs, Page, Report};
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
-    /// Only groups whose name contains this
+    /// Only groups whose name contains this text
     #[arg(value_name = "TEXT")]
     filter: Option<String>,
     #[command(flatten)]

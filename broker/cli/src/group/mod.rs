@@ -23,13 +23,13 @@ pub struct GroupArgs {
 
 #[derive(Debug, Subcommand)]
 enum GroupCommand {
-    /// List the groups
+    /// List groups
     List(list::ListArgs),
-    /// Describe groups: state, members, committed offsets and how far behind they are
+    /// Describe groups: state, members, committed offsets and lag
     Describe(describe::DescribeArgs),
-    /// Move a group's offsets; without --execute only the plan is printed
+    /// Reset a group's offsets; without --execute, only print the plan
     Reset(reset::ResetArgs),
-    /// Delete groups with all they have committed
+    /// Delete groups and their committed offsets
     Delete(delete::DeleteArgs),
 }
 
@@ -53,6 +53,6 @@ async fn with_group_hint(cluster: &Cluster, name: &str, problem: ClientError) ->
     let groups = cluster.groups().await.unwrap_or_default();
     let near = did_you_mean(name, groups.iter().map(|group| group.name.as_str()));
     ToolError::Failed(format!(
-        "there is no group {name}{near}\n  list the groups with `weir group list`"
+        "group {name} does not exist{near}\n  list the groups with `weir group list`"
     ))
 }

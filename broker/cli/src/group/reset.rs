@@ -24,35 +24,35 @@ use client::{Cluster, ErrorCode};
         .args(["to_offset", "to_time", "shift_by", "to_earliest", "to_latest"])),
 )]
 pub(super) struct ResetArgs {
-    /// The group; it must have no members
+    /// Group name; the group must have no members
     #[arg(value_name = "GROUP", add = ArgValueCompleter::new(complete::groups))]
     group: String,
-    /// A topic, or some of its partitions, as orders or orders:0,2; may be repeated
+    /// Topic, optionally with partitions: orders or orders:0,2; may be repeated
     #[arg(long = "topic", value_name = "TOPIC[:PARTITION,…]", add = ArgValueCompleter::new(complete::topics))]
     topics: Vec<String>,
-    /// Every partition that the group has committed an offset for
+    /// Every partition for which the group has a committed offset
     #[arg(long)]
     all_topics: bool,
-    /// To this offset; one that is not there becomes the nearest that is
+    /// Reset to this offset, clamped to the available range
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = clap::value_parser!(i64).range(0..))]
     to_offset: Option<i64>,
-    /// To the first record that is not older: -1h, 2026-01-31, "2026-01-31 08:00" (local time), 2026-01-31T08:00:00Z, or ms
+    /// Reset to the first record at or after this time: -1h, 2026-01-31, "2026-01-31 08:00" (local time), 2026-01-31T08:00:00Z, or ms
     /// since 1970
     #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     to_time: Option<i64>,
-    /// Forward by so many records, or back by a negative number
+    /// Move forward by this many offsets, or back if negative
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     shift_by: Option<i64>,
-    /// To the first record that is there
+    /// Reset to the earliest offset
     #[arg(long)]
     to_earliest: bool,
-    /// Behind the last record
+    /// Reset to the end of the partition
     #[arg(long)]
     to_latest: bool,
-    /// Where there is no such group yet, make a share group
+    /// Create a share group if the group does not exist
     #[arg(long)]
     share: bool,
-    /// Do it; without this, only the plan is printed
+    /// Apply the reset instead of only printing the plan
     #[arg(long)]
     execute: bool,
     #[command(flatten)]
@@ -135,7 +135,7 @@ pub(super) async fn run(args: &ResetArgs) -> Result<(), ToolError> {
         Ok(group) if !group.members.is_empty() => return Err(has_members(&args.group, group.members.len())),
         Ok(group) if args.share && group.kind != SHARE => {
             return Err(ToolError::Failed(format!(
-                "{} is a {} group\n  leave out --share, or take another name",
+                "{} is a {} group\n  omit --share, or choose another name",
                 args.group, group.kind
             )));
         }
@@ -149,9 +149,8 @@ pub(super) async fn run(args: &ResetArgs) -> Result<(), ToolError> {
             let there = cluster.partitions().await?;
             let (kept, gone): (Vec<_>, Vec<_>) = committed.keys().cloned().partition(|it| there.contains(it));
             for (topic, partition) in gone {
-                args.output.tell(&format!(
-                    "{topic}-{partition} is left out: there is no such partition any more"
-                ));
+                args.output
+                    .tell(&format!("skipping {topic}-{partition}: the partition no longer exists"));
             }
             kept
         }
@@ -159,7 +158,7 @@ pub(super) async fn run(args: &ResetArgs) -> Result<(), ToolError> {
     };
     if partitions.is_empty() {
         return Err(ToolError::Failed(format!(
-            "group {} has committed no offsets of topics that are there\n  name the topics with --topic",
+            "group {} has no committed offsets for existing topics\n  select topics with --topic",
             args.group
         )));
     }
@@ -179,7 +178,8 @@ pub(super) async fn run(args: &ResetArgs) -> Result<(), ToolError> {
     };
     if !args.execute {
         args.output.show(&plan)?;
-        args.output.tell("nothing was changed; add --execute to do this");
+        args.output
+            .tell("nothing was changed; add --execute to apply this plan");
         return Ok(());
     }
     let outcomes = match is_share {
@@ -190,14 +190,14 @@ pub(super) async fn run(args: &ResetArgs) -> Result<(), ToolError> {
         step.error = match outcomes.get(&(step.topic.clone(), step.partition)) {
             Some(Ok(())) => None,
             Some(Err(code)) => Some(code.to_string()),
-            None => Some("the broker says nothing of it".to_owned()),
+            None => Some("missing from the broker's response".to_owned()),
         };
     }
     args.output.show(&plan)?;
     let has = |code: ErrorCode| outcomes.values().any(|outcome| *outcome == Err(code));
     match plan.partitions.iter().any(|step| step.error.is_some()) {
         true if has(ErrorCode::UNKNOWN_MEMBER_ID) => Err(ToolError::Failed(format!(
-            "a member joined group {} meanwhile\n  stop its members, and run this again",
+            "a member joined group {} during the reset\n  stop its members and retry",
             args.group
         ))),
         true => Err(ToolError::Reported),
@@ -221,8 +221,8 @@ async fn reached(
 
 fn has_members(group: &str, count: usize) -> ToolError {
     ToolError::Failed(format!(
-        "group {group} has {count} member{}, who would go on from where they are\n  stop them first: `weir group \
-         describe {group}` names them",
+        "group {group} has {count} active member{}, so its offsets cannot be reset\n  stop them first; `weir group describe {group}` \
+         lists them",
         if count == 1 { "" } else { "s" }
     ))
 }
@@ -249,8 +249,7 @@ async fn targets(
         let now = offset(committed);
         let to = target(goal, first, end, now, offset(&by_time)).ok_or_else(|| {
             ToolError::Failed(format!(
-                "there is no offset of {}-{} to shift: the group has committed none\n  set one with --to-earliest, \
-                 --to-latest, --to-time or --to-offset",
+                "cannot shift {}-{}: the group has no committed offset\n  set one with --to-earliest, --to-latest, --to-time or --to-offset",
                 partition.0, partition.1
             ))
         })?;

@@ -22,7 +22,7 @@ const WARNING_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) struct AddIndexArgs {
     #[command(flatten)]
     table: TableArgs,
-    /// Its fields, as in city+age or address.zip; email:unique refuses a second row with the same; body:text finds rows by words
+    /// Fields to index, such as city+age or address.zip; email:unique rejects duplicate values; body:text enables full-text search
     index: Index,
     #[command(flatten)]
     cluster: ClusterArgs,
@@ -37,14 +37,14 @@ pub(super) async fn run(args: &AddIndexArgs) -> Result<(), ToolError> {
     };
     let entries = cluster.configs(&resource, false).await?;
     let known = entries.iter().find(|entry| entry.name == INDEXES);
-    let known =
-        known.ok_or_else(|| ToolError::Failed("this cluster has no tables: they are Weir's alone".to_owned()))?;
+    let known = known
+        .ok_or_else(|| ToolError::Failed("this cluster does not support tables: they are a Weir feature".to_owned()))?;
     let is_table = entries
         .iter()
         .any(|entry| entry.name == "kv.enable" && entry.value.as_deref() == Some("true"));
     if !is_table {
         return Err(ToolError::Failed(format!(
-            "{0} is no table\n  it becomes one with `weir topic alter {0} --set cleanup.policy=compact --set kv.enable=true`\n  \
+            "topic {0} is not a table\n  convert it with `weir topic alter {0} --set cleanup.policy=compact --set kv.enable=true`\n  \
              warning: compaction then deletes all but the latest record of each key",
             args.table.table
         )));
@@ -58,12 +58,12 @@ pub(super) async fn run(args: &AddIndexArgs) -> Result<(), ToolError> {
         let change = ConfigChange::Set(INDEXES.to_owned(), Index::text(&indexes));
         cluster.alter_configs(&resource, &[change], false).await?;
     }
-    eprintln!("{} has the indexes {}", args.table.table, Index::text(&indexes));
+    eprintln!("indexes of {}: {}", args.table.table, Index::text(&indexes));
     if args.index.is_unique() {
         let name = args.index.clone().plain().to_string();
         let state = unique_state(&args.table.table, &name, &args.cluster).await?;
         if state.starts_with("failed") {
-            return Err(ToolError::Failed(format!("the index {} has {state}", args.index)));
+            return Err(ToolError::Failed(format!("index {} {state}", args.index)));
         }
         eprintln!("{}: {state}", args.index);
     }

@@ -26,13 +26,14 @@ use crate::signals;
 pub(super) struct ExportArgs {
     #[command(flatten)]
     table: TableArgs,
-    /// A file, s3://BUCKET/PATH, or - for standard output; one that is there is replaced. Or a database: postgres://…, mysql://…, sqlite:FILE
+    /// Destination: a file, s3://BUCKET/PATH, or - for standard output; an existing file is replaced. Or a database: postgres://…,
+    /// mysql://…, sqlite:FILE
     #[arg(value_hint = ValueHint::FilePath)]
     file: String,
-    /// Its format [default: by the end of its name; jsonl for standard output]
+    /// File format [default: by file extension; jsonl for standard output]
     #[arg(long, value_enum)]
     format: Option<FormatName>,
-    /// Succeed even if records are left out because they are not valid rows
+    /// Succeed even if records are skipped because they are not valid rows
     #[arg(long)]
     allow_skipped: bool,
     #[command(flatten)]
@@ -81,12 +82,12 @@ pub(super) async fn run(args: &ExportArgs) -> Result<(), ToolError> {
     let exported = tokio::select! {
         biased;
         // Who waits for a stream's reader hears no signal: there it ends the process, as ever.
-        () = signals::stopped(), if !is_stream => return Err(ToolError::Failed(format!("stopped: {} was not written", args.file))),
+        () = signals::stopped(), if !is_stream => return Err(ToolError::Failed(format!("interrupted: {} was not written", args.file))),
         exported = export => exported?,
     };
     match has_schemas(&log.settings) {
         true => eprintln!(
-            "exported {} of {} ({}), by their schemas",
+            "exported {} of {} ({}), decoded with their schemas",
             counted(exported.rows, "row"),
             log.topic.name,
             human_bytes(exported.bytes)
@@ -107,12 +108,12 @@ impl ExportArgs {
         let is_standard = self.file == STANDARD;
         match self.format.map(Format::from).or_else(|| Format::of_name(&self.file)) {
             Some(Format::Parquet) if is_standard && std::io::stdout().is_terminal() => Err(ToolError::Usage(
-                "Parquet is nothing for a terminal: name a file, or send it on with a pipe".to_owned(),
+                "cannot write Parquet to a terminal: pass a file name, or use a pipe".to_owned(),
             )),
             Some(format) => Ok(format),
             None if is_standard => Ok(Format::JsonLines),
             None => Err(ToolError::Usage(format!(
-                "the name {} says no format: end it with .parquet, .csv or .jsonl, or add --format; a database of SQLite is sqlite:FILE",
+                "cannot infer the format of {}: use the extension .parquet, .csv or .jsonl, or add --format; for SQLite, use sqlite:FILE",
                 self.file
             ))),
         }
@@ -127,7 +128,7 @@ pub(super) async fn table(cluster: &Arc<Cluster>, name: &str) -> Result<Log, Too
     let topics = cluster.topics().await.unwrap_or_default();
     let near = did_you_mean(name, topics.iter().map(|topic| topic.name.as_str()));
     Err(ToolError::Failed(format!(
-        "there is no table {name}{near}\n  list the topics with `weir topic list`"
+        "table {name} does not exist{near}\n  list the topics with `weir topic list`"
     )))
 }
 
@@ -197,14 +198,14 @@ impl fmt::Display for Exported {
             human_bytes(self.bytes),
             log::shown(&self.origin.offsets),
         );
-        write!(
-            f,
-            "{rows} of {} ({size}), as it was before the offsets {offsets}",
-            self.origin.table
-        )?;
+        write!(f, "{rows} of {} ({size}), up to offsets {offsets}", self.origin.table)?;
         match self.invalid {
             0 => Ok(()),
-            count => write!(f, "; left out: {} with no JSON object", counted(count, "key")),
+            count => write!(
+                f,
+                "; skipped {} whose value is not a JSON object",
+                counted(count, "key")
+            ),
         }
     }
 }

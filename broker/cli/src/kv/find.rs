@@ -12,10 +12,10 @@ use crate::error::ToolError;
 pub(super) struct FindArgs {
     #[command(flatten)]
     rows: ScanArgs,
-    /// The words; a row has all of them in one field
+    /// Words to search for; a row matches if one field contains all of them
     #[arg(required = true)]
     words: Vec<String>,
-    /// Look in this field, instead of those that have a text index; can be repeated
+    /// Search this field instead of the fields with a text index; may be repeated
     #[arg(long = "in", value_name = "FIELD")]
     fields: Vec<FieldPath>,
 }
@@ -36,7 +36,7 @@ pub(super) async fn run(args: &FindArgs) -> Result<(), ToolError> {
     let has_words = |field| Condition::test(field, Test::Matches(words.clone()));
     let Some(in_any) = fields.into_iter().map(has_words).reduce(|one, other| one | other) else {
         return Err(ToolError::Failed(format!(
-            "{0} has no text index\n  add one with `weir kv add-index {0} FIELD:text`, or name a field with --in",
+            "{0} has no text index\n  add one with `weir kv add-index {0} FIELD:text`, or select a field with --in",
             args.rows.table.table
         )));
     };

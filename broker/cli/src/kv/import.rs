@@ -18,31 +18,31 @@ use crate::error::ToolError;
 pub(super) struct ImportArgs {
     #[command(flatten)]
     table: TableArgs,
-    /// A file, s3://BUCKET/PATH, or - for standard input. Or a database: postgres://…, mysql://…, sqlite:FILE
+    /// Source: a file, s3://BUCKET/PATH, or - for standard input. Or a database: postgres://…, mysql://…, sqlite:FILE
     #[arg(value_hint = ValueHint::FilePath)]
     file: String,
-    /// The column of the keys, or several with commas between them [default: _key, as an export has it; else the primary key in a database]
+    /// Comma-separated key columns [default: _key, as in an export; otherwise the primary key in a database]
     #[arg(long, value_name = "COLUMN", value_delimiter = ',')]
     key: Vec<String>,
-    /// Its format [default: by its first bytes]
+    /// File format [default: detected from the content]
     #[arg(long, value_enum)]
     format: Option<FormatName>,
-    /// Columns of CSV that are text, whatever their cells look like
+    /// CSV columns to import as text, regardless of their content
     #[arg(long, value_name = "COLUMN", value_delimiter = ',')]
     text: Vec<String>,
-    /// What separates the cells of CSV [default: a comma, semicolon, tab or |, by the first lines]
+    /// CSV field separator [default: comma, semicolon, tab or |, detected from the first lines]
     #[arg(long, value_name = "CHARACTER", value_parser = separator)]
     separator: Option<u8>,
-    /// The decimal separator in CSV: point reads 1,234.5 as a number, comma reads 1.234,5 [default: by the cells]
+    /// CSV decimal separator: point reads 1,234.5 as a number, comma reads 1.234,5 [default: detected]
     #[arg(long, value_name = "point|comma")]
     decimal: Option<Decimal>,
-    /// A setting for the table if it is made, such as kv.key=int
+    /// Setting for a newly created table, such as kv.key=int
     #[arg(long, short = 'c', value_name = "NAME=VALUE", value_parser = setting)]
     config: Vec<(String, String)>,
-    /// Partitions of the table if it is made [default: as the table of a Parquet export had; else 1]
+    /// Number of partitions of a newly created table [default: as recorded in a Parquet export; otherwise 1]
     #[arg(long, short = 'p', value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
-    /// Read and check the file, and write nothing
+    /// Validate the file without writing anything
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -89,11 +89,11 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
     let rows = read.spool.finish().map_err(unread)?;
     let replaced = (read.count > rows.count()).then(|| {
         format!(
-            "left out: {} whose key a later one has too",
+            "skipped {} with a duplicate key; the last row wins",
             counted(read.count - rows.count(), "row")
         )
     });
-    let ended = (read.ended > 0).then(|| format!("left out: {} whose time is over", counted(read.ended, "row")));
+    let ended = (read.ended > 0).then(|| format!("skipped {} that had expired", counted(read.ended, "row")));
     for note in read.notes.into_iter().chain(replaced).chain(ended) {
         eprintln!("weir: {called}: {note}");
     }
@@ -129,7 +129,7 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
     let written = written.map_err(|problem| {
         and(
             problem,
-            "the same import can be run again: it replaces what it has written",
+            "it is safe to retry the import: it overwrites the rows that it has written",
         )
     })?;
     eprintln!("imported {} into {name}", counted(written, "row"));
@@ -147,8 +147,8 @@ impl ImportArgs {
             Err(ToolError::Failed(problem)) => {
                 if is_untyped {
                     eprintln!(
-                        "weir: cannot read the types of the rows in {name}: {problem}\n  the file's cells alone decide the types; name \
-                         columns of text with --text"
+                        "weir: cannot read the field types of {name}: {problem}\n  types are inferred from the file alone; mark text \
+                         columns with --text"
                     );
                 }
                 Ok(FieldTypes::default())
@@ -161,7 +161,7 @@ impl ImportArgs {
         let destination = match existing {
             Some(log) if self.differs_from(log) => {
                 return Err(ToolError::Failed(format!(
-                    "{} is there already, and not as --config and --partitions say: leave them out, or name a new table",
+                    "{} already exists and does not match --config or --partitions: omit them, or import into a new table",
                     log.topic.name
                 )));
             }
@@ -195,11 +195,11 @@ fn separator(text: &str) -> Result<u8, &'static str> {
     match text.as_bytes() {
         b"\\t" | b"tab" => Ok(b'\t'),
         [byte] if !b"\"\r\n".contains(byte) => Ok(*byte),
-        _ => Err("it must be one character of ASCII, such as ';' or '\\t'"),
+        _ => Err("expected one ASCII character, such as ';' or '\\t'"),
     }
 }
 
 fn setting(text: &str) -> Result<(String, String), &'static str> {
-    let (name, value) = text.split_once('=').ok_or("it must be NAME=VALUE")?;
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
     Ok((name.to_owned(), value.to_owned()))
 }

@@ -32,35 +32,35 @@ pub struct KvArgs {
 enum KvCommand {
     /// Print the value of a row
     Get(row::GetArgs),
-    /// Write a row; a table that does not exist is made
+    /// Write a row; creates the table if needed
     Put(row::PutArgs),
     /// Delete a row
     #[command(visible_alias = "delete")]
     Del(row::DelArgs),
-    /// Print rows: all, or those that meet a condition
+    /// Print all rows, or those that match a condition
     Scan(scan::ScanArgs),
-    /// Print the rows that have some words, the best first
+    /// Search rows by words (full-text search), best match first
     Find(find::FindArgs),
-    /// Print changes as they are written
+    /// Stream changes as they are written
     Watch(watch::WatchArgs),
-    /// Say how many rows a table has, and its indexes
+    /// Show a table's row count, size and indexes
     Stats(stats::StatsArgs),
-    /// Give a table an index
+    /// Add a secondary index to a table
     AddIndex(add_index::AddIndexArgs),
-    /// Write all rows to a file or to S3 (Parquet, CSV or JSON lines), or to a SQL database
+    /// Export all rows to a file or S3 (Parquet, CSV or JSON Lines), or to a SQL database
     Export(export::ExportArgs),
-    /// Write the rows of such a file or database; a table that does not exist is made
+    /// Import rows from a file, S3 or a SQL database; creates the table if needed
     Import(import::ImportArgs),
-    /// Keep a table in a folder or in S3, once or again and again
+    /// Save a snapshot of a table to a directory or S3, once or periodically
     Snapshot(snapshot::SnapshotArgs),
-    /// Make a table of the newest snapshot, and of what was written since
+    /// Restore a table from its newest snapshot and the log written since
     Restore(restore::RestoreArgs),
 }
 
 /// Which table.
 #[derive(Debug, Args)]
 pub(super) struct TableArgs {
-    /// Name of the table, which is a topic
+    /// Table (topic) name
     #[arg(value_name = "TABLE", add = ArgValueCompleter::new(complete::topics))]
     table: String,
 }

@@ -7,13 +7,13 @@ use crate::time::parse_time;
 
 #[derive(Debug, Args)]
 pub(super) struct ReadingArgs {
-    /// Read what the asked node has, which may be a little old, also while there is no leader
+    /// Read from the contacted node's replica: may be stale, but works without a leader
     #[arg(long)]
     follower: bool,
-    /// Read the table as it was at a time (-1h, "2026-01-31 08:00") or revision (0:41); needs min.compaction.lag.ms
+    /// Read the table as of a time (-1h, "2026-01-31 08:00") or revision (0:41); requires min.compaction.lag.ms
     #[arg(
         long,
-        value_name = "MOMENT",
+        value_name = "TIME|REVISION",
         value_parser = moment,
         allow_hyphen_values = true,
         conflicts_with = "follower"
@@ -34,6 +34,6 @@ fn moment(text: &str) -> Result<AsOf, String> {
         Ok(revision) => Ok(AsOf::Revision(revision)),
         Err(_) => parse_time(text)
             .map(AsOf::Time)
-            .map_err(|problem| format!("{problem}; or a revision, as 0:41")),
+            .map_err(|problem| format!("{problem}; or a revision such as 0:41")),
     }
 }

@@ -20,21 +20,21 @@ use crate::time::{parse_time, show_time};
 
 #[derive(Debug, Args)]
 pub(super) struct RestoreArgs {
-    /// The folder or s3://BUCKET/PATH that has the snapshots, or one Parquet file of `snapshot` or `export`
-    #[arg(value_hint = ValueHint::AnyPath)]
+    /// Directory or s3://BUCKET/PATH with the snapshots, or one Parquet file written by `snapshot` or `export`
+    #[arg(value_name = "LOCATION", value_hint = ValueHint::AnyPath)]
     place: String,
-    /// The table that is made; one that is there must be without records
+    /// Table to create; an existing table must have no records
     table: String,
-    /// Whose snapshots, where there are those of several tables [default: TABLE]
+    /// Table whose snapshots to use, if the location has several [default: TABLE]
     #[arg(long, value_name = "TABLE")]
     of: Option<String>,
-    /// As the table was at this time, such as -10m or "2026-01-31 08:00"
+    /// Restore to this point in time, such as -10m or "2026-01-31 08:00"
     #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     until: Option<i64>,
-    /// Leave out what was written after the snapshot
+    /// Do not replay the log written after the snapshot
     #[arg(long)]
     snapshot_only: bool,
-    /// Succeed even if the snapshot lacks keys that its table skipped
+    /// Succeed even if the snapshot is missing keys that its table skipped
     #[arg(long)]
     allow_skipped: bool,
     #[command(flatten)]
@@ -49,8 +49,7 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), ToolError> {
     let destination = match &existing {
         Some(log) if log.offsets(OffsetSpec::Latest).await?.iter().any(|end| *end > 0) => {
             return Err(ToolError::Failed(format!(
-                "{name} is there already, and has records: name a new table, or write the snapshot's rows over them with `weir kv \
-                 import {name} {place}`"
+                "{name} already exists and has records: restore into a new table, or overwrite its rows with `weir kv import {name} {place}`"
             )));
         }
         Some(log) => Destination::Existing(log.settings.clone()),
@@ -73,31 +72,31 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), ToolError> {
         .map_err(|problem| unread(&problem))?;
     let origin = read
         .origin
-        .ok_or_else(|| unread(&"it is no snapshot: `weir kv import` reads any Parquet file"))?;
+        .ok_or_else(|| unread(&"the file is not a snapshot; use `weir kv import` for other Parquet files"))?;
     if args.until.is_some_and(|until| until < origin.taken_ms) {
         return Err(unread(&format!(
-            "it is of {}, later than --until",
+            "the snapshot was taken at {}, after --until",
             show_time(origin.taken_ms)
         )));
     }
     if existing.as_ref().is_some_and(|log| has_schemas(&log.settings)) && !has_schemas(&origin.settings) {
         return Err(unread(&format!(
-            "{name} has kv.value=schema, and these rows name no schema: `weir kv import {name} {place}` encodes them"
+            "{name} has kv.value=schema, but these rows have no schema id; `weir kv import {name} {place}` encodes them"
         )));
     }
     if !is_alike(&read.settings, &origin)? {
         return Err(unread(&format!(
-            "{name} has another kv.key or kv.value: name a new table"
+            "{name} has a different kv.key or kv.value: restore into a new table"
         )));
     }
     let (time, offsets) = (show_time(origin.taken_ms), log::shown(&origin.offsets));
     eprintln!(
-        "{place} has {} as it was at {time}, before the offsets {offsets}",
+        "{place} contains {} as of {time}, up to offsets {offsets}",
         origin.table.escape_debug()
     );
     if !args.snapshot_only {
         let added = args.add_log(&cluster, &origin, &mut read.spool).await;
-        added.map_err(|problem| and(problem, "nothing was written; --snapshot-only does without the log"))?;
+        added.map_err(|problem| and(problem, "nothing was written; --snapshot-only restores without the log"))?;
     }
     let rows = read.spool.finish()?;
     let topic = match existing {
@@ -105,14 +104,14 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), ToolError> {
         None => table::make(&cluster, name, &read.settings, origin.partitions()).await?,
     };
     let written = memory::fill(&args.cluster, cluster, &topic, &read.settings, rows).await;
-    let again = format!("{name} is not whole: delete it with `weir topic delete {name}`, and restore it again");
+    let again = format!("{name} is incomplete: delete it with `weir topic delete {name}` and restore it again");
     eprintln!(
         "restored {} as {name}",
         counted(written.map_err(|problem| and(problem, again))?, "row")
     );
     match carry::incomplete(&place, read.missing) {
         Some(problem) if !args.allow_skipped => Err(ToolError::Failed(format!(
-            "{problem}\n  to accept that, use {name} as it is; with --allow-skipped this is only a warning"
+            "{problem}\n  {name} is usable as it is; --allow-skipped turns this error into a warning"
         ))),
         problem => {
             problem.iter().for_each(|problem| warn(problem));
@@ -145,12 +144,12 @@ impl RestoreArgs {
         let log = Log::find(cluster, &origin.table).await?;
         let Some(log) = log.filter(|log| log.topic.has_log_id(&origin.topic_id)) else {
             eprintln!(
-                "weir: that topic {name} is not in this cluster (any more): what was written after the snapshot is not restored"
+                "weir: the original topic {name} is not in this cluster, so writes after the snapshot are not restored"
             );
             return Ok(());
         };
         if let Some(lost) = cluster.lost_records(&log.topic, &origin.topic_id, &from).await? {
-            eprintln!("weir: {lost}: what was written after the snapshot is not restored");
+            eprintln!("weir: {lost}, so writes after the snapshot are not restored");
             return Ok(());
         }
         let (begins, ends) = (
@@ -161,8 +160,8 @@ impl RestoreArgs {
             from.len() == ends.len() && (0..from.len()).all(|at| (begins[at]..=ends[at]).contains(&from[at]));
         if !has_offsets || !is_alike(&log.settings, origin)? {
             return Err(ToolError::Failed(format!(
-                "the log of {name} does not go on where the snapshot ends: it has other keys or values by now, or lacks those offsets; it \
-                 reaches from {} to {}",
+                "the log of {name} does not continue the snapshot: its key or value type has changed, or it lacks those offsets (it \
+                 has {} to {})",
                 log::shown(&begins),
                 log::shown(&ends)
             )));
@@ -172,16 +171,16 @@ impl RestoreArgs {
             None => log.read_to_end(from, spool).await?,
         };
         eprintln!(
-            "its log adds {}, before the offsets {}",
+            "replayed {} from the log, up to offsets {}",
             counted(reached.records, "record"),
             log::shown(&reached.offsets)
         );
         if let Some(warning) = log.lost_deletions(&reached, origin.taken_ms) {
-            eprintln!("weir: {warning}\n  `weir kv export {name}` gives the rows that it has now");
+            eprintln!("weir: {warning}\n  `weir kv export {name}` exports its current rows");
         }
         if self.until.is_some() && reached.has_gaps {
             eprintln!(
-                "weir: the log may have been compacted: a row that was written again after --until may be older than it was then, or missing"
+                "weir: the log may have been compacted: a row that was overwritten after --until may be stale or missing"
             );
         }
         Ok(())

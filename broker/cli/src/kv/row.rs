@@ -20,7 +20,7 @@ const SMALL_VALUE_BYTES: u64 = 4 << 20;
 pub(super) struct GetArgs {
     #[command(flatten)]
     table: TableArgs,
-    /// Key of the row
+    /// Row key
     #[arg(allow_negative_numbers = true)]
     key: String,
     #[command(flatten)]
@@ -33,21 +33,21 @@ pub(super) struct GetArgs {
 pub(super) struct PutArgs {
     #[command(flatten)]
     table: TableArgs,
-    /// Key of the row
+    /// Row key
     #[arg(allow_negative_numbers = true)]
     key: String,
-    /// Its value, a JSON object; without one it is read from standard input
+    /// Row value, a JSON object [default: read from standard input]
     value: Option<String>,
-    /// Only if there is no such row
+    /// Write only if the row does not exist
     #[arg(long)]
     if_absent: bool,
-    /// Only if the row is still at this revision
+    /// Only if the row is still at this revision (compare-and-set)
     #[arg(long, value_name = "REVISION", conflicts_with = "if_absent")]
     if_revision: Option<Revision>,
-    /// Let the row end after this time: seconds, or 30m, 12h, 30d
+    /// Expire the row after this time: seconds, or 30m, 12h, 30d
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     ttl: Option<u64>,
-    /// A table that is made by this has values of any bytes, in place of JSON
+    /// If this creates the table, store arbitrary bytes instead of JSON
     #[arg(long)]
     bytes: bool,
     #[command(flatten)]
@@ -58,10 +58,10 @@ pub(super) struct PutArgs {
 pub(super) struct DelArgs {
     #[command(flatten)]
     table: TableArgs,
-    /// Key of the row
+    /// Row key
     #[arg(allow_negative_numbers = true)]
     key: String,
-    /// Only if the row is still at this revision
+    /// Only if the row is still at this revision (compare-and-set)
     #[arg(long, value_name = "REVISION")]
     if_revision: Option<Revision>,
     #[command(flatten)]
@@ -129,7 +129,7 @@ pub(super) async fn del(args: &DelArgs) -> Result<(), ToolError> {
 
 /// A length of time, in seconds.
 pub(super) fn seconds(text: &str) -> Result<u64, String> {
-    let expected = || "it must be a number of seconds, or a time such as 30m, 12h or 30d".to_owned();
+    let expected = || "expected a number of seconds, or a duration such as 30m, 12h or 30d".to_owned();
     if let Ok(seconds) = text.parse() {
         return Ok(seconds);
     }

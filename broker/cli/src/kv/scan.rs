@@ -15,10 +15,10 @@ use crate::error::ToolError;
 pub(super) struct ScanArgs {
     #[command(flatten)]
     pub(super) table: TableArgs,
-    /// Only rows whose keys begin so
+    /// Only rows whose key starts with this prefix
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: String,
-    /// Only rows that meet a condition, as in "city = 'Oslo' and age >= 18"
+    /// Only rows that match a condition, such as "city = 'Oslo' and age >= 18"
     #[arg(
         long = "where",
         value_name = "CONDITION",
@@ -26,22 +26,22 @@ pub(super) struct ScanArgs {
         hide_default_value = true
     )]
     pub(super) condition: String,
-    /// Sort by fields, as in "age desc, name"; without it by the keys, or for words the best first
+    /// Sort by fields, such as "age desc, name" [default: by key; by relevance in a text search]
     #[arg(long, value_name = "FIELDS", default_value = "", hide_default_value = true)]
     order: String,
-    /// At most so many rows
+    /// Maximum number of rows
     #[arg(long, short = 'n', value_name = "N")]
     limit: Option<u64>,
-    /// Read all rows of a large table where no index helps
+    /// Allow a full scan of a large table if no index applies
     #[arg(long)]
     scan: bool,
-    /// Print how many rows there are, and none of them
+    /// Print only the number of rows
     #[arg(long, conflicts_with = "order")]
     count: bool,
-    /// Say how the rows are found, and print none
+    /// Print the query plan instead of the rows
     #[arg(long)]
     explain: bool,
-    /// How rows are printed
+    /// Output format
     #[arg(long, value_enum, default_value = "text", value_name = "FORMAT")]
     output: RowFormat,
     #[command(flatten)]
@@ -52,10 +52,10 @@ pub(super) struct ScanArgs {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum RowFormat {
-    /// Key and value, with a tab between them
+    /// Key and value, separated by a tab
     #[value(alias = "table")]
     Text,
-    /// One object a line, with the row's revision
+    /// One object per line, including the row's revision
     Json,
 }
 
@@ -185,5 +185,6 @@ fn shown(key: &str) -> String {
 }
 
 pub(super) fn read<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Result<T, ToolError> {
-    serde_json::from_slice(json).map_err(|problem| ToolError::Failed(format!("the answer cannot be read: {problem}")))
+    serde_json::from_slice(json)
+        .map_err(|problem| ToolError::Failed(format!("cannot decode the broker's response: {problem}")))
 }

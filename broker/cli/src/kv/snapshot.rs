@@ -30,16 +30,16 @@ const LONGEST: Duration = Duration::from_secs(366 * 86_400);
 pub(super) struct SnapshotArgs {
     #[command(flatten)]
     table: TableArgs,
-    /// A folder, or s3://BUCKET/PATH
-    #[arg(value_hint = ValueHint::DirPath)]
+    /// Snapshot location: a directory or s3://BUCKET/PATH
+    #[arg(value_name = "LOCATION", value_hint = ValueHint::DirPath)]
     place: String,
-    /// Go on until it is stopped, with one more after each such time: seconds, or 30m, 1h, 1d
+    /// Take a snapshot at this interval until stopped: seconds, or 30m, 1h, 1d
     #[arg(long, value_name = "TIME", value_parser = period)]
     every: Option<Duration>,
-    /// Delete the table's oldest snapshots there, so that so many stay [default: all stay]
+    /// Keep only the table's newest N snapshots [default: keep all]
     #[arg(long, value_name = "N")]
     keep: Option<NonZeroUsize>,
-    /// Succeed, and delete old snapshots, even if records are left out because they are not valid rows
+    /// Succeed, and delete old snapshots, even if records are skipped because they are not valid rows
     #[arg(long)]
     allow_skipped: bool,
     #[command(flatten)]
@@ -51,7 +51,7 @@ pub(super) async fn run(args: &SnapshotArgs) -> Result<(), ToolError> {
         biased;
         () = signals::stopped() => match args.every {
             Some(_) => Ok(()),
-            None => Err(ToolError::Failed("stopped".to_owned())),
+            None => Err(ToolError::Failed("interrupted".to_owned())),
         },
         ended = on_schedule(args) => ended,
     }
@@ -84,7 +84,7 @@ async fn on_schedule(args: &SnapshotArgs) -> Result<(), ToolError> {
             // Nobody may be reading.
             let _ = writeln!(
                 std::io::stderr(),
-                "weir: {problem}\n  it is tried again in {} s at most",
+                "weir: {problem}\n  retrying within {} s",
                 every.as_secs()
             );
         }
@@ -111,7 +111,7 @@ async fn write(
     let place = carry::place(folder)?;
     let log = export::table(&cluster.connect().await?, table).await?;
     if let Some(path) = &place.local {
-        make_folder(path).map_err(|problem| cannot("make the folder", &place, problem))?;
+        make_folder(path).map_err(|problem| cannot("create the directory", &place, problem))?;
     }
     let room = place.local.clone().filter(|_| std::env::var_os("TMPDIR").is_none());
     let taken = Taken::of(&log, &room.unwrap_or_else(std::env::temp_dir)).await?;
@@ -123,7 +123,7 @@ async fn write(
     let exported = taken.write(&log, Format::Parquet, Target::open(&file).await?).await?;
     // It is done, whether anybody reads of it or not.
     let _ = writeln!(std::io::stdout(), "{file}");
-    let _ = writeln!(std::io::stderr(), "kept {exported}");
+    let _ = writeln!(std::io::stderr(), "saved {exported}");
     if let Some(keep) = keep {
         if !allow_skipped && log.incomplete().is_some() {
             warn("this snapshot is incomplete, so older ones are not deleted; --allow-skipped deletes them");
@@ -164,7 +164,7 @@ fn make_folder(path: &std::path::Path) -> std::io::Result<()> {
 pub(crate) fn period(text: &str) -> Result<Duration, String> {
     let period = Duration::from_secs(row::seconds(text)?);
     match period.is_zero() || period > LONGEST {
-        true => Err("it must be a second at least, and a year at most".to_owned()),
+        true => Err("expected a duration between one second and one year".to_owned()),
         false => Ok(period),
     }
 }

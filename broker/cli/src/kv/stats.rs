@@ -62,7 +62,7 @@ impl Report for Stats {
         };
         let mut rows = vec![
             vec![Cell::plain("rows"), Cell::plain(self.rows.to_string())],
-            vec![Cell::plain("no rows"), Cell::plain(format!("{} records", self.invalid))],
+            vec![Cell::plain("invalid"), Cell::plain(format!("{} records", self.invalid))],
             vec![Cell::plain("values"), Cell::plain(&self.values)],
             vec![Cell::plain("indexes"), Cell::plain(indexes)],
             vec![Cell::plain("on disk"), Cell::plain(human_bytes(self.bytes))],
@@ -107,7 +107,7 @@ impl Stats {
         };
         let answer = Door::new(cluster)?.ask(asked).await?;
         serde_json::from_slice(&answer.body)
-            .map_err(|problem| ToolError::Failed(format!("the answer cannot be read: {problem}")))
+            .map_err(|problem| ToolError::Failed(format!("cannot decode the broker's response: {problem}")))
     }
 }
 

@@ -15,19 +15,19 @@ use crate::error::ToolError;
 pub(super) struct WatchArgs {
     #[command(flatten)]
     table: TableArgs,
-    /// Only rows whose keys begin so
+    /// Only rows whose key starts with this prefix
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: String,
-    /// First print the rows that there are
+    /// Print the existing rows first
     #[arg(long)]
     current: bool,
-    /// Go on behind a revision, or behind the id of an event
-    #[arg(long, value_name = "PLACE", conflicts_with = "current")]
+    /// Resume after this revision or event id
+    #[arg(long, value_name = "POSITION", conflicts_with = "current")]
     from: Option<String>,
-    /// Go on behind what was printed last under this name, which the broker remembers as a consumer group
+    /// Resume after the last change printed under this name, which the broker stores as a consumer group
     #[arg(long, short = 'g', value_name = "NAME")]
     group: Option<String>,
-    /// End after so many changes
+    /// Stop after this many changes
     #[arg(long, short = 'n', value_name = "N")]
     limit: Option<u64>,
     #[command(flatten)]
@@ -76,11 +76,11 @@ pub(super) async fn run(args: &WatchArgs) -> Result<(), ToolError> {
     match left {
         0 if args.group.is_some() => confirm(args, &door, &id).await,
         0 => {
-            eprintln!("to go on: --from {id}");
+            eprintln!("to resume: --from {id}");
             Ok(())
         }
         _ => Err(ToolError::Failed(
-            "the broker has ended the watch: it may have stopped".to_owned(),
+            "the broker closed the watch; it may have stopped".to_owned(),
         )),
     }
 }

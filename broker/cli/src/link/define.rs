@@ -35,25 +35,25 @@ pub(super) struct AlterArgs {
 
 #[derive(Debug, Args)]
 struct SettingsArgs {
-    /// Brokers of the source, as this cluster's brokers reach them
+    /// Bootstrap brokers of the source cluster, as reachable from this cluster's brokers
     #[arg(long, value_delimiter = ',', value_name = "HOST:PORT", value_parser = address)]
     bootstrap: Vec<HostPort>,
-    /// Topics to follow: names, patterns with *, and with ! before them those to leave out
+    /// Topics to mirror: names or patterns with *; a leading ! excludes
     #[arg(long, value_delimiter = ',', value_name = "PATTERN")]
     topics: Vec<String>,
-    /// Groups whose offsets in these topics are followed, named in the same way [default: none]
+    /// Groups whose offsets in these topics are mirrored, in the same syntax [default: none]
     #[arg(long, value_delimiter = ',', value_name = "PATTERN")]
     groups: Vec<String>,
-    /// A Kafka client's properties, for TLS and the login at the source; files that it names are read on each broker
+    /// Kafka client properties file for TLS and SASL at the source; files that it refers to are read on each broker
     #[arg(long, value_name = "FILE")]
     source_config: Option<PathBuf>,
-    /// Bytes a second that each broker fetches at most, such as 50MB; 0 for no limit [default: 0]
+    /// Maximum bytes per second that each broker fetches, such as 50MB; 0 for no limit [default: 0]
     #[arg(long, value_name = "BYTES", value_parser = bytes_per_second)]
     max_rate: Option<u64>,
-    /// Whether the source's access rules for these topics and groups are followed [default: true]
+    /// Mirror the source's ACLs for these topics and groups [default: true]
     #[arg(long, value_name = "BOOL")]
     acls: Option<bool>,
-    /// Topics of these names that are here already take no more writes, and go on as copies if their records are the source's
+    /// Take over existing topics of the same name: they become read-only, and continue as mirrors if their records match the source's
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     take_over: Option<bool>,
 }
@@ -95,7 +95,7 @@ pub(super) async fn create(CreateArgs { settings, named }: &CreateArgs) -> Resul
     let cluster = named.common.cluster.connect().await?;
     if link::names(&cluster).await?.contains(name) {
         return Err(ToolError::Failed(format!(
-            "there is a link {name} already\n  change it with `weir link alter {name}`, or take another name"
+            "link {name} already exists\n  change it with `weir link alter {name}`, or choose another name"
         )));
     }
     cluster.alter_configs(&link::resource(name), &changes, false).await?;
@@ -104,7 +104,7 @@ pub(super) async fn create(CreateArgs { settings, named }: &CreateArgs) -> Resul
         && delete(&cluster, name).await.is_ok()
     {
         return Err(ToolError::Failed(format!(
-            "{failure}\n  no link was made: the brokers connect to --bootstrap, with TLS and the login of --source-config"
+            "{failure}\n  no link was created: the brokers connect to --bootstrap with the TLS and SASL settings of --source-config"
         )));
     }
     named.show(&cluster, status).await
@@ -115,12 +115,12 @@ pub(super) async fn alter(AlterArgs { settings, named }: &AlterArgs) -> Result<(
     let changes = settings.changes(&settings_of(&cluster, name).await?)?;
     if changes.is_empty() {
         return Err(ToolError::Usage(
-            "say what is to change, such as --max-rate 50MB".to_owned(),
+            "nothing to change: pass an option such as --max-rate 50MB".to_owned(),
         ));
     }
     if Described::of(&cluster, name).await?.promoted {
         return Err(ToolError::Failed(format!(
-            "the link {name} is promoted, and follows nothing: make another"
+            "link {name} is promoted and no longer mirrors anything: create a new link"
         )));
     }
     cluster.alter_configs(&link::resource(name), &changes, false).await?;

@@ -35,19 +35,19 @@ pub struct LinkArgs {
 
 #[derive(Debug, Subcommand)]
 enum LinkCommand {
-    /// Begin to follow topics of another cluster, with their offsets, settings, groups and access rules
+    /// Start mirroring topics from another cluster, with their offsets, settings, groups and ACLs
     ///
-    /// The copies serve consumers, and take no writes before the link is promoted.
+    /// Mirror topics serve consumers, but are read-only until the link is promoted.
     Create(CreateArgs),
-    /// Change what a link follows, how fast, or how it gets in
+    /// Change a link's topics, groups, rate limit or credentials
     Alter(AlterArgs),
-    /// List the links
+    /// List links
     List(Common),
-    /// Say how far each topic is behind, what differs, and whether it is safe to switch
+    /// Show each topic's lag, the differences from the source, and whether it is safe to switch
     Status(Named),
-    /// Wait until all is here and the source is not used any more, then end the link: its topics take writes
+    /// Wait until the mirror has caught up and the source is idle, then end the link and make its topics writable
     Promote(PromoteArgs),
-    /// Remove a link that is promoted, or has no topics, with its password
+    /// Delete a link that is promoted or has no topics, including its credentials
     Delete(Named),
 }
 
@@ -61,7 +61,7 @@ struct Common {
 
 #[derive(Debug, Args)]
 struct Named {
-    /// The link's name
+    /// Link name
     name: String,
     #[command(flatten)]
     common: Common,
@@ -83,7 +83,7 @@ pub(super) fn run(args: &LinkArgs) -> Result<(), ToolError> {
             LinkCommand::Promote(args) => promote::run(args).await,
             LinkCommand::Delete(named) => {
                 delete(&*named.connect().await?, &named.name).await?;
-                named.common.output.tell(&format!("deleted the link {}", named.name));
+                named.common.output.tell(&format!("deleted link {}", named.name));
                 Ok(())
             }
         }
@@ -98,7 +98,7 @@ impl Named {
         if !names.contains(&self.name) {
             let (name, near) = (&self.name, did_you_mean(&self.name, names.iter().map(String::as_str)));
             return Err(ToolError::Failed(format!(
-                "there is no link {name}{near}\n  list the links with `weir link list`"
+                "link {name} does not exist{near}\n  list the links with `weir link list`"
             )));
         }
         Ok(cluster)
@@ -137,8 +137,9 @@ async fn fresh(cluster: &Cluster, name: &str, within: Duration) -> Result<Status
             return Ok(status);
         }
         if asked >= within {
-            (status.obstacles)
-                .push("the controller's look at both clusters takes long: this is an earlier one".to_owned());
+            (status.obstacles).push(
+                "the controller is slow to compare the clusters, so this status is from an earlier check".to_owned(),
+            );
             return Ok(status);
         }
         tokio::time::sleep(PAUSE).await;
@@ -167,7 +168,7 @@ async fn delete(cluster: &Cluster, name: &str) -> Result<(), ToolError> {
     let all: Vec<_> = all.into_iter().map(ConfigChange::Unset).collect();
     if all.len() > NOTES_AT_ONCE && !Described::of(cluster, name).await?.promoted {
         return Err(ToolError::Failed(format!(
-            "promote it first, with `weir link promote {name}`"
+            "promote the link first with `weir link promote {name}`"
         )));
     }
     for some in all.rchunks(NOTES_AT_ONCE).rev() {

@@ -19,13 +19,14 @@ const TOLD_EACH: Duration = Duration::from_secs(2);
 /// Arguments of `weir link promote`.
 #[derive(Debug, Args)]
 pub(super) struct PromoteArgs {
-    /// Give up after so long, with nothing changed [default: never]
+    /// Give up after this long without changing anything [default: wait forever]
     #[arg(long, value_name = "SECONDS", conflicts_with = "force")]
     wait: Option<u64>,
-    /// Do not wait, as when the source is lost: what is not here stays behind, and open transactions are aborted
+    /// Promote without waiting, for example if the source is lost; unmirrored records are left behind and open transactions are
+    /// aborted
     #[arg(long)]
     force: bool,
-    /// Do not ask before --force
+    /// Do not ask for confirmation of --force
     #[arg(long, short = 'y')]
     yes: bool,
     #[command(flatten)]
@@ -38,7 +39,10 @@ pub(super) async fn run(args: &PromoteArgs) -> Result<(), ToolError> {
         if args.force {
             let obstacles = fresh(&cluster, name, FRESH_WITHIN).await?.obstacles;
             obstacles.iter().for_each(|it| args.named.common.output.tell(it));
-            confirm(args.yes, &format!("Promote {name} now, without what is not here yet?"))?;
+            confirm(
+                args.yes,
+                &format!("Promote {name} now, without the data that has not been mirrored?"),
+            )?;
         } else {
             until_safe(&cluster, args).await?;
         }
@@ -54,8 +58,7 @@ pub(super) async fn run(args: &PromoteArgs) -> Result<(), ToolError> {
         }
         if asked >= cluster.timeout() {
             args.named.show(&cluster, status).await?;
-            let problem =
-                "it is promoted, and not all topics take writes yet: they will once their partitions have leaders";
+            let problem = "the link is promoted, but not all topics are writable yet: they will be when their partitions have leaders";
             return Err(ToolError::Failed(format!("{problem}\n  see `weir cluster health`")));
         }
         tokio::time::sleep(PAUSE).await;

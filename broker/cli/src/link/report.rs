@@ -101,9 +101,9 @@ impl Report for Standing {
             facts.extend([
                 ("max rate", Cell::some(rate)),
                 ("groups", Cell::plain(status.groups)),
-                ("access rules", Cell::plain(status.rules)),
+                ("ACLs", Cell::plain(status.rules)),
                 (
-                    "looked",
+                    "last check",
                     Cell::some(status.age_ms.map(|ms| format!("{} s ago", ms / 1000))),
                 ),
             ]);
@@ -111,7 +111,7 @@ impl Report for Standing {
         page.facts(facts);
         if !status.topics.is_empty() {
             page.heading(if link.promoted {
-                "Topics that take no writes yet"
+                "Topics not yet writable"
             } else {
                 "Topics"
             });
@@ -130,7 +130,7 @@ impl Report for Standing {
             );
         }
         for (heading, lines) in [
-            ("What differs", &status.differences),
+            ("Differences", &status.differences),
             ("Not safe to switch", &status.obstacles),
         ] {
             if !lines.is_empty() {
@@ -140,7 +140,7 @@ impl Report for Standing {
         }
         if self.safe_to_switch {
             page.heading(if link.promoted {
-                "Its topics take writes"
+                "All topics are writable"
             } else {
                 "Safe to switch"
             });

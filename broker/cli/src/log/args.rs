@@ -10,7 +10,7 @@ use weir_config::KeySource;
 /// Arguments of `weir log`.
 #[derive(Debug, Args)]
 pub struct LogArgs {
-    /// What to do.
+    /// The subcommand.
     #[command(subcommand)]
     pub command: LogCommand,
 }
@@ -18,49 +18,46 @@ pub struct LogArgs {
 /// What to do with logs.
 #[derive(Debug, Subcommand)]
 pub enum LogCommand {
-    /// Print what stands in log files: batches, records, indexes, snapshots, the journal
+    /// Print the contents of log files: batches, records, indexes, snapshots and the journal
     ///
-    /// Works on the files of Weir and of Apache Kafka, also while a broker writes them. The exit status is 1 where something
-    /// does not read.
+    /// Works on Weir and Apache Kafka files, even while a broker writes them. The exit status is 1 if anything cannot be read.
     Dump(super::DumpArgs),
-    /// Read the journal and logs through and report damage; changes nothing
+    /// Check the journal and logs for corruption, without changing them
     ///
-    /// Every batch is checked, and each log is compared with what the journal says of it: where it begins, how far it was
-    /// synced, in which term each batch was written. Partitions that the metadata has and that have no directory are
-    /// reported. The broker must be stopped: a data directory in use is refused (a running broker reads its own logs
-    /// through, see weir.scrub.interval.ms).
+    /// Checks every batch, and compares each log with the journal: its start, its synced end, and the term of each batch. Also reports
+    /// partitions that are in the metadata but have no directory. The broker must be stopped; a running broker scrubs its own logs
+    /// (see weir.scrub.interval.ms).
     ///
-    /// The exit status is 0 where nothing is damaged, and 1 where something is, or could not be read. Notes do not count:
-    /// a wrong index or snapshot is made anew, and what was torn by the last stop and never synced is cut by the next start.
+    /// The exit status is 1 if anything is corrupt or unreadable, otherwise 0. Notes do not count: the next start rebuilds an invalid
+    /// index or snapshot, and truncates a torn tail that was never synced.
     ///
-    /// Data directories, partitions and segments (.log) of Apache Kafka are read through, too, without a journal.
-    #[command(verbatim_doc_comment)]
+    /// Also verifies Apache Kafka data directories, partitions and segments (.log), without a journal.
     Verify(VerifyArgs),
-    /// Cut damaged logs back to what is whole
+    /// Truncate corrupt logs to their last intact batch
     ///
-    /// What lies above the first damage of a log is given up. The broker must be stopped, and its journal whole. The exit
-    /// status is 0 where all that was damaged is repaired.
+    /// All records from the first corruption on are discarded. The broker must be stopped and its journal intact. The exit status is 0
+    /// if all corruption was repaired.
     Repair(RepairArgs),
-    /// Encrypt the files of a data directory, or bring them under its newest key
+    /// Encrypt a data directory, or re-encrypt it with its newest key
     ///
-    /// The broker must be stopped. Each file is copied once, so there has to be room for the largest. What is broken off goes on
-    /// when it is run again.
+    /// The broker must be stopped. Each file is copied once, so the disk needs free space for the largest file. If interrupted, run it
+    /// again to resume.
     Encrypt(ConvertArgs),
-    /// Make the files of an encrypted data directory plain
+    /// Decrypt an encrypted data directory
     ///
-    /// The broker must be stopped. What is broken off goes on when it is run again.
+    /// The broker must be stopped. If interrupted, run it again to resume.
     Decrypt(ConvertArgs),
-    /// Give up one of log.dirs whose disk is lost, and have an empty directory take its place
+    /// Replace one of log.dirs whose disk is lost with an empty directory
     ///
-    /// The broker must be stopped. When it starts, the partitions that lay there are made anew from other nodes' replicas. Those
-    /// without one are damaged until they are restored from a copy, or given up with `weir log repair`.
+    /// The broker must be stopped. At the next start, the lost partitions are rebuilt from other nodes' replicas. Partitions without
+    /// another replica count as corrupt until you restore them from a copy or discard their records with `weir log repair`.
     ReplaceDir(ReplaceDirArgs),
 }
 
 /// Arguments of `weir log verify`.
 #[derive(Debug, Args)]
 pub struct VerifyArgs {
-    /// A data directory or one partition in it, Weir's or Apache Kafka's, or one segment
+    /// A Weir or Apache Kafka data directory, one of its partitions, or one segment
     #[arg(value_name = "DIR_OR_PARTITION")]
     pub path: PathBuf,
     #[command(flatten)]
@@ -72,10 +69,10 @@ pub struct VerifyArgs {
 /// Arguments of `weir log repair`.
 #[derive(Debug, Args)]
 pub struct RepairArgs {
-    /// Agree that records from the first damage on are given up
+    /// Confirm that all records from the first corruption on are discarded
     #[arg(long, required = true)]
     pub accept_loss: bool,
-    /// A data directory, or one partition in it
+    /// A data directory, or one of its partitions
     #[arg(value_name = "DIR_OR_PARTITION")]
     pub path: PathBuf,
     #[command(flatten)]
@@ -86,7 +83,7 @@ pub struct RepairArgs {
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("key").required(true).args(["key_file", "key_command"]))]
 pub struct ConvertArgs {
-    /// The data directory
+    /// Data directory
     #[arg(value_name = "DIR")]
     pub path: PathBuf,
     #[command(flatten)]
@@ -96,16 +93,16 @@ pub struct ConvertArgs {
 /// Arguments of `weir log replace-dir`.
 #[derive(Debug, Args)]
 pub struct ReplaceDirArgs {
-    /// Agree that what was in the directory is never used again
+    /// Confirm that the contents of the lost directory will never be used again
     #[arg(long, required = true)]
     pub accept_loss: bool,
-    /// The first of log.dirs
+    /// The first directory of log.dirs
     #[arg(value_name = "DIR")]
     pub first: PathBuf,
-    /// The one that is lost
+    /// The lost directory
     #[arg(value_name = "LOST")]
     pub lost: PathBuf,
-    /// The one that takes its place in log.dirs [default: the same path]
+    /// Its replacement in log.dirs [default: the same path]
     #[arg(long, value_name = "NEW")]
     pub with: Option<PathBuf>,
 }
@@ -113,10 +110,10 @@ pub struct ReplaceDirArgs {
 /// Where the key of an encrypted data directory comes from.
 #[derive(Debug, Default, Args)]
 pub(crate) struct KeyArgs {
-    /// The key of an encrypted data directory, as weir.encryption.key.file has it
+    /// Key file of an encrypted data directory, as in weir.encryption.key.file
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
-    /// A shell command that prints that key
+    /// Shell command that prints the key
     #[arg(long, value_name = "COMMAND", conflicts_with = "key_file")]
     key_command: Option<String>,
 }

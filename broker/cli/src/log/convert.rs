@@ -15,10 +15,10 @@ pub(super) fn run_convert(args: &ConvertArgs, encrypts: bool) -> Result<(), Stri
     let source = args
         .key
         .source()
-        .ok_or("name the key with --key-file or --key-command")?;
+        .ok_or("pass the key with --key-file or --key-command")?;
     if is_root_among_anothers(dir).is_ok_and(|is| is) {
         return Err(format!(
-            "run this as the user who owns {}: the broker could not open files that root has made",
+            "run this command as the owner of {}: the broker could not open files created by root",
             dir.display()
         ));
     }
@@ -26,11 +26,11 @@ pub(super) fn run_convert(args: &ConvertArgs, encrypts: bool) -> Result<(), Stri
     let converted = encryption::convert(Arc::new(RealDisk::new(MAX_DESCRIPTORS)), dir, &source, encrypts);
     let converted = converted.map_err(|error| error.to_string())?;
     for path in &converted.left {
-        say(&format!("left as it is: {}", path.display()));
+        say(&format!("left unchanged: {}", path.display()));
     }
-    let state = if encrypts { "encrypted" } else { "plain" };
+    let state = if encrypts { "encrypted" } else { "decrypted" };
     say(&format!(
-        "{} is {state}: {} files of {} bytes were written anew",
+        "{} is {state}: rewrote {} files ({} bytes)",
         dir.display(),
         converted.files,
         converted.bytes

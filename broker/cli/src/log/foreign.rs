@@ -93,7 +93,7 @@ impl Report {
         let mut notes = Vec::new();
         if seen.gaps > 0 {
             notes.push(format!(
-                "{} gaps between offsets, as compaction and aborted writes leave them",
+                "{} offset gaps, as left by compaction and aborted writes",
                 seen.gaps
             ));
         }
@@ -151,7 +151,7 @@ fn partition(dir: &Path, is_clean: bool) -> Seen {
             Ok(())
         };
         if let Err(reason) = checked {
-            seen.note(format!("{name} is wrong: {reason}"));
+            seen.note(format!("{name} is invalid: {reason}"));
         }
     }
     seen
@@ -162,7 +162,7 @@ fn small(path: &Path) -> Result<Vec<u8>, String> {
     let size = fs::metadata(path).map_err(|problem| problem.to_string())?.len();
     match size {
         ..=MAX_SMALL_BYTES => fs::read(path).map_err(|problem| problem.to_string()),
-        _ => Err(format!("it has {size} bytes, more than a file of its kind can have")),
+        _ => Err(format!("the file has {size} bytes, too large for its type")),
     }
 }
 
@@ -198,11 +198,11 @@ impl Seen {
         let mut segment = SegmentFile::open(path)?;
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let base = parse_name(&name).map_or(0, |(offset, _)| offset);
-        let damage = |position: u64, reason: &str| Some(format!("damaged at byte {position} of {name}: {reason}"));
+        let damage = |position: u64, reason: &str| Some(format!("corrupt at byte {position} of {name}: {reason}"));
         if self.segments == 0 {
             self.next_offset = base;
         } else if base < self.next_offset {
-            self.damage = damage(0, &format!("the segment before it ends at offset {}", self.next_offset));
+            self.damage = damage(0, &format!("the previous segment ends at offset {}", self.next_offset));
             return Ok(());
         }
         self.segments += 1;
@@ -239,14 +239,17 @@ impl Seen {
                     is_cut_off,
                 } => match may_be_torn && is_cut_off {
                     true => self.note(format!(
-                        "{name}: {reason}: Kafka was not stopped in order, and cuts it when it starts"
+                        "{name}: {reason}: Kafka did not shut down cleanly, and truncates this at its next start"
                     )),
                     false => self.damage = damage(position, &reason),
                 },
             }
         }
         if let Some(reason) = index.end() {
-            self.note(format!("{} is wrong: {reason}", path.with_extension("index").display()));
+            self.note(format!(
+                "{} is invalid: {reason}",
+                path.with_extension("index").display()
+            ));
         }
         self.time_index(path, base);
         Ok(())
@@ -256,12 +259,12 @@ impl Seen {
         verify_crc(bytes, header).map_err(|problem| problem.to_string())?;
         if header.base_offset < self.next_offset.max(base) {
             return Err(format!(
-                "offset {} stands where {} is the least",
+                "found offset {}, expected at least {}",
                 header.base_offset, self.next_offset
             ));
         }
         if header.last_offset_delta < 0 {
-            return Err("it ends before it begins".to_owned());
+            return Err("the batch's last offset is below its first".to_owned());
         }
         if header.leader_epoch < self.epoch {
             return Err(format!("epoch {} follows {}", header.leader_epoch, self.epoch));
@@ -271,7 +274,7 @@ impl Seen {
             let record = record.map_err(|problem| problem.to_string())?;
             if !(next..=header.last_offset()).contains(&record.offset) {
                 return Err(format!(
-                    "a record has offset {}, and the batch is from {next} on",
+                    "a record has offset {}, expected one from {next} to the end of its batch",
                     record.offset
                 ));
             }
@@ -296,7 +299,7 @@ impl Seen {
             }
         };
         if let Err(reason) = small(&path).and_then(check) {
-            self.note(format!("{} is wrong: {reason}", path.display()));
+            self.note(format!("{} is invalid: {reason}", path.display()));
         }
     }
 }
@@ -347,7 +350,10 @@ impl IndexCheck {
 }
 
 fn misplaced(entry: OffsetEntry) -> String {
-    format!("offset {} is said to be at byte {}", entry.offset, entry.position)
+    format!(
+        "the entry for offset {} points to byte {}, which is not its batch",
+        entry.offset, entry.position
+    )
 }
 
 #[cfg(test)]
@@ -390,10 +396,13 @@ mod tests {
         assert!(notes(&path, &[(1, at[1]), (2, at[2])]).is_empty());
         assert!(notes(&path, &[]).is_empty());
         let wrong = |entries: &[(i64, u32)]| notes(&path, entries).concat();
-        assert!(wrong(&[(1, at[1] + 1)]).ends_with(&format!("offset 1 is said to be at byte {}", at[1] + 1)));
-        assert!(wrong(&[(1, at[2])]).contains("offset 1 is said to be at byte"));
-        assert!(wrong(&[(2, at[2] + 1)]).contains("offset 2 is said to be at byte"));
-        assert!(wrong(&[(2, 100_000)]).contains("is wrong: "));
+        assert!(wrong(&[(1, at[1] + 1)]).ends_with(&format!(
+            "offset 1 points to byte {}, which is not its batch",
+            at[1] + 1
+        )));
+        assert!(wrong(&[(1, at[2])]).contains("offset 1 points to byte"));
+        assert!(wrong(&[(2, at[2] + 1)]).contains("offset 2 points to byte"));
+        assert!(wrong(&[(2, 100_000)]).contains("is invalid: "));
     }
 
     #[test]
@@ -406,7 +415,7 @@ mod tests {
         let seen = partition(dir.path(), true);
         assert!(seen.damage.is_none());
         assert!(
-            seen.notes.concat().contains("more than a file of its kind can have"),
+            seen.notes.concat().contains("too large for its type"),
             "{:?}",
             seen.notes
         );

@@ -19,14 +19,14 @@ use node::{Clock, METADATA_TOPIC_ID, SystemClock};
 pub(super) fn run_repair(args: &RepairArgs) -> Result<(), String> {
     // The command line asks for it; whoever builds the arguments otherwise must, too.
     if !args.accept_loss {
-        return Err("nothing is repaired without --accept-loss".to_string());
+        return Err("repair requires --accept-loss".to_string());
     }
     let target = Target::open_to_repair(&args.path, &args.key)?;
     let repaired = repair_all(&target);
     for dir in target.dirs() {
         let shown = dir.display();
         give_to_owner(dir)
-            .map_err(|error| format!("cannot give the files that were repaired to the owner of {shown}: {error}"))?;
+            .map_err(|error| format!("cannot transfer the repaired files to the owner of {shown}: {error}"))?;
     }
     repaired
 }
@@ -34,14 +34,14 @@ pub(super) fn run_repair(args: &RepairArgs) -> Result<(), String> {
 fn repair_all(target: &Target) -> Result<(), String> {
     let Some(stopped) = target.journal()? else {
         return Err(format!(
-            "the journal in {} is gone: restore the data directory from a copy",
+            "the journal in {} is missing: restore the data directory from a copy",
             target.data_dir.display()
         ));
     };
     let (partitions, _) = target.partitions(Some(&stopped))?;
     if let Some((name, why)) = partitions.iter().find_map(|it| Some((&it.name, it.offline.as_ref()?))) {
         return Err(format!(
-            "nothing is repaired, for {name} cannot be read: {why}. A disk that is lost is given up with `weir log replace-dir`"
+            "nothing was repaired, because {name} cannot be read: {why}. If the disk is lost, use `weir log replace-dir`"
         ));
     }
     let had_damaged_ring = Rings::read(target, stopped.stop)?.repair(target)?;
@@ -52,8 +52,7 @@ fn repair_all(target: &Target) -> Result<(), String> {
         let Some(group) = partition.group() else {
             let dir = partition.files.dir.display();
             return Err(format!(
-                "cannot tell which topic {dir} belongs to: partition.metadata is unreadable, and the metadata has none of \
-                 that name"
+                "cannot tell which topic {dir} belongs to: partition.metadata is unreadable, and the metadata has no topic of that name"
             ));
         };
         let state = journal.group(group).unwrap_or_default();
@@ -78,10 +77,10 @@ fn repair_all(target: &Target) -> Result<(), String> {
         repaired += 1;
     }
     say(&match repaired {
-        0 if had_damaged_ring => "the write-ahead ring is repaired".to_string(),
-        0 => "nothing is damaged".to_string(),
-        1 => "1 partition is repaired".to_string(),
-        _ => format!("{repaired} partitions are repaired"),
+        0 if had_damaged_ring => "repaired the write-ahead ring".to_string(),
+        0 => "no corruption found".to_string(),
+        1 => "repaired 1 partition".to_string(),
+        _ => format!("repaired {repaired} partitions"),
     });
     Ok(())
 }
@@ -115,9 +114,9 @@ fn repair(files: &LogFiles, group: GroupId, journal: &Journal, plan: &RepairPlan
 /// Who gives up records that others have counted on would vote as if it still had them.
 fn shared(name: &str) -> String {
     format!(
-        "{name} is damaged here, and other nodes have a replica of it: nothing is to be given up. Start the broker as it is: it \
-         makes this replica anew from the others. If they have no leader, `weir cluster recover` comes first; if it is the metadata, \
-         `weir cluster replace`"
+        "{name} is corrupt on this node, but other nodes have replicas, so no records need to be discarded. Start the broker: it \
+         rebuilds this replica from the others. If they have no leader, run `weir cluster recover` first; if this is the metadata \
+         log, use `weir cluster replace`"
     )
 }
 
@@ -133,7 +132,7 @@ fn line(name: &str, plan: &RepairPlan, had_damaged_ring: bool) -> String {
         return format!("{name}: {reason}; the log now begins at offset {first}");
     }
     let lost = match end.offset - from.offset {
-        0 if had_damaged_ring => "no records are lost but those of the write-ahead ring".to_string(),
+        0 if had_damaged_ring => "no records are lost except those in the write-ahead ring".to_string(),
         0 => "no records are lost".to_string(),
         1 => format!("offset {} is lost ({lost_bytes} bytes)", from.offset),
         _ => format!(
@@ -149,8 +148,8 @@ fn line(name: &str, plan: &RepairPlan, had_damaged_ring: bool) -> String {
 fn in_doubt(name: &str, end: i64) -> String {
     let (topic, partition) = name.rsplit_once('-').unwrap_or((name, "0"));
     format!(
-        "{name}: records that were written just before a crash may have had offsets from {end} on, too. Look whether a group \
-         has committed more than {end} with `weir group describe GROUP`, and set it back with `weir group reset GROUP \
-         --topic {topic}:{partition} --to-offset {end}`"
+        "{name}: records written just before a crash may also have used offsets from {end} on. Check whether a group has committed an \
+         offset above {end} with `weir group describe GROUP`, and reset it with `weir group reset GROUP --topic \
+         {topic}:{partition} --to-offset {end}`"
     )
 }

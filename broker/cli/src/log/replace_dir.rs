@@ -13,25 +13,30 @@ use super::verify::say;
 
 pub(super) fn run_replace_dir(args: &ReplaceDirArgs) -> Result<(), String> {
     if !args.accept_loss {
-        return Err("nothing is replaced without --accept-loss".to_string());
+        return Err("replace-dir requires --accept-loss".to_string());
     }
     let (first, new) = (&args.first, args.with.as_ref().unwrap_or(&args.lost));
     if !first.join(ROSTER).exists() {
         let first = first.display();
-        return Err(format!("{first} has no {ROSTER}: name the first of several log.dirs"));
+        return Err(format!("{first} has no {ROSTER}: pass the first of several log.dirs"));
     }
     let _lock = DirLock::acquire(first).map_err(|error| error.to_string())?;
     let disk = RealDisk::new(MAX_DESCRIPTORS);
     let roster = Roster::read(&disk, first).map_err(|error| error.to_string())?;
-    let mut roster = roster.ok_or_else(|| format!("{ROSTER} is gone"))?;
+    let mut roster = roster.ok_or_else(|| format!("{ROSTER} is missing"))?;
     let replaced = roster.replace(&disk, first, &args.lost, new);
-    let unowned = |error| format!("cannot give the new files to the owner of {}: {error}", first.display());
+    let unowned = |error| {
+        format!(
+            "cannot transfer the new files to the owner of {}: {error}",
+            first.display()
+        )
+    };
     give_to_owner(first).map_err(unowned)?;
     replaced.map_err(|error| error.to_string())?;
     give_like(first, new).map_err(unowned)?;
     say(&format!(
-        "{} takes the place of the lost directory: have it in log.dirs, and start the broker. Partitions that other nodes have \
-         are made anew from them",
+        "{} replaces the lost directory: list it in log.dirs and start the broker. Partitions with replicas on other nodes are rebuilt \
+         from those",
         new.display()
     ));
     Ok(())

@@ -64,12 +64,12 @@ impl Rings {
         if restored > end {
             let last = restored - 1;
             notes.push(format!(
-                "the write-ahead ring has its records up to offset {last}: the next start restores them"
+                "the write-ahead ring has its records up to offset {last}; the next start restores them"
             ));
         }
         if batches.end_offset() > Some(restored) && self.found.iter().any(is_corrupt) {
             notes.push(format!(
-                "its records from offset {restored} on are lost with a corrupt part of the write-ahead ring"
+                "its records from offset {restored} on were in a corrupt part of the write-ahead ring and are lost"
             ));
         }
         notes
@@ -95,7 +95,7 @@ impl Rings {
             let salvaged = ring.salvage(&*target.disk, &target.data_dir);
             salvaged.map_err(|error| format!("cannot repair the write-ahead ring: {error}"))?;
             say(&format!(
-                "{reason}: any partition may have lost records of the last seconds before the stop"
+                "{reason}: any partition may have lost records from the last seconds before the broker stopped"
             ));
         }
         Ok(!damaged.is_empty())
@@ -106,13 +106,13 @@ impl Rings {
 pub(super) fn remedy(target: &Target) -> String {
     match target.meta.place {
         Some(_) => format!(
-            "other nodes may count on what was lost, so use `weir cluster replace {}` and an empty --data-dir, or `weir log \
-             replace-dir` for a directory beyond the first",
+            "other nodes may depend on the lost records, so use `weir cluster replace {}` and an empty --data-dir, or `weir log \
+             replace-dir` if this is not the first of log.dirs",
             target.meta.node_id
         ),
         None => format!(
-            "restore the data directory from a copy, or give up the records of the last seconds before the stop with `weir log \
-             repair --accept-loss {}`",
+            "restore the data directory from a copy, or discard the records from the last seconds before the broker stopped with `weir \
+             log repair --accept-loss {}`",
             target.data_dir.display()
         ),
     }

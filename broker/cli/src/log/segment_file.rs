@@ -59,7 +59,7 @@ impl SegmentFile {
         read_exact_at(&*file, &mut first, 0)?;
         if encrypted::has_header(&first) {
             return Err(io::Error::other(
-                "it is encrypted: name its partition, in its data directory, and the key with --key-file or --key-command",
+                "the file is encrypted: pass its partition directory, inside its data directory, and the key with --key-file or --key-command",
             ));
         }
         Ok(SegmentFile {
@@ -86,7 +86,7 @@ impl SegmentFile {
             return Ok(Some(self.old(position, left, &head)));
         }
         if length < HEADER_LEN {
-            let reason = format!("{left} bytes are left, a batch's header has {HEADER_LEN}");
+            let reason = format!("only {left} bytes remain, but a batch header has {HEADER_LEN}");
             return Ok(Some(self.bad(position, reason, true)));
         }
         let header = match BatchHeader::parse(&head) {
@@ -95,11 +95,11 @@ impl SegmentFile {
         };
         let size = header.size();
         if size as u64 > left {
-            let reason = format!("a batch of {size} bytes begins where {left} are left");
+            let reason = format!("a batch has {size} bytes, but only {left} remain");
             return Ok(Some(self.bad(position, reason, true)));
         }
         if size > MAX_BATCH_BYTES {
-            let reason = format!("a batch says that it has {size} bytes");
+            let reason = format!("a batch has the invalid size {size}");
             return Ok(Some(self.bad(position, reason, false)));
         }
         let mut bytes = vec![0; size];
@@ -121,7 +121,7 @@ impl SegmentFile {
         let size = field(8, 4) + LOG_OVERHEAD as u64;
         let magic = head[MAGIC_AT] as i8;
         if size > left || size < LEAST_OLD_MESSAGE {
-            let reason = format!("a message of format v{magic} and {size} bytes begins where {left} are left");
+            let reason = format!("a message of format v{magic} has the invalid size {size}; {left} bytes remain");
             return self.bad(position, reason, size > left);
         }
         self.position += size;

@@ -164,7 +164,7 @@ impl Target {
         names.retain(|name| self.only.as_ref().is_none_or(|only| only == *name));
         if let Some(only) = self.only.as_ref().filter(|_| names.is_empty()) {
             let dir = self.data_dir.display();
-            return Err(format!("there is no partition {only} in {dir}, and none is missing"));
+            return Err(format!("partition {only} is neither in {dir} nor in its metadata"));
         }
         let mut partitions = Vec::with_capacity(names.len());
         for name in names {
@@ -239,7 +239,7 @@ impl Target {
             None if home.dir.is_nil() => (&self.data_dir, None),
             None => (
                 &self.data_dir,
-                Some("weir.dirs does not list the directory that it lies in".to_owned()),
+                Some("its directory is not listed in weir.dirs".to_owned()),
             ),
         };
         let (dir, copy) = (dir.join(name), future_of(&dir.join(name), group));
@@ -298,8 +298,7 @@ impl Target {
 
 fn no_data(path: &Path) -> String {
     format!(
-        "{} is neither a data directory of Weir nor a partition in one: name the directory that holds weir.meta, or a \
-         <topic>-<number> in it",
+        "{} is neither a Weir data directory nor a partition in one: pass the directory that contains weir.meta, or a <topic>-<number> in it",
         path.display()
     )
 }
@@ -309,7 +308,7 @@ fn partition_name(path: &Path) -> Result<String, String> {
     match is_partition_name(&name) {
         true => Ok(name),
         false => Err(format!(
-            "{} is no partition: name a <topic>-<number>, or the data directory, whose journal is read with it",
+            "{} is not a partition: pass a <topic>-<number> directory, or the data directory, which includes the journal",
             path.display()
         )),
     }

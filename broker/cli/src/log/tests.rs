@@ -150,11 +150,11 @@ fn a_sound_directory_is_sound_and_stays_as_it_is() {
     assert_eq!(content(dir.path()), before);
     let lines = lines(dir.path());
     for said in [
-        "journal: 4 groups, the broker was stopped in order: sound",
+        "journal: 4 groups, the broker was shut down cleanly: ok",
         "__cluster_metadata-0: 1 segments, ",
         "t-0: 1 segments, 3 batches, ",
         "t-1: 1 segments, 2 batches, ",
-        "empty-0: 1 segments, 0 batches, 0 bytes, next offset 0: sound",
+        "empty-0: 1 segments, 0 batches, 0 bytes, next offset 0: ok",
     ] {
         assert!(lines.contains(said), "{lines}");
     }
@@ -182,7 +182,7 @@ fn a_log_that_was_cut_between_two_batches_is_damaged() {
     assert!(
         verify(dir.path())
             .unwrap_err()
-            .contains("1 of 4 partitions are damaged")
+            .contains("1 of 4 partitions are corrupt")
     );
     assert!(verify(&dir.path().join("t-0")).is_err());
     verify(&dir.path().join("t-1")).unwrap();
@@ -201,7 +201,7 @@ fn an_offset_that_leaps_is_cut_off_and_no_further() {
     repair(dir.path()).unwrap();
     let said = lines(dir.path());
     assert!(
-        said.contains("t-0: 1 segments, 3 batches") && said.contains("next offset 3: sound"),
+        said.contains("t-0: 1 segments, 3 batches") && said.contains("next offset 3: ok"),
         "{said}"
     );
 }
@@ -217,7 +217,7 @@ fn a_partition_without_its_directory_is_told_and_can_be_repaired() {
         "{said}"
     );
     assert!(
-        said.contains("nothing of it was synced: the next start makes it"),
+        said.contains("nothing had been synced to it; the next start creates it"),
         "{said}"
     );
     assert!(verify(dir.path()).unwrap_err().contains("1 of 4 partitions"));
@@ -227,7 +227,7 @@ fn a_partition_without_its_directory_is_told_and_can_be_repaired() {
     assert!(
         verify(&dir.path().join("t-9"))
             .unwrap_err()
-            .contains("there is no partition t-9")
+            .contains("partition t-9 is neither in")
     );
 }
 
@@ -247,7 +247,7 @@ fn what_cannot_be_read_is_not_called_damaged() {
     std::fs::remove_file(&log).unwrap();
     std::os::unix::fs::symlink(&log, &log).unwrap();
     let said = lines(dir.path());
-    assert!(said.contains("t-0: it cannot be read: "), "{said}");
+    assert!(said.contains("t-0: cannot be read: "), "{said}");
     let verdict = verify(dir.path()).unwrap_err();
     assert!(
         verdict.starts_with("1 of 4 logs could not be read") && !verdict.contains("--accept-loss"),
@@ -271,10 +271,10 @@ fn a_damaged_journal_is_told_and_the_logs_are_read_all_the_same() {
         said.contains("journal damaged at byte 49") && said.contains("t-0: 1 segments, 3 batches"),
         "{said}"
     );
-    assert!(verify(dir.path()).unwrap_err().contains("the journal is damaged"));
+    assert!(verify(dir.path()).unwrap_err().contains("the journal is corrupt"));
     assert!(repair(dir.path()).unwrap_err().contains("journal damaged"));
     std::fs::remove_dir_all(dir.path().join("journal")).unwrap();
-    assert!(lines(dir.path()).contains("journal: it is gone"));
+    assert!(lines(dir.path()).contains("journal: missing"));
     assert!(verify(dir.path()).is_err() && repair(dir.path()).is_err());
 }
 
@@ -287,8 +287,8 @@ fn what_is_no_partition_or_not_for_us_is_refused() {
             assert!(answer.contains(said), "{answer}");
         }
     };
-    both(&dir.path().join("journal"), "journal is no partition");
-    both(Path::new("/"), "neither a data directory of Weir nor a partition");
+    both(&dir.path().join("journal"), "journal is not a partition");
+    both(Path::new("/"), "neither a Weir data directory nor a partition");
     let lock = DirLock::acquire(dir.path()).unwrap();
     both(dir.path(), "is in use by");
     drop(lock);
@@ -311,7 +311,7 @@ fn a_wrong_derived_file_is_a_note_and_no_damage() {
     flip(&snapshots.next().expect("an orderly stop writes one"), 3);
     let said = lines(dir.path());
     assert!(
-        said.contains("t-0: note: ") && said.contains(".snapshot is wrong, and is made anew"),
+        said.contains("t-0: note: ") && said.contains(".snapshot is invalid and will be rebuilt"),
         "{said}"
     );
     verify(dir.path()).unwrap();
@@ -323,16 +323,16 @@ fn a_ring_is_verified_and_its_loss_has_to_be_accepted() {
         let dir = data_dir_after(StopKind::Rebooted);
         let (dir, ring) = (dir.path(), dir.path().join(format!("{}.ring", RING_ID.simple())));
         verify(dir).unwrap();
-        let note = "t-0: note: the write-ahead ring has its records up to offset 2: the next start restores them";
+        let note = "t-0: note: the write-ahead ring has its records up to offset 2; the next start restores them";
         assert!(lines(dir).contains(note), "{}", lines(dir));
         match is_missing {
             true => std::fs::remove_file(&ring).unwrap(),
             false => flip(&ring, 8192 + 200),
         }
-        let gap = "t-0: note: the write-ahead ring has its records up to offset 0:";
+        let gap = "t-0: note: the write-ahead ring has its records up to offset 0;";
         assert_eq!(lines(dir).contains(gap), !is_missing);
         assert_eq!(
-            lines(dir).contains("t-0: note: its records from offset 1 on are lost"),
+            lines(dir).contains("t-0: note: its records from offset 1 on were in a corrupt part"),
             !is_missing
         );
         let verdict = verify(dir).unwrap_err();

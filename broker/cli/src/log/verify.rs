@@ -82,8 +82,8 @@ impl output::Report for Report {
             let counts = format!("{segments} segments, {batches} batches, {bytes} bytes, next offset {next_offset}");
             page.line(match (&log.damage, &log.unread) {
                 (Some(damage), _) => Cell::bad(format!("{name}: {counts}: {damage}")),
-                (None, Some(reason)) => Cell::bad(format!("{name}: it cannot be read: {reason}")),
-                (None, None) => Cell::plain(format!("{name}: {counts}: sound")),
+                (None, Some(reason)) => Cell::bad(format!("{name}: cannot be read: {reason}")),
+                (None, None) => Cell::plain(format!("{name}: {counts}: ok")),
             });
             for note in &log.notes {
                 page.line(Cell::dim(format!("{name}: note: {note}")));
@@ -116,7 +116,7 @@ impl Report {
             Some(journal) => report.journal = Some(journal_line(journal)),
             None if !report.is_journal_damaged && partitions.iter().any(|it| it.has_directory) => {
                 report.is_journal_damaged = true;
-                let line = "journal: it is gone, and with it the term, the votes and how far each log was synced";
+                let line = "journal: missing, along with the terms, the votes and the synced offset of each log";
                 report.journal = Some(line.to_string());
             }
             None => {}
@@ -140,13 +140,13 @@ impl Report {
     pub(super) fn verdict(&self) -> Result<(), String> {
         if self.is_journal_damaged {
             return Err(
-                "the journal is damaged, and the broker does not start: restore the data directory from a copy"
+                "the journal is corrupt, so the broker cannot start: restore the data directory from a copy"
                     .to_string(),
             );
         }
         if let Some(damage) = self.ring_damage.first() {
             return Err(format!(
-                "{damage}, and no broker serves its directory: {}",
+                "{damage}, so the broker cannot serve its directory: {}",
                 self.ring_remedy
             ));
         }
@@ -154,18 +154,18 @@ impl Report {
         let unread = self.logs.iter().filter(|log| log.unread.is_some()).count();
         match damaged + usize::from(self.metadata_damage.is_some()) {
             0 if unread > 0 => Err(format!(
-                "{unread} of {} logs could not be read, and nothing is known of them: see the reason above, and run it again as \
-                 root, or as the user whose files they are",
+                "{unread} of {} logs could not be read and were not verified: see the reason above, and retry as root or as the owner \
+                 of the files",
                 self.logs.len()
             )),
             0 => Ok(()),
             n if self.is_foreign => Err(format!(
-                "{n} of {} logs are damaged: restore them from a copy or another replica",
+                "{n} of {} logs are corrupt: restore them from a copy or another replica",
                 self.logs.len()
             )),
             n => Err(format!(
-                "{n} of {} partitions are damaged: restore them from a copy, or give up all records from the damaged one to \
-                 the end of the partition with `weir log repair --accept-loss {}`",
+                "{n} of {} partitions are corrupt: restore them from a copy, or discard all records from the corrupt one to the end of \
+                 the partition with `weir log repair --accept-loss {}`",
                 self.logs.len(),
                 self.repair_at.display()
             )),
@@ -198,13 +198,14 @@ fn verified(target: &Target, partition: &Partition, journal: Option<&StoppedJour
         notes.push(format!("its partition.metadata cannot be read: {reason}"));
     }
     if !partition.has_directory && verified.damage.is_none() {
-        notes.push("its directory is missing, and nothing of it was synced: the next start makes it".to_string());
+        notes
+            .push("its directory is missing, but nothing had been synced to it; the next start creates it".to_string());
     }
     if let Some((from, to)) = verified.gap {
-        notes.push(format!("the offsets from {from} to {} are in no segment", to - 1));
+        notes.push(format!("offsets {from} to {} are in no segment", to - 1));
     }
     if let Some(tail) = &verified.torn_tail {
-        notes.push(format!("{tail}: it was never synced, and the next start cuts it"));
+        notes.push(format!("{tail}: never synced; the next start truncates it"));
     }
     notes.extend(
         partition
@@ -213,21 +214,22 @@ fn verified(target: &Target, partition: &Partition, journal: Option<&StoppedJour
             .flat_map(|group| rings.notes(group, verified.next_offset)),
     );
     if partition.is_of_another_topic() {
-        notes.push("the directory belongs to another topic of that name: the next start moves it aside".to_string());
+        notes
+            .push("the directory belongs to another topic of the same name; the next start moves it aside".to_string());
     } else if partition.expected.is_none() {
         notes.push(match partition.may_be_forgotten {
-            true => "the metadata is damaged and may have lost this partition: its records are kept".to_string(),
+            true => "the metadata is corrupt and may have lost this partition; its records are kept".to_string(),
             false => {
                 let name = &partition.name;
                 format!(
-                    "the metadata has no such partition: the next start keeps the directory as {name}.…-stray, unless the \
-                     topic was deleted"
+                    "the metadata has no such partition; the next start keeps the directory as {name}.…-stray, unless the topic was deleted"
                 )
             }
         });
     }
     let findings = verified.findings.iter();
-    notes.extend(findings.map(|finding| format!("{} is wrong, and is made anew: {}", finding.file, finding.reason)));
+    notes
+        .extend(findings.map(|finding| format!("{} is invalid and will be rebuilt: {}", finding.file, finding.reason)));
     VerifiedLog {
         name: partition.name.clone(),
         segments: verified.segments,
@@ -245,12 +247,12 @@ fn verified(target: &Target, partition: &Partition, journal: Option<&StoppedJour
 
 fn journal_line(journal: &StoppedJournal) -> String {
     let stop = match journal.stop {
-        StopKind::Clean => "stopped in order",
+        StopKind::Clean => "shut down cleanly",
         StopKind::Killed => "killed, or stopped with a partition out of service",
-        StopKind::Rebooted => "stopped with the machine",
+        StopKind::Rebooted => "stopped by a host crash or reboot",
     };
     let groups = journal.recovered.groups.len();
-    format!("journal: {groups} groups, the broker was {stop}: sound")
+    format!("journal: {groups} groups, the broker was {stop}: ok")
 }
 
 /// A line on standard output; nobody may be reading.

@@ -21,7 +21,7 @@ pub(super) use weir_health::human_bytes;
 /// How a value is printed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub(super) enum Format {
-    /// Columns, for people.
+    /// Human-readable columns.
     #[default]
     Table,
     /// One JSON document.
@@ -45,7 +45,7 @@ pub(super) enum Color {
 /// How a command prints.
 #[derive(Debug, Clone, Copy, Default, Args)]
 pub(super) struct OutputArgs {
-    /// How the result is printed
+    /// Output format
     #[arg(
         long,
         value_enum,
@@ -54,7 +54,7 @@ pub(super) struct OutputArgs {
         help_heading = "Output"
     )]
     pub output: Format,
-    /// When colours are used
+    /// When to use color
     #[arg(
         long,
         value_enum,
@@ -113,7 +113,7 @@ impl OutputArgs {
     /// What is printed, with colours that a stream may strip.
     pub(super) fn render<R: Report>(&self, report: &R) -> Result<String, ToolError> {
         let failed =
-            |problem: &dyn std::fmt::Display| ToolError::Failed(format!("the result cannot be written: {problem}"));
+            |problem: &dyn std::fmt::Display| ToolError::Failed(format!("cannot serialize the result: {problem}"));
         match self.output {
             Format::Table => {
                 let mut page = Page::default();

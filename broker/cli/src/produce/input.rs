@@ -105,24 +105,22 @@ impl Input {
     fn notes(&self) -> Notes {
         let not_utf_8 = self.not_utf_8.map(|record| {
             format!(
-                "record {record} of standard input is no UTF-8, and was sent as it stands; where consumers expect text, \
-                 convert the input first, as with iconv"
+                "record {record} of standard input is not UTF-8 and was sent unchanged; if consumers expect text, convert the input \
+                 first, for example with iconv"
             )
         });
         let without_key = self.without_key.map(|(record, count)| {
             let more = if count > 1 {
-                format!(", like {} more", count - 1)
+                format!(", as were {} more", count - 1)
             } else {
                 String::new()
             };
             format!(
-                "record {record} of standard input does not have the delimiter of --key-delimiter, and was sent without a \
-                 key{more}"
+                "record {record} of standard input does not contain the --key-delimiter and was sent without a key{more}"
             )
         });
         let names = self.has_names.then(|| {
-            "the first row of standard input names its columns, and was sent as a record like the others; leave it out with \
-             `tail -n +2`"
+            "the first row of standard input is a header, but was sent as a record; skip it with `tail -n +2`"
                 .to_owned()
         });
         not_utf_8.into_iter().chain(without_key).chain(names).collect()
@@ -192,8 +190,8 @@ impl Input {
         };
         if is_text && is_quoted_behind(&bytes, at, key_delimiter) {
             return Err(format!(
-                "record {} of standard input has the delimiter of its key inside quotes, which count as text here: use \
-                 --input csv, or another delimiter",
+                "record {} of standard input has the key delimiter inside quotes, which text input does not interpret: use --input \
+                 csv, or another delimiter",
                 self.count
             ));
         }
@@ -211,8 +209,12 @@ impl Input {
         if bytes.trim_ascii().is_empty() {
             return Ok(None);
         }
-        let mut record = record_json::parse(bytes, now_ms())
-            .map_err(|problem| format!("record {} of standard input is no JSON record: {problem}", self.count))?;
+        let mut record = record_json::parse(bytes, now_ms()).map_err(|problem| {
+            format!(
+                "record {} of standard input is not a valid JSON record: {problem}",
+                self.count
+            )
+        })?;
         record.headers.extend(self.options.headers.iter().cloned());
         record.partition = self.options.partition;
         Ok(Some(record))
@@ -236,8 +238,8 @@ impl Input {
         match <[Bytes; 2]>::try_from(row) {
             Ok([key, value]) => Ok(Some(self.record(Some(key), value))),
             Err(_) => Err(format!(
-                "row {} of standard input has {fields}, where key and value are two: name what separates them with \
-                 --key-delimiter, or leave out the other columns",
+                "row {} of standard input has {fields}, expected two (key and value): set the separator with --key-delimiter, or \
+                 remove the other columns",
                 self.count
             )),
         }
@@ -251,8 +253,8 @@ impl Input {
             .find(|(separator, _)| key.contains(separator));
         if let Some((_, separator)) = other.filter(|_| self.options.key_delimiter.is_none()) {
             return Err(format!(
-                "row {} of standard input has both a comma and {separator}: name what separates key and value with \
-                 --key-delimiter {separator} or --key-delimiter ,",
+                "row {} of standard input has both a comma and {separator}: choose the separator with --key-delimiter {separator} or \
+                 --key-delimiter ,",
                 self.count
             ));
         }

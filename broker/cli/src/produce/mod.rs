@@ -35,62 +35,62 @@ const CREATE_PAUSE: Duration = Duration::from_millis(100);
 /// Arguments of `weir produce`.
 #[derive(Debug, Args)]
 pub struct ProduceArgs {
-    /// The topic
+    /// Topic name
     #[arg(value_name = "TOPIC", add = ArgValueCompleter::new(complete::topics))]
     topic: String,
-    /// How standard input holds records
+    /// Input format
     #[arg(long, value_enum, default_value = "text", value_name = "FORMAT")]
     input: InputFormat,
-    /// Ends a record, whose bytes are then sent as they stand; \n, \t, \0 and \xNN are understood [default: the lines of a
-    /// text, which may end as on Windows, begin with a byte-order mark, or be UTF-16]
+    /// Record delimiter; records are then sent byte for byte. Accepts \n, \t, \0 and \xNN [default: lines of text, which may have CRLF
+    /// endings or a byte-order mark, or be UTF-16]
     #[arg(short = 'D', long, value_name = "TEXT", value_parser = delimiter)]
     delimiter: Option<Delimiter>,
-    /// Stands between key and value; without it, records have no key
+    /// Delimiter between key and value; without it, records have no key
     #[arg(short = 'K', long, value_name = "TEXT", value_parser = delimiter)]
     key_delimiter: Option<Delimiter>,
-    /// The key of all records
+    /// Key for all records
     #[arg(short = 'k', long, value_name = "KEY", conflicts_with = "key_delimiter")]
     key: Option<String>,
-    /// A header of all records, with a null value where there is no `=`; may be repeated
+    /// Header for all records; without `=`, its value is null. May be repeated
     #[arg(short = 'H', long = "header", value_name = "NAME[=VALUE]")]
     headers: Vec<String>,
-    /// An empty value, or key, is null: a tombstone
+    /// Send an empty key or value as null; a null value is a tombstone
     #[arg(short = 'Z', long)]
     null: bool,
-    /// The partition of all records [default: by the key, as Java's clients or as the table says; without one, any]
+    /// Partition for all records [default: by key, using the Java client's or the table's partitioner; any if there is no key]
     #[arg(short = 'p', long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
-    /// How batches are compressed
+    /// Compression codec
     #[arg(short = 'z', long, value_enum, default_value = "none", value_name = "CODEC")]
     compression: CodecName,
-    /// The codec's level
+    /// Compression level
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     compression_level: Option<i32>,
-    /// When the broker answers: never, once the leader has it, or once it is durable
+    /// When the broker acknowledges a write
     #[arg(
         long,
         value_enum,
         default_value = "all",
-        value_name = "WHEN",
+        value_name = "ACKS",
         allow_negative_numbers = true
     )]
     acks: AcksName,
-    /// Send a batch when it has so many bytes
+    /// Send a batch when it reaches this size
     #[arg(long, default_value = "262144", value_name = "BYTES", value_parser = clap::value_parser!(u32).range(1..=64 << 20))]
     batch_bytes: u32,
-    /// Send a batch after so many milliseconds at the latest
+    /// Send a batch after at most this many milliseconds
     #[arg(long, default_value = "5", value_name = "MS", value_parser = clap::value_parser!(u64).range(..=60_000))]
     linger_ms: u64,
-    /// Send without a producer id: what is sent again after a lost answer may be there twice
+    /// Disable idempotence; a retry after a lost response can then duplicate records
     #[arg(long)]
     no_idempotence: bool,
-    /// Let the broker make the topic, where it is set to do so
+    /// Create the topic, if the broker allows automatic creation
     #[arg(long)]
     create: bool,
-    /// Show no progress on a terminal, and do not say what was written
+    /// Do not show progress or the summary
     #[arg(short, long)]
     quiet: bool,
-    /// Print to standard output where records were written: partitions and offsets [default: a line on standard error]
+    /// Print the partitions and offsets written to standard output [default: a summary on standard error]
     #[arg(long, value_enum, value_name = "FORMAT", help_heading = "Output")]
     output: Option<Format>,
     #[command(flatten)]
@@ -101,9 +101,9 @@ pub struct ProduceArgs {
 enum InputFormat {
     /// Values, and keys if --key-delimiter is given
     Text,
-    /// Objects as `weir consume --output json` writes them: one a line, over several lines, or in a list
+    /// Objects as printed by `weir consume --output json`: one per line, spanning lines, or in an array
     Json,
-    /// Rows of key and value as spreadsheets save them; --key-delimiter is what separates them, without it a comma
+    /// CSV rows of key and value, separated by --key-delimiter or by a comma
     Csv,
 }
 
@@ -119,10 +119,10 @@ pub(super) enum CodecName {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum AcksName {
-    /// Once it is as durable as the topic promises
+    /// When the write is as durable as the topic guarantees
     #[value(alias = "-1")]
     All,
-    /// Once the leader has it
+    /// When the leader has the write
     #[value(name = "1", alias = "leader")]
     Leader,
     /// Never
@@ -166,12 +166,12 @@ impl ProduceArgs {
         match self.compression.levels() {
             Some(levels) if levels.contains(&level) => Ok(()),
             Some(levels) => Err(ToolError::Usage(format!(
-                "--compression-level {level}: {name} has levels from {} to {}",
+                "--compression-level {level}: {name} supports levels {} to {}",
                 levels.start(),
                 levels.end()
             ))),
             None => Err(ToolError::Usage(format!(
-                "--compression-level has no effect with --compression {name}: choose gzip, lz4 or zstd, or leave it out"
+                "--compression-level has no effect with --compression {name}: use gzip, lz4 or zstd, or omit it"
             ))),
         }
     }
@@ -219,7 +219,7 @@ pub(super) fn run(args: &ProduceArgs) -> Result<(), ToolError> {
     args.check_level()?;
     if args.input == InputFormat::Json && (args.key.is_some() || args.key_delimiter.is_some() || args.null) {
         return Err(ToolError::Usage(
-            "--input json says itself what keys and nulls are: leave out --key, --key-delimiter and --null".to_owned(),
+            "--input json has its own keys and nulls: omit --key, --key-delimiter and --null".to_owned(),
         ));
     }
     let is_one_byte = |delimiter: &Delimiter| delimiter.0.len() == 1;
@@ -227,8 +227,7 @@ pub(super) fn run(args: &ProduceArgs) -> Result<(), ToolError> {
         && (args.key.is_some() || args.delimiter.is_some() || !args.key_delimiter.iter().all(is_one_byte))
     {
         return Err(ToolError::Usage(
-            "--input csv has keys and line ends of its own: leave out --key and --delimiter, and give --key-delimiter one \
-             character"
+            "--input csv has its own keys and line endings: omit --key and --delimiter, and use a single character for --key-delimiter"
                 .to_owned(),
         ));
     }
@@ -240,7 +239,7 @@ pub(super) fn run(args: &ProduceArgs) -> Result<(), ToolError> {
             .filter(|it| !topic.partitions.iter().any(|one| one.index == *it))
         {
             return Err(ToolError::Failed(format!(
-                "topic {} has no partition {partition}: it has {}, from 0 on",
+                "topic {} has no partition {partition}: it has {}, numbered from 0",
                 args.topic,
                 topic.partitions.len()
             )));
@@ -260,7 +259,7 @@ pub(super) fn run(args: &ProduceArgs) -> Result<(), ToolError> {
         progress.finish();
         let written = Report::new(&args.topic, producer.written());
         let with_count =
-            |message: String| ToolError::Failed(format!("{message}\n  written before: {}", written.line()));
+            |message: String| ToolError::Failed(format!("{message}\n  written before the error: {}", written.line()));
         // What came before the trouble with the input was sent.
         let ended = match sent {
             Ok(_) => reader.await.unwrap_or(Ok(Vec::new())).map_err(with_count),

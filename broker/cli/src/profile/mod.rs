@@ -23,31 +23,31 @@ pub struct ProfileArgs {
 
 #[derive(Debug, Subcommand)]
 enum ProfileCommand {
-    /// Give a cluster a name
+    /// Add a profile for a cluster
     Add(AddArgs),
-    /// List the profiles
+    /// List profiles
     List(ListArgs),
-    /// Take this cluster where none is named
+    /// Set the default profile
     Use(UseArgs),
-    /// Forget a profile
+    /// Remove a profile
     Remove(RemoveArgs),
 }
 
 #[derive(Debug, Args)]
 struct AddArgs {
-    /// The name
+    /// Profile name
     #[arg(value_name = "NAME")]
     name: String,
-    /// Brokers of the cluster to ask first; one is enough
+    /// Bootstrap brokers of the cluster; one is enough
     #[arg(long, short = 'b', required = true, value_delimiter = ',', value_name = "HOST:PORT", value_parser = address)]
     bootstrap_server: Vec<HostPort>,
-    /// How long anything may take there
+    /// Timeout for each operation
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=86400))]
     timeout: Option<u64>,
-    /// A Kafka client's properties, for TLS and the login there; the profile keeps the file's name alone
+    /// Kafka client properties file for TLS and SASL; the profile stores only its path
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
-    /// Put it in the place of a profile of that name
+    /// Replace an existing profile of the same name
     #[arg(long)]
     replace: bool,
 }
@@ -61,17 +61,17 @@ struct ListArgs {
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("which").required(true).args(["name", "none"])))]
 struct UseArgs {
-    /// The profile
+    /// Profile name
     #[arg(value_name = "NAME")]
     name: Option<String>,
-    /// None: 127.0.0.1:9092 again
+    /// Clear the default profile, and use 127.0.0.1:9092 again
     #[arg(long)]
     none: bool,
 }
 
 #[derive(Debug, Args)]
 struct RemoveArgs {
-    /// The profile
+    /// Profile name
     #[arg(value_name = "NAME")]
     name: String,
 }
@@ -134,11 +134,11 @@ pub(super) fn run(args: &ProfileArgs) -> Result<(), ToolError> {
 
 fn add(all: &mut Profiles, args: &AddArgs) -> Result<(), ToolError> {
     if args.name.is_empty() {
-        return Err(ToolError::Usage("a profile needs a name".to_owned()));
+        return Err(ToolError::Usage("the profile name must not be empty".to_owned()));
     }
     if all.profiles.contains_key(&args.name) && !args.replace {
         return Err(ToolError::Failed(format!(
-            "there is a profile {} already\n  take another name, or add --replace",
+            "profile {} already exists\n  choose another name, or add --replace",
             args.name
         )));
     }
@@ -166,7 +166,7 @@ fn list(all: Profiles, output: &OutputArgs) -> Result<(), ToolError> {
     });
     let listed = AllListed(listed.collect());
     if listed.0.is_empty() {
-        output.tell("no profiles; make one with `weir profile add NAME --bootstrap-server HOST:PORT`");
+        output.tell("no profiles; create one with `weir profile add NAME --bootstrap-server HOST:PORT`");
     }
     output.show(&listed)
 }

@@ -41,7 +41,7 @@ impl Profiles {
         self.profiles.get(name).ok_or_else(|| {
             let near = did_you_mean(name, self.profiles.keys().map(String::as_str));
             ToolError::Failed(format!(
-                "there is no profile {name}{near}\n  list the profiles with `weir profile list`, or make it with `weir profile \
+                "profile {name} does not exist{near}\n  list the profiles with `weir profile list`, or create it with `weir profile \
                  add {name} --bootstrap-server HOST:PORT`"
             ))
         })
@@ -59,7 +59,9 @@ impl Profiles {
     pub(super) fn write(&self) -> Result<PathBuf, ToolError> {
         let path = path(&|name| std::env::var(name).ok());
         let path = path.ok_or_else(|| {
-            ToolError::Failed("there is no place for profiles\n  set XDG_CONFIG_HOME or HOME to a directory".to_owned())
+            ToolError::Failed(
+                "cannot determine where to store profiles\n  set XDG_CONFIG_HOME or HOME to a directory".to_owned(),
+            )
         })?;
         self.write_to(&path)?;
         Ok(path)
@@ -69,7 +71,7 @@ impl Profiles {
         let failed = |problem: &dyn std::fmt::Display| {
             let path = path.display();
             ToolError::Failed(format!(
-                "the profiles in {path} cannot be read: {problem}\n  mend the file, or remove it and add the profiles anew"
+                "cannot read the profiles in {path}: {problem}\n  fix the file, or remove it and add the profiles again"
             ))
         };
         match std::fs::read_to_string(path) {

@@ -6,27 +6,27 @@ use security::quota::{CLIENT_ID, IP, USER};
 
 use crate::error::ToolError;
 
-const HEADING: &str = "Whose quotas";
+const HEADING: &str = "Quota entity";
 const OF_CLIENTS: [&str; 4] = ["user", "default_user", "client_id", "default_client_id"];
 
 #[derive(Debug, Args)]
 pub(super) struct EntityArgs {
-    /// A user, without `User:`; who has not logged in is ANONYMOUS
+    /// User name, without `User:`; unauthenticated clients are ANONYMOUS
     #[arg(long, value_name = "NAME", help_heading = HEADING)]
     user: Option<String>,
-    /// Each user that has no quota of its own
+    /// Default for users without their own quota
     #[arg(long, conflicts_with = "user", help_heading = HEADING)]
     default_user: bool,
-    /// A client id
+    /// Client id
     #[arg(long, value_name = "ID", help_heading = HEADING)]
     client_id: Option<String>,
-    /// Each client id that has no quota of its own
+    /// Default for client ids without their own quota
     #[arg(long, conflicts_with = "client_id", help_heading = HEADING)]
     default_client_id: bool,
-    /// An address
+    /// IP address
     #[arg(long, value_name = "ADDRESS", conflicts_with_all = OF_CLIENTS, help_heading = HEADING)]
     ip: Option<String>,
-    /// Each address that has no quota of its own
+    /// Default for IP addresses without their own quota
     #[arg(long, conflicts_with = "ip", conflicts_with_all = OF_CLIENTS, help_heading = HEADING)]
     default_ip: bool,
 }
@@ -47,7 +47,7 @@ impl EntityArgs {
 
     pub(super) fn required(&self) -> Result<QuotaEntity, ToolError> {
         let problem =
-            "say whose quotas: --user, --client-id or --ip, or --default-user, --default-client-id or --default-ip";
+            "select an entity with --user, --client-id, --ip, --default-user, --default-client-id or --default-ip";
         Some(self.parts())
             .filter(|parts| !parts.is_empty())
             .ok_or_else(|| ToolError::Usage(problem.to_owned()))

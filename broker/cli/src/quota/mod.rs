@@ -31,22 +31,23 @@ pub struct QuotaArgs {
 
 #[derive(Debug, Subcommand)]
 enum QuotaCommand {
-    /// Set quotas of a user, a client id, both together, or an address
+    /// Set quotas for a user, a client id, a combination of both, or an IP address
     ///
-    /// Each is per second and broker: producer_byte_rate and consumer_byte_rate (bytes, also as 10MB or 10MiB), request_percentage (of one
-    /// thread), controller_mutation_rate (partitions made or deleted); for an address connection_creation_rate.
+    /// Quotas are per second and per broker: producer_byte_rate and consumer_byte_rate (bytes, also as 10MB or 10MiB),
+    /// request_percentage (of one thread), controller_mutation_rate (partitions created or deleted) and, for an IP address,
+    /// connection_creation_rate.
     Set {
-        /// The quotas, such as producer_byte_rate=10MB
+        /// Quotas to set, such as producer_byte_rate=10MB
         #[arg(value_name = "QUOTA=VALUE", required = true, value_parser = assignment)]
         quotas: Vec<(Kind, f64)>,
         #[command(flatten)]
         common: Common,
     },
-    /// List the quotas that are set, all or those that name somebody
+    /// List all quotas, or those of one entity
     List(Common),
     /// Remove quotas
     Remove {
-        /// Which of them; without any, all that are set for the one who is named
+        /// Quotas to remove [default: all of the entity's]
         #[arg(value_name = "QUOTA", value_parser = kind)]
         quotas: Vec<Kind>,
         #[command(flatten)]
@@ -105,7 +106,7 @@ async fn remove(quotas: &[Kind], common: &Common) -> Result<(), ToolError> {
     let mut removed = cluster.quotas().await?.remove(&entity).unwrap_or_default();
     removed.retain(|key, _| quotas.is_empty() || quotas.iter().any(|kind| kind.key() == key));
     if removed.is_empty() {
-        let problem = "no such quota is set\n  see those that are with `weir quota list`";
+        let problem = "no such quota is set\n  list the quotas with `weir quota list`";
         return Err(ToolError::Failed(problem.to_owned()));
     }
     let changes: Vec<_> = removed.keys().map(|key| (key.clone(), None)).collect();
@@ -117,7 +118,7 @@ async fn remove(quotas: &[Kind], common: &Common) -> Result<(), ToolError> {
 }
 
 fn kind(key: &str) -> Result<Kind, String> {
-    Kind::of_key(key).ok_or_else(|| format!("there is no quota {key}{}", did_you_mean(key, Kind::ALL.map(Kind::key))))
+    Kind::of_key(key).ok_or_else(|| format!("unknown quota {key}{}", did_you_mean(key, Kind::ALL.map(Kind::key))))
 }
 
 /// A rate in whole bytes, with one of the units or without.
@@ -129,18 +130,18 @@ pub(super) fn bytes_per_second(text: &str) -> Result<u64, String> {
     let rate = number.trim().parse::<f64>().ok().map(|number| (number * factor).ceil());
     let rate = rate.filter(|rate| rate.is_finite() && *rate >= 0.0);
     rate.map(|rate| rate as u64)
-        .ok_or_else(|| "write bytes as 1000000, 1MB or 1MiB".to_owned())
+        .ok_or_else(|| "expected a number of bytes, such as 1000000, 1MB or 1MiB".to_owned())
 }
 
 fn assignment(text: &str) -> Result<(Kind, f64), String> {
     let (key, value) = text
         .split_once('=')
-        .ok_or("write QUOTA=VALUE, such as producer_byte_rate=10MB")?;
+        .ok_or("expected QUOTA=VALUE, such as producer_byte_rate=10MB")?;
     let kind = kind(key)?;
     let mut units = UNITS.iter().filter(|_| matches!(kind, Kind::Produce | Kind::Consume));
     let with_unit = units.find_map(|(unit, factor)| Some((value.strip_suffix(unit)?, *factor)));
     let (number, factor) = with_unit.unwrap_or((value, 1.0));
-    let number: f64 = number.parse().map_err(|_| format!("{value} is no number"))?;
+    let number: f64 = number.parse().map_err(|_| format!("{value} is not a number"))?;
     let value = if with_unit.is_some() {
         (number * factor).round()
     } else {

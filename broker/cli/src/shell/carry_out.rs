@@ -116,7 +116,7 @@ async fn list(door: &Door, table: &str, prefix: &str, limit: u64) -> Result<(), 
         let page = page(door, table, prefix, left.saturating_add(1), after.as_deref()).await?;
         for row in &page.rows {
             if left == 0 {
-                eprintln!("there are more than these {limit}: add a prefix, or LIMIT with a larger number");
+                eprintln!("showing the first {limit} rows: add a prefix, or a larger LIMIT");
                 return Ok(());
             }
             left -= 1;
@@ -144,13 +144,17 @@ fn at_home(place: String) -> String {
 }
 
 fn help() -> Result<(), ToolError> {
-    let sql = ("SELECT …;", "asks in SQL; it goes on to a semicolon or an empty line");
+    let sql = (
+        "SELECT …;",
+        "runs a SQL query, which ends at a semicolon or an empty line",
+    );
     for (usage, what) in COMMANDS.into_iter().chain([sql]) {
         print(&format!("{usage:33}{what}"))?;
     }
-    print("Capitals do not count. A key with spaces stands in quotes. Tab completes commands, tables and keys.")
+    print("Commands are case-insensitive. Quote keys that contain spaces. Tab completes commands, tables and keys.")
 }
 
 fn read<T: DeserializeOwned>(json: &[u8]) -> Result<T, ToolError> {
-    serde_json::from_slice(json).map_err(|problem| ToolError::Failed(format!("the answer cannot be read: {problem}")))
+    serde_json::from_slice(json)
+        .map_err(|problem| ToolError::Failed(format!("cannot decode the broker's response: {problem}")))
 }

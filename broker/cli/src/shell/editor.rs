@@ -68,7 +68,7 @@ impl Editor {
             .and_then(|_| Ok(folder?))
             .and_then(|()| self.editor.append_history(file))
         {
-            eprintln!("weir: the history is not kept in {}: {problem}", file.display());
+            eprintln!("weir: cannot save the history in {}: {problem}", file.display());
             self.history = None;
         }
     }

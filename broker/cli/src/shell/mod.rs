@@ -43,7 +43,7 @@ pub(super) fn run(args: &ShellArgs) -> Result<(), ToolError> {
 async fn converse(cluster: &ClusterArgs) -> Result<(), ToolError> {
     let brokers: Vec<_> = cluster.place()?.bootstrap.iter().map(ToString::to_string).collect();
     let mut editor = Editor::new(cluster.clone())?;
-    eprintln!("Tables at {}. HELP lists the commands.", brokers.join(", "));
+    eprintln!("Tables at {}. Type HELP for the commands.", brokers.join(", "));
     let mut pending = Pending::default();
     loop {
         let whole = match editor.line(pending.is_empty()) {
@@ -58,7 +58,7 @@ async fn converse(cluster: &ClusterArgs) -> Result<(), ToolError> {
             Ok(Statement::Quit) => return Ok(()),
             Ok(statement) => tokio::select! {
                 biased;
-                _ = tokio::signal::ctrl_c() => Err(ToolError::Failed("stopped; of a write, look whether it was done".to_owned())),
+                _ = tokio::signal::ctrl_c() => Err(ToolError::Failed("interrupted; if this was a write, check whether it was applied".to_owned())),
                 done = carry_out(statement, cluster) => done,
             },
             Err(problem) => Err(ToolError::Failed(problem)),
@@ -82,15 +82,15 @@ async fn script(cluster: &ClusterArgs) -> Result<(), ToolError> {
         }
         let failed = |problem: &str| {
             ToolError::Failed(format!(
-                "line {first}: {}\n  the lines behind it were not run",
+                "line {first}: {}\n  the remaining lines were not run",
                 show::message(problem)
             ))
         };
         let mut line = String::new();
         let read = input.by_ref().take(MAX_BYTES as u64 + 1).read_line(&mut line);
-        let is_end = read.map_err(|problem| failed(&format!("it cannot be read: {problem}")))? == 0;
+        let is_end = read.map_err(|problem| failed(&format!("cannot read the line: {problem}")))? == 0;
         if pending.len() + line.len() > MAX_BYTES {
-            return Err(failed(&format!("it has more than {MAX_BYTES} bytes")));
+            return Err(failed(&format!("the statement exceeds {MAX_BYTES} bytes")));
         }
         let whole = if is_end { pending.finish() } else { pending.push(&line) };
         match whole

@@ -9,13 +9,16 @@ pub(super) const COMMANDS: [(&str, &str); 9] = [
     ("DELETE TABLE KEY", "deletes a row"),
     (
         "LIST [TABLE [PREFIX] [LIMIT N]]",
-        "names the tables, or prints the first rows of one",
+        "lists the tables, or the first rows of one",
     ),
-    ("SIZE TABLE", "says how many rows it has"),
-    ("STATS TABLE", "says that, its indexes and the room that it takes"),
-    ("SNAPSHOT TABLE PLACE", "keeps it in a folder or in s3://BUCKET/PATH"),
-    ("HELP", "prints this"),
-    ("QUIT", "ends the shell, as Ctrl-D does"),
+    ("SIZE TABLE", "prints the number of rows"),
+    ("STATS TABLE", "prints the number of rows, the indexes and the size"),
+    (
+        "SNAPSHOT TABLE LOCATION",
+        "saves a snapshot to a directory or s3://BUCKET/PATH",
+    ),
+    ("HELP", "prints this help"),
+    ("QUIT", "exits the shell, as does Ctrl-D"),
 ];
 /// The words that SQL begins with.
 pub(super) const SQL: [&str; 6] = ["SELECT", "WITH", "VALUES", "SHOW", "DESCRIBE", "EXPLAIN"];
@@ -120,7 +123,7 @@ impl Statement {
             Ok(Statement::List {
                 table: table.clone(),
                 prefix: prefix.to_owned(),
-                limit: limit.map_err(|_| "LIMIT takes a number of rows")?,
+                limit: limit.map_err(|_| "LIMIT requires a number of rows")?,
             })
         };
         let (table, second) = (
@@ -151,13 +154,13 @@ impl Statement {
     }
 }
 
-const SQL_READS: &str = "SQL only reads: rows are written with PUT TABLE KEY VALUE and DELETE TABLE KEY";
+const SQL_READS: &str = "SQL is read-only: write rows with PUT TABLE KEY VALUE and DELETE TABLE KEY";
 
 fn misuse(name: &str) -> String {
     match names().position(|known| known == name) {
-        Some(place) => format!("write {}; a word with spaces stands in quotes", COMMANDS[place].0),
+        Some(place) => format!("usage: {}; quote words that contain spaces", COMMANDS[place].0),
         None => format!(
-            "there is no command {name}{}\n  HELP lists them",
+            "unknown command {name}{}\n  HELP lists the commands",
             did_you_mean(name, names().chain(SQL))
         ),
     }
@@ -172,12 +175,12 @@ fn word(rest: &mut &str) -> Result<Option<String>, String> {
             let mut texts = serde_json::Deserializer::from_str(text).into_iter::<String>();
             let word = texts.next().and_then(Result::ok);
             (
-                word.ok_or("a double quote is not closed, or has an escape that JSON lacks")?,
+                word.ok_or("unclosed double quote, or an escape that is not valid in JSON")?,
                 texts.byte_offset(),
             )
         }
         Some('\'') => {
-            let (word, _) = text[1..].split_once('\'').ok_or("a single quote is not closed")?;
+            let (word, _) = text[1..].split_once('\'').ok_or("unclosed single quote")?;
             (word.to_owned(), word.len() + 2)
         }
         Some(_) => {

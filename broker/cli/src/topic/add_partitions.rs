@@ -16,19 +16,19 @@ use crate::output::{Cell, OutputArgs, Page, Report};
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("how_many").required(true).args(["add", "total"])))]
 pub(super) struct AddPartitionsArgs {
-    /// Name of the topic
+    /// Topic name
     #[arg(value_name = "NAME", add = ArgValueCompleter::new(complete::topics))]
     name: String,
-    /// How many partitions more
+    /// Number of partitions to add
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     add: Option<i32>,
-    /// How many partitions in all
+    /// New total number of partitions
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     total: Option<i32>,
-    /// Only say whether it could be done
+    /// Only validate the change
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask, even if the topic is compacted and has records
+    /// Do not ask for confirmation, even if the topic is compacted and has records
     #[arg(long, short)]
     yes: bool,
     #[command(flatten)]
@@ -63,7 +63,7 @@ pub(super) async fn run(args: &AddPartitionsArgs) -> Result<(), ToolError> {
     let total = args.total.unwrap_or_else(|| now.saturating_add(args.add.unwrap_or(0)));
     if total <= now {
         return Err(ToolError::Failed(format!(
-            "topic {} has {now} partitions, and they can only become more: name a larger --total",
+            "topic {} already has {now} partitions, and the count can only be increased: pass a larger --total",
             args.name
         )));
     }
@@ -78,8 +78,7 @@ pub(super) async fn run(args: &AddPartitionsArgs) -> Result<(), ToolError> {
     if !args.dry_run {
         // They are there; where their leaders take long, whoever uses them waits.
         let _ = cluster.await_leaders(&args.name, total.unsigned_abs() as usize).await;
-        args.output
-            .tell("keys of new records may now go to other partitions than before");
+        args.output.tell("existing keys may now map to different partitions");
     }
     args.output.show(&Grown {
         name: args.name.clone(),

@@ -12,7 +12,7 @@ use client::admin::{Resource, ResourceKind};
 
 #[derive(Debug, Args)]
 pub(super) struct AlterArgs {
-    /// Name of the topic
+    /// Topic name
     #[arg(value_name = "NAME", add = ArgValueCompleter::new(complete::topics))]
     name: String,
     #[command(flatten)]

@@ -13,22 +13,22 @@ use client::admin::{NewTopic, Resource, ResourceKind};
 
 #[derive(Debug, Args)]
 pub(super) struct CreateArgs {
-    /// Names of the topics
+    /// Topic names
     #[arg(required = true, value_name = "NAME")]
     names: Vec<String>,
-    /// How many partitions [default: the cluster's num.partitions]
+    /// Number of partitions [default: the cluster's num.partitions]
     #[arg(long, short = 'p', value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
-    /// How many replicas of each partition [default: the cluster's default.replication.factor]
+    /// Number of replicas per partition [default: the cluster's default.replication.factor]
     #[arg(long, short = 'r', value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
-    /// A setting of the topic; may be repeated
+    /// Topic setting; may be repeated
     #[arg(long = "config", short = 'c', value_name = "NAME=VALUE")]
     configs: Vec<NameValue>,
-    /// Do not mind if the topic is there; it is left as it is
+    /// Succeed without changes if the topic exists
     #[arg(long)]
     if_not_exists: bool,
-    /// Only say whether it could be made
+    /// Only validate the request
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]

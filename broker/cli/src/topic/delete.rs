@@ -13,13 +13,13 @@ use client::ErrorCode;
 
 #[derive(Debug, Args)]
 pub(super) struct DeleteArgs {
-    /// Names of the topics
+    /// Topic names
     #[arg(required = true, value_name = "NAME", add = ArgValueCompleter::new(complete::topics))]
     names: Vec<String>,
-    /// Do not ask first
+    /// Do not ask for confirmation
     #[arg(long, short)]
     yes: bool,
-    /// Do not mind a topic that is not there
+    /// Ignore topics that do not exist
     #[arg(long)]
     if_exists: bool,
     #[command(flatten)]
@@ -31,14 +31,14 @@ pub(super) struct DeleteArgs {
 pub(super) async fn run(args: &DeleteArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
     let list = args.names.join(", ");
-    confirm(args.yes, &format!("delete {list}, with all records in it?"))?;
+    confirm(args.yes, &format!("Delete {list} and all records?"))?;
     let names: Vec<&str> = args.names.iter().map(String::as_str).collect();
     let mut outcomes = Outcomes::new("topic", "deleted");
     for (name, outcome) in names.iter().zip(cluster.delete_topics(&names).await?) {
         let is_missing = |code| code == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
         outcomes.push(match outcome {
             Ok(()) => Outcome::done(name),
-            Err(problem) if args.if_exists && is_missing(problem.code()) => Outcome::skipped(name, "is not there"),
+            Err(problem) if args.if_exists && is_missing(problem.code()) => Outcome::skipped(name, "does not exist"),
             // One alone says what to do.
             Err(problem) if names.len() == 1 => return Err(with_topic_hint(&cluster, name, problem).await),
             Err(problem) => Outcome::failed(name, explain(&problem)),

@@ -18,7 +18,7 @@ use client::admin::{Disks, OffsetSpec, Resource, ResourceKind};
 
 #[derive(Debug, Args)]
 pub(super) struct DescribeArgs {
-    /// Names of the topics
+    /// Topic names
     #[arg(required = true, value_name = "NAME", add = ArgValueCompleter::new(complete::topics))]
     names: Vec<String>,
     #[command(flatten)]
@@ -108,7 +108,7 @@ fn row(it: &Partition) -> Vec<Cell> {
         match (&it.trouble, it.leader) {
             (Some(trouble), _) => Cell::bad(trouble),
             (None, None) => Cell::bad("no leader"),
-            (None, Some(_)) if it.latest.is_none() => Cell::bad("no answer"),
+            (None, Some(_)) if it.latest.is_none() => Cell::bad("no response"),
             (None, Some(_)) => Cell::good("ok"),
         },
     ]

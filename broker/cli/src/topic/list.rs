@@ -12,10 +12,10 @@ use crate::partitions::tell_silent;
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
-    /// Only topics whose name contains this
+    /// Only topics whose name contains this text
     #[arg(value_name = "TEXT")]
     filter: Option<String>,
-    /// The cluster's own topics, too
+    /// Include internal topics
     #[arg(long, short)]
     all: bool,
     #[command(flatten)]
@@ -56,7 +56,7 @@ impl Report for AllListed {
                 Cell::some(it.bytes.map(human_bytes)),
                 match (it.out_of_service, it.impaired) {
                     (0, 0) => Cell::good("ok"),
-                    (0, count) => Cell::bad(format!("{count} impaired")),
+                    (0, count) => Cell::bad(format!("{count} degraded")),
                     (count, _) => Cell::bad(format!("{count} out of service")),
                 },
             ]
@@ -104,13 +104,12 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), ToolError> {
     if all.0.is_empty() {
         args.output.tell(&match &args.filter {
             Some(text) => format!("no topic has {text:?} in its name"),
-            None => "no topics; make one with `weir topic create NAME`".to_owned(),
+            None => "no topics; create one with `weir topic create NAME`".to_owned(),
         });
     }
     args.output.show(&all)?;
     if all.0.iter().any(|topic| topic.impaired > 0) {
-        args.output
-            .tell("something needs help: `weir cluster health` says what");
+        args.output.tell("the cluster has problems: run `weir cluster health`");
     }
     Ok(())
 }

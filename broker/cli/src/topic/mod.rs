@@ -21,17 +21,17 @@ pub struct TopicArgs {
 
 #[derive(Debug, Subcommand)]
 enum TopicCommand {
-    /// Make a topic
+    /// Create topics
     Create(create::CreateArgs),
-    /// List the topics
+    /// List topics
     List(list::ListArgs),
-    /// Describe topics: partitions, leaders, offsets, the settings that are not defaults
+    /// Describe topics: partitions, leaders, offsets and non-default settings
     Describe(describe::DescribeArgs),
-    /// Delete topics with all they hold
+    /// Delete topics and all their records
     Delete(delete::DeleteArgs),
     /// Change a topic's settings
     Alter(alter::AlterArgs),
-    /// Give a topic more partitions
+    /// Increase a topic's partition count
     AddPartitions(add_partitions::AddPartitionsArgs),
 }
 

@@ -14,19 +14,19 @@ use client::Cluster;
 
 #[derive(Debug, Args)]
 pub(super) struct AbortArgs {
-    /// The transactional id
+    /// Transactional id
     #[arg(value_name = "ID", required_unless_present = "topic", conflicts_with = "topic")]
     id: Option<String>,
-    /// Where one hangs, as find-hanging tells it: the topic
+    /// Topic of a hanging transaction, as reported by find-hanging
     #[arg(long, value_name = "NAME", requires_all = ["partition", "start_offset"], add = ArgValueCompleter::new(complete::topics))]
     topic: Option<String>,
-    /// Its partition
+    /// Partition of the hanging transaction
     #[arg(long, value_name = "N", requires = "topic")]
     partition: Option<i32>,
-    /// Its first offset
+    /// First offset of the hanging transaction
     #[arg(long, value_name = "OFFSET", requires = "topic")]
     start_offset: Option<i64>,
-    /// Do not ask first
+    /// Do not ask for confirmation
     #[arg(long, short)]
     yes: bool,
     #[command(flatten)]
@@ -48,13 +48,13 @@ async fn by_id(args: &AbortArgs, cluster: &Cluster, id: &str) -> Result<(), Tool
     let known = super::described(cluster, id).await?;
     if known.state != "Ongoing" {
         return Err(ToolError::Failed(format!(
-            "{id} has no open transaction: it is {}",
+            "{id} has no open transaction: its state is {}",
             known.state
         )));
     }
     confirm(
         args.yes,
-        &format!("abort the transaction of {id}, and fence its producer?"),
+        &format!("Abort the transaction of {id} and fence its producer?"),
     )?;
     cluster.fence(id, known.timeout_ms).await?;
     let mut outcomes = Outcomes::new("transaction", "aborted");
@@ -71,14 +71,14 @@ async fn in_partition(
 ) -> Result<(), ToolError> {
     confirm(
         args.yes,
-        &format!("abort the transaction at offset {offset} of {topic}-{index}?"),
+        &format!("Abort the transaction at offset {offset} of {topic}-{index}?"),
     )?;
     let mut found = hanging::find(cluster, &[(topic.to_owned(), index)]).await?;
     found.retain(|it| it.start_offset == offset);
     let Some(open) = found.first() else {
         return Err(ToolError::Failed(format!(
-            "no transaction hangs at offset {offset} of {topic}-{index}\n  see `weir transaction find-hanging`; one that its \
-             coordinator knows is aborted by its id"
+            "no hanging transaction at offset {offset} of {topic}-{index}\n  run `weir transaction find-hanging`; abort a transaction \
+             that its coordinator knows by its id"
         )));
     };
     cluster.abort_in_partition(open).await?;

@@ -10,7 +10,7 @@ use crate::time::show_time;
 
 #[derive(Debug, Args)]
 pub(super) struct DescribeArgs {
-    /// The transactional ids
+    /// Transactional ids
     #[arg(required = true, value_name = "ID")]
     ids: Vec<String>,
     #[command(flatten)]

@@ -16,7 +16,7 @@ use node::metadata::topic_name::TRANSACTION_STATE_TOPIC;
 
 #[derive(Debug, Args)]
 pub(super) struct HangingArgs {
-    /// Only in this topic
+    /// Search only this topic
     #[arg(long, value_name = "NAME", add = ArgValueCompleter::new(complete::topics))]
     topic: Option<String>,
     #[command(flatten)]
@@ -79,7 +79,7 @@ pub(super) async fn run(args: &HangingArgs) -> Result<(), ToolError> {
         .flat_map(|topic| topic.partitions.iter().map(|it| (topic.name.clone(), it.index)));
     let hanging = find(&cluster, &partitions.collect::<Vec<_>>()).await?;
     if hanging.is_empty() {
-        args.output.tell("no transaction hangs");
+        args.output.tell("no hanging transactions");
     }
     args.output.show(&AllHanging::of(&hanging))?;
     match hanging.first() {
@@ -89,8 +89,8 @@ pub(super) async fn run(args: &HangingArgs) -> Result<(), ToolError> {
             start_offset,
             ..
         }) => Err(ToolError::Failed(format!(
-            "readers of committed records are held back\n  abort each, as with `weir transaction abort --topic {topic} --partition \
-             {index} --start-offset {start_offset}`"
+            "read_committed consumers are blocked\n  abort each transaction, for example with `weir transaction abort --topic {topic} \
+             --partition {index} --start-offset {start_offset}`"
         ))),
     }
 }
@@ -109,7 +109,7 @@ pub(super) async fn find(cluster: &Cluster, partitions: &[TopicPartition]) -> Re
     }
     if coordinators(cluster).await? != leaders {
         return Err(ToolError::Failed(
-            "coordinators have moved meanwhile: ask again".to_owned(),
+            "transaction coordinators moved during the check: retry".to_owned(),
         ));
     }
     let suspects: BTreeSet<_> = open.iter().map(|it| it.partition.clone()).collect();
@@ -132,7 +132,7 @@ async fn coordinators(cluster: &Cluster) -> Result<Vec<(i32, Option<i32>)>, Tool
     let led = partitions.iter().map(|it| {
         let leader = it.leader.ok_or_else(|| {
             ToolError::Failed(format!(
-                "{TRANSACTION_STATE_TOPIC}-{} has no leader, so nobody can say what hangs\n  see `weir cluster health`",
+                "cannot find hanging transactions: {TRANSACTION_STATE_TOPIC}-{} has no leader\n  run `weir cluster health`",
                 it.index
             ))
         })?;

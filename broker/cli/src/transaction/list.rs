@@ -9,10 +9,10 @@ use crate::output::{Cell, OutputArgs, Page, Report};
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
-    /// Only ids that contain this
+    /// Only ids that contain this text
     #[arg(value_name = "TEXT")]
     filter: Option<String>,
-    /// Only those whose transaction is open, or still being ended
+    /// Only ids whose transaction is open or still completing
     #[arg(long)]
     open: bool,
     #[command(flatten)]

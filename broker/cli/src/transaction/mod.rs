@@ -21,15 +21,15 @@ pub struct TransactionArgs {
 
 #[derive(Debug, Subcommand)]
 enum TransactionCommand {
-    /// List the transactional ids, and how their last transactions stand
+    /// List transactional ids and the state of their latest transaction
     List(list::ListArgs),
-    /// Describe transactional ids: producer, time-out, and the partitions of what is open
+    /// Describe transactional ids: producer, timeout, and the partitions of the open transaction
     Describe(describe::DescribeArgs),
-    /// Find transactions that are open in a partition and that no coordinator will end
+    /// Find hanging transactions: open in a partition, but never to be completed by a coordinator
     ///
-    /// Such a one holds back all readers of committed records. The exit status is 1 where there is one.
+    /// A hanging transaction blocks all read_committed consumers. The exit status is 1 if one is found.
     FindHanging(hanging::HangingArgs),
-    /// Abort the open transaction of an id and fence its producer, or abort one that hangs
+    /// Abort the open transaction of an id and fence its producer, or abort a hanging transaction
     Abort(abort::AbortArgs),
 }
 
@@ -52,7 +52,7 @@ async fn described(cluster: &Cluster, id: &str) -> Result<TransactionDescription
             let all = cluster.transactions(&[]).await.unwrap_or_default();
             let near = did_you_mean(id, all.iter().map(|it| it.id.as_str()));
             Err(ToolError::Failed(format!(
-                "there is no transactional id {id}{near}\n  list them with `weir transaction list`"
+                "transactional id {id} does not exist{near}\n  list the ids with `weir transaction list`"
             )))
         }
         found => Ok(found?),

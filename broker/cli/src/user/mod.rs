@@ -24,19 +24,19 @@ pub struct UserArgs {
 
 #[derive(Debug, Subcommand)]
 enum UserCommand {
-    /// Make a user who logs in with a password
+    /// Create a user with a password
     Add(AddArgs),
-    /// List the users, and their mechanisms
+    /// List users and their SASL mechanisms
     List(list::ListArgs),
-    /// Give a user another password
+    /// Change a user's password
     Passwd(SetArgs),
-    /// Delete users; their access rules and delegation tokens stay
+    /// Delete users; their ACLs and delegation tokens are kept
     Delete(DeleteArgs),
 }
 
 #[derive(Debug, Args)]
 struct AddArgs {
-    /// Succeed, and change nothing, where the user exists
+    /// Succeed without changes if the user exists
     #[arg(long)]
     if_not_exists: bool,
     #[command(flatten)]
@@ -45,10 +45,10 @@ struct AddArgs {
 
 #[derive(Debug, Args)]
 struct SetArgs {
-    /// The user
+    /// User name
     #[arg(value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     name: String,
-    /// How often the password is hashed, from 4096 to 16384 [default: 4096, or as before]
+    /// SCRAM iteration count, from 4096 to 16384 [default: 4096, or the current count]
     #[arg(long, value_name = "N", value_parser = iterations)]
     iterations: Option<u32>,
     #[command(flatten)]
@@ -61,10 +61,10 @@ struct SetArgs {
 
 #[derive(Debug, Args)]
 struct DeleteArgs {
-    /// The users
+    /// User names
     #[arg(value_name = "NAME", required = true)]
     names: Vec<String>,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long, short)]
     yes: bool,
     #[command(flatten)]
@@ -100,7 +100,7 @@ async fn add(
         outcomes.push(Outcome::skipped(name, "exists"));
     } else {
         return Err(ToolError::Failed(format!(
-            "the user {name} exists\n  change the password with `weir user passwd {name}`"
+            "user {name} already exists\n  change the password with `weir user passwd {name}`"
         )));
     }
     outcomes.show(&args.output)
@@ -148,7 +148,7 @@ async fn delete(args: &DeleteArgs) -> Result<(), ToolError> {
 fn existing<'a>(all: &'a [User], name: &str) -> Result<&'a User, String> {
     all.iter().find(|user| user.name == name).ok_or_else(|| {
         let near = did_you_mean(name, all.iter().map(|user| user.name.as_str()));
-        format!("there is no user {name}{near}\n  list the users with `weir user list`")
+        format!("user {name} does not exist{near}\n  list the users with `weir user list`")
     })
 }
 
@@ -158,7 +158,7 @@ fn failure(problem: &ClientError, done: usize, hash: Hash) -> String {
     match done {
         0 => explain(problem),
         _ => format!(
-            "{}\n  it is half done: {mechanism} may be as it was before",
+            "{}\n  partially applied: the {mechanism} credential may be unchanged",
             explain(problem)
         ),
     }
@@ -166,5 +166,5 @@ fn failure(problem: &ClientError, done: usize, hash: Hash) -> String {
 
 fn iterations(text: &str) -> Result<u32, String> {
     let allowed = text.parse().ok().filter(|count| ITERATIONS.contains(count));
-    allowed.ok_or_else(|| format!("it is a number from {} to {}", ITERATIONS.start(), ITERATIONS.end()))
+    allowed.ok_or_else(|| format!("expected a number from {} to {}", ITERATIONS.start(), ITERATIONS.end()))
 }

@@ -15,7 +15,7 @@ const VARIABLE: &str = "WEIR_NEW_PASSWORD";
 
 #[derive(Debug, Args)]
 pub(super) struct PasswordArgs {
-    /// A file with the password [default: WEIR_NEW_PASSWORD; else it is asked for, or read from standard input]
+    /// File with the password [default: WEIR_NEW_PASSWORD; otherwise a prompt, or standard input]
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
 }
@@ -32,11 +32,13 @@ impl PasswordArgs {
         if !io::stdin().is_terminal() {
             return password::read(io::stdin()).map_err(|error| failed("standard input", error));
         }
-        let asked = |question: &str| ask(question).map_err(|error| failed("what was typed", error));
+        let asked = |question: &str| ask(question).map_err(|error| failed("the entered password", error));
         let first = asked(&format!("Password for {user}: "))?;
-        match first == asked("Once more: ")? {
+        match first == asked("Repeat the password: ")? {
             true => Ok(first),
-            false => Err(ToolError::Failed("the two differ: nothing was done".to_owned())),
+            false => Err(ToolError::Failed(
+                "the passwords do not match; nothing was changed".to_owned(),
+            )),
         }
     }
 }

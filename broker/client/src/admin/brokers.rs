@@ -71,7 +71,7 @@ impl Cluster {
         self.retry(Effect::Change, async || {
             let answer = self.controller().await?.call(&request).await?;
             check(answer.error_code, answer.error_message.as_deref(), || {
-                "the move of replicas".to_owned()
+                "the partition reassignment".to_owned()
             })?;
             for topic in &answer.responses {
                 for partition in &topic.partitions {
@@ -92,7 +92,7 @@ impl Cluster {
         self.retry(Effect::None, async || {
             let answer = self.controller().await?.call(&request).await?;
             check(answer.error_code, answer.error_message.as_deref(), || {
-                "the moves of replicas".to_owned()
+                "the partition reassignments".to_owned()
             })?;
             let partitions = answer.topics.iter().flat_map(|topic| {
                 let name = |partition: &_| (topic.name.to_string(), i32::clone(partition));

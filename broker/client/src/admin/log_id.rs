@@ -49,7 +49,7 @@ impl Cluster {
             let end = self.end_of_epoch(&topic.name, partition.index, last_epoch).await?;
             if let Some(end) = end.filter(|end| end < next) {
                 return Ok(Some(format!(
-                    "{}-{} was restored or recovered, and lost the records that were read at the offsets {end} to {}",
+                    "{}-{} was restored or recovered, and lost the records that were read at offsets {end} to {}",
                     topic.name,
                     partition.index,
                     next - 1

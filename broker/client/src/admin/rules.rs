@@ -101,7 +101,7 @@ fn check(code: i16, message: &Option<StrBytes>) -> Result<(), ClientError> {
         return Ok(());
     }
     Err(ClientError::Refused {
-        subject: "the access rules".to_owned(),
+        subject: "ACLs".to_owned(),
         code: ErrorCode(code),
         message: message.as_deref().filter(|it| !it.is_empty()).map(str::to_owned),
     })

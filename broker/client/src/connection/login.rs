@@ -23,7 +23,10 @@ struct Unfinished<'a>(&'a Connection);
 
 impl Drop for Unfinished<'_> {
     fn drop(&mut self) {
-        self.0.waiting.lock().close("its login did not succeed".to_owned());
+        self.0
+            .waiting
+            .lock()
+            .close("authentication did not complete".to_owned());
     }
 }
 
@@ -61,9 +64,12 @@ impl Connection {
         let served: Vec<&str> = answer.mechanisms.iter().map(|name| name.as_str()).collect();
         let reason = match answer.error_code {
             0 => return Ok(()),
-            UNSUPPORTED_SASL_MECHANISM => format!("sasl.mechanism is {mechanism}, and it takes {}", served.join(", ")),
+            UNSUPPORTED_SASL_MECHANISM => format!(
+                "sasl.mechanism is {mechanism}, but the broker supports {}",
+                served.join(", ")
+            ),
             ILLEGAL_SASL_STATE => {
-                "that listener has no login, so security.protocol has to be SSL or PLAINTEXT".to_owned()
+                "the listener does not use SASL: set security.protocol to SSL or PLAINTEXT".to_owned()
             }
             other => ErrorCode(other).to_string(),
         };

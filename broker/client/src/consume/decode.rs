@@ -78,7 +78,7 @@ pub(super) fn sound(bytes: &Bytes, offset: i64, end: i64) -> Sound {
             let (first, last) = (header.base_offset, header.last_offset());
             sound.broken = Some(Broken {
                 offset: sound.next,
-                reason: format!("a batch of the offsets {first} to {last} stands there"),
+                reason: format!("unexpected batch with offsets {first} to {last}"),
             });
             break;
         }

@@ -303,7 +303,7 @@ async fn identity(cluster: &Cluster) -> Result<Identity, ClientError> {
     cluster
         .retry(Effect::None, async || {
             let answer = cluster.any().await?.call(&request).await?;
-            check(answer.error_code, None, || "an idempotent producer's id".to_owned())?;
+            check(answer.error_code, None, || "the producer id request".to_owned())?;
             Ok(Identity {
                 id: answer.producer_id.0,
                 epoch: answer.producer_epoch,
@@ -382,7 +382,7 @@ async fn build(codec: Codec, batches: Batches) -> Result<(Vec<(i32, Bytes)>, Bat
                 partition,
                 batch,
                 result: Err(ClientError::Protocol {
-                    broker: "a batch cannot be made".to_owned(),
+                    broker: "cannot build a batch".to_owned(),
                     reason: reason.clone(),
                 }),
             })

@@ -215,7 +215,7 @@ async fn damage_ends_the_reading_and_says_where() {
     assert!(
         problem
             .to_string()
-            .starts_with("t-0: the records from offset 1 on cannot be read: the batch is corrupt"),
+            .starts_with("t-0: cannot read the records from offset 1: the batch is corrupt"),
         "{problem}"
     );
 }
@@ -295,5 +295,8 @@ async fn a_broker_that_there_is_not_is_told_at_once() {
         "{problem}"
     );
     assert!(begin.elapsed() < LONG_TIMEOUT / 2);
-    assert_eq!(problem.to_string(), "there is no broker 99: the cluster has 1");
+    assert_eq!(
+        problem.to_string(),
+        "broker 99 does not exist; the cluster has brokers 1"
+    );
 }

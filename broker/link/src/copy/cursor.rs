@@ -20,11 +20,13 @@ const MAGIC_AT: usize = 16;
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Fault {
     /// It cannot pass.
-    #[error("the source has other records than this copy below offset {0}: it was cut back, or both were written to")]
+    #[error("the mirror diverges from the source below offset {0}: the source was truncated, or both were written to")]
     Diverged(i64),
-    #[error("this copy reaches to offset {0}, and the source does not: it was cut back, or this copy was written to")]
+    #[error(
+        "the mirror reaches offset {0}, but the source does not: the source was truncated, or the mirror was written to"
+    )]
     Shorter(i64),
-    #[error("what the source has from offset {0} on cannot be copied: {1}")]
+    #[error("cannot mirror the source from offset {0}: {1}")]
     Unreadable(i64, String),
 }
 
@@ -119,7 +121,7 @@ impl Cursor {
                 // It stands for a gap.
                 self.fill(header.next_offset(), &mut aborts, &mut taken)?;
             } else if has_seen {
-                return Err(Fault::Unreadable(self.end, "its offsets go back".to_owned()));
+                return Err(Fault::Unreadable(self.end, "its offsets decrease".to_owned()));
             } else if !self.last.is_some_and(|last| is_same(&last, &header)) {
                 return Err(Fault::Diverged(self.end));
             }
@@ -141,7 +143,10 @@ impl Cursor {
     /// Gives the offsets up to `until` to these markers, and the rest to nothing.
     fn fill(&mut self, until: i64, aborts: &mut Vec<Marker>, taken: &mut Vec<ProducedBatch>) -> Result<(), Fault> {
         if until - self.end > LONGEST_GAP {
-            return Err(Fault::Unreadable(self.end, format!("it goes on only at {until}")));
+            return Err(Fault::Unreadable(
+                self.end,
+                format!("its log resumes only at offset {until}"),
+            ));
         }
         let deleted = self.end..until.min(self.source_start);
         for (marker, offset) in aborts.drain(..).zip(deleted) {
@@ -164,7 +169,7 @@ impl Cursor {
 fn next_batch(records: &mut Bytes) -> Result<Option<ProducedBatch>, String> {
     if let Some(&magic @ (0 | 1)) = records.get(MAGIC_AT) {
         return Err(format!(
-            "it has format {magic}, of Kafka before 0.11: delete these records, or use MirrorMaker"
+            "it has message format {magic}, older than Kafka 0.11: delete these records, or use MirrorMaker"
         ));
     }
     if records.len() < HEADER_LEN {
@@ -180,7 +185,7 @@ fn next_batch(records: &mut Bytes) -> Result<Option<ProducedBatch>, String> {
     let most = i64::from(header.last_offset_delta) + 1;
     let has_offsets = (0..i64::MAX / 2).contains(&header.base_offset) && (1..=MAX_OF_A_BATCH).contains(&most);
     if !has_offsets || !(0..=most).contains(&i64::from(header.record_count)) {
-        return Err("a batch has offsets that none can have".to_owned());
+        return Err("a batch has invalid offsets".to_owned());
     }
     Ok(Some(ProducedBatch::new(header, records.split_to(header.size()))))
 }

@@ -127,7 +127,7 @@ impl Followed {
                 return 0;
             }
             code => {
-                self.fail(format!("the source answers {code}"));
+                self.fail(format!("the source responded with {code}"));
                 return 0;
             }
         };
@@ -145,7 +145,7 @@ impl Followed {
                 cursor.back_to(self.led.partition.reader().end_offset());
                 self.is_backlogged = true;
             }
-            Err(refused) => self.fail(format!("it cannot be appended here: {refused}")),
+            Err(refused) => self.fail(format!("cannot append to the mirror: {refused}")),
         }
         bytes
     }

@@ -87,7 +87,7 @@ async fn fetch(copier: &Copier, source: &Cluster, broker: i32) -> Result<(), Str
                 }
             }
             code if SESSION_LOST.contains(&code) && request.session_epoch != 0 => session.answered(0),
-            code => return Err(format!("the source answers {}", ErrorCode(code))),
+            code => return Err(format!("the source responded with {}", ErrorCode(code))),
         }
         if !throttled.is_zero() {
             sleep(throttled.min(source.timeout())).await;

@@ -27,7 +27,7 @@ impl Led {
         if end.offset <= reader.start_offset() {
             return Ok(Cursor::new(end.offset, None));
         }
-        let unread = |problem: &dyn std::fmt::Display| format!("the last batch here cannot be read: {problem}");
+        let unread = |problem: &dyn std::fmt::Display| format!("cannot read the mirror's last batch: {problem}");
         let slice = reader.read(end.offset - 1, end, 1).map_err(|it| unread(&it))?;
         let bytes = slice.map(|it| it.read()).transpose().map_err(|it| unread(&it))?;
         let last = bytes.map(|bytes| BatchHeader::parse(&bytes));

@@ -184,7 +184,7 @@ impl Copier {
                     followed.begin(*route, self.cursors.replace(self.cursors.get() + 1), is_unproven);
                 }
                 Some(Err(problem)) => followed.fail(problem.clone()),
-                _ => followed.fail("it has no leader at the source".to_owned()),
+                _ => followed.fail("no leader at the source".to_owned()),
             }
         }
         Ok(())
@@ -200,7 +200,7 @@ impl Copier {
                     image.overrides(ResourceType::Topic, name),
                     &marks::origin(cluster_id, topic.topic_id),
                 ),
-                code => Err(format!("the source answers {}", ErrorCode(code))),
+                code => Err(format!("the source responded with {}", ErrorCode(code))),
             };
             let led = topic.partitions.iter().filter(|it| it.leader_id.0 >= 0).map(|it| {
                 let (broker, leader_epoch) = (it.leader_id.0, it.leader_epoch);
@@ -231,7 +231,7 @@ impl Copier {
             match starts.as_ref().map(|starts| starts.get(at)) {
                 Ok(Some(Ok(Some(start)))) => followed.found_start(*start),
                 Ok(Some(Err(problem))) | Err(problem) => followed.fail(problem.to_string()),
-                Ok(_) => followed.fail("the source does not say where it begins".to_owned()),
+                Ok(_) => followed.fail("the source did not return its log start offset".to_owned()),
             }
         }
     }
@@ -262,7 +262,7 @@ impl Copier {
                 link = self.link.definition.name,
                 topic = name,
                 reason,
-                "a topic is not followed any more"
+                "stopped mirroring a topic"
             );
             let stop = [ConfigChange::Set(marks::STOPPED.to_owned(), reason)];
             if let Ok(here) = self.link.home.client().await {

@@ -39,7 +39,7 @@ fn settle(link: &Link, led: &Led) -> bool {
             batch
         });
         if let (1.., _) = led.append(&link.node, markers.collect()) {
-            tracing::warn!(%partition, "transactions that were open at the promotion are aborted");
+            tracing::warn!(%partition, "aborted transactions that were open at the promotion");
         }
         return false;
     }

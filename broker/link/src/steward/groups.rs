@@ -91,10 +91,13 @@ impl Groups {
         let said = |what: &str, names: &[String]| (!names.is_empty()).then(|| format!("{what}: {}", some_of(names)));
         survey
             .obstacles
-            .extend(said("groups have members at the source", &busy));
-        survey.obstacles.extend(said("offsets are not followed", &failed));
-        (survey.differences).extend(said("groups have members here, or are further, and stay so", &moved));
-        (survey.differences).extend(said("where share groups stand is not copied", &shared));
+            .extend(said("groups have active members at the source", &busy));
+        survey.obstacles.extend(said("offsets are not mirrored", &failed));
+        (survey.differences).extend(said(
+            "groups have members on this cluster, or are ahead of the source, and are left unchanged",
+            &moved,
+        ));
+        (survey.differences).extend(said("share group offsets are not mirrored", &shared));
         Ok(())
     }
 }
@@ -126,7 +129,7 @@ async fn follow(
                     placed.extend(commits.get(&at).map(|it| (at, it.offset)));
                 }
                 Err(code) => {
-                    let (subject, message) = (format!("group {group}, here"), None);
+                    let (subject, message) = (format!("group {group} on this cluster"), None);
                     return Err(ClientError::Refused { subject, code, message });
                 }
             }

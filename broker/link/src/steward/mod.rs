@@ -54,8 +54,8 @@ pub(crate) async fn run(link: Arc<Link>) {
         survey.failure = steward.round(&link, &mut survey).await.err();
         let failed_before = link.survey.lock().as_ref().is_some_and(|(it, _)| it.failure.is_some());
         match &survey.failure {
-            Some(problem) if !failed_before => tracing::warn!(link = link.definition.name, problem, "a link fails"),
-            None if failed_before => tracing::info!(link = link.definition.name, "a link works again"),
+            Some(problem) if !failed_before => tracing::warn!(link = link.definition.name, problem, "link failed"),
+            None if failed_before => tracing::info!(link = link.definition.name, "link recovered"),
             _ => {}
         }
         if survey.failure.is_some() {
@@ -72,7 +72,7 @@ pub(crate) async fn run(link: Arc<Link>) {
 
 impl Steward {
     async fn round(&mut self, link: &Link, survey: &mut Survey) -> Result<(), String> {
-        let of_here = |problem| format!("this cluster does not answer: {problem}");
+        let of_here = |problem| format!("cannot query this cluster: {problem}");
         let here = match &self.here {
             Some(here) => here.clone(),
             None => self.here.insert(link.home.client().await.map_err(of_here)?).clone(),
@@ -80,7 +80,7 @@ impl Steward {
         if link.definition.is_promoted {
             return promote::round(link, &here, survey).await.map_err(of_here);
         }
-        let of_source = |problem| format!("the source cannot be followed: {problem}");
+        let of_source = |problem| format!("cannot mirror the source: {problem}");
         let source = match &self.source {
             Some(source) => source.clone(),
             None => self.source.insert(link.source().await.map_err(of_source)?).clone(),
@@ -88,10 +88,14 @@ impl Steward {
         let both = (&*source, &*here);
         // No copy is made before the rules that deny it to somebody.
         if link.definition.has_rules {
-            rules::follow(link, both, survey).await.map_err(|problem| match problem.code() {
-                Some(_) => format!("{problem}: allow the link to describe the source's cluster, or do without rules by --acls false"),
-                None => of_source(problem.to_string()),
-            })?;
+            rules::follow(link, both, survey)
+                .await
+                .map_err(|problem| match problem.code() {
+                    Some(_) => format!(
+                        "{problem}: allow the link to describe the source cluster, or skip ACLs with --acls false"
+                    ),
+                    None => of_source(problem.to_string()),
+                })?;
         }
         let followed = survey::topics(link, both, survey).await.map_err(of_source)?;
         let (asked_at, asked_ms) = (Instant::now(), link.node.clock().wall_ms());
@@ -105,10 +109,10 @@ impl Steward {
         if !link.definition.groups.is_empty()
             && let Err(problem) = self.groups.follow(&link.definition, both, &ours, survey).await
         {
-            survey.obstacles.push(format!("groups are not followed: {problem}"));
+            survey.obstacles.push(format!("cannot mirror groups: {problem}"));
         }
         if link.definition.groups.is_empty() {
-            (survey.differences).push("no group's offsets are copied: name groups with --groups".to_owned());
+            (survey.differences).push("no group offsets are mirrored: select groups with --groups".to_owned());
         }
         Ok(())
     }

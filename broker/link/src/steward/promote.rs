@@ -22,7 +22,7 @@ pub(super) async fn round(link: &Link, here: &Cluster, survey: &mut Survey) -> R
         let partitions = image.topic(name).map_or(0, |topic| topic.partitions.len());
         let problem = match status::copying(&reports, name).settled.len() >= partitions {
             true => unmark(here, name).await.err()?.to_string(),
-            false => "not all of its partitions have a leader that has stopped copying".to_owned(),
+            false => "not all of its partitions have a leader that has stopped mirroring".to_owned(),
         };
         let waiting = Surveyed {
             partitions,

@@ -95,9 +95,9 @@ pub(super) async fn follow(
     if ours.is_none() {
         let (count, advice) = (
             plan.followed,
-            "set authorizer.class.name, or do without them by --acls false",
+            "set authorizer.class.name, or skip them with --acls false",
         );
-        let open = format!("the source has {count} access rules, and here everybody may do everything: {advice}");
+        let open = format!("the source has {count} ACLs, but this cluster has no authorizer: {advice}");
         survey.obstacles.extend((count > 0).then_some(open));
         return Ok(());
     }
@@ -114,7 +114,7 @@ pub(super) async fn follow(
     }
     survey.rules = plan.followed;
     let left_out = format!(
-        "{} access rules on the source's cluster, users or tokens are not copied",
+        "{} ACLs on the source's cluster resource, users or tokens are not mirrored",
         plan.left_out
     );
     survey.differences.extend((plan.left_out > 0).then_some(left_out));

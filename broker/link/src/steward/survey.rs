@@ -41,14 +41,16 @@ pub(super) async fn topics(
     let follow = async |name: &str, topic: &MetadataResponseTopic| {
         let theirs = described(source, name, topic, cluster_id)
             .await
-            .map_err(|it| format!("the source: {it}"))?;
+            .map_err(|it| format!("source: {it}"))?;
         let plan = {
             let image = link.node.image();
             let ours = image.topic(name).map(|it| it.partitions.len());
             let ours = ours.map(|partitions| (partitions, image.overrides(ResourceType::Topic, name)));
             topics::plan(&link.definition, &theirs, ours, cluster)?
         };
-        carry_out(here, name, &plan).await.map_err(|it| format!("here: {it}"))?;
+        carry_out(here, name, &plan)
+            .await
+            .map_err(|it| format!("this cluster: {it}"))?;
         Ok::<_, String>(plan.left_out)
     };
     let wanted = answer
@@ -76,7 +78,8 @@ pub(super) async fn topics(
         }
         survey.topics.insert(name.to_owned(), found);
     }
-    let said = |(setting, names): (&String, &Vec<&str>)| format!("{setting} cannot be set here: {}", some_of(names));
+    let said =
+        |(setting, names): (&String, &Vec<&str>)| format!("cannot set {setting} on this cluster: {}", some_of(names));
     survey.differences.extend(left_out.iter().map(said));
     let image = link.node.image();
     let marked = marks::topics_of(&image, &link.definition.name).map(|(name, _)| name);
@@ -84,8 +87,7 @@ pub(super) async fn topics(
         .filter(|name| !survey.topics.contains_key(*name))
         .collect::<Vec<_>>()
     {
-        let problem = "the source has it no more, hides it from the link, or it is left out now: delete it here, or promote \
-                       with --force";
+        let problem = "deleted at the source, hidden from the link, or now excluded: delete it on this cluster, or promote with --force";
         survey.topics.entry(name.to_owned()).or_default().problem = Some(problem.to_owned());
     }
     Ok(followed)
@@ -104,9 +106,7 @@ fn check_is_other(link: &Link, source: &MetadataResponse) -> Result<(), String> 
     match source.cluster_id.as_deref() == Some(image.cluster_id())
         && ours.any(|it| is_theirs(&it.host, i32::from(it.port)))
     {
-        true => {
-            Err("it is this very cluster: --bootstrap names the source, -b the cluster that gets the copies".to_owned())
-        }
+        true => Err("the source is this same cluster: --bootstrap is the source, and -b is the destination".to_owned()),
         false => Ok(()),
     }
 }

@@ -153,7 +153,7 @@ impl Tombstones {
                 }
             };
             if let Err(problem) = here.alter_configs(&marks::topic_named(name), &[change], false).await {
-                tracing::warn!(topic = name, %problem, "{} is not renewed, which is tried again", marks::WHOLE);
+                tracing::warn!(topic = name, %problem, "cannot update {}; retrying", marks::WHOLE);
             }
         }
     }
@@ -161,8 +161,8 @@ impl Tombstones {
 
 fn doubt(topic: &str) -> String {
     format!(
-        "it was behind for longer than delete.retention.ms, and may have keys that were deleted at the source: {}; or accept that with \
-         `weir config set --unset {} --topic {topic}`",
+        "the mirror lagged for longer than delete.retention.ms and may contain keys that were deleted at the source: {}; or accept \
+         that with `weir config set --unset {} --topic {topic}`",
         marks::ANEW,
         marks::WHOLE
     )

@@ -86,7 +86,7 @@ pub(crate) fn plan(
         return Ok(plan);
     };
     match settings.get(marks::LINK) {
-        Some(other) if *other != link.name => return Err(format!("the link {other} keeps a topic of that name")),
+        Some(other) if *other != link.name => return Err(format!("link {other} already mirrors a topic of that name")),
         Some(_) => marks::check_origin(settings, &theirs.origin)?,
         None if link.takes_over && partitions <= theirs.partitions => {
             let unproven = format!("{}{}", theirs.origin, marks::UNPROVEN);
@@ -98,8 +98,8 @@ pub(crate) fn plan(
         }
         None if link.takes_over => {}
         None => {
-            let advice = "delete it, or leave it out, or have it go on as a copy with --take-over";
-            return Err(format!("a topic of that name is here already: {advice}"));
+            let advice = "delete it, exclude it, or turn it into a mirror with --take-over";
+            return Err(format!("a topic of that name already exists on this cluster: {advice}"));
         }
     }
     if let Some(reason) = settings.get(marks::STOPPED) {
@@ -107,14 +107,14 @@ pub(crate) fn plan(
     }
     if partitions > theirs.partitions {
         return Err(format!(
-            "it has {partitions} partitions here: add as many at the source, or {}",
+            "the mirror has {partitions} partitions, more than the source: add partitions at the source, or {}",
             marks::ANEW
         ));
     }
     if marks::is_unproven(settings) {
         // The source's retention is not for records of others.
         if status::copying(here.reports, &theirs.name).compared.len() < partitions {
-            return Err("it is being compared with the source's".to_owned());
+            return Err("being compared with the source topic".to_owned());
         }
         wanted.extend(marked);
     }

@@ -137,7 +137,7 @@ fn no_other_topic_is_touched() {
             4,
             &[("weir.link", "prod"), ("weir.link.source", "cluster/old")]
         )
-        .contains("made anew")
+        .contains("recreated")
     );
     assert!(refusal(&taking, 5, &[]).contains("5 partitions"));
     assert!(

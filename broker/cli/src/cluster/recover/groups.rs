@@ -24,9 +24,10 @@ pub(super) async fn rewind(
         let outcomes = cluster.commit(&name, &targets).await?;
         for (at @ (topic, index), end) in &targets {
             lines.push(match outcomes.get(at) {
-                Some(Ok(())) => format!("group {name} was moved back to offset {end} of {topic}-{index}"),
+                Some(Ok(())) => format!("reset group {name} to offset {end} of {topic}-{index}"),
                 _ => format!(
-                    "group {name} may skip records of {topic}-{index}: stop its members, then move it back to offset {end} with `weir group reset`"
+                    "group {name} may skip records of {topic}-{index}: stop its members, then reset it to offset {end} with `weir \
+                     group reset`"
                 ),
             });
         }

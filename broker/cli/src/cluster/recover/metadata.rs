@@ -28,10 +28,10 @@ impl Report for Recovered {
             ("entries", Cell::plain(self.entries)),
         ]);
         page.line(Cell::plain(match self.done {
-            true => "this node decides on the metadata now: start it and the others that are left, then `weir cluster recover`. Never \
-                start the lost nodes with their old data",
-            false => "nothing was done: of the nodes that are left take the one with the highest epoch, and of those the one with most \
-                entries. Add --accept-loss there, and on no other",
+            true => "this node's metadata is now authoritative: start it and the other surviving nodes, then run `weir cluster \
+                recover`. Never start the lost nodes with their old data",
+            false => "nothing was changed: choose the surviving node with the highest epoch and, among equals, the most entries. Run \
+                this with --accept-loss on that node only",
         }));
     }
 }
@@ -41,7 +41,7 @@ pub(super) fn recover(dir: &Path, key: &KeyArgs, accepts_loss: bool) -> Result<R
     let dir = target.data_dir.display();
     if target.meta.place.is_none() {
         return Err(ToolError::Failed(format!(
-            "{dir} is of a broker by itself, which needs no others: start it"
+            "{dir} belongs to a standalone broker, which needs no recovery: start it"
         )));
     }
     let stopped = RecoverMetadata {
@@ -51,7 +51,7 @@ pub(super) fn recover(dir: &Path, key: &KeyArgs, accepts_loss: bool) -> Result<R
     };
     let reach = stopped.run(accepts_loss);
     give_to_owner(&target.data_dir)
-        .map_err(|error| ToolError::Failed(format!("cannot give the files to the owner of {dir}: {error}")))?;
+        .map_err(|error| ToolError::Failed(format!("cannot transfer the files to the owner of {dir}: {error}")))?;
     let reach = reach.map_err(|error| ToolError::Failed(error.to_string()))?;
     Ok(Recovered {
         done: accepts_loss,

@@ -25,16 +25,16 @@ const AGAIN: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Args)]
 pub(super) struct RecoverArgs {
-    /// Topics, or partitions as `weir cluster status` names them [default: all without a leader]
+    /// Topics, or partitions as shown by `weir cluster status` [default: all without a leader]
     #[arg(value_name = "TOPIC[-N]")]
     names: Vec<String>,
-    /// Do it, though records may be lost
+    /// Perform the recovery, even though records may be lost
     #[arg(long)]
     accept_loss: bool,
-    /// Go on with the replicas of this node, whatever others have
+    /// Recover from this node's replicas, even if others are more complete
     #[arg(long, value_name = "ID")]
     node: Option<i32>,
-    /// Recover the cluster's metadata instead, with what the stopped node of this directory has of it
+    /// Recover the cluster metadata instead, from the data directory of a stopped node
     #[arg(long, value_name = "DIR", conflicts_with_all = ["names", "node"])]
     data_dir: Option<PathBuf>,
     #[command(flatten)]
@@ -70,13 +70,17 @@ impl Step {
     fn remark(&self) -> String {
         match (self.survivor, self.silent.first()) {
             (Some(it), _) if it.damaged => {
-                "damaged: then stop that node for `weir log repair --accept-loss`".to_owned()
+                "corrupt: afterwards, stop that node and run `weir log repair --accept-loss`".to_owned()
             }
             (Some(_), _) => String::new(),
             (None, Some(node)) => {
-                format!("node {node} does not say what it has: see `weir cluster health`, or choose with --node")
+                format!(
+                    "node {node} has not reported its replica: run `weir cluster health`, or choose a node with --node"
+                )
             }
-            (None, None) => "no such replica runs: start one, or an empty node after `weir cluster replace`".to_owned(),
+            (None, None) => {
+                "no replica is running: start one, or start an empty node after `weir cluster replace`".to_owned()
+            }
         }
     }
 }
@@ -96,12 +100,12 @@ impl Report for Plan {
             ]
         };
         page.table(
-            &["partition", ">goes on at node", ">from offset", ""],
+            &["partition", ">surviving node", ">end offset", ""],
             self.partitions.iter().map(row).collect(),
         );
         page.line(Cell::plain(match self.done {
-            true => "until the lost nodes are replaced (`weir cluster replace`) these rest on one replica",
-            false => "nothing was done: --accept-loss gives up what only other replicas have from these offsets on",
+            true => "these partitions have one replica until the lost nodes are replaced (`weir cluster replace`)",
+            false => "nothing was changed: --accept-loss discards the records that only other replicas have, starting at these offsets",
         }));
     }
 }
@@ -176,7 +180,7 @@ async fn carry_out(cluster: &ClusterArgs, steps: &[Step]) -> Result<Vec<String>,
         match groups::rewind(&brokers, &ends).await {
             Ok(lines) => lines.iter().for_each(|line| eprintln!("weir: {line}")),
             Err(error) => eprintln!(
-                "weir: consumer groups could not be checked ({error}): one that has committed a later offset than shown skips records; \
+                "weir: cannot check consumer groups ({error}): a group that has committed a later offset than shown will skip records; \
                  see `weir group describe`"
             ),
         }
@@ -194,7 +198,7 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), ToolError> {
         let status = status_when(&args.cluster, have_all_told).await?;
         if status.controller.is_none() {
             return Err(ToolError::Failed(
-                "the cluster has no controller: bring nodes back. If they are lost for good, stop the others, and go on with `weir \
+                "the cluster has no controller: restart the missing nodes. If they are permanently lost, stop the others and run `weir \
                  cluster recover --data-dir DIR`".to_owned(),
             ));
         }
@@ -204,7 +208,7 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), ToolError> {
             .find(|name| !leaderless(&status).any(|it| is_named(it, name)))
         {
             return Err(ToolError::Failed(format!(
-                "{name} is nothing that lacks a leader: `weir cluster status` names what does"
+                "{name} matches no partition without a leader; `weir cluster status` lists those"
             )));
         }
         let partitions = steps(&status);

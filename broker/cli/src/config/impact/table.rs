@@ -77,7 +77,7 @@ fn misplaced_keys(name: &str, census: &Census, partitioner: KeyPartitioner) -> O
     let misplaced = Some(misplaced_by(census, partitioner)).filter(|keys| *keys > 0)?;
     let fix = match better_partitioner(census, partitioner) {
         Some(better) => format!(
-            "they were partitioned as {} do it: set {PARTITIONER}={better}",
+            "they were partitioned the way {} do it: set {PARTITIONER}={better}",
             better.clients()
         ),
         None => "no partitioner fits all keys (producers differ or choose partitions themselves, or partitions were added): copy \

@@ -32,7 +32,7 @@ const ALIKE: [&str; 15] = [
 
 pub(super) fn of_health(facts: &Facts, notes: &mut Notes) {
     if let Some(why) = &facts.unreachable {
-        let (detail, step) = why.split_once('\n').unwrap_or((why, "look at the broker's log"));
+        let (detail, step) = why.split_once('\n').unwrap_or((why, "check the broker's log"));
         notes
             .about("the cluster")
             .add(Problem, "unreachable", detail, step.trim());
@@ -57,43 +57,46 @@ pub(super) fn of_topics(facts: &Facts, notes: &mut Notes) {
         &|topic| topic.min_in_sync > Some(topic.replicas),
         Problem,
         "min_insync_above_replicas",
-        "min.insync.replicas is more than there are replicas, so acks=all is always refused",
-        "lower it: `weir topic alter NAME --set min.insync.replicas=1`; a majority has each record all the same",
+        "min.insync.replicas exceeds the replication factor, so every acks=all write is rejected",
+        "lower it with `weir topic alter NAME --set min.insync.replicas=1`; writes still wait for a majority",
     );
     of_those(
         &|topic| topic.replicas >= REDUNDANT_FROM && topic.min_in_sync == Some(topic.replicas),
         Warning,
         "min_insync_is_all",
-        "min.insync.replicas asks for every replica, so acks=all is refused whenever a broker restarts",
-        "lower it by one: `weir topic alter NAME --set min.insync.replicas=N`",
+        "min.insync.replicas equals the replication factor, so acks=all writes are rejected whenever a broker restarts",
+        "lower it by one with `weir topic alter NAME --set min.insync.replicas=N`",
     );
     of_those(
         &|topic| facts.brokers.len() >= REDUNDANT_FROM && topic.replicas < REDUNDANT_FROM,
         Warning,
         "few_replicas",
-        "with fewer than three replicas a partition stops whenever one of its brokers does",
+        "with fewer than three replicas, a partition is unavailable whenever one of its brokers is down",
         "add replicas with kafka-reassign-partitions.sh",
     );
     of_those(
         &|topic| topic.caches && topic.replicas == 1,
         Advice,
         "caching_alone",
-        "with write.caching and one replica a power cut loses records that were acknowledged",
-        "unless that is meant: `weir topic alter NAME --set write.caching=false`",
+        "with write.caching and one replica, a power failure loses acknowledged records",
+        "unless this is intended, run `weir topic alter NAME --set write.caching=false`",
     );
 }
 
 /// The brokers beside each other.
 pub(super) fn of_brokers(brokers: &[Broker], count: Option<usize>, notes: &mut Notes) {
     if count == Some(2) {
-        let detail = "of two brokers neither can be spared, for one is no majority";
-        notes.add(Warning, "two_brokers", detail, "start a third");
+        let detail = "a cluster of two brokers loses its majority if either one stops";
+        notes.add(Warning, "two_brokers", detail, "add a third broker");
     }
     let without_rack = brokers.iter().filter(|it| it.rack.is_none());
     let without_rack: Vec<String> = without_rack.map(|it| format!("broker {}", it.id)).collect();
     if (1..brokers.len()).contains(&without_rack.len()) {
-        let detail = format!("some brokers have a rack, and {} none", named(&without_rack));
-        notes.add(Warning, "racks_partly", detail, "set broker.rack on all of them");
+        let detail = format!(
+            "broker.rack is set on some brokers, but not on {}",
+            named(&without_rack)
+        );
+        notes.add(Warning, "racks_partly", detail, "set broker.rack on all brokers");
     }
     let told = || brokers.iter().filter(|it| !it.settings.is_empty());
     for name in ALIKE {
@@ -102,7 +105,7 @@ pub(super) fn of_brokers(brokers: &[Broker], count: Option<usize>, notes: &mut N
                 .map(|it| format!("{:?} on broker {}", it.text(name), it.id))
                 .collect();
             let detail = format!("{name} is {}", each.join(", "));
-            notes.add(Warning, "settings_differ", detail, "give it one value on all brokers");
+            notes.add(Warning, "settings_differ", detail, "use the same value on all brokers");
         }
     }
 }
@@ -114,34 +117,31 @@ pub(super) fn of_settings(broker: &Broker, count: Option<usize>, notes: &mut Not
         && wanted > brokers as i64
     {
         let detail =
-            format!("default.replication.factor is {wanted}, with {brokers} brokers there: new topics are refused");
-        notes.add(
-            Warning,
-            "replicas_above_brokers",
-            detail,
-            "lower it, or start more brokers",
-        );
+            format!("default.replication.factor is {wanted}, but there are {brokers} brokers, so topic creation fails");
+        notes.add(Warning, "replicas_above_brokers", detail, "lower it, or add brokers");
     }
     if let Some((batch, request)) = number("message.max.bytes").zip(number("socket.request.max.bytes"))
         && batch > request
     {
-        let detail =
-            format!("message.max.bytes allows {batch} bytes, and a request of over {request} closes its connection");
+        let detail = format!(
+            "message.max.bytes allows {batch} bytes, but a request larger than {request} bytes closes its connection"
+        );
         notes.add(
             Warning,
             "batch_above_request",
             detail,
-            "raise socket.request.max.bytes above it",
+            "raise socket.request.max.bytes above message.max.bytes",
         );
     }
     if broker.text("log.cleaner.enable") == "false" {
-        let detail = "log.cleaner.enable is false: compacted topics, and the offsets of groups, grow without end";
+        let detail = "log.cleaner.enable is false, so compacted topics and group offsets grow without bound";
         notes.add(Warning, "cleaner_off", detail, "remove that setting");
     }
     if let Some(ahead) = broker.clock_ahead.filter(|it| it.abs() >= CLOCKS_APART) {
         let way = if ahead > 0 { "ahead of" } else { "behind" };
-        let detail = format!("its clock is {} s {way} this machine's", ahead.abs());
-        let step = "run chrony or systemd-timesyncd on both: retention, tokens and certificates go by the clock";
+        let detail = format!("its clock is {} s {way} this host's", ahead.abs());
+        let step =
+            "run chrony or systemd-timesyncd on both hosts: retention, tokens and certificates depend on the clock";
         notes.add(Warning, "clocks_differ", detail, step);
     }
     let in_ms = |name, unit: i64| Some(number(name)?.saturating_mul(unit));
@@ -150,17 +150,16 @@ pub(super) fn of_settings(broker: &Broker, count: Option<usize>, notes: &mut Not
     if let Some((records, offsets)) = records.zip(in_ms("offsets.retention.minutes", 60_000))
         && records > offsets
     {
-        let detail =
-            "records are kept longer than offsets: a group that has paused can find its records and not its place";
+        let detail = "records are retained longer than committed offsets, so an idle group can lose its position while its records still exist";
         notes.add(
             Advice,
             "offsets_expire_first",
             detail,
-            "raise offsets.retention.minutes to the records' retention",
+            "raise offsets.retention.minutes to match the log retention",
         );
     }
     if number("weir.scrub.bytes.per.second") == Some(0) {
-        let detail = "the scrub is off: damage shows only when a consumer meets it";
+        let detail = "scrubbing is disabled, so corruption is detected only when a consumer reads it";
         notes.add(Advice, "scrub_off", detail, "remove weir.scrub.bytes.per.second=0");
     }
 }

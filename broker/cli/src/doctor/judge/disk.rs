@@ -37,48 +37,59 @@ pub(super) fn judge(host: &Host, notes: &mut Notes) {
     }
     match &host.syncs {
         Some(Err(problem)) => {
-            let step = "look at the room that is left, at how it is mounted, and at the kernel's log (dmesg)";
+            let step = "check the free disk space, the mount options and the kernel log (dmesg)";
             notes.add(
                 Problem,
                 "disk_refuses",
-                format!("nothing can be written and synced there: {problem}"),
+                format!("cannot write and sync a file in this directory: {problem}"),
                 step,
             );
         }
         Some(Ok(syncs)) if syncs.median_ms > SLOW_SYNC || syncs.slowest_ms > STALLED_SYNC => {
             let (median, slowest) = (syncs.median_ms, syncs.slowest_ms);
-            let detail =
-                format!("a sync takes {median:.0} ms, the slowest {slowest:.0} ms, and acks=all waits for one");
-            let step = "give Weir a faster disk, or one of its own; or see write.caching in docs/operating/tuning.md";
+            let detail = format!(
+                "fsync takes {median:.0} ms (slowest: {slowest:.0} ms), and every acks=all write waits for one"
+            );
+            let step = "use a faster or dedicated disk, or see write.caching in docs/operating/tuning.md";
             notes.add(Warning, "disk_slow", detail, step);
         }
         _ => {}
     }
     // Of a broker that answers, the cluster's health has said it.
     if let Some((free, all)) = host.bytes.filter(|_| host.broker.is_none()) {
-        let detail = format!("{} of {} are free", human_bytes(free), human_bytes(all));
+        let detail = format!("{} of {} free", human_bytes(free), human_bytes(all));
         if free < FULL_BYTES {
-            notes.add(Problem, "disk_full", detail, "make room: at 64 MiB records are refused");
+            notes.add(
+                Problem,
+                "disk_full",
+                detail,
+                "free up disk space: writes are rejected below 64 MiB",
+            );
         } else if free < LOW_BYTES.min(all / 10) {
-            notes.add(Warning, "disk_low", detail, "make room, or shorten the retention");
+            notes.add(
+                Warning,
+                "disk_low",
+                detail,
+                "free up disk space, or shorten the retention",
+            );
         }
     }
     // A filesystem without a fixed number of them says 0.
     if let Some((free, all)) = host.inodes.filter(|(free, all)| *free < LOW_INODES.min(all / 10)) {
-        let detail = format!("only {free} of {all} files can still be made");
+        let detail = format!("only {free} of {all} inodes are free");
         notes.add(
             Warning,
             "inodes_low",
             detail,
-            "remove what is not Weir's, or raise segment.bytes and segment.ms",
+            "remove unrelated files, or raise segment.bytes and segment.ms",
         );
     }
     if host.mode.is_some_and(|mode| mode & 0o001 != 0) {
         notes.add(
             Advice,
             "data_readable",
-            "every user of this machine can enter it",
-            "chmod o= on it",
+            "the directory is accessible to every user of this host",
+            "run chmod o= on it",
         );
     }
 }
@@ -86,13 +97,13 @@ pub(super) fn judge(host: &Host, notes: &mut Notes) {
 fn of_mount(mount: &Mount, kernel: Option<&str>, notes: &mut Notes) {
     let kind = mount.kind.as_str();
     if matches!(kind, "tmpfs" | "ramfs") {
-        let detail = format!("it lies in memory ({kind}): all records are gone when the machine restarts");
+        let detail = format!("the directory is in memory ({kind}), so all records are lost when the host restarts");
         notes.add(Problem, "data_in_memory", detail, "put log.dirs on a disk");
     } else if kind == "overlay" {
-        let detail = "it lies on a container's own filesystem: all records go with the container";
+        let detail = "the directory is on the container's own filesystem, so all records are lost with the container";
         notes.add(Problem, "data_in_container", detail, "mount a volume there");
     } else if REMOTE.contains(&kind) || kind.starts_with("fuse") {
-        let detail = format!("it lies on {kind}, where a sync is only as good as who serves it");
+        let detail = format!("the directory is on {kind}, where the durability of fsync depends on the file server");
         notes.add(
             Warning,
             "filesystem_remote",
@@ -103,10 +114,10 @@ fn of_mount(mount: &Mount, kernel: Option<&str>, notes: &mut Notes) {
     for option in &mount.options {
         let step = format!("mount {} without {option}", mount.point.display());
         if SYNCS_LIE.contains(&option.as_str()) {
-            let detail = format!("with the mount option {option} a power cut can lose what was synced");
+            let detail = format!("with mount option {option}, a power failure can lose synced data");
             notes.add(Problem, "syncs_unsafe", detail, step);
         } else if WRITES_SLOW.contains(&option.as_str()) {
-            let detail = format!("the mount option {option} slows every write, and Weir is no safer by it");
+            let detail = format!("mount option {option} slows every write without making Weir safer");
             notes.add(Warning, "mount_slow", detail, step);
         }
     }
@@ -114,12 +125,17 @@ fn of_mount(mount: &Mount, kernel: Option<&str>, notes: &mut Notes) {
         return;
     }
     if let Some(kernel) = kernel.filter(|it| release(it).is_some_and(|it| it < SYNCED_WHOLE_FROM)) {
-        let detail = format!("on Linux {kernel} files are synced one by one, which is slow with many partitions");
-        notes.add(Advice, "kernel_old", detail, "from 5.17 on they are synced together");
+        let detail = format!("on Linux {kernel}, files are synced one by one, which is slow with many partitions");
+        notes.add(
+            Advice,
+            "kernel_old",
+            detail,
+            "upgrade to Linux 5.17 or later, where they are synced together",
+        );
     } else if mount.point == Path::new("/") {
         let detail =
-            "it shares the system's filesystem, and a sync of many partitions waits for what others write there";
-        notes.add(Advice, "filesystem_shared", detail, "give Weir a filesystem of its own");
+            "the directory is on the root filesystem, so syncing many partitions also waits for other programs' writes";
+        notes.add(Advice, "filesystem_shared", detail, "use a dedicated filesystem");
     }
 }
 

@@ -16,12 +16,12 @@ pub(super) fn judge(broker: &Broker, now_ms: i64, notes: &mut Notes) {
     for (name, end) in &broker.certificates {
         let days = end.saturating_sub(now_ms).div_euclid(DAY_MS);
         let (severity, when) = match days {
-            ..0 => (Problem, "has ended: clients refuse it".to_owned()),
-            0..ENDS_NOW => (Problem, format!("ends within {} days", days + 1)),
-            ENDS_NOW..ENDS_SOON => (Warning, format!("ends within {} days", days + 1)),
+            ..0 => (Problem, "has expired, so clients reject it".to_owned()),
+            0..ENDS_NOW => (Problem, format!("expires within {} days", days + 1)),
+            ENDS_NOW..ENDS_SOON => (Warning, format!("expires within {} days", days + 1)),
             _ => continue,
         };
-        let step = "put a new one into the file of its key store; no restart is needed";
+        let step = "replace the certificate in the key store file; no restart is needed";
         notes.add(
             severity,
             "certificate_ends",
@@ -37,65 +37,66 @@ pub(super) fn judge(broker: &Broker, now_ms: i64, notes: &mut Notes) {
         knows_users |= has_users;
         match listener.protocol {
             Protocol::Plaintext => {
-                let detail = format!("listener {name} is open to other machines, without encryption or users");
-                let step = "make it SASL_SSL (docs/security/overview.md), or have it listen on 127.0.0.1";
+                let detail =
+                    format!("listener {name} is reachable from other hosts without encryption or authentication");
+                let step = "use SASL_SSL (docs/security/overview.md), or listen on 127.0.0.1";
                 notes.add(Problem, "listener_open", detail, step);
             }
             Protocol::SaslPlaintext => {
                 let detail = format!(
-                    "listener {name} has users and no encryption: records, and some passwords, can be read on the way"
+                    "listener {name} has authentication but no encryption, so records and some passwords can be intercepted"
                 );
                 notes.add(
                     Warning,
                     "listener_unencrypted",
                     detail,
-                    "make it SASL_SSL (docs/security/overview.md)",
+                    "use SASL_SSL (docs/security/overview.md)",
                 );
             }
             Protocol::Ssl if !has_users => {
-                let detail = format!("listener {name} encrypts, and lets anybody in");
+                let detail = format!("listener {name} has encryption but no authentication");
                 notes.add(
                     Warning,
                     "listener_anonymous",
                     detail,
-                    "set ssl.client.auth=required, or make it SASL_SSL",
+                    "set ssl.client.auth=required, or use SASL_SSL",
                 );
             }
             Protocol::Ssl | Protocol::SaslSsl => {}
         }
     }
     if broker.has_open_peers() {
-        let detail = "what the nodes send each other, records too, is not encrypted";
+        let detail = "traffic between nodes, including records, is not encrypted";
         notes.add(
             Warning,
             "nodes_unencrypted",
             detail,
-            "give them TLS (docs/security/tls.md)",
+            "enable TLS between nodes (docs/security/tls.md)",
         );
     } else if broker.text("weir.peer.plaintext.allowed") == "true" {
-        let detail = "weir.peer.plaintext.allowed lets nodes speak without TLS";
+        let detail = "weir.peer.plaintext.allowed permits connections between nodes without TLS";
         notes.add(
             Warning,
             "nodes_unencrypted",
             detail,
-            "remove it, once all nodes have TLS",
+            "remove it after all nodes have TLS",
         );
     }
     if knows_users && broker.text("authorizer.class.name").is_empty() {
-        let detail = "there are users and no authorizer: each may do everything, also to the others";
+        let detail = "authentication is enabled without an authorizer, so every user can do anything, including changing other users";
         notes.add(
             Warning,
             "no_authorizer",
             detail,
-            "switch it on (docs/security/overview.md)",
+            "enable the authorizer (docs/security/overview.md)",
         );
     } else if knows_users && broker.text("allow.everyone.if.no.acl.found") == "true" {
-        let detail = "allow.everyone.if.no.acl.found is true: what no rule names is open to every user";
+        let detail = "allow.everyone.if.no.acl.found is true, so resources without an ACL are open to every user";
         notes.add(
             Advice,
             "open_by_default",
             detail,
-            "remove it, once all users have their rules",
+            "remove it after all users have their ACLs",
         );
     }
 }

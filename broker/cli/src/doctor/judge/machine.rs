@@ -33,8 +33,8 @@ pub(super) fn judge(host: &Host, broker: Option<&Broker>, now_ms: i64, notes: &m
         notes.add(
             Advice,
             "runs_as_root",
-            "it runs as root, which it never needs",
-            "give it a user of its own",
+            "the broker runs as root, which it does not need",
+            "run it as a dedicated user",
         );
     }
 }
@@ -45,15 +45,21 @@ fn of_limits(host: &Host, broker: Option<&Broker>, notes: &mut Notes) {
         let open = host.process.as_ref().map_or(0, |it| it.open_files);
         let replicas = broker.map_or(0, |it| it.replicas);
         if open > most - most / 5 {
-            notes.add(Problem, "open_files", format!("{open} of {most} files are open"), step);
+            notes.add(
+                Problem,
+                "open_files",
+                format!("{open} of {most} file descriptors are in use"),
+                step,
+            );
         } else if replicas as usize > host_limits::open_files(most as usize) {
-            let detail = format!("{most} open files are too few to write to all of its {replicas} partitions at once");
+            let detail =
+                format!("the limit of {most} open files is too low to write to all {replicas} partitions at once");
             notes.add(Warning, "open_files", detail, step);
         } else if most < ENOUGH_FILES {
             notes.add(
                 Advice,
                 "open_files",
-                format!("only {most} files and connections may be open"),
+                format!("only {most} files and connections can be open"),
                 step,
             );
         }
@@ -62,7 +68,8 @@ fn of_limits(host: &Host, broker: Option<&Broker>, notes: &mut Notes) {
     let segment = segment.unwrap_or(DEFAULT_SEGMENT_BYTES);
     if let Some(most) = host.limits.file_bytes.filter(|most| *most < segment) {
         let (most, segment) = (human_bytes(most), human_bytes(segment));
-        let detail = format!("a file may have {most}, and a segment grows to {segment}: records will be refused");
+        let detail =
+            format!("the file size limit is {most}, but segments grow to {segment}, so writes will be rejected");
         notes.add(
             Problem,
             "file_size_limit",
@@ -72,14 +79,14 @@ fn of_limits(host: &Host, broker: Option<&Broker>, notes: &mut Notes) {
     }
     if let Some(most) = host.limits.address_bytes {
         let detail = format!(
-            "addresses are limited to {}, which maps of files use up without memory",
+            "the address space is limited to {}, which memory-mapped files exhaust without using memory",
             human_bytes(most)
         );
         notes.add(
             Warning,
             "address_limit",
             detail,
-            "limit the memory instead (MemoryMax=), and remove LimitAS=",
+            "limit memory instead (MemoryMax=), and remove LimitAS=",
         );
     }
 }
@@ -88,26 +95,27 @@ fn of_memory(host: &Host, broker: Option<&Broker>, notes: &mut Notes) {
     let Some(memory) = &host.memory else { return };
     if memory.available_bytes < LEAST_CACHE_BYTES {
         let (left, all) = (human_bytes(memory.available_bytes), human_bytes(memory.bytes));
-        let detail = format!("{left} of {all} of memory are left for the page cache, from which consumers read");
+        let detail = format!("only {left} of {all} of memory is left for the page cache, which serves consumers");
         notes.add(
             Warning,
             "page_cache_small",
             detail,
-            "give the machine, or the container, more memory",
+            "add memory to the host or container",
         );
     }
     let tables = broker.and_then(|it| it.value::<u64>("weir.tables.memory.bytes"));
     if let Some(tables) = tables.filter(|tables| *tables >= memory.bytes) {
         let (tables, all) = (human_bytes(tables), human_bytes(memory.bytes));
-        let detail =
-            format!("tables may take {tables} of {all} of memory: the broker is killed before it refuses rows");
+        let detail = format!(
+            "tables may use {tables}, but there is only {all} of memory, so the broker is killed before it rejects rows"
+        );
         notes.add(Warning, "tables_above_memory", detail, "lower weir.tables.memory.bytes");
     }
     let swapped = host.process.as_ref().map_or(0, |it| it.swapped_bytes);
-    let step = "sysctl vm.swappiness=1, or MemorySwapMax=0 in the systemd unit";
+    let step = "set sysctl vm.swappiness=1, or MemorySwapMax=0 in the systemd unit";
     if swapped > IDLE_BYTES {
         let detail = format!(
-            "{} of it are in the swap, and requests stall on them",
+            "{} of the broker's memory is swapped out, which stalls requests",
             human_bytes(swapped)
         );
         notes.add(Warning, "swapped", detail, step);
@@ -115,20 +123,21 @@ fn of_memory(host: &Host, broker: Option<&Broker>, notes: &mut Notes) {
         .swappiness
         .filter(|it| *it > MAX_SWAPPINESS && memory.swap_bytes > 0)
     {
-        let detail = format!("with vm.swappiness={swappiness} the broker is swapped out for its own page cache");
+        let detail =
+            format!("with vm.swappiness={swappiness}, the kernel swaps out the broker in favor of the page cache");
         notes.add(Advice, "swappiness", detail, step);
     }
 }
 
 fn of_clock(clock: &Clock, now_ms: i64, notes: &mut Notes) {
-    let step = "run chrony or systemd-timesyncd: retention, tokens and certificates go by the clock";
+    let step = "run chrony or systemd-timesyncd: retention, tokens and certificates depend on the clock";
     if let Some(ahead) = clock
         .journal_written_ms
         .map(|it| it - now_ms)
         .filter(|it| *it > AHEAD_MS)
     {
         let detail = format!(
-            "the journal was written {} s from now: the clock was set back",
+            "the journal's modification time is {} s in the future: the clock was set back",
             ahead / 1000
         );
         notes.add(Warning, "clock_set_back", detail, step);
@@ -137,12 +146,12 @@ fn of_clock(clock: &Clock, now_ms: i64, notes: &mut Notes) {
         notes.add(Warning, "clock_unsynchronized", "the clock is not synchronized", step);
     }
     if let Some(source) = clock.source.as_deref().filter(|it| SLOW_CLOCKS.contains(it)) {
-        let detail = format!("the clock source {source} is slow, and is read several times for each request");
+        let detail = format!("clock source {source} is slow, and is read several times per request");
         notes.add(
             Advice,
             "clock_slow",
             detail,
-            "the kernel's log (dmesg) says why it does not use tsc",
+            "check the kernel log (dmesg) for why tsc is not used",
         );
     }
 }
@@ -155,19 +164,19 @@ fn of_counts(metrics: &str, notes: &mut Notes) {
             .and_then(|it| it.strip_suffix("\"}"))
             .filter(|it| *it != IDLE_LIMIT)
         {
-            let detail = format!("the limit {limit} was reached {count} times since its start");
+            let detail = format!("the limit {limit} was reached {count} times since startup");
             notes.add(
                 Advice,
                 "limit_reached",
                 detail,
-                "docs/operating/configuration.md says what clients meet there",
+                "see docs/operating/configuration.md for the effect on clients",
             );
         } else if series == "weir_sync_failures_total" {
-            let step = "look at the disk and the kernel's log (dmesg), then restart the broker";
+            let step = "check the disk and the kernel log (dmesg), then restart the broker";
             notes.add(
                 Problem,
                 "syncs_failed",
-                format!("{count} syncs have failed since its start"),
+                format!("{count} syncs have failed since startup"),
                 step,
             );
         }

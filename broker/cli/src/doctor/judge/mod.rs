@@ -66,9 +66,7 @@ pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
         cluster::of_settings(broker, count, notes.about(format!("broker {}", broker.id)));
     }
     for host in facts.hosts.iter().filter(|host| !host.is_further) {
-        let subject = host
-            .broker
-            .map_or("this machine".to_owned(), |id| format!("broker {id}"));
+        let subject = host.broker.map_or("this host".to_owned(), |id| format!("broker {id}"));
         machine::judge(host, broker_of(host.broker), facts.now_ms, notes.about(subject));
     }
     notes.findings.sort_by_key(|finding| finding.severity);

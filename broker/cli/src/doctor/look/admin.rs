@@ -74,9 +74,9 @@ async fn get(address: &HostPort, path: &str) -> io::Result<String> {
         Some("200" | "503") => Ok(body.to_owned()),
         Some("400" | "401") => Err(io::Error::new(
             io::ErrorKind::PermissionDenied,
-            "it wants the TLS or the login of a user who may describe the cluster (--command-config)",
+            "requires TLS or the credentials of a user who may describe the cluster (--command-config)",
         )),
-        Some(status) => Err(io::Error::other(format!("it answers with the status {status}"))),
-        None => Err(io::Error::other("it does not answer as an admin port does")),
+        Some(status) => Err(io::Error::other(format!("HTTP status {status}"))),
+        None => Err(io::Error::other("the response is not from a Weir admin port")),
     }
 }

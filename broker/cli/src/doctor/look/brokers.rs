@@ -69,7 +69,9 @@ async fn of_topics(cluster: &Cluster, topics: &[admin::Topic], unseen: &mut Vec<
     let (least, caching) = (least.unwrap_or_default(), caching.unwrap_or_default());
     if least.len() < names.len() {
         let count = names.len() - least.len();
-        unseen.push(format!("the settings of {count} topics: they are not told"));
+        unseen.push(format!(
+            "the settings of {count} topics: the broker did not return them"
+        ));
     }
     let topic = |topic: &admin::Topic| Topic {
         name: topic.name.clone(),
@@ -104,7 +106,7 @@ async fn ask_broker(
         broker.clock_ahead = clock_ahead(place, &node.address).await;
     }
     if broker.clock_ahead.is_none() {
-        unseen.push(format!("the clock of broker {id}: it is not told over HTTP"));
+        unseen.push(format!("the clock of broker {id}: not available over HTTP"));
     }
     for listener in broker.listeners().into_iter().filter(|it| it.protocol.has_tls()) {
         let (address, name) = (address_of(&listener, &node.address), listener.name);

@@ -50,7 +50,7 @@ pub(super) async fn ends_at(address: &HostPort) -> io::Result<i64> {
         return Ok(end);
     }
     greeted??;
-    Err(io::Error::other("it cannot be read"))
+    Err(io::Error::other("cannot parse the certificate"))
 }
 
 impl ServerCertVerifier for Reader {

@@ -17,7 +17,7 @@ const CONTROL_GROUPS: &str = "/sys/fs/cgroup";
 pub(super) fn look(dir: PathBuf, unseen: &mut Vec<String>) -> Host {
     let process = holder(&dir);
     if process.is_none() && dir.join(storage::disk::LOCK_FILE).exists() {
-        let why = "none runs that this user sees, and the limits are those of this command";
+        let why = "no broker process is visible to this user, so the limits of this command were checked instead";
         unseen.push(format!("the process of {}: {why}", dir.display()));
     }
     let whose = process.as_ref().map_or("self".to_owned(), |it| it.id.to_string());
@@ -25,14 +25,14 @@ pub(super) fn look(dir: PathBuf, unseen: &mut Vec<String>) -> Host {
     let room = rustix::fs::statvfs(&dir).ok();
     let syncs = match disk::time_syncs(&dir) {
         Err(problem) if problem.kind() == ErrorKind::PermissionDenied => {
-            let why = "run this as the broker's user";
-            unseen.push(format!("the time of a sync in {}: {why}", dir.display()));
+            let why = "run this command as the broker's user";
+            unseen.push(format!("the fsync latency of {}: {why}", dir.display()));
             None
         }
         timed => Some(timed.map_err(|problem| problem.to_string())),
     };
     let is_synchronized = is_synchronized();
-    let unknown = "whether this machine's clock is synchronized: timedatectl does not tell".to_owned();
+    let unknown = "clock synchronization: timedatectl does not report it".to_owned();
     if is_synchronized.is_none() && !unseen.contains(&unknown) {
         unseen.push(unknown);
     }

@@ -67,7 +67,7 @@ pub(crate) async fn look(patient: &PatientArgs) -> Result<(Facts, Option<Arc<Clu
             }
             None if host.process.is_some() => facts
                 .unseen
-                .push("the metrics: name the admin port with --admin".to_owned()),
+                .push("the metrics: pass the admin address with --admin".to_owned()),
             None => {}
         }
         // That between nodes is shown to no client.
@@ -80,11 +80,11 @@ pub(crate) async fn look(patient: &PatientArgs) -> Result<(Facts, Option<Arc<Clu
     }
     let is_here = |id| facts.hosts.iter().any(|host| host.broker == Some(id));
     for id in facts.brokers.iter().map(|it| it.id).filter(|id| !is_here(*id)) {
-        let unseen = format!("the machine of broker {id}: run this there, as the broker's user");
+        let unseen = format!("the host of broker {id}: run this command there, as the broker's user");
         facts.unseen.push(unseen);
     }
     if facts.brokers.is_empty() && facts.hosts.is_empty() {
-        let unseen = "this machine: name a data directory with --data-dir";
+        let unseen = "this host: pass a data directory with --data-dir";
         facts.unseen.push(unseen.to_owned());
     }
     facts.now_ms = Timestamp::now().as_millisecond();
@@ -96,7 +96,7 @@ fn existing(dir: &Path) -> Result<PathBuf, ToolError> {
     found.map_err(|problem| {
         let dir = dir.display();
         ToolError::Failed(format!(
-            "cannot look into {dir}: {problem}\n  name a directory that is there, as a user who may read it"
+            "cannot read {dir}: {problem}\n  pass an existing directory, and run as a user who can read it"
         ))
     })
 }

@@ -77,10 +77,7 @@ pub(in crate::kv) async fn fill(door: &Door, table: &str, mut rows: Rows) -> Res
         sent
     };
     let (sent, read) = tokio::join!(send, beside(move || hand_over(&mut rows, &sender)));
-    let so_far = format!(
-        "{written} of {} were written, and some more may have been",
-        counted(total, "row")
-    );
+    let so_far = format!("at least {written} of {} were written", counted(total, "row"));
     let done = sent.and_then(|()| Ok(read?));
     done.map(|()| written).map_err(|problem| and(problem, so_far))
 }
@@ -100,7 +97,7 @@ async fn write(door: &Door, table: &str, writes: Vec<String>) -> Result<Vec<Valu
 fn hand_over(rows: &mut Rows, sender: &mpsc::Sender<Vec<String>>) -> files::Result<()> {
     let send = |piece| {
         let sent = sender.blocking_send(piece);
-        sent.map_err(|_| files::Error::File("the writing has ended".to_owned()))
+        sent.map_err(|_| files::Error::File("the writer has stopped".to_owned()))
     };
     let (mut piece, mut bytes) = (Vec::new(), 0);
     rows.each(|row| {
@@ -123,5 +120,5 @@ fn refusal(answer: &Value) -> Option<ToolError> {
 }
 
 fn unreadable(problem: impl std::fmt::Display) -> ToolError {
-    ToolError::Failed(format!("the answer cannot be read: {problem}"))
+    ToolError::Failed(format!("cannot decode the broker's response: {problem}"))
 }

@@ -30,7 +30,7 @@ pub(in crate::kv) async fn scan(door: &Door, table: &str, columns: Vec<String>) 
         && let Some(text) = lines.next_line().await?
     {
         let line: Line<'_> = serde_json::from_str(&text)
-            .map_err(|problem| ToolError::Failed(format!("the answer cannot be read: {problem}")))?;
+            .map_err(|problem| ToolError::Failed(format!("cannot decode the broker's response: {problem}")))?;
         match (line.value, line.message) {
             (Some(value), _) => types.note(value.get().as_bytes()),
             (None, Some(message)) => return Err(ToolError::Failed(message)),

@@ -55,13 +55,14 @@ impl Log {
             name: name.to_owned(),
         };
         let entries = cluster.configs(&resource, false).await;
-        let needed = "what its keys and values are stands in its settings, which need the right DescribeConfigs";
+        let needed = "the table's key and value types are topic settings, and reading them requires the DescribeConfigs permission";
         let entries = entries.map_err(|problem| super::and(problem.into(), needed))?;
         let value = |name: &str| entries.iter().find(|entry| entry.name == name)?.value.as_deref();
         if value("kv.enable") != Some("true") {
             return Err(ToolError::Failed(format!(
-                "{name} is no table\n  it becomes one with `weir topic alter {name} --set cleanup.policy=compact --set kv.enable=true`\n  \
-                 warning: compaction then deletes all but the latest record of each key; to save every record, use `weir consume {name} --exit`"
+                "topic {name} is not a table\n  convert it with `weir topic alter {name} --set cleanup.policy=compact --set \
+                 kv.enable=true`\n  warning: compaction then deletes all but the latest record of each key; to save every record, \
+                 use `weir consume {name} --exit`"
             )));
         }
         let kept = entries.iter().filter(|entry| match entry.source {
@@ -138,8 +139,8 @@ impl Log {
         }
         let name = &self.topic.name;
         Err(ToolError::Failed(format!(
-            "{name} is written and compacted faster than it is read, so rows could be missing\n  try again, or hold the cleaner back \
-             with `weir topic alter {name} --set min.compaction.lag.ms=3600000`"
+            "{name} is written and compacted faster than it can be read, so rows could be missing\n  retry, or delay compaction with \
+             `weir topic alter {name} --set min.compaction.lag.ms=3600000`"
         )))
     }
 
@@ -192,7 +193,7 @@ impl Log {
         spool.set_missing(self.missing().values().sum());
         if self.cluster.topic(name).await?.id != self.topic.id {
             return Err(ToolError::Failed(format!(
-                "{name} was deleted and made anew while it was read"
+                "{name} was deleted and recreated while it was being read"
             )));
         }
         Ok(Reached {
@@ -228,7 +229,7 @@ impl Log {
                 .iter()
                 .map(|(reason, keys)| format!("{} ({})", counted(*keys, "key"), reason.problem()));
             format!(
-                "the export of {} is incomplete: it lacks {}; to accept that, add --allow-skipped",
+                "the export of {} is incomplete: it is missing {}; to accept that, add --allow-skipped",
                 self.topic.name,
                 reasons.collect::<Vec<_>>().join(", ")
             )
@@ -240,8 +241,8 @@ impl Log {
         let age_ms = now_ms().saturating_sub(since_ms);
         (reached.has_gaps && age_ms >= self.deletions_ms).then(|| {
             format!(
-                "the log of {} no longer has all records of the last {age_ms} ms, and keeps deletions for only {} ms \
-                 (delete.retention.ms): ROWS THAT WERE DELETED IN THAT TIME MAY BE BACK",
+                "the log of {} no longer has all records of the last {age_ms} ms, and keeps tombstones for only {} ms \
+                 (delete.retention.ms): ROWS DELETED IN THAT TIME MAY REAPPEAR",
                 self.topic.name, self.deletions_ms
             )
         })

@@ -75,7 +75,7 @@ pub(in crate::kv) async fn fill(
     match (used(&door, name).await, limit) {
         // The broker admits whole batches, so the last one can exceed the limit.
         (Ok(after), Some(limit)) if after > limit && after > before.unwrap_or(0) => Err(ToolError::Failed(format!(
-            "{name} takes {after} bytes of memory, but {SETTING} allows {limit}, so it may not open after a restart\n  {all_written}"
+            "{name} uses {after} bytes of memory, but {SETTING} allows {limit}, so it may not open after a restart\n  {all_written}"
         ))),
         (Err(problem), _) if is_full(&problem) => Err(and(problem, all_written)),
         // Writing needs neither the Read permission nor HTTP. An import that polls warns only once.
@@ -118,7 +118,8 @@ async fn used(door: &Door, name: &str) -> Result<u64, ToolError> {
         ..Asked::default()
     };
     let stats = serde_json::from_slice::<Stats>(&door.ask(asked).await?.body);
-    let stats = stats.map_err(|problem| ToolError::Failed(format!("the answer cannot be read: {problem}")))?;
+    let stats =
+        stats.map_err(|problem| ToolError::Failed(format!("cannot decode the broker's response: {problem}")))?;
     Ok(stats.memory)
 }
 

@@ -29,7 +29,7 @@ const MANY: u64 = 100_000;
 pub(super) fn incomplete(file: impl std::fmt::Display, missing: u64) -> Option<String> {
     let keys = counted(missing, "key");
     (missing > 0)
-        .then(|| format!("{file} is incomplete: it lacks {keys} that the table skipped when the file was written"))
+        .then(|| format!("{file} is incomplete: it is missing {keys} that the table skipped when the file was written"))
 }
 
 /// A kind of file, as the command line calls it.
@@ -37,9 +37,9 @@ pub(super) fn incomplete(file: impl std::fmt::Display, missing: u64) -> Option<S
 pub(super) enum FormatName {
     /// Typed columns, and the table's settings
     Parquet,
-    /// A line of names, then a line a row
+    /// A header line, then one line per row
     Csv,
-    /// A JSON object a line
+    /// One JSON object per line
     #[value(aliases = ["ndjson", "json"])]
     Jsonl,
 }

@@ -32,14 +32,14 @@ pub(in crate::kv) async fn open(place: &Place, reading: &Reading) -> Result<File
 
 async fn download(place: &Place) -> Result<File, ToolError> {
     let not_read = |problem: object_store::Error| match problem {
-        object_store::Error::NotFound { .. } => cannot("read", place, "there is no such object"),
+        object_store::Error::NotFound { .. } => cannot("read", place, "the object does not exist"),
         problem => cannot("read", place, problem),
     };
     let not_kept = |problem: io::Error| {
         cannot(
-            "keep a copy of",
+            "make a temporary copy of",
             place,
-            format!("{problem}; name another folder in TMPDIR"),
+            format!("{problem}; set TMPDIR to another directory"),
         )
     };
     let mut pieces = place.store.get(&place.path).await.map_err(not_read)?.into_stream();

@@ -95,10 +95,7 @@ pub(in crate::kv) async fn fill(
     let (sent, read) = tokio::join!(send, beside(move || hand_over(&mut rows, &layout, &sender)));
     progress.finish();
     let written = producer.sent().records.saturating_sub(added);
-    let so_far = format!(
-        "{written} of {} were written, and some more may have been",
-        counted(total, "row")
-    );
+    let so_far = format!("at least {written} of {} were written", counted(total, "row"));
     let done = sent.map_err(ToolError::from).and_then(|_| Ok(read?));
     done.map(|()| written).map_err(|problem| and(problem, so_far))
 }
@@ -107,7 +104,7 @@ fn hand_over(rows: &mut Ordered, layout: &Layout, sender: &mpsc::Sender<Vec<NewR
     let send = |piece| {
         sender
             .blocking_send(piece)
-            .map_err(|_| files::Error::File("the producer has ended".to_owned()))
+            .map_err(|_| files::Error::File("the producer has stopped".to_owned()))
     };
     let (mut piece, mut bytes, timestamp) = (Vec::new(), 0, now_ms());
     rows.each(|row| {

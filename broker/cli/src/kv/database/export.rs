@@ -21,13 +21,13 @@ use crate::kv::export::{self, Taken};
 pub(in crate::kv) struct ToDatabase {
     #[command(flatten)]
     which: TheirTable,
-    /// The columns there that get the key, with commas between them [default: the primary key; _key in a new table]
+    /// Comma-separated database columns that receive the key [default: the primary key; _key in a new table]
     #[arg(long, value_name = "COLUMN", value_delimiter = ',', help_heading = HEADING)]
     key: Vec<String>,
-    /// Delete the rows that it has, in the same transaction; with --follow only where it cannot go on from its offsets
+    /// Delete the database table's existing rows in the same transaction; with --follow, only if the export cannot resume
     #[arg(long, help_heading = HEADING)]
     pub(super) replace: bool,
-    /// Keep it up to date until this is stopped, each change exactly once; the offsets stand in weir_offsets beside it
+    /// Replicate changes exactly once until stopped; the offsets are stored in the database table weir_offsets
     #[arg(long, help_heading = HEADING)]
     follow: bool,
 }
@@ -55,7 +55,7 @@ impl ToDatabase {
             let before = sink.position().await?;
             if before.is_some() && !self.replace && sink.has_rows().await? == Some(true) {
                 return Err(Setback::wrong(
-                    "a follower keeps its offsets for it: go on from them with --follow, or fill it anew with --replace",
+                    "this table has offsets from an export with --follow: resume it with --follow, or reload the table with --replace",
                 ));
             }
             let taken = take(&log, cluster).await?;
@@ -66,7 +66,9 @@ impl ToDatabase {
         };
         let log = once.await.map_err(|setback| {
             let outcome = match setback {
-                Setback::Database(databases::Error::Away(_)) => "all rows or none were written: it can be run again",
+                Setback::Database(databases::Error::Away(_)) => {
+                    "either all rows or none were written: it is safe to retry"
+                }
                 _ => "no row was written",
             };
             and(setback.ending(theirs), outcome)
@@ -91,11 +93,11 @@ impl ToDatabase {
         log.note_skipped([(SkipReason::InvalidValue, written.gone)]);
         let left_out = match written.gone {
             0 => String::new(),
-            count => format!("; left out: {} with no JSON object", counted(count, "key")),
+            count => format!("; skipped {} whose value is not a JSON object", counted(count, "key")),
         };
         let how = match has_schemas(&log.settings) {
-            true => "by their schemas".to_owned(),
-            false => format!("as it was before the offsets {}", log::shown(&origin.offsets)),
+            true => "decoded with their schemas".to_owned(),
+            false => format!("up to offsets {}", log::shown(&origin.offsets)),
         };
         let rows = counted(written.rows, "row");
         tell(format_args!(

@@ -48,7 +48,7 @@ impl Attempts for Follower<'_> {
         let log = export::table(&self.cluster.connect().await?, self.name).await?;
         if has_schemas(&log.settings) {
             return Err(Setback::wrong(format!(
-                "{} has kv.value=schema, and such a table cannot be followed: leave out --follow to export it once",
+                "{} has kv.value=schema, which --follow does not support: omit --follow to export it once",
                 self.name
             )));
         }
@@ -58,7 +58,7 @@ impl Attempts for Follower<'_> {
             position = match self.round(&log, &mut sink, &position).await? {
                 Round::At(position) => position,
                 Round::Lost(why) if self.args.replace => {
-                    tell(format_args!("weir: {}: {why}; it is filled anew", self.theirs));
+                    tell(format_args!("weir: {}: {why}; reloading it", self.theirs));
                     let taken = take(&log, self.cluster).await?;
                     kept(
                         self.args
@@ -67,15 +67,13 @@ impl Attempts for Follower<'_> {
                     )?
                 }
                 Round::Lost(why) => {
-                    return Err(Setback::wrong(format!(
-                        "{why}\n  add --replace to have it emptied and filled anew"
-                    )));
+                    return Err(Setback::wrong(format!("{why}\n  add --replace to empty and reload it")));
                 }
             };
             if !std::mem::replace(has_worked, true) {
                 let offsets = log::shown(&position.offsets);
                 tell(format_args!(
-                    "{} follows {} from the offsets {offsets}",
+                    "{} is following {} from offsets {offsets}",
                     self.theirs, self.name
                 ));
             }
@@ -106,7 +104,10 @@ impl<'f> Follower<'f> {
             match (&stored, has_rows) {
                 (Some(position), Some(true)) => return Ok(position.clone()),
                 (None, Some(true)) if !self.args.replace => {
-                    self.note("it has rows already; those with other keys stay, unless you add --replace".to_owned());
+                    self.note(
+                        "the table already has rows; those with other keys are kept unless you add --replace"
+                            .to_owned(),
+                    );
                 }
                 _ => {}
             }
@@ -115,7 +116,7 @@ impl<'f> Follower<'f> {
                 return kept(self.args.fill(sink, self.theirs, log, taken, stored).await?);
             }
             self.note(format!(
-                "it is made when {} has a row, which tells its columns",
+                "the table will be created when {} has a row to derive the columns from",
                 self.name
             ));
             sleep(5 * PAUSE).await;
@@ -134,7 +135,7 @@ impl<'f> Follower<'f> {
         let reached = log.read_to_end(before.offsets.clone(), &mut spool).await?;
         if log.lost_deletions(&reached, before.as_of_ms).is_some() {
             return Ok(Round::Lost(format!(
-                "it was not followed for longer than {} keeps deletions (delete.retention.ms), and the log was compacted since",
+                "the export was paused for longer than {} keeps tombstones (delete.retention.ms), and the log has been compacted since",
                 self.name
             )));
         }
@@ -155,11 +156,14 @@ impl<'f> Follower<'f> {
     async fn obstacle(&self, log: &Log, position: &Position) -> Result<Option<String>, Setback> {
         let (name, from) = (self.name, &position.offsets);
         if position.topic != name {
-            return Ok(Some(format!("it follows the table {}", position.topic.escape_debug())));
+            return Ok(Some(format!(
+                "it follows a different table, {}",
+                position.topic.escape_debug()
+            )));
         }
         if !log.topic.has_log_id(&position.topic_id) || from.len() != log.topic.partitions.len() {
             return Ok(Some(format!(
-                "it has followed another {name}: one that was deleted, or is in another cluster"
+                "it followed a different {name}, which was deleted or is in another cluster"
             )));
         }
         let (begins, end) = (log.offsets(OffsetSpec::Earliest).await?, Instant::now() + BEHIND);
@@ -171,7 +175,7 @@ impl<'f> Follower<'f> {
             sleep(PAUSE).await;
         }
         Ok(Some(format!(
-            "it is at the offsets {}, which {name} does not have",
+            "it is at offsets {}, which {name} does not have",
             log::shown(from)
         )))
     }

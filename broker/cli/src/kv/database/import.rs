@@ -28,16 +28,16 @@ const LONGEST: Duration = Duration::from_secs(86_400);
 pub(in crate::kv) struct FromDatabase {
     #[command(flatten)]
     which: TheirTable,
-    /// Go on with rows that change there, until this is stopped. Deletions are not seen
+    /// Keep importing changed rows until stopped; deletions are not detected
     #[arg(long, requires = "changed", conflicts_with = "dry_run", help_heading = HEADING)]
     follow: bool,
-    /// The timestamp or counter that grows whenever a row is written
+    /// Timestamp or counter column that increases on every write of a row
     #[arg(long, value_name = "COLUMN", requires = "follow", help_heading = HEADING)]
     changed: Option<String>,
-    /// Between two polls: seconds, or 500ms, 5m [default: 5]
+    /// Poll interval: seconds, or 500ms, 5m [default: 5]
     #[arg(long, value_name = "TIME", value_parser = period, requires = "follow", help_heading = HEADING)]
     every: Option<Duration>,
-    /// The longest that a transaction takes there; rows that are committed later can be missed [default: 1m]
+    /// Longest transaction in the database; rows committed later than this can be missed [default: 1m]
     #[arg(long, value_name = "TIME", value_parser = period, requires = "follow", help_heading = HEADING)]
     overlap: Option<Duration>,
 }
@@ -101,7 +101,7 @@ impl Import<'_> {
             true => by_schema::fill(&Door::new(self.cluster)?, name, rows).await,
             false => memory::fill(self.cluster, cluster, &topic, &settings, rows).await,
         };
-        let again = "the same import can be run again: it replaces what it has written";
+        let again = "it is safe to retry the import: it overwrites the rows that it has written";
         let written = written.map_err(|problem| and(problem, again))?;
         tell(format_args!("imported {} into {name}", counted(written, "row")));
         Ok(())
@@ -123,7 +123,7 @@ impl Import<'_> {
         if count > rows.count() {
             let repeats = counted(count - rows.count(), "row");
             tell(format_args!(
-                "weir: {}: left out: {repeats} whose key another one has too",
+                "weir: {}: skipped {repeats} with a duplicate key",
                 self.theirs
             ));
         }
@@ -142,7 +142,7 @@ fn period(text: &str) -> Result<Duration, String> {
         None => Duration::from_secs(row::seconds(text)?),
     };
     match period.is_zero() || period > LONGEST {
-        true => Err("it must be more than nothing, and a day at most".to_owned()),
+        true => Err("expected a duration greater than 0 and at most one day".to_owned()),
         false => Ok(period),
     }
 }

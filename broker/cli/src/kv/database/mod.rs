@@ -21,10 +21,10 @@ const HEADING: &str = "Database";
 /// Which table of a database.
 #[derive(Debug, Args)]
 struct TheirTable {
-    /// The table in the database [default: as TABLE]
+    /// Table name in the database [default: TABLE]
     #[arg(long = "table", value_name = "NAME", help_heading = HEADING)]
     their_table: Option<String>,
-    /// Its schema, in PostgreSQL [default: by search_path]
+    /// PostgreSQL schema of that table [default: from search_path]
     #[arg(long, value_name = "NAME", help_heading = HEADING)]
     schema: Option<String>,
 }
@@ -41,19 +41,19 @@ impl TheirTable {
         let usage = |problem: &dyn Display| ToolError::Usage(problem.to_string());
         // Whoever is told that there is no such table would be told the password.
         if table.contains("://") {
-            return Err(usage(&"the table comes first, then the file or database"));
+            return Err(usage(&"pass the table first, then the file or database"));
         }
         let password = std::env::var(PASSWORD).ok().filter(|it| !it.is_empty());
         match Address::named(place, password.as_deref()).map_err(|problem| usage(&problem))? {
             Some(_) if given.of_files => Err(usage(
-                &"--format, --text, --decimal and --separator are for files: leave them out",
+                &"--format, --text, --decimal and --separator apply only to files",
             )),
             Some(address) => {
                 let theirs = address.table(self.schema.as_deref(), self.their_table.as_deref().unwrap_or(table));
                 theirs.map(Some).map_err(|problem| usage(&problem))
             }
             None if given.of_databases || self.their_table.is_some() || self.schema.is_some() => Err(usage(
-                &"such options are for a database: name one as postgres://USER@HOST/DATABASE, mysql://USER@HOST/DATABASE or sqlite:FILE",
+                &"these options apply only to a database: postgres://USER@HOST/DATABASE, mysql://USER@HOST/DATABASE or sqlite:FILE",
             )),
             None => Ok(None),
         }

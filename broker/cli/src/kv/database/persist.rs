@@ -42,13 +42,13 @@ pub(super) async fn until_stopped(work: &mut impl Attempts, theirs: &Theirs) -> 
             }
             let problem = match setback {
                 Setback::Database(problem @ databases::Error::Overtaken) => {
-                    format!("{theirs}: {problem}; this one goes on from there")
+                    format!("{theirs}: {problem}; resuming from its position")
                 }
                 Setback::Database(databases::Error::Away(problem)) if has_ever_worked => {
-                    format!("{theirs}: {problem}\n  it is tried again")
+                    format!("{theirs}: {problem}\n  retrying")
                 }
                 Setback::Weir(ToolError::Failed(problem)) if has_ever_worked => {
-                    format!("{problem}\n  it is tried again")
+                    format!("{problem}\n  retrying")
                 }
                 other => return other.ending(theirs),
             };

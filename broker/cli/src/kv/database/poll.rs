@@ -42,8 +42,8 @@ impl Attempts for Poller<'_> {
             if !std::mem::replace(has_worked, true) {
                 let (name, column, overlap) = (self.import.name, self.column, self.overlap);
                 tell(format_args!(
-                    "imported {} into {name}, which follows {theirs} by {column:?}\n  it does not see deletions, changes that leave that \
-                     column as it is, or transactions that take more than {overlap:?} (--overlap)",
+                    "imported {} into {name}, now following {theirs} by column {column:?}\n  this misses deletions, updates that do \
+                     not change that column, and transactions longer than {overlap:?} (--overlap)",
                     counted(written, "row")
                 ));
             }
@@ -74,7 +74,7 @@ impl<'p> Poller<'p> {
         let id = existing.as_ref().map(|log| log.topic.id.to_string());
         if self.topic_id.is_some() && self.topic_id != id {
             return Err(Setback::wrong(format!(
-                "{} was deleted: start this again to have it filled anew",
+                "{} was deleted: restart the import to reload it",
                 import.name
             )));
         }
@@ -82,7 +82,7 @@ impl<'p> Poller<'p> {
         let (reach, reading) = (self.marks.reach(begun), (import.reading)(existing.as_ref())?);
         if has_schemas(wanted(&reading)) {
             return Err(Setback::wrong(format!(
-                "{} has kv.value=schema, and such a table cannot follow it: leave out --follow and --changed to import it once",
+                "{} has kv.value=schema, which --follow does not support: omit --follow and --changed to import once",
                 import.name
             )));
         }
@@ -107,7 +107,7 @@ impl<'p> Poller<'p> {
         if let Some(missing) = missing.filter(|missing| *missing > std::mem::replace(&mut self.missing, *missing)) {
             let (name, rows) = (import.name, counted(missing, "row"));
             tell(format_args!(
-                "weir: {name} keeps {rows} that {} does not have (any more)",
+                "weir: {name} keeps {rows} not present in {}",
                 import.theirs
             ));
         }

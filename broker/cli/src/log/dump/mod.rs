@@ -46,19 +46,19 @@ const MAX_DESCRIPTORS: usize = 16;
 /// Arguments of `weir log dump`.
 #[derive(Debug, Args)]
 pub struct DumpArgs {
-    /// Files, partitions' directories or data directories, Weir's or Apache Kafka's
+    /// Files, partition directories or data directories of Weir or Apache Kafka
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
-    /// The records of each batch, too
+    /// Also print the records of each batch
     #[arg(long, short)]
     records: bool,
-    /// The records of __consumer_offsets and __cluster_metadata in words
+    /// Decode the records of internal topics, such as __consumer_offsets and __cluster_metadata
     #[arg(long, short)]
     decode: bool,
-    /// Print what is kept of passwords, secret settings, and files such as cluster.secret
+    /// Print stored credentials, sensitive settings, and files such as cluster.secret
     #[arg(long)]
     show_secrets: bool,
-    /// How items are printed
+    /// Output format
     #[arg(long, value_enum, default_value = "text", value_name = "FORMAT")]
     output: DumpFormat,
     #[command(flatten)]
@@ -67,12 +67,12 @@ pub struct DumpArgs {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum DumpFormat {
-    /// Lines, for people
+    /// Human-readable lines
     #[value(alias = "table")]
     Text,
-    /// One JSON object a line
+    /// One JSON object per line
     Json,
-    /// One YAML document for each item
+    /// One YAML document per item
     Yaml,
 }
 
@@ -148,7 +148,7 @@ impl<W: Write> Dump<'_, W> {
             "txnindex" => self.transaction_index(path),
             "snapshot" => self.snapshot(path),
             "journal" => {
-                let text = "records of the journal: name its directory to see what they come to".to_owned();
+                let text = "journal records: pass the journal directory to see the resulting state".to_owned();
                 self.head(path, "journal")?;
                 self.item(&Item::Line { text })
             }
@@ -332,7 +332,7 @@ impl<W: Write> Dump<'_, W> {
         }
         match rest.is_empty() {
             true => Ok(()),
-            false => self.problem(None, format!("{} bytes are no whole entry", rest.len())),
+            false => self.problem(None, format!("{} trailing bytes are not a complete entry", rest.len())),
         }
     }
 
@@ -379,7 +379,7 @@ impl<W: Write> Dump<'_, W> {
                 .lines()
                 .try_for_each(|line| self.item(&Item::Line { text: line.to_owned() })),
             Err(_) => self.item(&Item::Line {
-                text: "not text, and of no kind that is known".to_owned(),
+                text: "binary file of unknown type".to_owned(),
             }),
         }
     }
@@ -409,7 +409,7 @@ impl<W: Write> Dump<'_, W> {
             }
         }
         match contents.corrupt_at {
-            Some(at) => self.problem(Some(at), "a frame that was durable cannot be read".to_owned()),
+            Some(at) => self.problem(Some(at), "a durable frame cannot be read".to_owned()),
             None => Ok(()),
         }
     }
@@ -423,9 +423,9 @@ impl<W: Write> Dump<'_, W> {
             Err(problem) => return self.problem(None, problem.to_string()),
         };
         let stop = if recovered.clean_shutdown {
-            "stopped in order"
+            "shut down cleanly"
         } else {
-            "not stopped in order, or running"
+            "not shut down cleanly, or is running"
         };
         self.item(&Item::Line {
             text: format!("the broker was {stop}"),
@@ -488,7 +488,7 @@ impl<W: Write> Dump<'_, W> {
         let read = self.disk_of(path)?.open(path).and_then(|file| {
             let size = file.len()?;
             if size > limit {
-                let problem = format!("it has {size} bytes, more than a file of its kind can have");
+                let problem = format!("the file has {size} bytes, too large for its type");
                 return Err(io::Error::other(problem));
             }
             let mut bytes = vec![0; size as usize];

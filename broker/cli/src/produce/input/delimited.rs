@@ -38,7 +38,7 @@ impl Delimited {
             let record = format!("record {} of standard input", self.count + 1);
             return Err(self
                 .limit
-                .exceeded(&record, "name the right delimiter with --delimiter"));
+                .exceeded(&record, "set the correct delimiter with --delimiter"));
         }
         self.buffer.extend_from_slice(bytes);
         let mut pieces = Vec::new();
@@ -63,8 +63,7 @@ impl Delimited {
         let last = self.trim(last);
         if self.is_text && self.count == 0 && last.contains(&b'\r') {
             return Err(
-                "standard input has carriage returns and no line feeds: cut it at those with -D '\\r', or keep them in one \
-                 record with -D '\\n'"
+                "standard input has carriage returns but no line feeds: split at them with -D '\\r', or keep them in one record with -D '\\n'"
                     .to_owned(),
             );
         }

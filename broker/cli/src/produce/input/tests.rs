@@ -106,7 +106,7 @@ fn json_lines_and_what_is_none() {
     assert!(
         outcome
             .unwrap_err()
-            .starts_with("record 3 of standard input is no JSON record: ")
+            .starts_with("record 3 of standard input is not a valid JSON record: ")
     );
 }
 
@@ -159,7 +159,7 @@ fn what_may_be_meant_otherwise_is_told() {
     assert!(
         outcome
             .unwrap_err()
-            .starts_with("record 2 of standard input has the delimiter of its key inside quotes")
+            .starts_with("record 2 of standard input has the key delimiter inside quotes")
     );
     // A value with quotes, and a key of JSON, are what they are.
     let (records, _) = read(keyed, "\"a\":\"b:c\"\n{\"d\":1}\n");
@@ -175,7 +175,7 @@ fn a_text_that_is_no_utf_8_is_sent_as_it_stands_with_a_note() {
     assert_eq!(records[1].value.as_deref(), Some(&b"b\xfc"[..]));
     let notes = outcome.unwrap();
     assert!(
-        notes.len() == 1 && notes[0].starts_with("record 2 of standard input is no UTF-8"),
+        notes.len() == 1 && notes[0].starts_with("record 2 of standard input is not UTF-8"),
         "{notes:?}"
     );
 }
@@ -223,7 +223,7 @@ fn a_table_that_would_be_split_at_the_wrong_place_is_refused() {
         ("k1,\"abc", "row 1 of standard input has a quote that is not closed"),
         (
             "\nk1;1,5\nk2;2,5\n",
-            "row 1 of standard input has both a comma and ';': name what separates",
+            "row 1 of standard input has both a comma and ';': choose the separator",
         ),
     ] {
         let refused = read(csv, text).1.unwrap_err();
@@ -235,7 +235,7 @@ fn a_table_that_would_be_split_at_the_wrong_place_is_refused() {
         assert_eq!((records.len(), outcome), (1, Ok(Vec::new())), "{whole:?}");
     }
     let named = read(csv, "key,value\nk,v\n");
-    assert!(named.0.len() == 2 && named.1.unwrap()[0].contains("names its columns"));
+    assert!(named.0.len() == 2 && named.1.unwrap()[0].contains("is a header"));
 }
 
 #[test]
