@@ -176,14 +176,8 @@ impl Report for Adopted {
                 it.node_id
             )));
         }
-        if !it.notes.is_empty() {
-            page.heading("Notes");
-        }
-        it.notes.iter().for_each(|note| page.line(Cell::plain(note)));
-        if !it.losses.is_empty() {
-            page.heading("Records may be missing");
-        }
-        it.losses.iter().for_each(|loss| page.line(Cell::bad(loss)));
+        page.section("Notes", &it.notes, Cell::plain);
+        page.section("Records may be missing", &it.losses, Cell::bad);
     }
 }
 

@@ -199,10 +199,7 @@ pub(super) fn run(args: &BenchArgs) -> Result<(), ToolError> {
                 explain(&problem)
             ))
         })?;
-        match results.0.iter().any(|result| result.errors > 0) {
-            true => Err(ToolError::Reported),
-            false => Ok(()),
-        }
+        ToolError::reported_if(results.0.iter().any(|result| result.errors > 0))
     })
 }
 

@@ -40,6 +40,16 @@ pub(crate) struct Asked {
     pub(crate) body: Bytes,
 }
 
+impl Asked {
+    /// A GET request.
+    pub(crate) fn get(path: String) -> Self {
+        Asked {
+            path,
+            ..Asked::default()
+        }
+    }
+}
+
 /// What a broker has said.
 pub(crate) struct Answer {
     pub(crate) headers: HeaderMap,

@@ -28,6 +28,11 @@ impl ToolError {
         }
     }
 
+    /// Exit status 1 if the output, which is already printed, reports a failure.
+    pub(crate) fn reported_if(has_failed: bool) -> Result<(), Self> {
+        if has_failed { Err(ToolError::Reported) } else { Ok(()) }
+    }
+
     /// Tells the user and gives the exit status.
     pub fn end(self) -> ExitCode {
         match self {

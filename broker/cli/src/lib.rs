@@ -109,6 +109,7 @@ const EXIT_STATUS: &str = "Exit status: 0 on success, 1 on failure, 2 on a usage
 /// A Kafka-compatible broker in which a topic can also be a table, with client commands for Weir and Apache Kafka.
 #[derive(Debug, Parser)]
 #[command(name = "weir", version, args_conflicts_with_subcommands = true, after_help = EXIT_STATUS)]
+#[command(mut_subcommands = |command| command.after_help(EXIT_STATUS))]
 pub struct Cli {
     #[command(subcommand)]
     command: Option<Command>,
@@ -124,87 +125,63 @@ pub enum Command {
     /// Run the broker (the default command)
     Serve(Box<ServeArgs>),
     /// Create, list, describe, alter and delete topics
-    #[command(after_help = EXIT_STATUS)]
     Topic(TopicArgs),
     /// List, describe, reset and delete consumer groups
-    #[command(after_help = EXIT_STATUS)]
     Group(GroupArgs),
     /// List, describe and abort transactions, and find hanging ones
-    #[command(after_help = EXIT_STATUS)]
     Transaction(TransactionArgs),
     /// Produce records from standard input
-    #[command(after_help = EXIT_STATUS)]
     Produce(ProduceArgs),
     /// Consume records to standard output
-    #[command(after_help = EXIT_STATUS)]
     Consume(ConsumeArgs),
     /// Read, write, query, import and export the rows of tables
-    #[command(after_help = EXIT_STATUS)]
     Kv(KvArgs),
     /// Run a SQL query on tables and topics
-    #[command(after_help = EXIT_STATUS)]
     Sql(SqlArgs),
     /// Start an interactive shell for tables and SQL
-    #[command(after_help = EXIT_STATUS)]
     Shell(ShellArgs),
     /// Export a topic to an Apache Iceberg table in a directory or S3
-    #[command(after_help = EXIT_STATUS)]
     Iceberg(IcebergArgs),
     /// List, get and change the settings of topics, brokers and groups
-    #[command(after_help = EXIT_STATUS)]
     Config(ConfigArgs),
     /// Add, list, remove and check ACLs
-    #[command(after_help = EXIT_STATUS)]
     Acl(AclArgs),
     /// Set, list and remove quotas for users, client ids and IP addresses
-    #[command(after_help = EXIT_STATUS)]
     Quota(QuotaArgs),
     /// Describe the cluster, check its health, and manage its nodes
-    #[command(after_help = EXIT_STATUS)]
     Cluster(ClusterCommandArgs),
     /// Add, list and delete users, and change their passwords
-    #[command(after_help = EXIT_STATUS)]
     User(UserArgs),
     /// Back up a running cluster to a directory or object store; list, verify and prune backups
     ///
     /// Backups are incremental. They are not encrypted and do not include users.
-    #[command(after_help = EXIT_STATUS)]
     Backup(BackupArgs),
     /// Restore a backup into a new data directory, optionally to a point in time
     ///
     /// With --key-file or --key-command, the directory is encrypted.
-    #[command(after_help = EXIT_STATUS)]
     Restore(RestoreArgs),
     /// Create a data directory from those of a stopped Apache Kafka, preserving all offsets
     ///
     /// Kafka's directories are only read. With --key-file or --key-command, the new directory is encrypted.
-    #[command(after_help = EXIT_STATUS)]
     Adopt(AdoptArgs),
     /// Mirror topics from another Kafka or Weir cluster with identical offsets, and cut over to them
-    #[command(after_help = EXIT_STATUS)]
     Link(LinkArgs),
     /// Check the cluster and this host for problems, most severe first
     ///
     /// Run it on a broker's host, as the broker's user, to also check disk, limits, memory and clock. The exit status is 1 if there is
     /// a problem; warnings and advice leave it at 0.
-    #[command(after_help = EXIT_STATUS)]
     Doctor(DoctorArgs),
     /// Collect diagnostics for a bug report
-    #[command(after_help = EXIT_STATUS)]
     Debug(DebugArgs),
     /// Run a local cluster of several brokers to try Weir
     #[cfg(target_os = "linux")]
-    #[command(after_help = EXIT_STATUS)]
     Demo(DemoArgs),
     /// Measure a cluster's throughput and latency, using a temporary topic
     #[cfg(target_os = "linux")]
-    #[command(after_help = EXIT_STATUS)]
     Bench(BenchArgs),
     /// Manage named connection profiles
-    #[command(after_help = EXIT_STATUS)]
     Profile(ProfileArgs),
     /// Dump, verify, repair, encrypt and decrypt the log files of a stopped broker; also reads Apache Kafka's
-    #[command(after_help = EXIT_STATUS)]
     Log(LogArgs),
     /// Print the .proto file of the gRPC table service
     Proto,

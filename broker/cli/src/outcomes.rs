@@ -75,10 +75,7 @@ impl Outcomes {
     /// Prints them; a failure if one failed.
     pub(super) fn show(self, output: &OutputArgs) -> Result<(), ToolError> {
         output.show(&self)?;
-        match self.outcomes.iter().any(|outcome| outcome.error.is_some()) {
-            true => Err(ToolError::Reported),
-            false => Ok(()),
-        }
+        ToolError::reported_if(self.outcomes.iter().any(|outcome| outcome.error.is_some()))
     }
 }
 

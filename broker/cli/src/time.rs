@@ -56,6 +56,11 @@ fn moment(text: &str, now: &Zoned) -> Option<Timestamp> {
     Some(now.checked_add(distance).ok()?.timestamp())
 }
 
+/// The current time, in ms since 1970.
+pub(super) fn now_ms() -> i64 {
+    Timestamp::now().as_millisecond()
+}
+
 /// For people: RFC 3339 in UTC with milliseconds; the number itself where it is no time.
 pub(super) fn show_time(ms: i64) -> String {
     match Timestamp::from_millisecond(ms) {

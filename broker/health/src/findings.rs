@@ -133,6 +133,11 @@ fn of_broker(severity: Severity, kind: &str, broker: Option<i32>, detail: String
     }
 }
 
+/// A problem of one broker.
+pub(crate) fn broker_problem(kind: &str, broker: i32, detail: String, step: impl Into<String>) -> Finding {
+    of_broker(Severity::Problem, kind, Some(broker), detail, step)
+}
+
 fn of_brokers(facts: &Facts) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut troubled = facts.disks.dirs.iter().filter_map(|dir| {
@@ -163,15 +168,9 @@ fn of_brokers(facts: &Facts) -> Vec<Finding> {
         };
         findings.push(of_broker(Severity::Problem, "no_controller", None, detail, step));
     }
-    findings.extend(troubled.map(|(broker, trouble, detail)| {
-        of_broker(
-            Severity::Problem,
-            trouble.kind.word(),
-            Some(broker),
-            detail,
-            trouble.step(),
-        )
-    }));
+    findings.extend(
+        troubled.map(|(broker, trouble, detail)| broker_problem(trouble.kind.word(), broker, detail, trouble.step())),
+    );
     for (broker, problem) in &facts.disks.silent {
         let step =
             advice(problem).unwrap_or_else(|| "check that the broker is running and reachable from here".to_owned());
@@ -182,13 +181,7 @@ fn of_brokers(facts: &Facts) -> Vec<Finding> {
             }
             other => other.to_string(),
         };
-        findings.push(of_broker(
-            Severity::Problem,
-            "broker_unreachable",
-            Some(*broker),
-            detail,
-            step,
-        ));
+        findings.push(broker_problem("broker_unreachable", *broker, detail, step));
     }
     let partitions = || facts.topics.iter().flat_map(|topic| &topic.partitions);
     let assigned: BTreeSet<i32> = partitions().flat_map(|it| it.replicas.iter().copied()).collect();
@@ -200,13 +193,7 @@ fn of_brokers(facts: &Facts) -> Vec<Finding> {
         let detail = format!("stopped or unreachable, with replicas of {count} partitions");
         let mut nodes = facts.status.iter().flat_map(|status| &status.nodes);
         let step = bring_back(*missing, nodes.any(|it| it.id == *missing && it.to_be_replaced));
-        findings.push(of_broker(
-            Severity::Problem,
-            "broker_missing",
-            Some(*missing),
-            detail,
-            step,
-        ));
+        findings.push(broker_problem("broker_missing", *missing, detail, step));
     }
     findings
 }
@@ -249,12 +236,12 @@ fn of_nodes(status: &Status, disks: &Disks, is_told: impl Fn(i32) -> bool) -> Ve
     let relayed = status.relayed.iter().map(|&RelayedLink { from, to, through }| {
         let detail = format!("cannot connect to broker {to}; broker {through} relays their traffic");
         let step = format!("repair the network between them before you stop broker {through}");
-        of_broker(Severity::Problem, "link_down", Some(from), detail, step)
+        broker_problem("link_down", from, detail, step)
     });
     let unheard = status.unheard.iter().map(|&(from, to)| {
         let detail = format!("receives no heartbeats from broker {from}, which is running");
         let step = "check the network between them, and the logs of both";
-        of_broker(Severity::Problem, "link_down", Some(to), detail, step)
+        broker_problem("link_down", to, detail, step)
     });
     untold.filter_map(of_node).chain(relayed).chain(unheard).collect()
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use client::Cluster;
 use client::admin::TableProblem;
 
+use crate::findings::broker_problem;
 use crate::{Facts, Finding, Severity};
 
 const MORE_MEMORY: &str = "raise weir.tables.memory.bytes and restart the broker, or delete rows, indexes or tables";
@@ -19,7 +20,7 @@ pub async fn table_findings(cluster: &Cluster, facts: &Facts) -> Vec<Finding> {
             Ok(problems) => findings.extend(judge(broker, problems)),
             Err(error) => {
                 let detail = format!("the state of its tables is unknown: {error}");
-                findings.push(problem(
+                findings.push(broker_problem(
                     "broker_unreachable",
                     broker,
                     detail,
@@ -36,7 +37,7 @@ fn judge(broker: i32, problems: Vec<TableProblem>) -> Vec<Finding> {
     let (mut findings, mut warnings) = (BTreeMap::new(), Vec::new());
     for TableProblem { partition, reason, .. } in problems {
         let Some((topic, index)) = partition else {
-            findings.insert(None, problem("table_memory_full", broker, reason, MORE_MEMORY));
+            findings.insert(None, broker_problem("table_memory_full", broker, reason, MORE_MEMORY));
             continue;
         };
         if index == TableProblem::MISPLACED_KEYS {
@@ -44,29 +45,16 @@ fn judge(broker: i32, problems: Vec<TableProblem>) -> Vec<Finding> {
             warnings.push(Finding {
                 severity: Severity::Warning,
                 topic: Some(topic),
-                ..problem("misplaced_keys", broker, format!("on broker {broker}, {reason}"), step)
+                ..broker_problem("misplaced_keys", broker, format!("on broker {broker}, {reason}"), step)
             });
             continue;
         }
         let detail = format!("the table cannot be loaded on broker {broker}: {reason}");
         let finding = findings.entry(Some(topic.clone())).or_insert_with(|| Finding {
             topic: Some(topic),
-            ..problem("table_closed", broker, detail, RETRY)
+            ..broker_problem("table_closed", broker, detail, RETRY)
         });
         finding.partitions.push(index);
     }
     findings.into_values().chain(warnings).collect()
-}
-
-fn problem(kind: &str, broker: i32, detail: String, step: &str) -> Finding {
-    Finding {
-        severity: Severity::Problem,
-        kind: kind.to_owned(),
-        topic: None,
-        partitions: Vec::new(),
-        broker: Some(broker),
-        detail,
-        step: step.to_owned(),
-        cause: String::new(),
-    }
 }

@@ -1,6 +1,5 @@
 //! The settings by which a topic belongs to a link. They are made with the topic, in one change of the metadata.
 
-use client::admin::{Resource, ResourceKind};
 use node::metadata::image::{Image, Overrides, ResourceType};
 use uuid::Uuid;
 
@@ -17,14 +16,6 @@ pub(crate) const WHOLE: &str = "weir.link.whole";
 pub(crate) fn topics_of<'a>(image: &'a Image, link: &'a str) -> impl Iterator<Item = (&'a str, &'a Overrides)> {
     let is_marked = move |(_, settings): &(&str, &Overrides)| settings.get(LINK).is_some_and(|name| name == link);
     image.resources(ResourceType::Topic).filter(is_marked)
-}
-
-/// A topic, as something that has settings.
-pub(crate) fn topic_named(name: &str) -> Resource {
-    Resource {
-        kind: ResourceKind::Topic,
-        name: name.to_owned(),
-    }
 }
 
 /// What tells a topic from any other of its name: the cluster's id and its own, where it has one.

@@ -146,10 +146,7 @@ impl Source for ClusterSource {
     }
 
     async fn describe(&self, topic: &Listed) -> Result<Option<Described>, Error> {
-        let resource = Resource {
-            kind: ResourceKind::Topic,
-            name: topic.name.clone(),
-        };
+        let resource = Resource::topic(&topic.name);
         let ask = async || self.cluster.configs(&resource, false).await;
         let Some(entries) = self.unless_gone(topic, ask).await? else {
             return Ok(None);

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use clap::Args;
 use client::Cluster;
-use client::admin::{Resource, ResourceKind};
+use client::admin::Resource;
 use security::Principal;
 use security::acl::{Authorizer, CLUSTER, Caller, Operation, Pattern, Policy, ResourceType, Verdict};
 use serde::Serialize;
@@ -88,22 +88,13 @@ pub(super) async fn run(args: &CheckArgs) -> Result<(), ToolError> {
         reason: verdict.to_string(),
         rule,
     })?;
-    verdict.allows().then_some(()).ok_or(ToolError::Reported)
+    ToolError::reported_if(!verdict.allows())
 }
 
 /// `None`: this user may not see a broker's settings, or it hides these, as Kafka's does.
 async fn policy(cluster: &Cluster) -> Option<Policy> {
-    let name = cluster.nodes().await.first()?.id.to_string();
-    let settings = cluster
-        .configs(
-            &Resource {
-                kind: ResourceKind::Broker,
-                name,
-            },
-            false,
-        )
-        .await
-        .ok()?;
+    let id = cluster.nodes().await.first()?.id;
+    let settings = cluster.configs(&Resource::broker(id), false).await.ok()?;
     let value = |name: &str| match settings.iter().find(|it| it.name == name) {
         Some(setting) if setting.sensitive => None,
         setting => Some(setting.and_then(|it| it.value.as_deref()).unwrap_or_default().trim()),

@@ -131,10 +131,7 @@ async fn verify(at: &PlaceArgs, id: Option<&str>, all: bool) -> Result<(), ToolE
     let ids = if all { store.ids().await? } else { vec![chosen] };
     let verified = with_progress(async |progress| backup::verify(&store, ids, progress).await).await?;
     at.output.show(&verified)?;
-    match verified.problems.is_empty() {
-        true => Ok(()),
-        false => Err(ToolError::Reported),
-    }
+    ToolError::reported_if(!verified.problems.is_empty())
 }
 
 /// From here on all that this process makes is its user's alone: a backup has every record, and is not encrypted.

@@ -32,7 +32,7 @@ impl Report for Made {
         if let Some(pruned) = &self.pruned {
             pruned.draw(page);
         }
-        draw_notes(&self.taken.notes, page);
+        page.section("Notes", &self.taken.notes, Cell::plain);
     }
 }
 
@@ -98,13 +98,6 @@ impl Report for Restored {
             ("ACLs", Cell::plain(self.rules)),
             ("quotas", Cell::plain(self.quotas)),
         ]);
-        draw_notes(&self.notes, page);
+        page.section("Notes", &self.notes, Cell::plain);
     }
-}
-
-fn draw_notes(notes: &[String], page: &mut Page) {
-    if !notes.is_empty() {
-        page.heading("Notes");
-    }
-    notes.iter().for_each(|note| page.line(Cell::plain(note)));
 }

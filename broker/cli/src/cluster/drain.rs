@@ -9,9 +9,9 @@ use serde::Serialize;
 use super::status::named;
 use crate::cluster_args::{ClusterArgs, block_on};
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report};
+use crate::output::{Cell, OutputArgs, Page, Report, counted};
 use client::ClientError;
-use client::admin::{ConfigChange, Resource, ResourceKind, Topic, TopicPartition};
+use client::admin::{ConfigChange, Resource, Topic, TopicPartition};
 use client::cluster::{Cluster, Node};
 use node::metadata::image::CORDONED;
 
@@ -58,10 +58,7 @@ struct Move {
 impl Report for Drained {
     fn draw(&self, page: &mut Page) {
         let id = self.node;
-        let count = match self.moved.len() {
-            1 => "1 partition".to_owned(),
-            count => format!("{count} partitions"),
-        };
+        let count = counted(self.moved.len() as u64, "partition");
         if self.is_planned {
             let row = |it: &Move| {
                 let replicas: Vec<String> = it.replicas.iter().map(i32::to_string).collect();
@@ -179,14 +176,14 @@ async fn cordon(cluster: &Cluster, node: i32, is_cordoned: bool) -> Result<(), C
         true => ConfigChange::Set(CORDONED.to_owned(), "*".to_owned()),
         false => ConfigChange::Unset(CORDONED.to_owned()),
     };
-    cluster.alter_configs(&broker(node), &[change], false).await
+    cluster.alter_configs(&Resource::broker(node), &[change], false).await
 }
 
 /// The nodes that take replicas: not those that were drained before.
 async fn uncordoned(cluster: &Cluster, nodes: Vec<Node>) -> Result<Vec<Node>, ClientError> {
     let mut open = Vec::new();
     for node in nodes {
-        let settings = cluster.configs(&broker(node.id), false).await?;
+        let settings = cluster.configs(&Resource::broker(node.id), false).await?;
         let value = |name: &str| settings.iter().find(|it| it.name == name)?.value.as_deref();
         let count = value("log.dirs")
             .or(value("log.dir"))
@@ -196,13 +193,6 @@ async fn uncordoned(cluster: &Cluster, nodes: Vec<Node>) -> Result<Vec<Node>, Cl
         }
     }
     Ok(open)
-}
-
-fn broker(node: i32) -> Resource {
-    Resource {
-        kind: ResourceKind::Broker,
-        name: node.to_string(),
-    }
 }
 
 pub(super) fn run(args: &DrainArgs) -> Result<(), ToolError> {

@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::{links, ready};
 use crate::cluster_args::{ClusterArgs, block_on};
 use crate::error::ToolError;
-use crate::output::{Cell, OutputArgs, Page, Report};
+use crate::output::{Cell, OutputArgs, Page, Report, counted};
 use crate::signals::stopped;
 use crate::time::show_time;
 use client::Cluster;
@@ -46,7 +46,7 @@ struct Health {
 
 impl Report for Health {
     fn draw(&self, page: &mut Page) {
-        let named = |count: usize, what: &str| format!("{count} {what}{}", if count == 1 { "" } else { "s" });
+        let named = |count: usize, what: &str| counted(count as u64, what);
         let count = |severity, what| {
             let count = self.findings.iter().filter(|it| it.severity == severity).count();
             (count > 0).then(|| named(count, what))
@@ -81,11 +81,7 @@ impl Report for Health {
 
 impl Health {
     fn verdict(&self) -> Result<(), ToolError> {
-        match self.healthy {
-            true => Ok(()),
-            // The output says why.
-            false => Err(ToolError::Reported),
-        }
+        ToolError::reported_if(!self.healthy)
     }
 }
 

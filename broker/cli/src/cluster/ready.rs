@@ -48,10 +48,7 @@ pub(super) fn run(admin: &HostPort, output: &OutputArgs) -> Result<(), ToolError
         ready: is_ready,
         reasons,
     })?;
-    match is_ready {
-        true => Ok(()),
-        false => Err(ToolError::Reported),
-    }
+    ToolError::reported_if(!is_ready)
 }
 
 fn ask(admin: &HostPort) -> std::io::Result<(bool, String)> {

@@ -96,10 +96,7 @@ pub(crate) async fn ask(cluster: &ClusterArgs) -> Result<Status, ToolError> {
 
 /// The same at this door.
 pub(super) async fn ask_at(door: &Door) -> Result<Status, ToolError> {
-    let answer = door.ask(Asked {
-        path: "/cluster".to_owned(),
-        ..Asked::default()
-    });
+    let answer = door.ask(Asked::get("/cluster".to_owned()));
     let unreadable = |problem| ToolError::Failed(format!("cannot decode the broker's response: {problem}"));
     serde_json::from_slice(&answer.await?.body).map_err(unreadable)
 }

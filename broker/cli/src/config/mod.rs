@@ -82,10 +82,7 @@ impl ResourceArgs {
         let mut given = given
             .into_iter()
             .filter_map(|(kind, name)| Some(Resource { kind, name: name? }));
-        given.next().unwrap_or(Resource {
-            kind: ResourceKind::Broker,
-            name: String::new(),
-        })
+        given.next().unwrap_or(Resource::broker(""))
     }
 }
 
@@ -141,10 +138,7 @@ pub(super) async fn explain_config(
         Ok(entries) => (Some(resource.clone()), entries),
         Err(_) => {
             let topics = cluster.topics().await.unwrap_or_default();
-            let other = topics.first().map(|topic| Resource {
-                kind: ResourceKind::Topic,
-                name: topic.name.clone(),
-            });
+            let other = topics.first().map(|topic| Resource::topic(&topic.name));
             let entries = match &other {
                 Some(other) => cluster.configs(other, false).await.unwrap_or_default(),
                 None => Vec::new(),

@@ -100,9 +100,6 @@ pub(super) fn run(args: &DoctorArgs) -> Result<(), ToolError> {
     block_on(async {
         let diagnosis = Diagnosis::of(&look::look(&args.patient).await?.0);
         args.output.show(&diagnosis)?;
-        match diagnosis.healthy {
-            true => Ok(()),
-            false => Err(ToolError::Reported),
-        }
+        ToolError::reported_if(!diagnosis.healthy)
     })
 }

@@ -113,16 +113,11 @@ impl Report for Plan {
 
 impl ResetArgs {
     fn goal(&self) -> Goal {
-        match self {
-            ResetArgs {
-                to_offset: Some(offset),
-                ..
-            } => Goal::Offset(*offset),
-            ResetArgs {
-                to_time: Some(time), ..
-            } => Goal::Time(*time),
-            ResetArgs { shift_by: Some(by), .. } => Goal::Shift(*by),
-            ResetArgs { to_earliest: true, .. } => Goal::Earliest,
+        match (self.to_offset, self.to_time, self.shift_by) {
+            (Some(offset), ..) => Goal::Offset(offset),
+            (_, Some(time), _) => Goal::Time(time),
+            (.., Some(by)) => Goal::Shift(by),
+            _ if self.to_earliest => Goal::Earliest,
             _ => Goal::Latest,
         }
     }

@@ -11,7 +11,7 @@ use super::stats::unique_state;
 use crate::cluster_args::{ClusterArgs, existing_topic};
 use crate::door::{self, Asked, Door, escaped};
 use crate::error::ToolError;
-use client::admin::{ConfigChange, Resource, ResourceKind};
+use client::admin::{ConfigChange, Resource};
 
 /// The setting that lists a table's indexes.
 const INDEXES: &str = "kv.indexes";
@@ -31,10 +31,7 @@ pub(super) struct AddIndexArgs {
 pub(super) async fn run(args: &AddIndexArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
     existing_topic(&cluster, &args.table.table).await?;
-    let resource = Resource {
-        kind: ResourceKind::Topic,
-        name: args.table.table.clone(),
-    };
+    let resource = Resource::topic(&args.table.table);
     let entries = cluster.configs(&resource, false).await?;
     let known = entries.iter().find(|entry| entry.name == INDEXES);
     let known = known
@@ -77,9 +74,6 @@ async fn warn_if_useless(args: &AddIndexArgs) -> Result<(), ToolError> {
         true => format!("where={}", escaped(&format!("{} matches 'a'", fields[0]))),
         false => format!("order={}", escaped(&fields.join(","))),
     };
-    let asked = Asked {
-        path: format!("{}?explain&{search}", door::table(&args.table.table)),
-        ..Asked::default()
-    };
+    let asked = Asked::get(format!("{}?explain&{search}", door::table(&args.table.table)));
     warn(&Door::new(&args.cluster)?.ask(asked).await?.body)
 }

@@ -45,10 +45,7 @@ pub(super) async fn run(args: &FindArgs) -> Result<(), ToolError> {
 
 /// The fields that have a text index.
 async fn indexed(args: &ScanArgs) -> Result<Vec<FieldPath>, ToolError> {
-    let asked = Asked {
-        path: format!("{}?stats", door::table(&args.table.table)),
-        ..Asked::default()
-    };
+    let asked = Asked::get(format!("{}?stats", door::table(&args.table.table)));
     let known: Known = scan::read(&Door::new(&args.cluster)?.ask(asked).await?.body)?;
     let indexes = known.indexes.iter().filter_map(|index| index.parse::<Index>().ok());
     let indexes = indexes.filter(Index::is_text);

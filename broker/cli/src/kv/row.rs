@@ -71,10 +71,7 @@ pub(super) struct DelArgs {
 pub(super) async fn get(args: &GetArgs) -> Result<(), ToolError> {
     let mut path = door::row(&args.table.table, &args.key)?;
     path.extend(args.reading.word().map(|word| format!("?{word}")));
-    let asked = Asked {
-        path,
-        ..Asked::default()
-    };
+    let asked = Asked::get(path);
     let answer = Door::new(&args.cluster)?.ask(asked).await?;
     let mut stdout = std::io::stdout().lock();
     let end: &[u8] = if door::is_json(&answer.headers) { b"\n" } else { b"" };

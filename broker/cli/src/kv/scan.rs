@@ -151,10 +151,7 @@ impl ScanArgs {
                 .filter(|(_, said)| *said)
                 .map(|(name, _)| name.to_owned()),
         );
-        Asked {
-            path: format!("{}?{}", door::table(&self.table.table), words.join("&")),
-            ..Asked::default()
-        }
+        Asked::get(format!("{}?{}", door::table(&self.table.table), words.join("&")))
     }
 
     fn print(&self, row: &RawValue, out: &mut impl Write) -> Result<(), ToolError> {

@@ -101,10 +101,7 @@ impl Stats {
     }
 
     pub(crate) async fn ask(table: &str, cluster: &ClusterArgs) -> Result<Self, ToolError> {
-        let asked = Asked {
-            path: format!("{}?stats", door::table(table)),
-            ..Asked::default()
-        };
+        let asked = Asked::get(format!("{}?stats", door::table(table)));
         let answer = Door::new(cluster)?.ask(asked).await?;
         serde_json::from_slice(&answer.body)
             .map_err(|problem| ToolError::Failed(format!("cannot decode the broker's response: {problem}")))

@@ -45,10 +45,7 @@ pub(super) async fn run(args: &WatchArgs) -> Result<(), ToolError> {
     }
     path.extend(args.from.iter().map(|from| format!("&from={}", escaped(from))));
     path.extend(args.group.iter().map(|group| format!("&group={}", escaped(group))));
-    let asked = Asked {
-        path,
-        ..Asked::default()
-    };
+    let asked = Asked::get(path);
     let door = Door::new(&args.cluster)?;
     let (mut events, mut ended) = (door.listen(asked).await?, 0_u64);
     let (mut left, mut event, mut id) = (args.limit.unwrap_or(u64::MAX), String::new(), String::new());

@@ -129,15 +129,8 @@ impl Report for Standing {
                 status.topics.iter().map(row).collect(),
             );
         }
-        for (heading, lines) in [
-            ("Differences", &status.differences),
-            ("Not safe to switch", &status.obstacles),
-        ] {
-            if !lines.is_empty() {
-                page.heading(heading);
-                lines.iter().for_each(|line| page.line(Cell::plain(line)));
-            }
-        }
+        page.section("Differences", &status.differences, Cell::plain);
+        page.section("Not safe to switch", &status.obstacles, Cell::plain);
         if self.safe_to_switch {
             page.heading(if link.promoted {
                 "All topics are writable"

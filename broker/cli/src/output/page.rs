@@ -147,6 +147,14 @@ impl Page {
         self.lines.push(paint(&cell.text, cell.tone));
     }
 
+    /// A heading and its lines; nothing at all without lines.
+    pub(crate) fn section(&mut self, heading: &str, lines: &[String], cell: fn(String) -> Cell) {
+        if !lines.is_empty() {
+            self.heading(heading);
+        }
+        lines.iter().for_each(|line| self.line(cell(line.clone())));
+    }
+
     /// All of it.
     pub(super) fn render(self) -> String {
         self.lines.into_iter().map(|line| line + "\n").collect()

@@ -3,7 +3,6 @@
 mod delimited;
 
 use std::io::{self, Read};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use files::pieces::{Objects, RecordLimit, Rows};
@@ -11,7 +10,9 @@ use files::text_encoding::TextReader;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::escapes::Delimiter;
+use crate::output::counted;
 use crate::record_json;
+use crate::time::now_ms;
 use client::produce::NewRecord;
 use delimited::Delimited;
 
@@ -231,10 +232,7 @@ impl Input {
         if std::mem::take(&mut self.is_first_row) {
             self.check_first(&row)?;
         }
-        let fields = match row.len() {
-            1 => "1 field".to_owned(),
-            many => format!("{many} fields"),
-        };
+        let fields = counted(row.len() as u64, "field");
         match <[Bytes; 2]>::try_from(row) {
             Ok([key, value]) => Ok(Some(self.record(Some(key), value))),
             Err(_) => Err(format!(
@@ -307,11 +305,6 @@ fn is_quoted_behind(line: &[u8], at: usize, delimiter: &Delimiter) -> bool {
     };
     let end = key.iter().position(|byte| *byte == b'"').map(|end| end + 2);
     end.is_some_and(|end| at < end && line[end..].starts_with(&delimiter.0))
-}
-
-fn now_ms() -> i64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(now.as_millis()).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]

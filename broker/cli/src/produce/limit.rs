@@ -1,7 +1,7 @@
 //! The maximum size of a record on standard input.
 
 use client::Cluster;
-use client::admin::{Resource, ResourceKind};
+use client::admin::Resource;
 use files::pieces::RecordLimit;
 
 /// With compression, the limit is at least that of a topic with this `max.message.bytes`. That is 64 MiB, the default of
@@ -10,11 +10,10 @@ const COMPRESSED_MESSAGE_BYTES: usize = 8 << 20;
 
 /// The limit for a topic; the highest limit if the user may not read the topic's settings.
 pub(super) async fn for_topic(cluster: &Cluster, topic: &str, is_compressed: bool) -> RecordLimit {
-    let resource = Resource {
-        kind: ResourceKind::Topic,
-        name: topic.to_owned(),
-    };
-    let entries = cluster.configs(&resource, false).await.unwrap_or_default();
+    let entries = cluster
+        .configs(&Resource::topic(topic), false)
+        .await
+        .unwrap_or_default();
     let entry = entries.into_iter().find(|entry| entry.name == "max.message.bytes");
     match entry.and_then(|entry| entry.value?.parse::<usize>().ok()) {
         Some(bytes) if is_compressed => RecordLimit::for_topic(bytes.max(COMPRESSED_MESSAGE_BYTES)),

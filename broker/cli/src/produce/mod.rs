@@ -20,7 +20,7 @@ use super::error::{ToolError, explain};
 use super::escapes::{Delimiter, delimiter};
 use super::output::{Format, OutputArgs};
 use super::progress::Progress;
-use client::admin::{Resource, ResourceKind, Topic};
+use client::admin::{Resource, Topic};
 use client::produce::{Acks, Producer, ProducerOptions, partition_of};
 use client::{Cluster, ErrorCode};
 use input::{Form, Input, InputOptions};
@@ -282,12 +282,11 @@ type Place = fn(&[u8], usize) -> usize;
 
 /// Where the keys of a topic go: a table of Weir's says it.
 async fn place(cluster: &Cluster, topic: &str) -> Place {
-    let resource = Resource {
-        kind: ResourceKind::Topic,
-        name: topic.to_owned(),
-    };
     // Who may not see the settings can write all the same.
-    let entries = cluster.configs(&resource, false).await.unwrap_or_default();
+    let entries = cluster
+        .configs(&Resource::topic(topic), false)
+        .await
+        .unwrap_or_default();
     let partitioner = entries.into_iter().find(|entry| entry.name == "kv.partitioner");
     match partitioner.and_then(|entry| entry.value?.parse().ok()) {
         Some(KeyPartitioner::Crc32) => |key, count| KeyPartitioner::Crc32.partition(key, count as i32) as usize,

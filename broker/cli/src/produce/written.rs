@@ -5,7 +5,7 @@ use std::io::Write;
 
 use serde::Serialize;
 
-use crate::output::{self, Cell, Page};
+use crate::output::{self, Cell, Page, counted};
 use client::produce::Written;
 
 /// Partitions that a line names.
@@ -40,12 +40,7 @@ impl Report {
 
     /// In a line: `3 records: t-0 at offset 7, t-1 at offsets 0 to 1`.
     pub(super) fn line(&self) -> String {
-        let records: u64 = self.0.iter().map(|it| it.records).sum();
-        let count = if records == 1 {
-            "1 record".to_owned()
-        } else {
-            format!("{records} records")
-        };
+        let count = counted(self.0.iter().map(|it| it.records).sum(), "record");
         if self.0.is_empty() {
             return count;
         }

@@ -98,15 +98,7 @@ pub(super) async fn page(
     let mut path = format!("{}?scan&limit={}", door::table(table), limit.min(PAGE_ROWS));
     path.extend((!prefix.is_empty()).then(|| format!("&prefix={}", escaped(prefix))));
     path.extend(after.map(|after| format!("&after={}", escaped(after))));
-    read(
-        &door
-            .ask(Asked {
-                path,
-                ..Asked::default()
-            })
-            .await?
-            .body,
-    )
+    read(&door.ask(Asked::get(path)).await?.body)
 }
 
 async fn list(door: &Door, table: &str, prefix: &str, limit: u64) -> Result<(), ToolError> {

@@ -3,7 +3,7 @@
 use clap::{ArgGroup, Args};
 use clap_complete::ArgValueCompleter;
 use client::Cluster;
-use client::admin::{Resource, ResourceKind, Topic};
+use client::admin::{Resource, Topic};
 use serde::Serialize;
 
 use crate::cluster_args::{ClusterArgs, existing_topic};
@@ -90,11 +90,7 @@ pub(super) async fn run(args: &AddPartitionsArgs) -> Result<(), ToolError> {
 
 /// Compaction works within a partition, so a key that moves leaves its old record behind.
 async fn compaction_warning(cluster: &Cluster, topic: &Topic) -> Result<Option<String>, ToolError> {
-    let resource = Resource {
-        kind: ResourceKind::Topic,
-        name: topic.name.clone(),
-    };
-    let entries = cluster.configs(&resource, false).await?;
+    let entries = cluster.configs(&Resource::topic(&topic.name), false).await?;
     let policy = entries.into_iter().find(|entry| entry.name == "cleanup.policy");
     let is_compacted = policy
         .and_then(|entry| entry.value)

@@ -8,7 +8,7 @@ use crate::complete;
 use crate::config::{ChangeArgs, change};
 use crate::error::ToolError;
 use crate::output::OutputArgs;
-use client::admin::{Resource, ResourceKind};
+use client::admin::Resource;
 
 #[derive(Debug, Args)]
 pub(super) struct AlterArgs {
@@ -26,9 +26,5 @@ pub(super) struct AlterArgs {
 pub(super) async fn run(args: &AlterArgs) -> Result<(), ToolError> {
     let cluster = args.cluster.connect().await?;
     existing_topic(&cluster, &args.name).await?;
-    let resource = Resource {
-        kind: ResourceKind::Topic,
-        name: args.name.clone(),
-    };
-    change(&cluster, &resource, &args.changes, &args.output).await
+    change(&cluster, &Resource::topic(&args.name), &args.changes, &args.output).await
 }

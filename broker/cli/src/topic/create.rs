@@ -9,7 +9,7 @@ use crate::config::explain_config;
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report};
 use client::ErrorCode;
-use client::admin::{NewTopic, Resource, ResourceKind};
+use client::admin::{NewTopic, Resource};
 
 #[derive(Debug, Args)]
 pub(super) struct CreateArgs {
@@ -111,12 +111,9 @@ pub(super) async fn run(args: &CreateArgs) -> Result<(), ToolError> {
                 }
             }
             Err(problem) => {
-                let resource = Resource {
-                    kind: ResourceKind::Topic,
-                    name: name.clone(),
-                };
                 let given = args.configs.iter().map(|it| (it.name.as_str(), it.value.as_str()));
-                refused.push(explain_config(&cluster, &resource, &given.collect::<Vec<_>>(), problem).await);
+                refused
+                    .push(explain_config(&cluster, &Resource::topic(name), &given.collect::<Vec<_>>(), problem).await);
                 continue;
             }
         };

@@ -132,11 +132,7 @@ async fn describe(
     output: &OutputArgs,
 ) -> Result<Described, ToolError> {
     let topic = existing_topic(cluster, name).await?;
-    let resource = Resource {
-        kind: ResourceKind::Topic,
-        name: name.to_owned(),
-    };
-    let configs = cluster.configs(&resource, false).await?;
+    let configs = cluster.configs(&Resource::topic(name), false).await?;
     let with_leader = topic.partitions.iter().filter(|partition| partition.leader.is_some());
     let partitions: Vec<_> = with_leader.map(|it| (name.to_owned(), it.index)).collect();
     let earliest = offsets_at_hand(cluster, &partitions, OffsetSpec::Earliest, output).await?;

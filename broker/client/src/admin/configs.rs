@@ -42,6 +42,20 @@ pub struct Resource {
     pub name: String,
 }
 
+impl Resource {
+    /// The topic with this name.
+    pub fn topic(name: &str) -> Self {
+        let (kind, name) = (ResourceKind::Topic, name.to_owned());
+        Resource { kind, name }
+    }
+
+    /// The broker with this id. An empty id means the defaults of all brokers.
+    pub fn broker(id: impl ToString) -> Self {
+        let (kind, name) = (ResourceKind::Broker, id.to_string());
+        Resource { kind, name }
+    }
+}
+
 impl fmt::Display for Resource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind = match self.kind {

@@ -196,12 +196,12 @@ impl Cluster {
             };
             let answer = connection.call(&request).await?;
             let mut committed = BTreeMap::new();
-            let mut note = |topic: &str, partition: i32, offset: i64, metadata: Option<String>, code: i16| {
+            let mut note = |(topic, partition): (&str, i32), offset: i64, metadata: Option<&str>, code: i16| {
                 check(code, None, || {
                     format!("the offset of group {group} for {topic}-{partition}")
                 })?;
                 if offset >= 0 {
-                    let metadata = metadata.unwrap_or_default();
+                    let metadata = metadata.unwrap_or_default().to_owned();
                     committed.insert((topic.to_owned(), partition), Committed { offset, metadata });
                 }
                 Ok::<(), ClientError>(())
@@ -209,28 +209,16 @@ impl Cluster {
             check(answer.error_code, None, || format!("the offsets of group {group}"))?;
             for topic in &answer.topics {
                 for it in &topic.partitions {
-                    let metadata = it.metadata.as_ref().map(|text| text.to_string());
-                    note(
-                        &topic.name,
-                        it.partition_index,
-                        it.committed_offset,
-                        metadata,
-                        it.error_code,
-                    )?;
+                    let at = (topic.name.as_str(), it.partition_index);
+                    note(at, it.committed_offset, it.metadata.as_deref(), it.error_code)?;
                 }
             }
             for found in &answer.groups {
                 check(found.error_code, None, || format!("the offsets of group {group}"))?;
                 for topic in &found.topics {
                     for it in &topic.partitions {
-                        let metadata = it.metadata.as_ref().map(|text| text.to_string());
-                        note(
-                            &topic.name,
-                            it.partition_index,
-                            it.committed_offset,
-                            metadata,
-                            it.error_code,
-                        )?;
+                        let at = (topic.name.as_str(), it.partition_index);
+                        note(at, it.committed_offset, it.metadata.as_deref(), it.error_code)?;
                     }
                 }
             }

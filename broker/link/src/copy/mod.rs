@@ -16,7 +16,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::admin::{ConfigChange, OffsetSpec};
+use client::admin::{ConfigChange, OffsetSpec, Resource};
 use client::{Cluster, ErrorCode};
 use kafka_protocol::messages::MetadataResponse;
 use node::metadata::image::{Overrides, ResourceType};
@@ -267,7 +267,7 @@ impl Copier {
             let stop = [ConfigChange::Set(marks::STOPPED.to_owned(), reason)];
             if let Ok(here) = self.link.home.client().await {
                 // Else it is still there the next time.
-                let _ = here.alter_configs(&marks::topic_named(&name), &stop, false).await;
+                let _ = here.alter_configs(&Resource::topic(&name), &stop, false).await;
             }
         }
     }

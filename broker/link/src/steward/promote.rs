@@ -1,6 +1,6 @@
 //! The end of a promotion: a topic takes writes once the leaders of all its partitions have stopped copying, and have settled.
 
-use client::admin::ConfigChange;
+use client::admin::{ConfigChange, Resource};
 use client::{ClientError, Cluster};
 use futures_util::{StreamExt, stream};
 
@@ -39,5 +39,5 @@ pub(super) async fn round(link: &Link, here: &Cluster, survey: &mut Survey) -> R
 async fn unmark(here: &Cluster, topic: &str) -> Result<(), ClientError> {
     let changes =
         [marks::LINK, marks::SOURCE, marks::STOPPED, marks::WHOLE].map(|name| ConfigChange::Unset(name.to_owned()));
-    here.alter_configs(&marks::topic_named(topic), &changes, false).await
+    here.alter_configs(&Resource::topic(topic), &changes, false).await
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use client::admin::{OffsetSpec, TopicPartition};
+use client::admin::{OffsetSpec, Resource, TopicPartition};
 use client::{ClientError, Cluster, Effect, ErrorCode};
 use futures_util::{StreamExt, stream};
 use kafka_protocol::messages::MetadataResponse;
@@ -13,7 +13,7 @@ use super::AT_ONCE;
 use super::groups::Offsets;
 use super::topics::{self, Here, Plan, Theirs};
 use crate::links::Link;
-use crate::marks::{self, topic_named};
+use crate::marks;
 use crate::report::{Survey, Surveyed, reports};
 use crate::status::some_of;
 
@@ -131,7 +131,7 @@ async fn described(
         partitions: topic.partitions.len(),
         replicas: first.replica_nodes.len(),
         // Asked once: a source that has gone is not waited for with each topic.
-        settings: source.any().await?.configs(&topic_named(name), false).await?,
+        settings: source.any().await?.configs(&Resource::topic(name), false).await?,
     })
 }
 
@@ -140,7 +140,7 @@ async fn carry_out(here: &Cluster, name: &str, plan: &Plan) -> Result<(), Client
         here.create_topic(topic, false).await?;
     }
     if !plan.changes.is_empty() {
-        here.alter_configs(&topic_named(name), &plan.changes, false).await?;
+        here.alter_configs(&Resource::topic(name), &plan.changes, false).await?;
     }
     match plan.grow_to {
         Some(count) => here.create_partitions(name, count, false).await,

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use client::Cluster;
-use client::admin::{ConfigChange, TopicPartition};
+use client::admin::{ConfigChange, Resource, TopicPartition};
 use node::config::topic::{TopicConfig, TopicKind};
 use node::metadata::image::ResourceType;
 
@@ -152,7 +152,7 @@ impl Tombstones {
                     continue;
                 }
             };
-            if let Err(problem) = here.alter_configs(&marks::topic_named(name), &[change], false).await {
+            if let Err(problem) = here.alter_configs(&Resource::topic(name), &[change], false).await {
                 tracing::warn!(topic = name, %problem, "cannot update {}; retrying", marks::WHOLE);
             }
         }

@@ -100,10 +100,7 @@ async fn assess_topic(
     is_default: bool,
     impact: &mut Impact,
 ) -> Result<(), ToolError> {
-    let resource = Resource {
-        kind: ResourceKind::Topic,
-        name: topic.name.clone(),
-    };
+    let resource = Resource::topic(&topic.name);
     let entries = cluster.configs(&resource, false).await?;
     let is_overridden = |name: &str| {
         entries
@@ -157,10 +154,7 @@ async fn fallback(cluster: &Cluster, resource: &Resource, name: &str) -> Result<
         ResourceKind::Broker => (Some(resource.name.clone()), THIS_BROKER),
         _ => (any_broker, ConfigSource::TOPIC),
     };
-    let broker = Resource {
-        kind: ResourceKind::Broker,
-        name: broker.unwrap_or_default(),
-    };
+    let broker = Resource::broker(broker.unwrap_or_default());
     for synonym in synonyms_of(name) {
         let configured = cluster.config_synonyms(&broker, synonym.name).await?.into_iter();
         let mut remaining = configured.filter(|it| it.name == synonym.name && it.source != removed);

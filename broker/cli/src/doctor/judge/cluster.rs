@@ -126,12 +126,8 @@ pub(super) fn of_settings(broker: &Broker, count: Option<usize>, notes: &mut Not
         let detail = format!(
             "message.max.bytes allows {batch} bytes, but a request larger than {request} bytes closes its connection"
         );
-        notes.add(
-            Warning,
-            "batch_above_request",
-            detail,
-            "raise socket.request.max.bytes above message.max.bytes",
-        );
+        let step = "raise socket.request.max.bytes above message.max.bytes";
+        notes.add(Warning, "batch_above_request", detail, step);
     }
     if broker.text("log.cleaner.enable") == "false" {
         let detail = "log.cleaner.enable is false, so compacted topics and group offsets grow without bound";
@@ -151,12 +147,8 @@ pub(super) fn of_settings(broker: &Broker, count: Option<usize>, notes: &mut Not
         && records > offsets
     {
         let detail = "records are retained longer than committed offsets, so an idle group can lose its position while its records still exist";
-        notes.add(
-            Advice,
-            "offsets_expire_first",
-            detail,
-            "raise offsets.retention.minutes to match the log retention",
-        );
+        let step = "raise offsets.retention.minutes to match the log retention";
+        notes.add(Advice, "offsets_expire_first", detail, step);
     }
     if number("weir.scrub.bytes.per.second") == Some(0) {
         let detail = "scrubbing is disabled, so corruption is detected only when a consumer reads it";

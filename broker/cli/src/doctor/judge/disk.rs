@@ -38,12 +38,8 @@ pub(super) fn judge(host: &Host, notes: &mut Notes) {
     match &host.syncs {
         Some(Err(problem)) => {
             let step = "check the free disk space, the mount options and the kernel log (dmesg)";
-            notes.add(
-                Problem,
-                "disk_refuses",
-                format!("cannot write and sync a file in this directory: {problem}"),
-                step,
-            );
+            let detail = format!("cannot write and sync a file in this directory: {problem}");
+            notes.add(Problem, "disk_refuses", detail, step);
         }
         Some(Ok(syncs)) if syncs.median_ms > SLOW_SYNC || syncs.slowest_ms > STALLED_SYNC => {
             let (median, slowest) = (syncs.median_ms, syncs.slowest_ms);
@@ -59,38 +55,23 @@ pub(super) fn judge(host: &Host, notes: &mut Notes) {
     if let Some((free, all)) = host.bytes.filter(|_| host.broker.is_none()) {
         let detail = format!("{} of {} free", human_bytes(free), human_bytes(all));
         if free < FULL_BYTES {
-            notes.add(
-                Problem,
-                "disk_full",
-                detail,
-                "free up disk space: writes are rejected below 64 MiB",
-            );
+            let step = "free up disk space: writes are rejected below 64 MiB";
+            notes.add(Problem, "disk_full", detail, step);
         } else if free < LOW_BYTES.min(all / 10) {
-            notes.add(
-                Warning,
-                "disk_low",
-                detail,
-                "free up disk space, or shorten the retention",
-            );
+            let step = "free up disk space, or shorten the retention";
+            notes.add(Warning, "disk_low", detail, step);
         }
     }
     // A filesystem without a fixed number of them says 0.
     if let Some((free, all)) = host.inodes.filter(|(free, all)| *free < LOW_INODES.min(all / 10)) {
         let detail = format!("only {free} of {all} inodes are free");
-        notes.add(
-            Warning,
-            "inodes_low",
-            detail,
-            "remove unrelated files, or raise segment.bytes and segment.ms",
-        );
+        let step = "remove unrelated files, or raise segment.bytes and segment.ms";
+        notes.add(Warning, "inodes_low", detail, step);
     }
     if host.mode.is_some_and(|mode| mode & 0o001 != 0) {
-        notes.add(
-            Advice,
-            "data_readable",
-            "the directory is accessible to every user of this host",
-            "run chmod o= on it",
-        );
+        let detail = "the directory is accessible to every user of this host";
+        let step = "run chmod o= on it";
+        notes.add(Advice, "data_readable", detail, step);
     }
 }
 
@@ -104,12 +85,8 @@ fn of_mount(mount: &Mount, kernel: Option<&str>, notes: &mut Notes) {
         notes.add(Problem, "data_in_container", detail, "mount a volume there");
     } else if REMOTE.contains(&kind) || kind.starts_with("fuse") {
         let detail = format!("the directory is on {kind}, where the durability of fsync depends on the file server");
-        notes.add(
-            Warning,
-            "filesystem_remote",
-            detail,
-            "use xfs or ext4 on a disk or a volume",
-        );
+        let step = "use xfs or ext4 on a disk or a volume";
+        notes.add(Warning, "filesystem_remote", detail, step);
     }
     for option in &mount.options {
         let step = format!("mount {} without {option}", mount.point.display());
@@ -126,12 +103,8 @@ fn of_mount(mount: &Mount, kernel: Option<&str>, notes: &mut Notes) {
     }
     if let Some(kernel) = kernel.filter(|it| release(it).is_some_and(|it| it < SYNCED_WHOLE_FROM)) {
         let detail = format!("on Linux {kernel}, files are synced one by one, which is slow with many partitions");
-        notes.add(
-            Advice,
-            "kernel_old",
-            detail,
-            "upgrade to Linux 5.17 or later, where they are synced together",
-        );
+        let step = "upgrade to Linux 5.17 or later, where they are synced together";
+        notes.add(Advice, "kernel_old", detail, step);
     } else if mount.point == Path::new("/") {
         let detail =
             "the directory is on the root filesystem, so syncing many partitions also waits for other programs' writes";

@@ -22,12 +22,8 @@ pub(super) fn judge(broker: &Broker, now_ms: i64, notes: &mut Notes) {
             _ => continue,
         };
         let step = "replace the certificate in the key store file; no restart is needed";
-        notes.add(
-            severity,
-            "certificate_ends",
-            format!("the certificate of listener {name} {when}"),
-            step,
-        );
+        let detail = format!("the certificate of listener {name} {when}");
+        notes.add(severity, "certificate_ends", detail, step);
     }
     let mut knows_users = false;
     for listener in broker.listeners().iter().filter(|it| !is_loopback(&it.address)) {
@@ -46,57 +42,33 @@ pub(super) fn judge(broker: &Broker, now_ms: i64, notes: &mut Notes) {
                 let detail = format!(
                     "listener {name} has authentication but no encryption, so records and some passwords can be intercepted"
                 );
-                notes.add(
-                    Warning,
-                    "listener_unencrypted",
-                    detail,
-                    "use SASL_SSL (docs/security/overview.md)",
-                );
+                let step = "use SASL_SSL (docs/security/overview.md)";
+                notes.add(Warning, "listener_unencrypted", detail, step);
             }
             Protocol::Ssl if !has_users => {
                 let detail = format!("listener {name} has encryption but no authentication");
-                notes.add(
-                    Warning,
-                    "listener_anonymous",
-                    detail,
-                    "set ssl.client.auth=required, or use SASL_SSL",
-                );
+                let step = "set ssl.client.auth=required, or use SASL_SSL";
+                notes.add(Warning, "listener_anonymous", detail, step);
             }
             Protocol::Ssl | Protocol::SaslSsl => {}
         }
     }
     if broker.has_open_peers() {
         let detail = "traffic between nodes, including records, is not encrypted";
-        notes.add(
-            Warning,
-            "nodes_unencrypted",
-            detail,
-            "enable TLS between nodes (docs/security/tls.md)",
-        );
+        let step = "enable TLS between nodes (docs/security/tls.md)";
+        notes.add(Warning, "nodes_unencrypted", detail, step);
     } else if broker.text("weir.peer.plaintext.allowed") == "true" {
         let detail = "weir.peer.plaintext.allowed permits connections between nodes without TLS";
-        notes.add(
-            Warning,
-            "nodes_unencrypted",
-            detail,
-            "remove it after all nodes have TLS",
-        );
+        let step = "remove it after all nodes have TLS";
+        notes.add(Warning, "nodes_unencrypted", detail, step);
     }
     if knows_users && broker.text("authorizer.class.name").is_empty() {
         let detail = "authentication is enabled without an authorizer, so every user can do anything, including changing other users";
-        notes.add(
-            Warning,
-            "no_authorizer",
-            detail,
-            "enable the authorizer (docs/security/overview.md)",
-        );
+        let step = "enable the authorizer (docs/security/overview.md)";
+        notes.add(Warning, "no_authorizer", detail, step);
     } else if knows_users && broker.text("allow.everyone.if.no.acl.found") == "true" {
         let detail = "allow.everyone.if.no.acl.found is true, so resources without an ACL are open to every user";
-        notes.add(
-            Advice,
-            "open_by_default",
-            detail,
-            "remove it after all users have their ACLs",
-        );
+        let step = "remove it after all users have their ACLs";
+        notes.add(Advice, "open_by_default", detail, step);
     }
 }

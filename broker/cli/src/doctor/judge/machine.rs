@@ -30,12 +30,9 @@ pub(super) fn judge(host: &Host, broker: Option<&Broker>, now_ms: i64, notes: &m
     of_clock(&host.clock, now_ms, notes);
     of_counts(host.metrics.as_deref().unwrap_or_default(), notes);
     if host.process.as_ref().is_some_and(|it| it.is_root) {
-        notes.add(
-            Advice,
-            "runs_as_root",
-            "the broker runs as root, which it does not need",
-            "run it as a dedicated user",
-        );
+        let detail = "the broker runs as root, which it does not need";
+        let step = "run it as a dedicated user";
+        notes.add(Advice, "runs_as_root", detail, step);
     }
 }
 
@@ -45,23 +42,15 @@ fn of_limits(host: &Host, broker: Option<&Broker>, notes: &mut Notes) {
         let open = host.process.as_ref().map_or(0, |it| it.open_files);
         let replicas = broker.map_or(0, |it| it.replicas);
         if open > most - most / 5 {
-            notes.add(
-                Problem,
-                "open_files",
-                format!("{open} of {most} file descriptors are in use"),
-                step,
-            );
+            let detail = format!("{open} of {most} file descriptors are in use");
+            notes.add(Problem, "open_files", detail, step);
         } else if replicas as usize > host_limits::open_files(most as usize) {
             let detail =
                 format!("the limit of {most} open files is too low to write to all {replicas} partitions at once");
             notes.add(Warning, "open_files", detail, step);
         } else if most < ENOUGH_FILES {
-            notes.add(
-                Advice,
-                "open_files",
-                format!("only {most} files and connections can be open"),
-                step,
-            );
+            let detail = format!("only {most} files and connections can be open");
+            notes.add(Advice, "open_files", detail, step);
         }
     }
     let segment = broker.and_then(|it| it.value("log.segment.bytes"));
@@ -70,24 +59,16 @@ fn of_limits(host: &Host, broker: Option<&Broker>, notes: &mut Notes) {
         let (most, segment) = (human_bytes(most), human_bytes(segment));
         let detail =
             format!("the file size limit is {most}, but segments grow to {segment}, so writes will be rejected");
-        notes.add(
-            Problem,
-            "file_size_limit",
-            detail,
-            "remove the limit (LimitFSIZE=, `ulimit -f`)",
-        );
+        let step = "remove the limit (LimitFSIZE=, `ulimit -f`)";
+        notes.add(Problem, "file_size_limit", detail, step);
     }
     if let Some(most) = host.limits.address_bytes {
         let detail = format!(
             "the address space is limited to {}, which memory-mapped files exhaust without using memory",
             human_bytes(most)
         );
-        notes.add(
-            Warning,
-            "address_limit",
-            detail,
-            "limit memory instead (MemoryMax=), and remove LimitAS=",
-        );
+        let step = "limit memory instead (MemoryMax=), and remove LimitAS=";
+        notes.add(Warning, "address_limit", detail, step);
     }
 }
 
@@ -96,12 +77,8 @@ fn of_memory(host: &Host, broker: Option<&Broker>, notes: &mut Notes) {
     if memory.available_bytes < LEAST_CACHE_BYTES {
         let (left, all) = (human_bytes(memory.available_bytes), human_bytes(memory.bytes));
         let detail = format!("only {left} of {all} of memory is left for the page cache, which serves consumers");
-        notes.add(
-            Warning,
-            "page_cache_small",
-            detail,
-            "add memory to the host or container",
-        );
+        let step = "add memory to the host or container";
+        notes.add(Warning, "page_cache_small", detail, step);
     }
     let tables = broker.and_then(|it| it.value::<u64>("weir.tables.memory.bytes"));
     if let Some(tables) = tables.filter(|tables| *tables >= memory.bytes) {
@@ -147,12 +124,8 @@ fn of_clock(clock: &Clock, now_ms: i64, notes: &mut Notes) {
     }
     if let Some(source) = clock.source.as_deref().filter(|it| SLOW_CLOCKS.contains(it)) {
         let detail = format!("clock source {source} is slow, and is read several times per request");
-        notes.add(
-            Advice,
-            "clock_slow",
-            detail,
-            "check the kernel log (dmesg) for why tsc is not used",
-        );
+        let step = "check the kernel log (dmesg) for why tsc is not used";
+        notes.add(Advice, "clock_slow", detail, step);
     }
 }
 
@@ -165,20 +138,12 @@ fn of_counts(metrics: &str, notes: &mut Notes) {
             .filter(|it| *it != IDLE_LIMIT)
         {
             let detail = format!("the limit {limit} was reached {count} times since startup");
-            notes.add(
-                Advice,
-                "limit_reached",
-                detail,
-                "see docs/operating/configuration.md for the effect on clients",
-            );
+            let step = "see docs/operating/configuration.md for the effect on clients";
+            notes.add(Advice, "limit_reached", detail, step);
         } else if series == "weir_sync_failures_total" {
             let step = "check the disk and the kernel log (dmesg), then restart the broker";
-            notes.add(
-                Problem,
-                "syncs_failed",
-                format!("{count} syncs have failed since startup"),
-                step,
-            );
+            let detail = format!("{count} syncs have failed since startup");
+            notes.add(Problem, "syncs_failed", detail, step);
         }
     }
 }

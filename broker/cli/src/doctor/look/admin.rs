@@ -49,10 +49,7 @@ pub(super) fn certificates(metrics: &str) -> impl Iterator<Item = (&str, i64)> {
 
 /// With the TLS and the login that the cluster is asked with.
 async fn get_secured(place: &ClusterArgs, address: HostPort, path: &str) -> Option<String> {
-    let asked = Asked {
-        path: path.to_owned(),
-        ..Asked::default()
-    };
+    let asked = Asked::get(path.to_owned());
     let answer = Door::new(place).ok()?.at(address).ask(asked).await.ok()?;
     Some(String::from_utf8_lossy(&answer.body).into_owned())
 }

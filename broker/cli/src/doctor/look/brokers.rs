@@ -14,7 +14,7 @@ use crate::doctor::listeners::Listener;
 use crate::door::{self, Door};
 use crate::error::ToolError;
 use client::Cluster;
-use client::admin::{self, Resource, ResourceKind};
+use client::admin::{self, Resource};
 use client::cluster::Node;
 use weir_config::HostPort;
 
@@ -90,11 +90,7 @@ async fn ask_broker(
     unseen: &mut Vec<String>,
 ) {
     let id = node.id;
-    let resource = Resource {
-        kind: ResourceKind::Broker,
-        name: id.to_string(),
-    };
-    match cluster.configs(&resource, false).await {
+    match cluster.configs(&Resource::broker(id), false).await {
         Ok(entries) => {
             let open = entries.into_iter().filter(|entry| !entry.sensitive);
             broker.settings = open.filter_map(|entry| Some((entry.name, entry.value?))).collect();
@@ -131,10 +127,7 @@ fn address_of(listener: &Listener, known: &HostPort) -> HostPort {
 
 /// By the `Date` of an answer, which is of some moment between the question and then.
 async fn clock_ahead(place: &ClusterArgs, address: &HostPort) -> Option<i64> {
-    let asked = door::Asked {
-        path: "/cluster".to_owned(),
-        ..door::Asked::default()
-    };
+    let asked = door::Asked::get("/cluster".to_owned());
     let door = Door::new(place).ok()?.at(address.clone());
     let before = Timestamp::now().as_second();
     let answer = door.ask(asked).await.ok()?;

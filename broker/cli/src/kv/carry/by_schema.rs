@@ -38,10 +38,7 @@ struct Written {
 
 /// Reads all rows, each as it is when its turn comes.
 pub(in crate::kv) async fn read(door: &Door, table: &str, spool: &mut Spool) -> Result<(), ToolError> {
-    let asked = Asked {
-        path: format!("{}?all&scan", door::table(table)),
-        ..Asked::default()
-    };
+    let asked = Asked::get(format!("{}?all&scan", door::table(table)));
     let mut lines = door.listen(asked).await?;
     while let Some(text) = lines.next_line().await? {
         let Ok(line) = serde_json::from_str::<Line<'_>>(&text) else {

@@ -20,10 +20,7 @@ struct Line<'l> {
 
 /// Scans the table until it has a sample and a value of each column. A column that no row has costs a scan of the whole table.
 pub(in crate::kv) async fn scan(door: &Door, table: &str, columns: Vec<String>) -> Result<FieldTypes, ToolError> {
-    let asked = Asked {
-        path: format!("{}?all&scan", door::table(table)),
-        ..Asked::default()
-    };
+    let asked = Asked::get(format!("{}?all&scan", door::table(table)));
     let mut lines = door.listen(asked).await?;
     let (mut types, mut rows) = (FieldTypes::wanting(columns), 0);
     while (rows < SAMPLE_ROWS || !types.is_complete())

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use client::admin::{ConfigSource, OffsetSpec, Resource, ResourceKind, Topic};
+use client::admin::{ConfigSource, OffsetSpec, Resource, Topic};
 use client::consume::{Consumer, FetchOptions, Position};
 use client::{Cluster, ErrorCode};
 use files::{Layout, Row, Settings, Spool};
@@ -50,10 +50,7 @@ impl Log {
             Err(problem) if problem.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => return Ok(None),
             topic => topic?,
         };
-        let resource = Resource {
-            kind: ResourceKind::Topic,
-            name: name.to_owned(),
-        };
+        let resource = Resource::topic(name);
         let entries = cluster.configs(&resource, false).await;
         let needed = "the table's key and value types are topic settings, and reading them requires the DescribeConfigs permission";
         let entries = entries.map_err(|problem| super::and(problem.into(), needed))?;

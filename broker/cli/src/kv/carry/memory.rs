@@ -7,7 +7,7 @@ use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use client::Cluster;
-use client::admin::{Resource, ResourceKind, Topic};
+use client::admin::{Resource, Topic};
 use files::{Rows, Settings};
 use futures_util::future::join_all;
 use serde::Deserialize;
@@ -91,11 +91,7 @@ pub(in crate::kv) async fn fill(
 /// The most memory that a table with this many partitions can get. `None` if a broker uses the default, or does not show its settings.
 async fn limit(cluster: &Cluster, partitions: usize) -> Option<u64> {
     let of_broker = async |id: i32| {
-        let resource = Resource {
-            kind: ResourceKind::Broker,
-            name: id.to_string(),
-        };
-        let entries = cluster.configs(&resource, false).await.ok()?;
+        let entries = cluster.configs(&Resource::broker(id), false).await.ok()?;
         entries
             .into_iter()
             .find(|entry| entry.name == SETTING)?
@@ -113,10 +109,7 @@ async fn limit(cluster: &Cluster, partitions: usize) -> Option<u64> {
 
 /// Opens the table, and returns the memory that it takes.
 async fn used(door: &Door, name: &str) -> Result<u64, ToolError> {
-    let asked = Asked {
-        path: format!("{}?stats", door::table(name)),
-        ..Asked::default()
-    };
+    let asked = Asked::get(format!("{}?stats", door::table(name)));
     let stats = serde_json::from_slice::<Stats>(&door.ask(asked).await?.body);
     let stats =
         stats.map_err(|problem| ToolError::Failed(format!("cannot decode the broker's response: {problem}")))?;

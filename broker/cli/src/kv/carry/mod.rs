@@ -19,6 +19,8 @@ use files::Format;
 use objects::Place;
 
 use crate::error::ToolError;
+pub(super) use crate::output::counted;
+pub(super) use crate::time::now_ms;
 
 /// The name of standard input or output.
 pub(super) const STANDARD: &str = "-";
@@ -81,13 +83,4 @@ pub(super) fn and(error: ToolError, line: impl Display) -> ToolError {
 pub(super) async fn beside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     let done = tokio::task::spawn_blocking(work).await;
     done.unwrap_or_else(|problem| std::panic::resume_unwind(problem.into_panic()))
-}
-
-pub(super) fn now_ms() -> i64 {
-    jiff::Timestamp::now().as_millisecond()
-}
-
-/// `1 row`, `2 rows`.
-pub(super) fn counted(count: u64, what: &str) -> String {
-    format!("{count} {what}{}", if count == 1 { "" } else { "s" })
 }

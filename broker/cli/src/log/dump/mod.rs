@@ -88,10 +88,7 @@ pub(super) fn run_dump(args: &DumpArgs) -> Result<(), ToolError> {
         dump.path(path)?;
     }
     dump.output.flush().map_err(ToolError::from_output)?;
-    match dump.has_problem {
-        true => Err(ToolError::Reported),
-        false => Ok(()),
-    }
+    ToolError::reported_if(dump.has_problem)
 }
 
 struct Dump<'a, W: Write> {
@@ -227,11 +224,7 @@ impl<W: Write> Dump<'_, W> {
             transactional: attributes.is_transactional(),
             control: attributes.is_control(),
             delete_horizon: attributes.has_delete_horizon(),
-            crc: if crc.is_ok() {
-                "ok".to_owned()
-            } else {
-                "wrong".to_owned()
-            },
+            crc: if crc.is_ok() { "ok" } else { "wrong" }.to_owned(),
         })))?;
         if let Err(problem) = crc {
             return self.problem(Some(position), problem.to_string());
@@ -278,41 +271,35 @@ impl<W: Write> Dump<'_, W> {
     fn offset_index(&mut self, path: &Path, base: i64) -> Result<(), ToolError> {
         self.head(path, "offset index")?;
         let bytes = self.small(path, MAX_SMALL_BYTES)?;
-        match OffsetIndexView::new(base, without_reserve(&bytes, OFFSET_ENTRY)) {
-            Ok(view) => {
-                for entry in view.iter() {
-                    self.item(&Item::Offset {
-                        offset: entry.offset,
-                        position: entry.position,
-                    })?;
-                }
-                match view.sanity_check(u64::MAX) {
-                    Ok(()) => Ok(()),
-                    Err(problem) => self.problem(None, problem.to_string()),
-                }
-            }
-            Err(problem) => self.problem(None, problem.to_string()),
+        let view = match OffsetIndexView::new(base, without_reserve(&bytes, OFFSET_ENTRY)) {
+            Ok(view) => view,
+            Err(problem) => return self.problem(None, problem.to_string()),
+        };
+        for entry in view.iter() {
+            self.item(&Item::Offset {
+                offset: entry.offset,
+                position: entry.position,
+            })?;
         }
+        let checked = view.sanity_check(u64::MAX);
+        checked.or_else(|problem| self.problem(None, problem.to_string()))
     }
 
     fn time_index(&mut self, path: &Path, base: i64) -> Result<(), ToolError> {
         self.head(path, "time index")?;
         let bytes = self.small(path, MAX_SMALL_BYTES)?;
-        match TimeIndexView::new(base, without_reserve(&bytes, TIME_ENTRY)) {
-            Ok(view) => {
-                for entry in view.iter() {
-                    self.item(&Item::Time {
-                        timestamp: entry.timestamp,
-                        offset: entry.offset,
-                    })?;
-                }
-                match view.sanity_check(i64::MAX) {
-                    Ok(()) => Ok(()),
-                    Err(problem) => self.problem(None, problem.to_string()),
-                }
-            }
-            Err(problem) => self.problem(None, problem.to_string()),
+        let view = match TimeIndexView::new(base, without_reserve(&bytes, TIME_ENTRY)) {
+            Ok(view) => view,
+            Err(problem) => return self.problem(None, problem.to_string()),
+        };
+        for entry in view.iter() {
+            self.item(&Item::Time {
+                timestamp: entry.timestamp,
+                offset: entry.offset,
+            })?;
         }
+        let checked = view.sanity_check(i64::MAX);
+        checked.or_else(|problem| self.problem(None, problem.to_string()))
     }
 
     fn transaction_index(&mut self, path: &Path) -> Result<(), ToolError> {
