@@ -74,7 +74,12 @@ fn of_refusal(subject: &str, code: ErrorCode, message: Option<&str>) -> Option<S
             "choose a name that differs from that topic's in more than '.' and '_', which metric names do not distinguish"
         }
         ErrorCode(17) => "a topic name has at most 249 letters, digits, '.', '_' and '-', and cannot be . or ..",
-        ErrorCode(37) => "the partition count of a topic must be at least 1 and can only be increased",
+        ErrorCode(37) if message.is_some_and(|it| it.contains("kv.enable")) => {
+            "to repartition a table, copy its rows into a new one with `weir kv export` and `weir kv import --partitions N`"
+        }
+        ErrorCode(37) if message.is_none() => {
+            "the partition count of a topic must be at least 1 and can only be increased"
+        }
         ErrorCode(38) => "the replication factor cannot exceed the number of brokers; see `weir cluster`",
         ErrorCode(19 | 20) => {
             return Some(format!(
@@ -109,7 +114,19 @@ fn topic_of(subject: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use super::topic_of;
+    use super::*;
+
+    #[test]
+    fn a_table_is_not_told_to_ask_for_more_partitions() {
+        let advice = |message| of_refusal("topic t", ErrorCode(37), message);
+        assert!(
+            advice(Some("'t' is a table (kv.enable=true)"))
+                .unwrap()
+                .contains("weir kv import --partitions")
+        );
+        assert!(advice(None).unwrap().contains("can only be increased"));
+        assert_eq!(advice(Some("another reason")), None);
+    }
 
     #[test]
     fn commands_name_the_topic_that_an_error_is_about() {

@@ -6,6 +6,7 @@ mod database;
 mod export;
 mod find;
 mod import;
+pub(super) mod missing_table;
 mod reading;
 mod restore;
 mod row;

@@ -8,7 +8,7 @@ use files::pieces::RecordLimit;
 use jiff::{Span, Zoned};
 use model::Revision;
 
-use super::TableArgs;
+use super::{TableArgs, missing_table};
 use crate::cluster_args::ClusterArgs;
 use crate::door::{self, Asked, Door};
 use crate::error::ToolError;
@@ -72,7 +72,8 @@ pub(super) async fn get(args: &GetArgs) -> Result<(), ToolError> {
     let mut path = door::row(&args.table.table, &args.key)?;
     path.extend(args.reading.word().map(|word| format!("?{word}")));
     let asked = Asked::get(path);
-    let answer = Door::new(&args.cluster)?.ask(asked).await?;
+    let answer = Door::new(&args.cluster)?.ask(asked).await;
+    let answer = missing_table::check(answer, &args.cluster, &args.table.table, &args.key).await?;
     let mut stdout = std::io::stdout().lock();
     let end: &[u8] = if door::is_json(&answer.headers) { b"\n" } else { b"" };
     stdout
@@ -121,7 +122,8 @@ pub(super) async fn del(args: &DelArgs) -> Result<(), ToolError> {
         headers: if_match(args.if_revision),
         ..Asked::default()
     };
-    Door::new(&args.cluster)?.ask(asked).await.map(drop)
+    let deleted = Door::new(&args.cluster)?.ask(asked).await.map(drop);
+    missing_table::check(deleted, &args.cluster, &args.table.table, &args.key).await
 }
 
 /// A length of time, in seconds.

@@ -12,6 +12,7 @@ use super::statement::{COMMANDS, Statement};
 use crate::cluster_args::ClusterArgs;
 use crate::door::{self, Asked, Door, escaped};
 use crate::error::ToolError;
+use crate::kv::missing_table;
 use crate::kv::snapshot;
 use crate::kv::stats::Stats;
 use crate::output::OutputArgs;
@@ -42,7 +43,7 @@ pub(super) async fn carry_out(statement: Statement, cluster: &ClusterArgs) -> Re
             body: body.into(),
             ..Asked::default()
         };
-        door.ask(asked).await
+        missing_table::check(door.ask(asked).await, cluster, table, key).await
     };
     match statement {
         Statement::Get { table, key } => {
