@@ -8,12 +8,12 @@
 
 #![forbid(unsafe_code)]
 
-mod choose;
 mod error;
 mod kafka;
+mod leader_replica;
+mod link_or_clone;
 mod plan;
 mod settings;
-mod share;
 mod workers;
 mod write;
 

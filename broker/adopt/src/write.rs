@@ -12,8 +12,8 @@ use serde::Serialize;
 use storage::disk::Disk;
 
 use crate::error::unfit;
+use crate::link_or_clone::Sharing;
 use crate::plan::Partition;
-use crate::share::Sharing;
 use crate::{Error, Plan, Result, workers};
 
 /// Where a plan is carried out, and how.

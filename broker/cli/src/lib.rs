@@ -10,7 +10,6 @@
 
 mod acl;
 mod adopt;
-mod assignment;
 mod backup;
 #[cfg(target_os = "linux")]
 mod bench;
@@ -25,19 +24,19 @@ mod debug;
 #[cfg(target_os = "linux")]
 mod demo;
 mod doctor;
-mod door;
+mod environment;
 mod error;
 mod escapes;
 mod generate;
+mod global_options;
 mod group;
-#[doc(hidden)]
-pub mod hang_up;
+mod http_client;
 mod iceberg;
 mod kafka_options;
 mod kv;
-mod leading;
 mod link;
 mod log;
+mod name_value;
 mod outcomes;
 mod output;
 mod partitions;
@@ -48,13 +47,14 @@ mod quota;
 mod record_json;
 mod serve;
 mod shell;
+#[doc(hidden)]
+pub mod sighup;
 mod signals;
 mod sql;
 mod time;
 mod topic;
 mod transaction;
 mod user;
-mod variables;
 
 #[cfg(test)]
 mod tests;
@@ -65,14 +65,17 @@ use clap::error::ErrorKind;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::CompleteEnv;
 
+use global_options::LeadingArgs;
 use kafka_options::with_habits;
-use leading::LeadingArgs;
 
 // What the console shows, too.
 pub use weir_health::{
     Facts, Finding, GroupOffset, GroupProgress as Reached, NodeStatus, Severity, Status, cluster_findings as judge,
     facts_of, group_by_cause as told_together, lag_of, table_findings,
 };
+
+#[doc(hidden)]
+pub use sighup as hang_up;
 
 pub use self::adopt::AdoptArgs;
 pub use self::backup::{BackupArgs, RestoreArgs};
@@ -203,8 +206,8 @@ impl Cli {
     /// Reads a command line, the program's name first.
     pub fn read(words: Vec<OsString>) -> Result<Self, clap::Error> {
         let command = Cli::command();
-        let words = leading::behind_the_command(words, &command);
-        let mut command = variables::that_count(command, &words, |name| std::env::var_os(name));
+        let words = global_options::behind_the_command(words, &command);
+        let mut command = environment::that_count(command, &words, |name| std::env::var_os(name));
         let matches = command.try_get_matches_from_mut(words).map_err(with_habits)?;
         let cli = Cli::from_arg_matches(&matches).map_err(|problem| problem.format(&mut command))?;
         match cli.leading.without_command() {

@@ -2,13 +2,13 @@
 
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::hang_up;
+use crate::sighup;
 
 /// Ends at Ctrl-C, at SIGTERM, and when the terminal is closed (not under `nohup`). They do not end the process by themselves
 /// then.
 pub(super) async fn stopped() {
     let hang_up = async {
-        match hang_up::is_ignored() {
+        match sighup::is_ignored() {
             true => std::future::pending().await,
             false => received(SignalKind::hangup()).await,
         }

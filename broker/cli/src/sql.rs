@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::cluster_args::{ClusterArgs, block_on};
-use super::door::{Asked, Door};
 use super::error::ToolError;
+use super::http_client::{Asked, Door};
 use super::output::{Cell, Format, OutputArgs, Page, Report};
 
 const NUMBERS: [&str; 6] = ["smallint", "integer", "bigint", "real", "double precision", "numeric"];

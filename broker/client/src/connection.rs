@@ -3,7 +3,7 @@
 //! Invariant: at most [`MAX_IN_FLIGHT`] requests are under way; an answer longer than [`MAX_ANSWER_BYTES`], or to nothing
 //! that was asked, ends the connection, and all that wait on it are told why.
 
-mod login;
+mod authentication;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

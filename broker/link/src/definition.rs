@@ -9,8 +9,8 @@ use node::metadata::topic_name::{is_internal_topic, validate_topic_name};
 use security::Properties;
 use security::client::Settings;
 
-use crate::marks;
 use crate::patterns::Patterns;
+use crate::topic_settings;
 
 /// Prefixes of the topics that other brokers keep for themselves. Applications such as Debezium also use `__`.
 const SOURCE_TOPICS: [&str; 5] = [
@@ -138,12 +138,12 @@ pub fn is_secret(name: &str) -> bool {
 /// Whether a topic may have these settings in the place of those that it has: it is given to no link that there is not.
 pub fn check_marks(image: &Image, settings: &Overrides, current: &Overrides) -> Result<(), String> {
     match settings
-        .get(marks::LINK)
-        .filter(|link| current.get(marks::LINK) != Some(*link))
+        .get(topic_settings::LINK)
+        .filter(|link| current.get(topic_settings::LINK) != Some(*link))
     {
         Some(link) if image.overrides(ResourceType::Link, link).is_empty() => Err(format!(
             "link {link} does not exist: {} is set by `weir link create`",
-            marks::LINK
+            topic_settings::LINK
         )),
         _ => Ok(()),
     }
@@ -151,14 +151,17 @@ pub fn check_marks(image: &Image, settings: &Overrides, current: &Overrides) -> 
 
 /// Whether a setting of a topic is one that its link makes.
 pub fn is_mark(name: &str) -> bool {
-    name.starts_with(marks::LINK)
+    name.starts_with(topic_settings::LINK)
 }
 
 /// Whether a link may have these settings in the place of those that it has. Without any it is gone.
 pub fn check_change(image: &Image, name: &str, settings: &Overrides) -> Result<(), String> {
     let current = image.overrides(ResourceType::Link, name);
     if settings.is_empty() {
-        return match marks::topics_of(image, name).next().filter(|_| !current.is_empty()) {
+        return match topic_settings::topics_of(image, name)
+            .next()
+            .filter(|_| !current.is_empty())
+        {
             Some((topic, _)) => Err(format!(
                 "the link still mirrors topics, such as {topic}: promote it first with `weir link promote {name}`"
             )),

@@ -2,7 +2,7 @@
 //!
 //! A link is a [`Definition`] in the metadata, and a mark on each of its topics. All else is found anew by looking at both clusters, so
 //! either may stop at any moment. On each node the *copier* fetches for the partitions that are led there. On the controller the
-//! *steward* makes topics, follows settings, groups and access rules, and ends a promotion. What they [report](Report) is put together as
+//! *reconciler* makes topics, follows settings, groups and access rules, and ends a promotion. What they [report](Report) is put together as
 //! a [`Status`].
 //!
 //! Invariant: a batch is appended at the offset that it has at the source, and only behind one that the source still has the same of, or
@@ -13,11 +13,11 @@
 mod copy;
 pub mod definition;
 mod links;
-mod marks;
 mod patterns;
+mod reconciler;
 mod report;
 mod status;
-mod steward;
+mod topic_settings;
 
 #[cfg(test)]
 mod tests;

@@ -19,7 +19,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::{JoinSet, LocalSet};
 
 use crate::report::{Report, Survey};
-use crate::{Definition, copy, steward};
+use crate::{Definition, copy, reconciler};
 
 /// Between two looks whether a link's threads still run.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
@@ -42,7 +42,7 @@ pub(crate) struct Link {
     pub(crate) home: Arc<dyn Home>,
     /// The copier's part.
     pub(crate) report: Mutex<Report>,
-    /// The steward's, and when that round began.
+    /// The reconciler's, and when that round began.
     pub(crate) survey: Mutex<Option<(Survey, Instant)>>,
     /// Somebody wants to know how it stands now.
     pub(crate) asked: Notify,
@@ -83,7 +83,7 @@ impl Threads {
             handles: Vec::new(),
         };
         threads.spawn("weir-link", |link| copy::run(Rc::new(copy::Copier::new(link))))?;
-        threads.spawn("weir-steward", steward::run)?;
+        threads.spawn("weir-steward", reconciler::run)?;
         Ok(threads)
     }
 
@@ -160,7 +160,7 @@ impl Links {
         while leaving.ends.join_next().await.is_some() {}
     }
 
-    /// What this node knows of a link. Its steward looks again soon.
+    /// What this node knows of a link. Its reconciler looks again soon.
     pub fn ask(&self, name: &str) -> Option<Report> {
         let link = self.running.lock().get(name)?.link.clone();
         link.asked.notify_one();

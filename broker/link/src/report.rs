@@ -41,7 +41,7 @@ pub(crate) struct Copying {
     pub(crate) lag: i64,
 }
 
-/// What the steward has found in one round.
+/// What the reconciler has found in one round.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Survey {
@@ -93,7 +93,7 @@ impl Report {
         (self.topics.iter()).map(|(name, topic)| (name.as_str(), topic.lag, topic.failing))
     }
 
-    /// At the controller: what keeps topics from being copied, or the steward from looking.
+    /// At the controller: what keeps topics from being copied, or the reconciler from looking.
     pub fn problems(&self) -> Option<usize> {
         let survey = self.survey.as_ref()?;
         let of_topics = survey.topics.values().filter(|topic| topic.problem.is_some());

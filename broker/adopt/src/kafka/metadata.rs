@@ -16,8 +16,8 @@ use super::log_dir::Marks;
 use super::names;
 use super::replica::Replica;
 use crate::Result;
-use crate::choose::Standing;
 use crate::error::{reading, unfit};
+use crate::leader_replica::Standing;
 
 /// Types of records. Those of nodes are their registration, fencing and change, and the state of a migration from ZooKeeper.
 const OF_NODES: [u8; 8] = [0, 1, 7, 8, 17, 21, 27, 29];

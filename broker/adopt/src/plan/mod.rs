@@ -13,11 +13,11 @@ use serde::Serialize;
 use storage::journal::GroupId;
 use uuid::Uuid;
 
-use crate::choose::{Reach, Standing};
 use crate::error::{reading, unfit};
 use crate::kafka::log_dir::LogDir;
 use crate::kafka::metadata::{Cluster, MetadataLog};
 use crate::kafka::replica::{Replica, topic_of};
+use crate::leader_replica::{Reach, Standing};
 use crate::settings::{Judge, sift};
 use crate::{Result, workers};
 use notes::Notes;

@@ -13,7 +13,7 @@ use node::{Seed, SeedError, SeedLog};
 use storage::leader_epochs::recovery_epoch;
 use storage::record_batch::{BatchHeader, Marker};
 
-use super::stretch::{Stretch, Undone};
+use super::range::{Stretch, Undone};
 use crate::batches::Batch;
 use crate::{Error, Progress, Store};
 

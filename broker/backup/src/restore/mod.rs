@@ -1,18 +1,18 @@
 //! Makes a node's data directory of backups.
 //!
-//! [`plan`] says which topics there will be, [`moment`] where each partition ends, and [`decisions`] mends these ends for the
-//! transactions of tables, as [`unique`] does for their unique indexes. Then the logs are written side by side ([`log`]), then the groups' [`offsets`] and [`shares`], then the [`metadata`]; and
+//! [`plan`] says which topics there will be, [`point_in_time`] where each partition ends, and [`table_transactions`] mends these ends for the
+//! transactions of tables, as [`unique`] does for their unique indexes. Then the logs are written side by side ([`log`]), then the groups' [`offsets`] and [`share_groups`], then the [`metadata`]; and
 //! only then the directory becomes one that starts.
 
-mod decisions;
 mod log;
 mod metadata;
-mod moment;
 mod offsets;
 mod plan;
+mod point_in_time;
+mod range;
 mod retention;
-mod shares;
-mod stretch;
+mod share_groups;
+mod table_transactions;
 mod unique;
 
 use std::cell::RefCell;
@@ -30,7 +30,7 @@ use uuid::Uuid;
 use crate::{Error, Progress, SIDE_BY_SIDE, Store, some_of};
 use offsets::Ends;
 use plan::Plan;
-use shares::ShareRecords;
+use share_groups::ShareRecords;
 
 const UNKNOWN_ENDS: &str = "transactions that were open at the first missing record are aborted, because no backup has their outcome; \
     other partitions may contain their records";

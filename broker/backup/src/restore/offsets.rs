@@ -21,7 +21,7 @@ use storage::record_batch::{BatchBuilder, BatchHeader, Record, Records};
 use tables::WatchPlace;
 use uuid::Uuid;
 
-use super::stretch::Stretch;
+use super::range::Stretch;
 use crate::{Error, Store};
 
 /// A batch takes no further record beyond so many bytes.

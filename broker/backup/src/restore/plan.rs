@@ -11,8 +11,8 @@ use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC, is
 use storage::journal::GroupId;
 use uuid::Uuid;
 
-use super::stretch::Stretch;
-use super::{Wanted, decisions, retention, unique};
+use super::range::Stretch;
+use super::{Wanted, retention, table_transactions, unique};
 use crate::manifest::{self, Chain, Others, Settings, began_after};
 use crate::{Error, Manifest, SIDE_BY_SIDE, Store, some_of};
 
@@ -112,7 +112,7 @@ impl Plan {
         // Each may move an end that the other relies on. A cut is never undone, so this ends.
         let shared = loop {
             if let Some((log, decided)) = decisions {
-                decisions::carry_out(store, log, (decided, around.until_ms), &mut topics).await?;
+                table_transactions::carry_out(store, log, (decided, around.until_ms), &mut topics).await?;
             }
             if let Some(shared) = unique::cut_conflicts(store, &mut topics, now_ms).await? {
                 break shared;

@@ -12,7 +12,7 @@ use storage::record_batch::{Record, Records};
 use tables::UniqueValues;
 
 use super::plan::Topic;
-use super::stretch::Stretch;
+use super::range::Stretch;
 use crate::batches::Batch;
 use crate::{Error, Store};
 

@@ -12,7 +12,7 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{BrokerId, FetchRequest, TopicName};
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC, TRANSACTION_STATE_TOPIC};
 
-use super::{Described, Fetched, Listed, Offsets, Source, others, transactions};
+use super::{Described, Fetched, Listed, Offsets, Source, cluster_state, transactions};
 use crate::manifest::Others;
 use crate::{DEFAULT_RETENTION_MS, Error};
 
@@ -219,7 +219,7 @@ impl Source for ClusterSource {
     }
 
     async fn others(&self) -> Result<Others, Error> {
-        Ok(others::read(&self.cluster).await?)
+        Ok(cluster_state::read(&self.cluster).await?)
     }
 }
 

@@ -1,7 +1,7 @@
 //! What a backup asks of a cluster. Each answer is of its own moment: the cluster goes on between them.
 
 mod cluster;
-mod others;
+mod cluster_state;
 mod transactions;
 
 use std::collections::BTreeMap;

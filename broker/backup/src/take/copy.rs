@@ -3,7 +3,7 @@
 use client::ClientError;
 use client::admin::OffsetSpec;
 
-use super::cut::Bounds;
+use super::end_offsets::Bounds;
 use super::{Copied, Taking};
 use crate::batches::{Batch, split};
 use crate::manifest::{Chain, LastBatch, Piece};

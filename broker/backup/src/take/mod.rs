@@ -1,4 +1,4 @@
-//! Takes a backup, in rounds. Each notes where all partitions end ([`cut`]), and copies them up to there ([`follow`]).
+//! Takes a backup, in rounds. Each notes where all partitions end ([`end_offsets`]), and copies them up to there ([`incremental`]).
 //!
 //! The cleaner may meanwhile remove a record for the sake of one behind that end. So a round that has met a missing record is followed by
 //! another: the last one has met none, and all earlier ones were over before its ends were noted.
@@ -7,8 +7,8 @@
 //! when all files are durable.
 
 mod copy;
-mod cut;
-mod follow;
+mod end_offsets;
+mod incremental;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +22,7 @@ use crate::manifest::{Chain, Topic, began_after, new_id};
 use crate::source::{Described, Listed};
 use crate::store::{manifest_path, running_path};
 use crate::{Error, Manifest, Progress, SIDE_BY_SIDE, Source, Store, Summary, some_of};
-use cut::{Cut, Doubt, Producers};
+use end_offsets::{Cut, Doubt, Producers};
 
 /// So many rounds are tried.
 const MAX_ROUNDS: usize = 12;

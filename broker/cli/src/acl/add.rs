@@ -5,7 +5,7 @@ use security::Principal;
 use security::acl::{ALL, Permission, Rule};
 
 use super::AllShown;
-use super::words::{self, Operations, Resources};
+use super::parse::{self, Operations, Resources};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::output::OutputArgs;
@@ -13,16 +13,16 @@ use crate::output::OutputArgs;
 #[derive(Debug, Args)]
 pub(super) struct AddArgs {
     /// User name, or * for all users
-    #[arg(value_parser = words::user)]
+    #[arg(value_parser = parse::user)]
     user: Principal,
     /// Comma-separated operations, such as read, read,write or all
-    #[arg(value_parser = words::operations)]
+    #[arg(value_parser = parse::operations)]
     operations: Operations,
     /// Resources, such as topic:orders, group:billing-* (prefix), transactional-id:* (all) or cluster
-    #[arg(required = true, value_name = "RESOURCE", value_parser = words::resources)]
+    #[arg(required = true, value_name = "RESOURCE", value_parser = parse::resources)]
     resources: Vec<Resources>,
     /// Apply only to clients at this IP address or in this range, such as 10.0.0.0/8
-    #[arg(long, default_value = ALL, value_parser = words::host)]
+    #[arg(long, default_value = ALL, value_parser = parse::host)]
     host: String,
     #[command(flatten)]
     cluster: ClusterArgs,

@@ -10,7 +10,7 @@ use security::acl::{Authorizer, CLUSTER, Caller, Operation, Pattern, Policy, Res
 use serde::Serialize;
 
 use super::Shown;
-use super::words::{self, Resources};
+use super::parse::{self, Resources};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report};
@@ -18,13 +18,13 @@ use crate::output::{Cell, OutputArgs, Page, Report};
 #[derive(Debug, Args)]
 pub(super) struct CheckArgs {
     /// User name; unauthenticated clients are ANONYMOUS
-    #[arg(value_parser = words::user)]
+    #[arg(value_parser = parse::user)]
     user: Principal,
     /// Operation, such as read
-    #[arg(value_parser = words::operation)]
+    #[arg(value_parser = parse::operation)]
     operation: Operation,
     /// Resource, such as topic:orders or cluster
-    #[arg(value_parser = words::resources)]
+    #[arg(value_parser = parse::resources)]
     resource: Resources,
     /// IP address that the user connects from
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1")]

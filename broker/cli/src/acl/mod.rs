@@ -2,8 +2,8 @@
 
 mod add;
 mod check;
-mod choose;
-mod words;
+mod list_remove;
+mod parse;
 
 use clap::{Args, Subcommand};
 use security::acl::{Pattern, Permission, Rule};
@@ -27,9 +27,9 @@ enum AclCommand {
     /// Deny a user operations on resources; overrides ACLs that allow them
     Deny(add::AddArgs),
     /// List ACLs
-    List(choose::ListArgs),
+    List(list_remove::ListArgs),
     /// Remove the ACLs that `list` shows with the same options
-    Remove(choose::RemoveArgs),
+    Remove(list_remove::RemoveArgs),
     /// Check whether a user may perform an operation, and show the deciding ACL
     ///
     /// The exit status is 1 if the operation is denied.
@@ -42,8 +42,8 @@ pub(super) fn run(args: &AclArgs) -> Result<(), ToolError> {
         match &args.command {
             AclCommand::Allow(args) => add::run(args, Permission::Allow).await,
             AclCommand::Deny(args) => add::run(args, Permission::Deny).await,
-            AclCommand::List(args) => choose::list(args).await,
-            AclCommand::Remove(args) => choose::remove(args).await,
+            AclCommand::List(args) => list_remove::list(args).await,
+            AclCommand::Remove(args) => list_remove::remove(args).await,
             AclCommand::Check(args) => check::run(args).await,
         }
     })

@@ -6,7 +6,7 @@ use clap::Args;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use super::{links, ready};
+use super::{peer_links, ready};
 use crate::cluster_args::{ClusterArgs, block_on};
 use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report, counted};
@@ -180,7 +180,7 @@ async fn facts(cluster: &Cluster, place: &ClusterArgs) -> Result<Facts, ToolErro
         .iter()
         .filter(|node| facts.disks.dirs.iter().any(|dir| dir.broker == node.id));
     // Where HTTP is switched off, the rest is still judged.
-    let all = links::ask_each(place, answering.filter(|_| facts.disks.are_of_nodes)).await?;
-    let status = links::best_informed(all);
+    let all = peer_links::ask_each(place, answering.filter(|_| facts.disks.are_of_nodes)).await?;
+    let status = peer_links::best_informed(all);
     Ok(Facts { status, ..facts })
 }

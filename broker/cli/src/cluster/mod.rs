@@ -2,12 +2,12 @@
 
 mod drain;
 pub(super) mod health;
-mod links;
+mod peer_links;
 mod ready;
 mod recover;
 mod replace;
 mod replicate;
-mod spare;
+mod safe_to_stop;
 pub(super) mod status;
 mod upgrade;
 

@@ -3,10 +3,10 @@
 use clap::Args;
 use weir_health::status::{DegradedPartition, NodeStatus, Status};
 
-use super::spare::SpareArgs;
+use super::safe_to_stop::SpareArgs;
 use crate::cluster_args::{ClusterArgs, block_on};
-use crate::door::{Asked, Door};
 use crate::error::ToolError;
+use crate::http_client::{Asked, Door};
 use crate::output::{Cell, OutputArgs, Page, Report};
 
 /// Partitions that a line names.

@@ -8,10 +8,10 @@ use serde::Serialize;
 
 use super::impact::{self, PARTITIONER};
 use super::{ResourceArgs, explain_config, no_setting};
-use crate::assignment::NameValue;
 use crate::cluster_args::{ClusterArgs, existing_topic};
 use crate::confirm::{confirm_on_terminal, warn};
 use crate::error::ToolError;
+use crate::name_value::NameValue;
 use crate::output::{Cell, OutputArgs, Page, Report, is_interactive};
 use client::Cluster;
 use client::admin::{ConfigChange, Resource, ResourceKind};

@@ -2,11 +2,11 @@
 //!
 //! Invariant: no record and no secret gets in. That is so by what is read: of a data directory the names and sizes and `weir.meta`;
 //! of the process never its command line, environment or memory; settings as brokers tell them, and never from their files. What is
-//! free text then passes [`secrets`] as well.
+//! free text then passes [`redact`] as well.
 
-mod of_cluster;
-mod of_host;
-mod secrets;
+mod cluster;
+mod host;
+mod redact;
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -20,7 +20,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use super::cluster_args::block_on;
-use super::doctor::{Diagnosis, PatientArgs, look};
+use super::doctor::{Diagnosis, PatientArgs, collect};
 use super::error::ToolError;
 use super::output::{Cell, OutputArgs, Page, Report, human_bytes};
 
@@ -117,9 +117,9 @@ async fn gather(args: &BundleArgs) -> Result<Bundle, ToolError> {
     let mut bundle = Bundle::default();
     for (number, path) in (1..).zip(&args.logs) {
         let unread = |problem| ToolError::Failed(format!("cannot read the log {}: {problem}", path.display()));
-        bundle.add(format!("log-{number}.txt"), &of_host::end_of_log(path).map_err(unread)?);
+        bundle.add(format!("log-{number}.txt"), &host::end_of_log(path).map_err(unread)?);
     }
-    let (facts, cluster) = look::look(&args.patient).await?;
+    let (facts, cluster) = collect::look(&args.patient).await?;
     bundle.missing.clone_from(&facts.unseen);
     bundle.add_json("doctor.json", &Diagnosis::of(&facts));
     if let Some(why) = &facts.unreachable {
@@ -127,10 +127,10 @@ async fn gather(args: &BundleArgs) -> Result<Bundle, ToolError> {
         bundle.missing.push(format!("cluster information: {why}"));
     }
     if let Some(cluster) = cluster {
-        of_cluster::gather(&cluster, &args.patient.cluster, &facts, &mut bundle).await;
+        cluster::gather(&cluster, &args.patient.cluster, &facts, &mut bundle).await;
     }
     for host in &facts.hosts {
-        of_host::gather(host, &mut bundle);
+        host::gather(host, &mut bundle);
     }
     if args.logs.is_empty() {
         let how = "the broker's log: pass it with --log FILE, or run `journalctl -u weir | weir debug bundle --log -`";
@@ -149,14 +149,14 @@ async fn gather(args: &BundleArgs) -> Result<Bundle, ToolError> {
 
 impl Bundle {
     fn add(&mut self, name: impl Into<String>, text: &str) {
-        self.files.push((name.into(), secrets::out_of_text(text)));
+        self.files.push((name.into(), redact::out_of_text(text)));
     }
 
     fn add_json(&mut self, name: impl Into<String>, value: &impl Serialize) {
         match serde_json::to_value(value) {
             Ok(value) => self
                 .files
-                .push((name.into(), format!("{:#}\n", secrets::out_of_json(value)))),
+                .push((name.into(), format!("{:#}\n", redact::out_of_json(value)))),
             Err(problem) => self.missing.push(format!("{}: {problem}", name.into())),
         }
     }

@@ -1,12 +1,12 @@
 //! `weir doctor`: what to change of a cluster and of the machine that one of its brokers runs on, worst first.
 //!
-//! [`look`] gathers [`facts`], and changes nothing; [`judge`] is pure. What could not be looked at is said, for no finding is not
+//! [`collect`] gathers [`facts`], and changes nothing; [`checks`] is pure. What could not be looked at is said, for no finding is not
 //! the same as nothing wrong.
 
+mod checks;
+pub(super) mod collect;
 pub(super) mod facts;
-mod judge;
 mod listeners;
-pub(super) mod look;
 
 use std::path::PathBuf;
 
@@ -16,8 +16,8 @@ use serde::Serialize;
 use super::cluster_args::{ClusterArgs, block_on};
 use super::error::ToolError;
 use super::output::{Cell, OutputArgs, Page, Report};
+use checks::{Finding, Severity};
 use facts::Facts;
-use judge::{Finding, Severity};
 use weir_config::HostPort;
 
 /// Arguments of `weir doctor`.
@@ -57,7 +57,7 @@ pub(super) struct Diagnosis {
 
 impl Diagnosis {
     pub(super) fn of(facts: &Facts) -> Self {
-        let findings = judge::judge(facts);
+        let findings = checks::judge(facts);
         let brokers = facts.brokers.iter().map(|it| format!("broker {}", it.id));
         let hosts = facts.hosts.iter().map(|host| match &host.syncs {
             Some(Ok(syncs)) => format!("{} (fsync takes {:.1} ms)", host.data_dir.display(), syncs.median_ms),
@@ -98,7 +98,7 @@ impl Report for Diagnosis {
 /// Runs `weir doctor`.
 pub(super) fn run(args: &DoctorArgs) -> Result<(), ToolError> {
     block_on(async {
-        let diagnosis = Diagnosis::of(&look::look(&args.patient).await?.0);
+        let diagnosis = Diagnosis::of(&collect::look(&args.patient).await?.0);
         args.output.show(&diagnosis)?;
         ToolError::reported_if(!diagnosis.healthy)
     })

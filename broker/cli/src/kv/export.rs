@@ -11,14 +11,14 @@ use client::admin::OffsetSpec;
 use files::{Format, Origin, Spool, has_schemas};
 use model::SkipReason;
 
-use super::carry::log::{self, Log};
-use super::carry::target::Target;
-use super::carry::{self, FormatName, STANDARD, by_schema, counted, now_ms};
 use super::stats::Stats;
+use super::transfer::log::{self, Log};
+use super::transfer::target::Target;
+use super::transfer::{self, FormatName, STANDARD, by_schema, counted, now_ms};
 use super::{TableArgs, database};
 use crate::cluster_args::ClusterArgs;
-use crate::door::Door;
 use crate::error::{ToolError, did_you_mean};
+use crate::http_client::Door;
 use crate::output::human_bytes;
 use crate::signals;
 
@@ -66,7 +66,9 @@ pub(super) async fn run(args: &ExportArgs) -> Result<(), ToolError> {
             .await;
     }
     let format = args.format()?;
-    let place = (args.file != STANDARD).then(|| carry::place(&args.file)).transpose()?;
+    let place = (args.file != STANDARD)
+        .then(|| transfer::place(&args.file))
+        .transpose()?;
     let log = table(&args.cluster.connect().await?, &args.table.table).await?;
     let target = match &place {
         Some(place) => Target::open(place).await?,

@@ -5,8 +5,8 @@ use model::{Condition, FieldPath, Index, Test, Words};
 use serde::Deserialize;
 
 use super::scan::{self, ScanArgs};
-use crate::door::{self, Asked, Door};
 use crate::error::ToolError;
+use crate::http_client::{self, Asked, Door};
 
 #[derive(Debug, Args)]
 pub(super) struct FindArgs {
@@ -45,7 +45,7 @@ pub(super) async fn run(args: &FindArgs) -> Result<(), ToolError> {
 
 /// The fields that have a text index.
 async fn indexed(args: &ScanArgs) -> Result<Vec<FieldPath>, ToolError> {
-    let asked = Asked::get(format!("{}?stats", door::table(&args.table.table)));
+    let asked = Asked::get(format!("{}?stats", http_client::table(&args.table.table)));
     let known: Known = scan::read(&Door::new(&args.cluster)?.ask(asked).await?.body)?;
     let indexes = known.indexes.iter().filter_map(|index| index.parse::<Index>().ok());
     let indexes = indexes.filter(Index::is_text);

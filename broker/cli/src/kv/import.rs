@@ -4,15 +4,15 @@ use clap::{Args, ValueHint};
 use files::{Decimal, Destination, FieldTypes, Format, Layout, Origin, Reading, has_schemas};
 use model::Values;
 
-use super::carry::log::Log;
-use super::carry::{
+use super::transfer::log::Log;
+use super::transfer::{
     self, FormatName, STANDARD, and, beside, by_schema, counted, field_types, memory, now_ms, source, table,
 };
 use super::{TableArgs, database};
 use crate::cluster_args::ClusterArgs;
 use crate::confirm::warn;
-use crate::door::Door;
 use crate::error::ToolError;
+use crate::http_client::Door;
 
 #[derive(Debug, Args)]
 pub(super) struct ImportArgs {
@@ -65,7 +65,9 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
         };
         return args.database.run(&import).await;
     }
-    let place = (args.file != STANDARD).then(|| carry::place(&args.file)).transpose()?;
+    let place = (args.file != STANDARD)
+        .then(|| transfer::place(&args.file))
+        .transpose()?;
     let cluster = args.cluster.connect().await?;
     let existing = Log::find(&cluster, name).await?;
     let reading = args.reading(existing.as_ref())?;
@@ -97,7 +99,7 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), ToolError> {
     for note in read.notes.into_iter().chain(replaced).chain(ended) {
         eprintln!("weir: {called}: {note}");
     }
-    if let Some(problem) = carry::incomplete(called, read.missing) {
+    if let Some(problem) = transfer::incomplete(called, read.missing) {
         warn(&problem);
     }
     let partitions = match &existing {

@@ -1,18 +1,18 @@
 //! `weir kv …`: rows of tables, over HTTP at the address of the brokers; whole tables to files and back, by Kafka's protocol.
 
 mod add_index;
-mod carry;
 mod database;
 mod export;
 mod find;
 mod import;
 pub(super) mod missing_table;
-mod reading;
+mod read_options;
 mod restore;
 mod row;
 mod scan;
 pub(super) mod snapshot;
 pub(super) mod stats;
+mod transfer;
 mod watch;
 
 use clap::{Args, Subcommand};

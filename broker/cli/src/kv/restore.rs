@@ -10,9 +10,9 @@ use client::admin::OffsetSpec;
 use files::{Destination, Format, Layout, Origin, Reading, Settings, Spool, has_schemas, snapshots};
 use objects::Place;
 
-use super::carry::log::{self, Log};
-use super::carry::{self, and, beside, counted, memory, now_ms, source, table};
 use super::snapshot;
+use super::transfer::log::{self, Log};
+use super::transfer::{self, and, beside, counted, memory, now_ms, source, table};
 use crate::cluster_args::ClusterArgs;
 use crate::confirm::warn;
 use crate::error::ToolError;
@@ -109,7 +109,7 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), ToolError> {
         "restored {} as {name}",
         counted(written.map_err(|problem| and(problem, again))?, "row")
     );
-    match carry::incomplete(&place, read.missing) {
+    match transfer::incomplete(&place, read.missing) {
         Some(problem) if !args.allow_skipped => Err(ToolError::Failed(format!(
             "{problem}\n  {name} is usable as it is; --allow-skipped turns this error into a warning"
         ))),
@@ -122,7 +122,7 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), ToolError> {
 
 impl RestoreArgs {
     async fn snapshot(&self) -> Result<Place, ToolError> {
-        let place = carry::place(&self.place)?;
+        let place = transfer::place(&self.place)?;
         let is_file = match &place.local {
             Some(path) => path.is_file(),
             None => Format::of_name(&self.place) == Some(Format::Parquet),

@@ -10,8 +10,8 @@ use model::Revision;
 
 use super::{TableArgs, missing_table};
 use crate::cluster_args::ClusterArgs;
-use crate::door::{self, Asked, Door};
 use crate::error::ToolError;
+use crate::http_client::{self, Asked, Door};
 
 /// Up to this size, the buffer for standard input grows as needed.
 const SMALL_VALUE_BYTES: u64 = 4 << 20;
@@ -24,7 +24,7 @@ pub(super) struct GetArgs {
     #[arg(allow_negative_numbers = true)]
     key: String,
     #[command(flatten)]
-    reading: super::reading::ReadingArgs,
+    reading: super::read_options::ReadingArgs,
     #[command(flatten)]
     cluster: ClusterArgs,
 }
@@ -69,13 +69,17 @@ pub(super) struct DelArgs {
 }
 
 pub(super) async fn get(args: &GetArgs) -> Result<(), ToolError> {
-    let mut path = door::row(&args.table.table, &args.key)?;
+    let mut path = http_client::row(&args.table.table, &args.key)?;
     path.extend(args.reading.word().map(|word| format!("?{word}")));
     let asked = Asked::get(path);
     let answer = Door::new(&args.cluster)?.ask(asked).await;
     let answer = missing_table::check(answer, &args.cluster, &args.table.table, &args.key).await?;
     let mut stdout = std::io::stdout().lock();
-    let end: &[u8] = if door::is_json(&answer.headers) { b"\n" } else { b"" };
+    let end: &[u8] = if http_client::is_json(&answer.headers) {
+        b"\n"
+    } else {
+        b""
+    };
     stdout
         .write_all(&answer.body)
         .and_then(|()| stdout.write_all(end))
@@ -84,7 +88,7 @@ pub(super) async fn get(args: &GetArgs) -> Result<(), ToolError> {
 }
 
 pub(super) async fn put(args: &PutArgs) -> Result<(), ToolError> {
-    let mut path = door::row(&args.table.table, &args.key)?;
+    let mut path = http_client::row(&args.table.table, &args.key)?;
     path.extend(args.ttl.map(|ttl| format!("?ttl={ttl}")));
     let value = match &args.value {
         Some(value) => value.clone().into_bytes(),
@@ -118,7 +122,7 @@ pub(super) async fn put(args: &PutArgs) -> Result<(), ToolError> {
 pub(super) async fn del(args: &DelArgs) -> Result<(), ToolError> {
     let asked = Asked {
         method: Method::DELETE,
-        path: door::row(&args.table.table, &args.key)?,
+        path: http_client::row(&args.table.table, &args.key)?,
         headers: if_match(args.if_revision),
         ..Asked::default()
     };

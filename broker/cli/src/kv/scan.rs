@@ -8,8 +8,8 @@ use serde_json::value::RawValue;
 
 use super::TableArgs;
 use crate::cluster_args::ClusterArgs;
-use crate::door::{self, Asked, Door, escaped};
 use crate::error::ToolError;
+use crate::http_client::{self, Asked, Door, escaped};
 
 #[derive(Debug, Args)]
 pub(super) struct ScanArgs {
@@ -45,7 +45,7 @@ pub(super) struct ScanArgs {
     #[arg(long, value_enum, default_value = "text", value_name = "FORMAT")]
     output: RowFormat,
     #[command(flatten)]
-    reading: super::reading::ReadingArgs,
+    reading: super::read_options::ReadingArgs,
     #[command(flatten)]
     pub(super) cluster: ClusterArgs,
 }
@@ -151,7 +151,7 @@ impl ScanArgs {
                 .filter(|(_, said)| *said)
                 .map(|(name, _)| name.to_owned()),
         );
-        Asked::get(format!("{}?{}", door::table(&self.table.table), words.join("&")))
+        Asked::get(format!("{}?{}", http_client::table(&self.table.table), words.join("&")))
     }
 
     fn print(&self, row: &RawValue, out: &mut impl Write) -> Result<(), ToolError> {

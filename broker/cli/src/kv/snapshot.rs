@@ -13,10 +13,10 @@ use objects::Place;
 use objects::object_store::ObjectStoreExt;
 use tokio::time::MissedTickBehavior;
 
-use super::carry::log::Log;
-use super::carry::target::Target;
-use super::carry::{self, cannot};
 use super::export::{self, Taken};
+use super::transfer::log::Log;
+use super::transfer::target::Target;
+use super::transfer::{self, cannot};
 use super::{TableArgs, row};
 use crate::cluster_args::ClusterArgs;
 use crate::confirm::warn;
@@ -108,7 +108,7 @@ async fn write(
     keep: Option<NonZeroUsize>,
     allow_skipped: bool,
 ) -> Result<Log, ToolError> {
-    let place = carry::place(folder)?;
+    let place = transfer::place(folder)?;
     let log = export::table(&cluster.connect().await?, table).await?;
     if let Some(path) = &place.local {
         make_folder(path).map_err(|problem| cannot("create the directory", &place, problem))?;
@@ -148,7 +148,7 @@ pub(super) async fn all(folder: &Place) -> Result<Vec<Snapshot>, ToolError> {
 }
 
 pub(super) fn file_of(folder: &str, snapshot: &Snapshot) -> Result<Place, ToolError> {
-    carry::place(&format!("{}/{}", folder.trim_end_matches('/'), snapshot.name()))
+    transfer::place(&format!("{}/{}", folder.trim_end_matches('/'), snapshot.name()))
 }
 
 /// Each new folder's name is synced in the one above it.

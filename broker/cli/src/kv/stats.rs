@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::TableArgs;
 use crate::cluster_args::ClusterArgs;
-use crate::door::{self, Asked, Door};
 use crate::error::ToolError;
+use crate::http_client::{self, Asked, Door};
 use crate::output::{Cell, OutputArgs, Page, Report, human_bytes};
 
 /// So long it is waited for an index that is built.
@@ -101,7 +101,7 @@ impl Stats {
     }
 
     pub(crate) async fn ask(table: &str, cluster: &ClusterArgs) -> Result<Self, ToolError> {
-        let asked = Asked::get(format!("{}?stats", door::table(table)));
+        let asked = Asked::get(format!("{}?stats", http_client::table(table)));
         let answer = Door::new(cluster)?.ask(asked).await?;
         serde_json::from_slice(&answer.body)
             .map_err(|problem| ToolError::Failed(format!("cannot decode the broker's response: {problem}")))

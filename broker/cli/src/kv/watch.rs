@@ -8,8 +8,8 @@ use serde_json::json;
 
 use super::TableArgs;
 use crate::cluster_args::ClusterArgs;
-use crate::door::{self, Asked, Door, escaped};
 use crate::error::ToolError;
+use crate::http_client::{self, Asked, Door, escaped};
 
 #[derive(Debug, Args)]
 pub(super) struct WatchArgs {
@@ -37,7 +37,7 @@ pub(super) struct WatchArgs {
 pub(super) async fn run(args: &WatchArgs) -> Result<(), ToolError> {
     let mut path = format!(
         "{}?watch&prefix={}",
-        door::table(&args.table.table),
+        http_client::table(&args.table.table),
         escaped(&args.prefix)
     );
     if args.current {
@@ -89,7 +89,7 @@ async fn confirm(args: &WatchArgs, door: &Door, id: &str) -> Result<(), ToolErro
     };
     let asked = Asked {
         method: Method::POST,
-        path: door::table(&args.table.table),
+        path: http_client::table(&args.table.table),
         body: json!({ "group": group, "confirm": id }).to_string().into(),
         ..Asked::default()
     };

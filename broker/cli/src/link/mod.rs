@@ -1,6 +1,6 @@
 //! `weir link …`.
 
-mod define;
+mod create_alter;
 mod promote;
 mod report;
 
@@ -15,7 +15,7 @@ use link::definition::COPIED_RULE;
 use super::cluster_args::{ClusterArgs, block_on};
 use super::error::{ToolError, did_you_mean};
 use super::output::OutputArgs;
-use define::{AlterArgs, CreateArgs};
+use create_alter::{AlterArgs, CreateArgs};
 use promote::PromoteArgs;
 use report::{Described, Listed, Standing};
 
@@ -71,8 +71,8 @@ struct Named {
 pub(super) fn run(args: &LinkArgs) -> Result<(), ToolError> {
     block_on(async {
         match &args.command {
-            LinkCommand::Create(args) => define::create(args).await,
-            LinkCommand::Alter(args) => define::alter(args).await,
+            LinkCommand::Create(args) => create_alter::create(args).await,
+            LinkCommand::Alter(args) => create_alter::alter(args).await,
             LinkCommand::List(common) => list(common).await,
             LinkCommand::Status(named) => {
                 let cluster = named.connect().await?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use storage::disk::{DirLock, RealDisk};
 
 use super::ConvertArgs;
-use super::owner::is_root_among_anothers;
+use super::ownership::is_root_among_anothers;
 use super::target::MAX_DESCRIPTORS;
 use super::verify::say;
 use weir_config::encryption;

@@ -3,14 +3,14 @@
 mod args;
 mod convert;
 mod dump;
-mod foreign;
-mod owner;
+mod ownership;
 mod repair;
 mod replace_dir;
 mod rings;
 mod segment_file;
 mod target;
 mod verify;
+mod verify_kafka;
 
 #[cfg(test)]
 mod tests;
@@ -18,7 +18,7 @@ mod tests;
 pub(super) use args::KeyArgs;
 pub use args::{ConvertArgs, LogArgs, LogCommand, RepairArgs, VerifyArgs};
 pub use dump::DumpArgs;
-pub(super) use owner::give_to_owner;
+pub(super) use ownership::give_to_owner;
 pub(super) use target::Target;
 
 use super::error::ToolError;

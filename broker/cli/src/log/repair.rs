@@ -10,7 +10,7 @@ use storage::log::{LogError, LogFiles, Recovery, StopKind, still_damaged};
 use storage::ring::RingBatches;
 
 use super::RepairArgs;
-use super::owner::give_to_owner;
+use super::ownership::give_to_owner;
 use super::rings::Rings;
 use super::target::Target;
 use super::verify::say;

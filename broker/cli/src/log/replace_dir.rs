@@ -7,7 +7,7 @@ use node::dirs::roster::{ROSTER, Roster};
 use storage::disk::{DirLock, RealDisk};
 
 use super::args::ReplaceDirArgs;
-use super::owner::{give_to_owner, is_root_among_anothers};
+use super::ownership::{give_to_owner, is_root_among_anothers};
 use super::target::MAX_DESCRIPTORS;
 use super::verify::say;
 

@@ -11,7 +11,7 @@ use storage::log::StopKind;
 use super::args::KeyArgs;
 use super::rings::{Rings, remedy};
 use super::target::{Partition, StoppedJournal, Target};
-use super::{VerifyArgs, foreign};
+use super::{VerifyArgs, verify_kafka};
 use crate::error::ToolError;
 use crate::output::{self, Cell, Page};
 
@@ -95,8 +95,8 @@ impl output::Report for Report {
 impl Report {
     /// Reads what lies there through.
     pub(super) fn read(path: &std::path::Path, key: &KeyArgs) -> Result<Report, String> {
-        match foreign::is_foreign(path) {
-            true => foreign::verify(path),
+        match verify_kafka::is_foreign(path) {
+            true => verify_kafka::verify(path),
             false => Report::of(&Target::open(path, key)?),
         }
     }

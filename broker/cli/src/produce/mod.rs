@@ -2,7 +2,7 @@
 
 mod input;
 mod limit;
-mod written;
+mod summary;
 
 use std::io::IsTerminal;
 use std::ops::RangeInclusive;
@@ -24,7 +24,7 @@ use client::admin::{Resource, Topic};
 use client::produce::{Acks, Producer, ProducerOptions, partition_of};
 use client::{Cluster, ErrorCode};
 use input::{Form, Input, InputOptions};
-use written::Report;
+use summary::Report;
 
 /// Pieces of the input that wait to be taken.
 const INPUT_QUEUE: usize = 4;

@@ -13,12 +13,12 @@ use rustyline::validate::Validator;
 use rustyline::{CompletionType, Config, Context, Helper};
 use tokio::runtime::Handle;
 
-use super::carry_out::{page, tables};
+use super::execute::{page, tables};
 use super::show;
 use super::statement::{self, SQL};
 use crate::cluster_args::ClusterArgs;
-use crate::door::Door;
 use crate::error::ToolError;
+use crate::http_client::Door;
 
 /// So many statements are remembered.
 const HISTORY: usize = 1_000;

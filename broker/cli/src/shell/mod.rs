@@ -2,8 +2,8 @@
 //!
 //! Invariant: nothing that a broker says reaches the terminal with a control character in it ([`show`]).
 
-mod carry_out;
 mod editor;
+mod execute;
 mod show;
 mod statement;
 
@@ -15,8 +15,8 @@ use rustyline::error::ReadlineError;
 
 use super::cluster_args::{ClusterArgs, block_on};
 use super::error::ToolError;
-use carry_out::carry_out;
 use editor::Editor;
+use execute::carry_out;
 use statement::{Pending, Statement};
 
 /// The most bytes of a line, and of a query.

@@ -3,10 +3,10 @@
 use clap::Args;
 use serde::Serialize;
 
-use crate::assignment::NameValue;
 use crate::cluster_args::ClusterArgs;
 use crate::config::explain_config;
 use crate::error::ToolError;
+use crate::name_value::NameValue;
 use crate::output::{Cell, OutputArgs, Page, Report};
 use client::ErrorCode;
 use client::admin::{NewTopic, Resource};

@@ -1,5 +1,6 @@
 //! What tools ask a cluster about itself, and have changed.
 
+mod acls;
 mod brokers;
 mod cluster_info;
 mod configs;
@@ -8,7 +9,6 @@ mod log_dirs;
 mod log_id;
 mod offsets;
 mod quotas;
-mod rules;
 mod share_groups;
 mod streams_groups;
 mod tables;

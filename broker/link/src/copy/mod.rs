@@ -1,12 +1,12 @@
 //! The copier: on each node, for the linked partitions that it leads. All of it runs on one thread.
 //!
-//! It finds the source's leader of each, and has a [`lane`] for each such broker. What is fetched is what the source has committed, with
+//! It finds the source's leader of each, and has a [`fetcher`] for each such broker. What is fetched is what the source has committed, with
 //! all of its transactions, whatever became of them.
 
 pub(crate) mod cursor;
-mod followed;
-mod lane;
+mod fetcher;
 mod local;
+mod partition;
 pub(crate) mod session;
 mod settle;
 
@@ -24,10 +24,10 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use crate::links::Link;
-use crate::marks;
 use crate::report::Report;
-use followed::{Followed, Route};
+use crate::topic_settings;
 use local::Led;
+use partition::{Followed, Route};
 
 /// Between two looks at what is to be copied.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -89,7 +89,7 @@ async fn keep_lanes(copier: &Rc<Copier>) {
         if let Some(source) = &source {
             lanes.retain(|_, lane| !lane.is_finished());
             for Route { broker, .. } in copier.followed.borrow().values().filter_map(Followed::route) {
-                let begin = || tokio::task::spawn_local(lane::run(copier.clone(), source.clone(), broker));
+                let begin = || tokio::task::spawn_local(fetcher::run(copier.clone(), source.clone(), broker));
                 lanes.entry(broker).or_insert_with(begin);
             }
             copier.find_starts(source).await;
@@ -105,7 +105,8 @@ fn needs_route(followed: &Followed) -> bool {
 /// The partitions that this node leads of the link's topics, of those that are `wanted`.
 fn led_here(link: &Link, wanted: impl Fn(&str, &Overrides) -> bool) -> BTreeMap<Key, Led> {
     let (image, here) = (link.node.image(), link.node.topics().load());
-    let topics = marks::topics_of(&image, &link.definition.name).filter(|(name, settings)| wanted(name, settings));
+    let topics =
+        topic_settings::topics_of(&image, &link.definition.name).filter(|(name, settings)| wanted(name, settings));
     let partitions = topics
         .filter_map(|(name, _)| here.by_id(image.topic(name)?.id))
         .flat_map(|topic| topic.partitions.values());
@@ -133,7 +134,7 @@ impl Copier {
     fn take_stock(&self) {
         // Whoever may configure a topic can mark it: that gives him nothing of the source but what the link is about.
         let is_wanted = |name: &str, settings: &Overrides| {
-            self.link.definition.has_topic(name) && !settings.contains_key(marks::STOPPED)
+            self.link.definition.has_topic(name) && !settings.contains_key(topic_settings::STOPPED)
         };
         let mut followed = self.followed.borrow_mut();
         let mut before = std::mem::take(&mut *followed);
@@ -180,7 +181,8 @@ impl Copier {
             {
                 Some(Ok(Some(route))) if followed.route() == Some(*route) => {}
                 Some(Ok(Some(route))) => {
-                    let is_unproven = marks::is_unproven(self.link.node.image().overrides(ResourceType::Topic, &key.0));
+                    let is_unproven =
+                        topic_settings::is_unproven(self.link.node.image().overrides(ResourceType::Topic, &key.0));
                     followed.begin(*route, self.cursors.replace(self.cursors.get() + 1), is_unproven);
                 }
                 Some(Err(problem)) => followed.fail(problem.clone()),
@@ -196,9 +198,9 @@ impl Copier {
         let topics = answer.topics.iter().filter_map(|topic| {
             let name = topic.name.as_ref()?.as_str();
             let checked = match topic.error_code {
-                0 => marks::check_origin(
+                0 => topic_settings::check_origin(
                     image.overrides(ResourceType::Topic, name),
-                    &marks::origin(cluster_id, topic.topic_id),
+                    &topic_settings::origin(cluster_id, topic.topic_id),
                 ),
                 code => Err(format!("the source responded with {}", ErrorCode(code))),
             };
@@ -264,7 +266,7 @@ impl Copier {
                 reason,
                 "stopped mirroring a topic"
             );
-            let stop = [ConfigChange::Set(marks::STOPPED.to_owned(), reason)];
+            let stop = [ConfigChange::Set(topic_settings::STOPPED.to_owned(), reason)];
             if let Ok(here) = self.link.home.client().await {
                 // Else it is still there the next time.
                 let _ = here.alter_configs(&Resource::topic(&name), &stop, false).await;

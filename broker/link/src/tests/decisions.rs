@@ -10,10 +10,10 @@ use security::acl::{Operation, Pattern, Permission, ResourceType, Rule};
 use crate::copy::session::{Asked, Session};
 use crate::definition::is_secret;
 use crate::patterns::Patterns;
+use crate::reconciler::tombstones::{Seen, Step, Whole, step};
+use crate::reconciler::topics::{self, Here, Theirs};
+use crate::reconciler::{acls, groups};
 use crate::report::{Copying, Survey, Surveyed};
-use crate::steward::tombstones::{Seen, Step, Whole, step};
-use crate::steward::topics::{self, Here, Theirs};
-use crate::steward::{groups, rules};
 use crate::{Definition, Report, Status};
 
 fn overrides(settings: &[(&str, &str)]) -> Overrides {
@@ -214,8 +214,8 @@ fn only_rules_that_the_link_has_made_go_and_none_opens_more_in_between() {
         allow("orders.gone"),
         allow("orders.own"),
     ];
-    let noted = [&ours[1], &ours[2], &allow("orders.never")].map(|it| (rules::note_of(it), String::new()));
-    let plan = rules::plan(&link(&[]).unwrap(), &noted.into(), &theirs, &ours);
+    let noted = [&ours[1], &ours[2], &allow("orders.never")].map(|it| (acls::note_of(it), String::new()));
+    let plan = acls::plan(&link(&[]).unwrap(), &noted.into(), &theirs, &ours);
     assert_eq!(plan.create, [deny("orders.secret"), allow("ord+")]);
     assert_eq!(plan.delete, [allow("orders.gone"), deny("orders.gone")]);
     assert_eq!((plan.forget.len(), plan.followed, plan.left_out), (3, 3, 1));

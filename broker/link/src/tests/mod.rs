@@ -1,4 +1,4 @@
-//! The copy of a partition, simulated with faults of both clusters; and the steward's decisions.
+//! The copy of a partition, simulated with faults of both clusters; and the reconciler's decisions.
 
 mod decisions;
 mod simulation;

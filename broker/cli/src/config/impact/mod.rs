@@ -2,7 +2,7 @@
 //!
 //! A check that cannot be made is a warning too, never an error: the user may have the right to alter a topic but not to read it.
 
-mod census;
+mod key_scan;
 mod retention;
 mod table;
 

@@ -7,7 +7,7 @@ use client::admin::Topic;
 use files::Settings;
 use model::KeyPartitioner;
 
-use super::census::Census;
+use super::key_scan::Census;
 use super::{Impact, PARTITIONER, has, limit, lowered};
 use crate::error::ToolError;
 

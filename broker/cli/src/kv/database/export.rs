@@ -8,13 +8,13 @@ use files::{Layout, Origin, Rows, has_schemas};
 use model::SkipReason;
 
 use super::follow::Follower;
-use super::persist::{self, Setback};
+use super::retry::{self, Setback};
 use super::{Given, HEADING, TheirTable, tell};
 use crate::cluster_args::ClusterArgs;
 use crate::error::ToolError;
-use crate::kv::carry::log::{self, Log};
-use crate::kv::carry::{and, beside, counted};
 use crate::kv::export::{self, Taken};
+use crate::kv::transfer::log::{self, Log};
+use crate::kv::transfer::{and, beside, counted};
 
 /// What an export to a database takes.
 #[derive(Debug, Args)]
@@ -47,7 +47,7 @@ impl ToDatabase {
         allow_skipped: bool,
     ) -> Result<(), ToolError> {
         if self.follow {
-            return persist::until_stopped(&mut Follower::new(self, cluster, name, theirs), theirs).await;
+            return retry::until_stopped(&mut Follower::new(self, cluster, name, theirs), theirs).await;
         }
         let once = async {
             let log = export::table(&cluster.connect().await?, name).await?;

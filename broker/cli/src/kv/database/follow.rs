@@ -12,12 +12,12 @@ use files::{Origin, Spool, has_schemas};
 use tokio::time::{Instant, sleep};
 
 use super::export::{ToDatabase, take};
-use super::persist::{Attempts, Setback};
+use super::retry::{Attempts, Setback};
 use super::tell;
 use crate::cluster_args::ClusterArgs;
-use crate::kv::carry::log::{self, Log};
-use crate::kv::carry::{beside, now_ms};
 use crate::kv::export;
+use crate::kv::transfer::log::{self, Log};
+use crate::kv::transfer::{beside, now_ms};
 
 /// Between two looks at the log's ends. What comes meanwhile shares a transaction.
 const PAUSE: Duration = Duration::from_millis(100);

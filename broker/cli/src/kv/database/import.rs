@@ -8,15 +8,15 @@ use client::admin::Topic;
 use databases::{Source, Theirs};
 use files::{Destination, Reading, Rows, Settings, has_schemas};
 
-use super::persist::{self, Setback};
 use super::poll::Poller;
+use super::retry::{self, Setback};
 use super::{Given, HEADING, TheirTable, tell};
 use crate::cluster_args::ClusterArgs;
-use crate::door::Door;
 use crate::error::ToolError;
-use crate::kv::carry::log::Log;
-use crate::kv::carry::{and, by_schema, counted, memory, table};
+use crate::http_client::Door;
 use crate::kv::row;
+use crate::kv::transfer::log::Log;
+use crate::kv::transfer::{and, by_schema, counted, memory, table};
 
 /// Where nothing else is said.
 const EVERY: Duration = Duration::from_secs(5);
@@ -73,7 +73,7 @@ impl FromDatabase {
             self.every.unwrap_or(EVERY),
             self.overlap.unwrap_or(OVERLAP),
         );
-        persist::until_stopped(&mut poller, import.theirs).await
+        retry::until_stopped(&mut poller, import.theirs).await
     }
 }
 

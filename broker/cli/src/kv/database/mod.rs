@@ -3,8 +3,8 @@
 pub(super) mod export;
 mod follow;
 pub(super) mod import;
-mod persist;
 mod poll;
+mod retry;
 
 use std::fmt::Display;
 use std::io::Write;

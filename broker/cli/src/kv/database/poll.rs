@@ -13,10 +13,10 @@ use tokio::time::{Instant, sleep};
 
 use super::export::take;
 use super::import::{Import, wanted};
-use super::persist::{Attempts, Setback};
+use super::retry::{Attempts, Setback};
 use super::tell;
-use crate::kv::carry::log::Log;
-use crate::kv::carry::{beside, counted, memory};
+use crate::kv::transfer::log::Log;
+use crate::kv::transfer::{beside, counted, memory};
 
 pub(super) struct Poller<'p> {
     import: &'p Import<'p>,

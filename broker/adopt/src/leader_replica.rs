@@ -1,0 +1,93 @@
+//! Selects the replica of a partition that Kafka would elect as leader. Pure.
+//!
+//! Those in sync, and those that Kafka has noted as eligible, have all that was committed. After a crash one of them may have lost its
+//! end, so the one that is furthest is taken.
+
+use std::cmp::Reverse;
+
+use node::metadata::record::{PartitionChangeRecord, PartitionRecord};
+
+/// What the metadata says of a partition.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Standing {
+    pub(crate) replicas: Vec<i32>,
+    pub(crate) in_sync: Vec<i32>,
+    pub(crate) eligible: Vec<i32>,
+    pub(crate) leader: i32,
+    pub(crate) leader_epoch: i32,
+}
+
+/// How far the replica of a node is.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Reach {
+    pub(crate) node: i32,
+    /// That of its last batch.
+    pub(crate) epoch: i32,
+    pub(crate) end: i64,
+}
+
+/// The replica that is taken.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Choice {
+    /// Its place among those that were offered.
+    pub(crate) place: usize,
+    /// Kafka would elect it without `unclean.leader.election.enable`.
+    pub(crate) is_clean: bool,
+}
+
+impl Standing {
+    pub(crate) fn new(record: &PartitionRecord, eligible: Option<Vec<i32>>) -> Self {
+        Standing {
+            replicas: record.replicas.clone(),
+            in_sync: record.isr.clone(),
+            eligible: eligible.unwrap_or_default(),
+            leader: record.leader,
+            leader_epoch: record.leader_epoch,
+        }
+    }
+
+    pub(crate) fn change(&mut self, record: &PartitionChangeRecord, eligible: Option<Vec<i32>>) {
+        let lists = [
+            (&mut self.replicas, record.replicas.clone()),
+            (&mut self.in_sync, record.isr.clone()),
+            (&mut self.eligible, eligible),
+        ];
+        for (list, new) in lists {
+            *list = new.unwrap_or(std::mem::take(list));
+        }
+        if let Some(leader) = record.leader {
+            (self.leader, self.leader_epoch) = (leader, self.leader_epoch.saturating_add(1));
+        }
+    }
+
+    /// Among the replicas that are at hand. Of those that are equally far it is the leader, else the one that Kafka prefers.
+    pub(crate) fn choose(&self, found: &[Reach]) -> Option<Choice> {
+        // All have crashed: Kafka waits for them all, and compares.
+        let knows_none = self.in_sync.is_empty() && self.eligible.is_empty();
+        let is_clean = |node| match knows_none {
+            true => found.len() >= self.replicas.len(),
+            false => self.in_sync.contains(&node) || self.eligible.contains(&node),
+        };
+        // One without batches has no epoch. It has deleted all below its end, so that was committed.
+        let deleted = found
+            .iter()
+            .filter(|it| it.epoch < 0)
+            .map(|it| it.end)
+            .max()
+            .unwrap_or(0);
+        let rank = |it: &Reach| {
+            let preference = self.replicas.iter().position(|node| *node == it.node);
+            (
+                is_clean(it.node),
+                it.end >= deleted,
+                it.epoch,
+                it.end,
+                it.node == self.leader,
+                Reverse(preference),
+            )
+        };
+        let (place, best) = found.iter().enumerate().max_by_key(|(_, it)| rank(it))?;
+        let is_clean = is_clean(best.node);
+        Some(Choice { place, is_clean })
+    }
+}

@@ -1,0 +1,88 @@
+//! Rebuilds share groups from their start offsets alone.
+//!
+//! A group starts at its first record that was not acknowledged, or at the restored end if that is lower. Later records are delivered
+//! again even if they were acknowledged, and delivery counts start at zero.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use jiff::Timestamp;
+use node::metadata::topic_name::{SHARE_GROUP_STATE_TOPIC, offsets_partition};
+use node::{Seed, SeedTopic};
+use storage::journal::GroupId;
+use uuid::Uuid;
+use weir_coordinator::group::ShareGroupSeed;
+
+use super::offsets::{Ends, write_records};
+use crate::Error;
+use crate::manifest::Shares;
+
+/// The default of `share.coordinator.state.topic.segment.bytes`.
+const SEGMENT_BYTES: &str = "104857600";
+
+/// Keys and values by the partition that they go to.
+type Records = BTreeMap<i32, Vec<(Bytes, Bytes)>>;
+
+/// The records of the restored share groups.
+#[derive(Debug, Default)]
+pub(super) struct ShareRecords {
+    pub(super) groups: usize,
+    /// For `__consumer_offsets`.
+    pub(super) of_groups: Records,
+    /// For `__share_group_state`.
+    of_states: Records,
+    state_partitions: i32,
+}
+
+impl ShareRecords {
+    /// `group_partitions` is the number of partitions of `__consumer_offsets`.
+    pub(super) fn new(shares: &Shares, ends: &Ends, group_partitions: i32) -> Self {
+        let (state_partitions, now_ms) = (shares.state_partitions, Timestamp::now().as_millisecond());
+        let mut records = ShareRecords {
+            state_partitions,
+            ..Self::default()
+        };
+        if group_partitions < 1 || state_partitions < 1 {
+            return records;
+        }
+        for (group, starts) in &shares.groups {
+            let mut seed = None;
+            for start in starts {
+                let end = ends.get(&(start.topic.clone(), start.partition));
+                let Some((id, end)) = end.filter(|(id, _)| *id == start.topic_id) else {
+                    continue;
+                };
+                let seed = seed.get_or_insert_with(|| ShareGroupSeed::new(group));
+                let (name, key, value) = seed.add(&start.topic, (*id, start.partition), start.offset.min(*end), now_ms);
+                let partition = offsets_partition(&name.to_string(), state_partitions);
+                records.of_states.entry(partition).or_default().push((key, value));
+            }
+            if let Some(seed) = seed {
+                let partition = offsets_partition(group, group_partitions);
+                records.of_groups.entry(partition).or_default().extend(seed.records());
+                records.groups += 1;
+            }
+        }
+        records
+    }
+
+    /// Writes the logs of `__share_group_state`. Returns that topic, unless there are no groups.
+    pub(super) fn write_states(self, seed: &Seed) -> Result<Option<SeedTopic>, Error> {
+        let topic_id = Uuid::new_v4();
+        for (partition, records) in self.of_states {
+            let log = seed.log(SHARE_GROUP_STATE_TOPIC, GroupId { topic_id, partition }, 0);
+            write_records(log, records, 0)?;
+        }
+        let settings = [
+            ("cleanup.policy", "compact"),
+            ("compression.type", "producer"),
+            ("segment.bytes", SEGMENT_BYTES),
+        ];
+        Ok((self.groups > 0).then(|| SeedTopic {
+            name: SHARE_GROUP_STATE_TOPIC.to_owned(),
+            id: topic_id,
+            settings: settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
+            partitions: self.state_partitions,
+        }))
+    }
+}

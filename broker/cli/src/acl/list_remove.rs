@@ -1,0 +1,107 @@
+//! `weir acl list` and `weir acl remove`, which share their filters.
+
+use clap::Args;
+use client::Cluster;
+use security::Principal;
+use security::acl::{Filter, Names, Operation, Permission, Rule};
+
+use super::AllShown;
+use super::parse::{self, Resources};
+use crate::cluster_args::ClusterArgs;
+use crate::confirm::confirm;
+use crate::error::ToolError;
+use crate::output::OutputArgs;
+
+#[derive(Debug, Args)]
+pub(super) struct ListArgs {
+    /// Only ACLs for this user; * selects the ACLs for all users
+    #[arg(long, value_parser = parse::user)]
+    user: Option<Principal>,
+    /// Only ACLs for this operation
+    #[arg(long, value_parser = parse::operation)]
+    operation: Option<Operation>,
+    /// Only ACLs with exactly this resource pattern, such as topic:orders or group:billing-*
+    #[arg(long, value_parser = parse::resources)]
+    resource: Option<Resources>,
+    /// Only ACLs that apply to this resource by name, prefix or wildcard
+    #[arg(long, value_name = "RESOURCE", value_parser = parse::resources, conflicts_with = "resource")]
+    about: Option<Resources>,
+    /// Only ACLs for this host
+    #[arg(long)]
+    host: Option<String>,
+    /// Only ACLs that allow
+    #[arg(long)]
+    allowing: bool,
+    /// Only ACLs that deny
+    #[arg(long, conflicts_with = "allowing")]
+    denying: bool,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct RemoveArgs {
+    #[command(flatten)]
+    chosen: ListArgs,
+    /// Do not ask for confirmation
+    #[arg(long, short)]
+    yes: bool,
+}
+
+impl ListArgs {
+    fn filter(&self) -> Filter {
+        let named = self.resource.as_ref().or(self.about.as_ref());
+        Filter {
+            resource: named.map(|it| it.kind),
+            name: named.map(|it| it.name.clone()),
+            names: match (&self.resource, &self.about) {
+                (Some(resources), _) => Names::Only(resources.pattern),
+                (None, Some(_)) => Names::Covering,
+                (None, None) => Names::Any,
+            },
+            principal: self.user.as_ref().map(Principal::to_string),
+            host: self.host.clone(),
+            operation: self.operation,
+            permission: (self.allowing.then_some(Permission::Allow)).or(self.denying.then_some(Permission::Deny)),
+        }
+    }
+
+    async fn rules(&self, cluster: &Cluster) -> Result<Vec<Rule>, ToolError> {
+        let (mut rules, filter) = (cluster.rules().await?, self.filter());
+        rules.retain(|rule| filter.chooses(rule));
+        Ok(rules)
+    }
+}
+
+pub(super) async fn list(args: &ListArgs) -> Result<(), ToolError> {
+    let rules = args.rules(&*args.cluster.connect().await?).await?;
+    if rules.is_empty() {
+        args.output.tell("no ACLs");
+    }
+    args.output.show(&AllShown::of(&rules))
+}
+
+pub(super) async fn remove(RemoveArgs { chosen, yes }: &RemoveArgs) -> Result<(), ToolError> {
+    if chosen.filter() == Filter::default() {
+        return Err(ToolError::Usage(
+            "select the ACLs to remove, for example with --user or --resource".to_owned(),
+        ));
+    }
+    let cluster = chosen.cluster.connect().await?;
+    let rules = chosen.rules(&cluster).await?;
+    if rules.is_empty() {
+        return Err(ToolError::Failed(
+            "no ACL matches\n  list the ACLs with `weir acl list`".to_owned(),
+        ));
+    }
+    let listed: String = rules
+        .iter()
+        .map(|rule| format!("{}\n", rule.to_string().escape_debug()))
+        .collect();
+    confirm(*yes, &format!("Remove these ACLs?\n{listed}"))?;
+    cluster.delete_rules(&rules).await?;
+    chosen.output.tell("removed:");
+    chosen.output.show(&AllShown::of(&rules))
+}

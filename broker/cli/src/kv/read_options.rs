@@ -1,0 +1,39 @@
+//! `--follower` and `--as-of`: follower reads and point-in-time reads.
+
+use clap::Args;
+use model::AsOf;
+
+use crate::time::parse_time;
+
+#[derive(Debug, Args)]
+pub(super) struct ReadingArgs {
+    /// Read from the contacted node's replica: may be stale, but works without a leader
+    #[arg(long)]
+    follower: bool,
+    /// Read the table as of a time (-1h, "2026-01-31 08:00") or revision (0:41); requires min.compaction.lag.ms
+    #[arg(
+        long,
+        value_name = "TIME|REVISION",
+        value_parser = moment,
+        allow_hyphen_values = true,
+        conflicts_with = "follower"
+    )]
+    as_of: Option<AsOf>,
+}
+
+impl ReadingArgs {
+    /// What stands for it behind `?`.
+    pub(super) fn word(&self) -> Option<String> {
+        let as_of = self.as_of.map(|as_of| format!("as_of={as_of}"));
+        as_of.or_else(|| self.follower.then(|| "follower".to_owned()))
+    }
+}
+
+fn moment(text: &str) -> Result<AsOf, String> {
+    match text.parse() {
+        Ok(revision) => Ok(AsOf::Revision(revision)),
+        Err(_) => parse_time(text)
+            .map(AsOf::Time)
+            .map_err(|problem| format!("{problem}; or a revision such as 0:41")),
+    }
+}

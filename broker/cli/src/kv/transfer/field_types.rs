@@ -1,0 +1,39 @@
+//! Finds the types that a table's rows have, for an import into that table.
+
+use files::FieldTypes;
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+use crate::error::ToolError;
+use crate::http_client::{self, Asked, Door};
+
+/// At least this many rows are examined, if the table has them.
+const SAMPLE_ROWS: u64 = 1_000;
+
+/// A line of a scan: a row, or the error that ended the scan.
+#[derive(Deserialize)]
+struct Line<'l> {
+    #[serde(borrow)]
+    value: Option<&'l RawValue>,
+    message: Option<String>,
+}
+
+/// Scans the table until it has a sample and a value of each column. A column that no row has costs a scan of the whole table.
+pub(in crate::kv) async fn scan(door: &Door, table: &str, columns: Vec<String>) -> Result<FieldTypes, ToolError> {
+    let asked = Asked::get(format!("{}?all&scan", http_client::table(table)));
+    let mut lines = door.listen(asked).await?;
+    let (mut types, mut rows) = (FieldTypes::wanting(columns), 0);
+    while (rows < SAMPLE_ROWS || !types.is_complete())
+        && let Some(text) = lines.next_line().await?
+    {
+        let line: Line<'_> = serde_json::from_str(&text)
+            .map_err(|problem| ToolError::Failed(format!("cannot decode the broker's response: {problem}")))?;
+        match (line.value, line.message) {
+            (Some(value), _) => types.note(value.get().as_bytes()),
+            (None, Some(message)) => return Err(ToolError::Failed(message)),
+            (None, None) => {}
+        }
+        rows += 1;
+    }
+    Ok(types)
+}

@@ -1,0 +1,122 @@
+//! Makes an import fail if its table does not fit `weir.tables.memory.bytes`.
+//!
+//! A broker enforces that limit only for a table that is open, and it opens a table on the first request for rows. So an import checks
+//! the limit if it is visible, opens the table before it writes, and afterwards verifies that the table serves.
+
+use std::sync::{Arc, Once};
+use std::time::Duration;
+
+use client::Cluster;
+use client::admin::{Resource, Topic};
+use files::{Rows, Settings};
+use futures_util::future::join_all;
+use serde::Deserialize;
+
+use super::{and, counted, table};
+use crate::cluster_args::ClusterArgs;
+use crate::error::ToolError;
+use crate::http_client::{self, Asked, Door};
+
+const SETTING: &str = "weir.tables.memory.bytes";
+/// A lower bound for the memory that a broker charges per row.
+const ROW_BYTES: u64 = 50;
+/// A broker admits a whole batch while any memory is left, and reopens tables that exceed the limit by up to an eighth. A tiny row takes
+/// five times its size in memory, so a batch of a fortieth of the limit stays within that margin.
+const BATCHES_PER_LIMIT: u64 = 40;
+/// An unreachable broker delays an import by no more than this.
+const SETTINGS_TIMEOUT: Duration = Duration::from_secs(2);
+const ADVICE: &str = "raise weir.tables.memory.bytes and restart the brokers, or import fewer rows";
+
+#[derive(Deserialize)]
+struct Stats {
+    #[serde(default)]
+    memory: u64,
+}
+
+/// Refuses rows that cannot fit even if no other table uses memory. Returns the limit, if it is known.
+pub(in crate::kv) async fn check(cluster: &Cluster, rows: u64, partitions: usize) -> Result<Option<u64>, ToolError> {
+    let needed = rows.saturating_mul(ROW_BYTES);
+    match limit(cluster, partitions).await {
+        Some(limit) if needed > limit => Err(ToolError::Failed(format!(
+            "the keys of {} need at least {needed} bytes of memory, but {SETTING} allows {limit}\n  {ADVICE}\n  no row was written",
+            counted(rows, "row")
+        ))),
+        limit => Ok(limit),
+    }
+}
+
+/// Writes rows as [`table::fill`] does, and fails if the table does not fit in memory.
+pub(in crate::kv) async fn fill(
+    args: &ClusterArgs,
+    cluster: Arc<Cluster>,
+    topic: &Topic,
+    settings: &Settings,
+    rows: Rows,
+) -> Result<u64, ToolError> {
+    let (door, name) = (Door::new(args)?, &topic.name);
+    let limit = check(&cluster, rows.count(), topic.partitions.len()).await?;
+    let before = used(&door, name).await;
+    if let Err(problem) = &before
+        && is_full(problem)
+    {
+        return before.map_err(|problem| and(problem, "no row was written"));
+    }
+    let batches = BATCHES_PER_LIMIT * topic.partitions.len().max(1) as u64;
+    let max_batch_bytes = limit.map_or(usize::MAX, |limit| (limit / batches).max(1) as usize);
+    let written = table::fill(cluster, topic, settings, rows, max_batch_bytes).await;
+    let written = written.map_err(|problem| {
+        if is_full(&problem) {
+            and(problem, ADVICE)
+        } else {
+            problem
+        }
+    })?;
+    let all_written = format!("all rows were written to the topic, but the table does not fit: {ADVICE}");
+    match (used(&door, name).await, limit) {
+        // The broker admits whole batches, so the last one can exceed the limit.
+        (Ok(after), Some(limit)) if after > limit && after > before.unwrap_or(0) => Err(ToolError::Failed(format!(
+            "{name} uses {after} bytes of memory, but {SETTING} allows {limit}, so it may not open after a restart\n  {all_written}"
+        ))),
+        (Err(problem), _) if is_full(&problem) => Err(and(problem, all_written)),
+        // Writing needs neither the Read permission nor HTTP. An import that polls warns only once.
+        (Err(ToolError::Failed(problem)), _) => {
+            static WARNING: Once = Once::new();
+            WARNING.call_once(|| eprintln!("weir: cannot verify that {name} fits in the brokers' memory: {problem}"));
+            Ok(written)
+        }
+        _ => Ok(written),
+    }
+}
+
+/// The most memory that a table with this many partitions can get. `None` if a broker uses the default, or does not show its settings.
+async fn limit(cluster: &Cluster, partitions: usize) -> Option<u64> {
+    let of_broker = async |id: i32| {
+        let entries = cluster.configs(&Resource::broker(id), false).await.ok()?;
+        entries
+            .into_iter()
+            .find(|entry| entry.name == SETTING)?
+            .value?
+            .parse::<u64>()
+            .ok()
+    };
+    let nodes = cluster.nodes().await;
+    let limits = join_all(nodes.iter().map(|node| of_broker(node.id)));
+    let limits = tokio::time::timeout(SETTINGS_TIMEOUT, limits).await.ok()?;
+    let mut limits = limits.into_iter().collect::<Option<Vec<_>>>()?;
+    limits.sort_unstable();
+    limits.into_iter().rev().take(partitions).reduce(u64::saturating_add)
+}
+
+/// Opens the table, and returns the memory that it takes.
+async fn used(door: &Door, name: &str) -> Result<u64, ToolError> {
+    let asked = Asked::get(format!("{}?stats", http_client::table(name)));
+    let stats = serde_json::from_slice::<Stats>(&door.ask(asked).await?.body);
+    let stats =
+        stats.map_err(|problem| ToolError::Failed(format!("cannot decode the broker's response: {problem}")))?;
+    Ok(stats.memory)
+}
+
+/// The error codes for this condition are shared with others, so only the message identifies it.
+fn is_full(problem: &ToolError) -> bool {
+    matches!(problem, ToolError::Failed(message) if message.contains(SETTING))
+}

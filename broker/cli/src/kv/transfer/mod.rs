@@ -1,0 +1,86 @@
+//! Shared by export, import, snapshot and restore: copies a [`log`] to a [`target`], or a [`source`] to a [`table`].
+//!
+//! They go by Kafka's protocol. A log has offsets that say which moment was read, and a broker sends it without looking at it.
+
+pub(super) mod by_schema;
+pub(super) mod field_types;
+pub(super) mod log;
+pub(super) mod memory;
+mod redis_order;
+mod skipped;
+pub(super) mod source;
+pub(super) mod table;
+pub(super) mod target;
+
+use std::fmt::Display;
+
+use clap::ValueEnum;
+use files::Format;
+use objects::Place;
+
+use crate::error::ToolError;
+pub(super) use crate::output::counted;
+pub(super) use crate::time::now_ms;
+
+/// The name of standard input or output.
+pub(super) const STANDARD: &str = "-";
+/// From so many records on, a terminal shows how far they are.
+const MANY: u64 = 100_000;
+
+/// The warning for a file that lacks keys of the table it was exported from.
+pub(super) fn incomplete(file: impl std::fmt::Display, missing: u64) -> Option<String> {
+    let keys = counted(missing, "key");
+    (missing > 0)
+        .then(|| format!("{file} is incomplete: it is missing {keys} that the table skipped when the file was written"))
+}
+
+/// A kind of file, as the command line calls it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum FormatName {
+    /// Typed columns, and the table's settings
+    Parquet,
+    /// A header line, then one line per row
+    Csv,
+    /// One JSON object per line
+    #[value(aliases = ["ndjson", "json"])]
+    Jsonl,
+}
+
+impl From<FormatName> for Format {
+    fn from(name: FormatName) -> Self {
+        match name {
+            FormatName::Parquet => Format::Parquet,
+            FormatName::Csv => Format::Csv,
+            FormatName::Jsonl => Format::JsonLines,
+        }
+    }
+}
+
+impl From<files::Error> for ToolError {
+    fn from(problem: files::Error) -> Self {
+        ToolError::Failed(problem.to_string())
+    }
+}
+
+pub(super) fn place(name: &str) -> Result<Place, ToolError> {
+    Place::named(name).map_err(|problem| ToolError::Usage(problem.to_string()))
+}
+
+/// Says that something cannot be done with a file.
+pub(super) fn cannot(verb: &str, name: impl Display, problem: impl Display) -> ToolError {
+    ToolError::Failed(format!("cannot {verb} {name}: {problem}"))
+}
+
+/// The same error, with a line more.
+pub(super) fn and(error: ToolError, line: impl Display) -> ToolError {
+    match error {
+        ToolError::Failed(message) => ToolError::Failed(format!("{message}\n  {line}")),
+        other => other,
+    }
+}
+
+/// Does work that takes long without waiting, beside what waits.
+pub(super) async fn beside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.unwrap_or_else(|problem| std::panic::resume_unwind(problem.into_panic()))
+}

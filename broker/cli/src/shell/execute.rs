@@ -1,0 +1,153 @@
+//! Executes a statement.
+
+use axum::http::Method;
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
+
+use super::show::{self, print};
+use super::statement::{COMMANDS, Statement};
+use crate::cluster_args::ClusterArgs;
+use crate::error::ToolError;
+use crate::http_client::{self, Asked, Door, escaped};
+use crate::kv::missing_table;
+use crate::kv::snapshot;
+use crate::kv::stats::Stats;
+use crate::output::OutputArgs;
+use crate::sql;
+
+/// So many rows are asked for at once.
+const PAGE_ROWS: u64 = 1_000;
+
+/// Rows as the door gives them.
+#[derive(Deserialize)]
+pub(super) struct Page {
+    pub(super) rows: Vec<Row>,
+    next: Option<String>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Row {
+    pub(super) key: String,
+    value: Box<RawValue>,
+}
+
+pub(super) async fn carry_out(statement: Statement, cluster: &ClusterArgs) -> Result<(), ToolError> {
+    let door = Door::new(cluster)?;
+    let ask = async |method: Method, table: &str, key: &str, body: String| {
+        let asked = Asked {
+            method,
+            path: http_client::row(table, key)?,
+            body: body.into(),
+            ..Asked::default()
+        };
+        missing_table::check(door.ask(asked).await, cluster, table, key).await
+    };
+    match statement {
+        Statement::Get { table, key } => {
+            let answer = ask(Method::GET, &table, &key, String::new()).await?;
+            print(&match http_client::is_json(&answer.headers) {
+                true => show::json(&String::from_utf8_lossy(&answer.body)),
+                false => show::bytes(&answer.body),
+            })
+        }
+        Statement::Put { table, key, value } => ask(Method::PUT, &table, &key, value).await.and_then(|_| print("OK")),
+        Statement::Delete { table, key } => ask(Method::DELETE, &table, &key, String::new())
+            .await
+            .and_then(|_| print("OK")),
+        Statement::Tables => tables(cluster)
+            .await?
+            .iter()
+            .try_for_each(|table| print(&show::word(table))),
+        Statement::List { table, prefix, limit } => list(&door, &table, &prefix, limit).await,
+        Statement::Size { table } => print(&Stats::ask(&table, cluster).await?.rows.to_string()),
+        Statement::Stats { table } => OutputArgs::default().show(&Stats::ask(&table, cluster).await?),
+        Statement::Snapshot { table, place } => snapshot::take(cluster, &table, &at_home(place), None).await,
+        Statement::Sql(query) => sql::ask(&door, query, sql::RowFormat::Table).await,
+        Statement::Help => help(),
+        Statement::Quit => Ok(()),
+    }
+}
+
+/// The names of the tables, in their order. A topic whose settings may not be read is left out.
+pub(super) async fn tables(cluster: &ClusterArgs) -> Result<Vec<String>, ToolError> {
+    let cluster = cluster.connect().await?;
+    let topics = cluster.topics().await?;
+    let names: Vec<_> = topics
+        .iter()
+        .filter(|topic| !topic.is_internal)
+        .map(|topic| topic.name.as_str())
+        .collect();
+    let enabled = cluster.setting_of_topics(&names, "kv.enable").await?;
+    Ok(enabled
+        .into_iter()
+        .filter(|(_, value)| value == "true")
+        .map(|(name, _)| name)
+        .collect())
+}
+
+/// The first rows whose keys begin so, behind those of another page.
+pub(super) async fn page(
+    door: &Door,
+    table: &str,
+    prefix: &str,
+    limit: u64,
+    after: Option<&str>,
+) -> Result<Page, ToolError> {
+    let mut path = format!("{}?scan&limit={}", http_client::table(table), limit.min(PAGE_ROWS));
+    path.extend((!prefix.is_empty()).then(|| format!("&prefix={}", escaped(prefix))));
+    path.extend(after.map(|after| format!("&after={}", escaped(after))));
+    read(&door.ask(Asked::get(path)).await?.body)
+}
+
+async fn list(door: &Door, table: &str, prefix: &str, limit: u64) -> Result<(), ToolError> {
+    let (mut left, mut after) = (limit, None);
+    loop {
+        // One more tells whether there are more.
+        let page = page(door, table, prefix, left.saturating_add(1), after.as_deref()).await?;
+        for row in &page.rows {
+            if left == 0 {
+                eprintln!("showing the first {limit} rows: add a prefix, or a larger LIMIT");
+                return Ok(());
+            }
+            left -= 1;
+            // A table of bytes gives them as base64; other values are objects.
+            let text = serde_json::from_str::<String>(row.value.get()).ok();
+            let value = match text.and_then(|text| BASE64_STANDARD.decode(text).ok()) {
+                Some(bytes) => show::bytes(&bytes),
+                None => show::json(row.value.get()),
+            };
+            print(&format!("{}\t{value}", show::word(&row.key)))?;
+        }
+        after = page.next;
+        if after.is_none() {
+            return Ok(());
+        }
+    }
+}
+
+/// A path with `~/` as other shells read it.
+fn at_home(place: String) -> String {
+    match (place.strip_prefix("~/"), std::env::var("HOME")) {
+        (Some(rest), Ok(home)) => format!("{home}/{rest}"),
+        _ => place,
+    }
+}
+
+fn help() -> Result<(), ToolError> {
+    let sql = (
+        "SELECT …;",
+        "runs a SQL query, which ends at a semicolon or an empty line",
+    );
+    for (usage, what) in COMMANDS.into_iter().chain([sql]) {
+        print(&format!("{usage:33}{what}"))?;
+    }
+    print("Commands are case-insensitive. Quote keys that contain spaces. Tab completes commands, tables and keys.")
+}
+
+fn read<T: DeserializeOwned>(json: &[u8]) -> Result<T, ToolError> {
+    serde_json::from_slice(json)
+        .map_err(|problem| ToolError::Failed(format!("cannot decode the broker's response: {problem}")))
+}

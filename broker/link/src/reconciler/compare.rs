@@ -1,0 +1,172 @@
+//! Compares the topics of both clusters: applies [`topics::plan`] and measures each mirror's lag.
+
+use std::collections::BTreeMap;
+
+use client::admin::{OffsetSpec, Resource, TopicPartition};
+use client::{ClientError, Cluster, Effect, ErrorCode};
+use futures_util::{StreamExt, stream};
+use kafka_protocol::messages::MetadataResponse;
+use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
+use node::metadata::image::ResourceType;
+
+use super::AT_ONCE;
+use super::groups::Offsets;
+use super::topics::{self, Here, Plan, Theirs};
+use crate::links::Link;
+use crate::report::{Survey, Surveyed, reports};
+use crate::status::some_of;
+use crate::topic_settings;
+
+/// Makes the link's topics as the source has them. Answers the partitions that are followed.
+pub(super) async fn topics(
+    link: &Link,
+    (source, here): (&Cluster, &Cluster),
+    survey: &mut Survey,
+) -> Result<Vec<TopicPartition>, String> {
+    let all = async || source.metadata(None, false).await;
+    let answer = source.retry(Effect::None, all).await.map_err(|it| it.to_string())?;
+    check_is_other(link, &answer)?;
+    let (settings, cluster_id) = (link.home.settings(), answer.cluster_id.as_deref().unwrap_or_default());
+    let has_unproven = topic_settings::topics_of(&link.node.image(), &link.definition.name)
+        .any(|(_, it)| topic_settings::is_unproven(it));
+    let reports = match has_unproven {
+        true => reports(here, &link.definition.name).await.unwrap_or_default(),
+        false => Vec::new(),
+    };
+    let cluster = Here {
+        reports: &reports,
+        settings: &settings,
+        brokers: link.node.image().brokers().count(),
+    };
+    let follow = async |name: &str, topic: &MetadataResponseTopic| {
+        let theirs = described(source, name, topic, cluster_id)
+            .await
+            .map_err(|it| format!("source: {it}"))?;
+        let plan = {
+            let image = link.node.image();
+            let ours = image.topic(name).map(|it| it.partitions.len());
+            let ours = ours.map(|partitions| (partitions, image.overrides(ResourceType::Topic, name)));
+            topics::plan(&link.definition, &theirs, ours, cluster)?
+        };
+        carry_out(here, name, &plan)
+            .await
+            .map_err(|it| format!("this cluster: {it}"))?;
+        Ok::<_, String>(plan.left_out)
+    };
+    let wanted = answer
+        .topics
+        .iter()
+        .filter_map(|it| Some((it.name.as_ref()?.as_str(), it)));
+    let wanted: Vec<_> = wanted.filter(|(name, _)| link.definition.has_topic(name)).collect();
+    let each = stream::iter(wanted.iter().map(|(name, topic)| follow(name, topic)));
+    let outcomes: Vec<_> = each.buffered(AT_ONCE).collect().await;
+
+    let (mut followed, mut left_out) = (Vec::new(), BTreeMap::<String, Vec<&str>>::new());
+    for ((name, topic), outcome) in wanted.into_iter().zip(outcomes) {
+        let mut found = Surveyed {
+            partitions: topic.partitions.len(),
+            ..Surveyed::default()
+        };
+        match outcome {
+            Ok(settings) => {
+                followed.extend((0..found.partitions as i32).map(|index| (name.to_owned(), index)));
+                settings
+                    .into_iter()
+                    .for_each(|it| left_out.entry(it).or_default().push(name));
+            }
+            Err(problem) => found.problem = Some(problem),
+        }
+        survey.topics.insert(name.to_owned(), found);
+    }
+    let said =
+        |(setting, names): (&String, &Vec<&str>)| format!("cannot set {setting} on this cluster: {}", some_of(names));
+    survey.differences.extend(left_out.iter().map(said));
+    let image = link.node.image();
+    let marked = topic_settings::topics_of(&image, &link.definition.name).map(|(name, _)| name);
+    for name in marked
+        .filter(|name| !survey.topics.contains_key(*name))
+        .collect::<Vec<_>>()
+    {
+        let problem = "deleted at the source, hidden from the link, or now excluded: delete it on this cluster, or promote with --force";
+        survey.topics.entry(name.to_owned()).or_default().problem = Some(problem.to_owned());
+    }
+    Ok(followed)
+}
+
+/// One that was adopted or restored has its source's id, but other addresses.
+fn check_is_other(link: &Link, source: &MetadataResponse) -> Result<(), String> {
+    let image = link.node.image();
+    let mut ours = image.brokers().flat_map(|broker| &broker.endpoints);
+    let is_theirs = |host: &str, port| {
+        source
+            .brokers
+            .iter()
+            .any(|it| it.host.as_str() == host && it.port == port)
+    };
+    match source.cluster_id.as_deref() == Some(image.cluster_id())
+        && ours.any(|it| is_theirs(&it.host, i32::from(it.port)))
+    {
+        true => Err("the source is this same cluster: --bootstrap is the source, and -b is the destination".to_owned()),
+        false => Ok(()),
+    }
+}
+
+async fn described(
+    source: &Cluster,
+    name: &str,
+    topic: &MetadataResponseTopic,
+    cluster_id: &str,
+) -> Result<Theirs, ClientError> {
+    let Some(first) = topic.partitions.first().filter(|_| topic.error_code == 0) else {
+        let code = Some(topic.error_code).filter(|code| *code != 0);
+        return Err(ClientError::Refused {
+            subject: format!("topic {name}"),
+            code: code.map_or(ErrorCode::LEADER_NOT_AVAILABLE, ErrorCode),
+            message: None,
+        });
+    };
+    Ok(Theirs {
+        name: name.to_owned(),
+        origin: topic_settings::origin(cluster_id, topic.topic_id),
+        partitions: topic.partitions.len(),
+        replicas: first.replica_nodes.len(),
+        // Asked once: a source that has gone is not waited for with each topic.
+        settings: source.any().await?.configs(&Resource::topic(name), false).await?,
+    })
+}
+
+async fn carry_out(here: &Cluster, name: &str, plan: &Plan) -> Result<(), ClientError> {
+    if let Some(topic) = &plan.create {
+        here.create_topic(topic, false).await?;
+    }
+    if !plan.changes.is_empty() {
+        here.alter_configs(&Resource::topic(name), &plan.changes, false).await?;
+    }
+    match plan.grow_to {
+        Some(count) => here.create_partitions(name, count, false).await,
+        None => Ok(()),
+    }
+}
+
+/// The ends of these partitions at the source, then here, as far as they are told. The survey gets the lags.
+pub(super) async fn ends(
+    followed: &[TopicPartition],
+    (source, here): (&Cluster, &Cluster),
+    survey: &mut Survey,
+) -> Result<(Offsets, Offsets), String> {
+    let asked: Vec<_> = followed.iter().map(|at| (at.clone(), OffsetSpec::Latest)).collect();
+    let ends_of = async |cluster: &Cluster| {
+        let told = cluster.offsets_at_hand(&asked).await.map_err(|it| it.to_string())?;
+        let known = told.into_iter().filter_map(|(at, end)| Some((at, end.ok()??)));
+        Ok::<Offsets, String>(known.collect())
+    };
+    if asked.is_empty() {
+        return Ok(Default::default());
+    }
+    let (theirs, ours) = (ends_of(source).await?, ends_of(here).await?);
+    for of_topic in followed.chunk_by(|a, b| a.0 == b.0) {
+        let add = |sum: i64, at| Some(sum.saturating_add((theirs.get(at)? - ours.get(at)?).max(0)));
+        survey.topics.entry(of_topic[0].0.clone()).or_default().lag = of_topic.iter().try_fold(0, add);
+    }
+    Ok((theirs, ours))
+}

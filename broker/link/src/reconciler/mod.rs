@@ -1,0 +1,123 @@
+//! The reconciler: runs in rounds on the controller. It compares both clusters, updates this one to match, and reports the result.
+//!
+//! It changes this cluster as a client does, and nothing at the source.
+
+pub(crate) mod acls;
+mod compare;
+pub(crate) mod groups;
+mod promote;
+pub(crate) mod tombstones;
+pub(crate) mod topics;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use client::Cluster;
+use tokio::time::sleep;
+
+use crate::links::Link;
+use crate::report::Survey;
+use groups::{Groups, Offsets};
+use tombstones::Tombstones;
+
+const LOG_TARGET: &str = "link::steward";
+
+/// Between two rounds, unless somebody asks.
+const INTERVAL: Duration = Duration::from_secs(5);
+/// The same at least, and between two looks whether this node is the controller.
+const LEAST_PAUSE: Duration = Duration::from_millis(100);
+/// After a round that took long the pause is so many times as long, up to [`LONGEST_PAUSE`].
+const REST: u32 = 4;
+const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+/// So many questions are under way at a time.
+const AT_ONCE: usize = 16;
+
+/// What is remembered from round to round. All of it can be lost.
+#[derive(Default)]
+struct Steward {
+    source: Option<Arc<Cluster>>,
+    here: Option<Arc<Cluster>>,
+    groups: Groups,
+    tombstones: Tombstones,
+    /// The ends of the source's partitions, and since when they are these.
+    ends: Option<(Offsets, Instant)>,
+}
+
+/// Does its rounds while this node is the controller, until it is dropped.
+pub(crate) async fn run(link: Arc<Link>) {
+    let mut reconciler = Steward::default();
+    loop {
+        sleep(LEAST_PAUSE).await;
+        if !link.node.is_controller() {
+            (reconciler, *link.survey.lock()) = (Steward::default(), None);
+            continue;
+        }
+        let (began, mut survey) = (Instant::now(), Survey::default());
+        survey.failure = reconciler.round(&link, &mut survey).await.err();
+        let failed_before = link.survey.lock().as_ref().is_some_and(|(it, _)| it.failure.is_some());
+        match &survey.failure {
+            Some(problem) if !failed_before => {
+                tracing::warn!(target: LOG_TARGET, link = link.definition.name, problem, "link failed")
+            }
+            None if failed_before => tracing::info!(target: LOG_TARGET, link = link.definition.name, "link recovered"),
+            _ => {}
+        }
+        if survey.failure.is_some() {
+            (reconciler.source, reconciler.here, reconciler.ends) = (None, None, None);
+        }
+        let is_promoting = link.definition.is_promoted && !survey.topics.is_empty();
+        *link.survey.lock() = Some((survey, began));
+        if !is_promoting {
+            let pause = (began.elapsed() * REST).clamp(INTERVAL, LONGEST_PAUSE);
+            let _ = tokio::time::timeout(pause, link.asked.notified()).await;
+        }
+    }
+}
+
+impl Steward {
+    async fn round(&mut self, link: &Link, survey: &mut Survey) -> Result<(), String> {
+        let of_here = |problem| format!("cannot query this cluster: {problem}");
+        let here = match &self.here {
+            Some(here) => here.clone(),
+            None => self.here.insert(link.home.client().await.map_err(of_here)?).clone(),
+        };
+        if link.definition.is_promoted {
+            return promote::round(link, &here, survey).await.map_err(of_here);
+        }
+        let of_source = |problem| format!("cannot mirror the source: {problem}");
+        let source = match &self.source {
+            Some(source) => source.clone(),
+            None => self.source.insert(link.source().await.map_err(of_source)?).clone(),
+        };
+        let both = (&*source, &*here);
+        // No copy is made before the rules that deny it to somebody.
+        if link.definition.has_rules {
+            acls::follow(link, both, survey)
+                .await
+                .map_err(|problem| match problem.code() {
+                    Some(_) => format!(
+                        "{problem}: allow the link to describe the source cluster, or skip ACLs with --acls false"
+                    ),
+                    None => of_source(problem.to_string()),
+                })?;
+        }
+        let followed = compare::topics(link, both, survey).await.map_err(of_source)?;
+        let (asked_at, asked_ms) = (Instant::now(), link.node.clock().wall_ms());
+        let (theirs, ours) = compare::ends(&followed, both, survey).await.map_err(of_source)?;
+        let ends = (&theirs, &ours, asked_ms);
+        self.tombstones.watch((link, &here), &followed, ends, survey).await;
+        match &self.ends {
+            Some((ends, since)) if *ends == theirs => survey.quiet_ms = (asked_at - *since).as_millis() as u64,
+            _ => self.ends = Some((theirs, Instant::now())),
+        }
+        if !link.definition.groups.is_empty()
+            && let Err(problem) = self.groups.follow(&link.definition, both, &ours, survey).await
+        {
+            survey.obstacles.push(format!("cannot mirror groups: {problem}"));
+        }
+        if link.definition.groups.is_empty() {
+            (survey.differences).push("no group offsets are mirrored: select groups with --groups".to_owned());
+        }
+        Ok(())
+    }
+}

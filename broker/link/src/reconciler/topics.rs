@@ -1,0 +1,165 @@
+//! What is done here so that a topic is as the source's. Pure.
+
+use client::admin::{ConfigChange, ConfigEntry, ConfigSource, NewTopic};
+use node::config::settings::checked_property;
+use node::config::topic::{Effective, TopicKind};
+use node::config::{Origin, Settings, properties};
+use node::metadata::image::Overrides;
+
+use crate::{Definition, Report, status, topic_settings};
+
+/// Settings that say which records stay, and which are taken. They are the source's also where it has them of its brokers.
+const DECISIVE: [&str; 11] = [
+    "cleanup.policy",
+    "compression.type",
+    "delete.retention.ms",
+    "max.compaction.lag.ms",
+    "max.message.bytes",
+    "message.timestamp.after.max.ms",
+    "message.timestamp.before.max.ms",
+    "message.timestamp.type",
+    "min.compaction.lag.ms",
+    "retention.bytes",
+    "retention.ms",
+];
+/// Settings with one of these in their names are about a cluster's own replicas, disks and writers.
+const OWN: [&str; 7] = [
+    "min.insync.replicas",
+    "unclean.leader.election",
+    "replication.throttled",
+    "write.caching",
+    "local.retention.",
+    "weir.link",
+    "weir.schema.registry",
+];
+
+/// A topic of the source.
+#[derive(Debug, Clone)]
+pub(crate) struct Theirs {
+    pub(crate) name: String,
+    /// See [`topic_settings::origin`].
+    pub(crate) origin: String,
+    pub(crate) partitions: usize,
+    pub(crate) replicas: usize,
+    pub(crate) settings: Vec<ConfigEntry>,
+}
+
+/// This cluster.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Here<'a> {
+    pub(crate) settings: &'a Settings,
+    pub(crate) brokers: usize,
+    /// What its nodes say, where a topic was taken over.
+    pub(crate) reports: &'a [Report],
+}
+
+/// What is to be done for a topic.
+#[derive(Debug, Default)]
+pub(crate) struct Plan {
+    pub(crate) create: Option<NewTopic>,
+    pub(crate) changes: Vec<ConfigChange>,
+    pub(crate) grow_to: Option<i32>,
+    /// The source's settings that it cannot have here.
+    pub(crate) left_out: Vec<String>,
+}
+
+/// The plan for a topic that has so many partitions and these settings here, if it is here; or why it is not followed.
+pub(crate) fn plan(
+    link: &Definition,
+    theirs: &Theirs,
+    ours: Option<(usize, &Overrides)>,
+    here: Here<'_>,
+) -> Result<Plan, String> {
+    let mut plan = Plan::default();
+    let mut wanted = wanted(&theirs.settings, here.settings, &mut plan.left_out);
+    let marked = [
+        (topic_settings::LINK, &link.name),
+        (topic_settings::SOURCE, &theirs.origin),
+    ];
+    let marked = marked.map(|(name, value)| (name.to_owned(), Some(value.clone())));
+    let Some((partitions, settings)) = ours else {
+        let replicas = (theirs.replicas.min(here.brokers)).max(here.settings.count("default.replication.factor"));
+        let set = wanted.into_iter().chain(marked);
+        plan.create = Some(NewTopic {
+            name: theirs.name.clone(),
+            partitions: Some(theirs.partitions as i32),
+            replication_factor: i16::try_from(replicas).ok(),
+            configs: set.filter_map(|(name, value)| Some((name, value?))).collect(),
+        });
+        return Ok(plan);
+    };
+    match settings.get(topic_settings::LINK) {
+        Some(other) if *other != link.name => return Err(format!("link {other} already mirrors a topic of that name")),
+        Some(_) => topic_settings::check_origin(settings, &theirs.origin)?,
+        None if link.takes_over && partitions <= theirs.partitions => {
+            let unproven = format!("{}{}", theirs.origin, topic_settings::UNPROVEN);
+            let marks = [
+                (topic_settings::LINK, link.name.clone()),
+                (topic_settings::SOURCE, unproven),
+            ];
+            plan.changes = marks
+                .map(|(name, value)| ConfigChange::Set(name.to_owned(), value))
+                .into();
+            return Ok(plan);
+        }
+        None if link.takes_over => {}
+        None => {
+            let advice = "delete it, exclude it, or turn it into a mirror with --take-over";
+            return Err(format!("a topic of that name already exists on this cluster: {advice}"));
+        }
+    }
+    if let Some(reason) = settings.get(topic_settings::STOPPED) {
+        return Err(format!("{reason}: {}", topic_settings::ANEW));
+    }
+    if partitions > theirs.partitions {
+        return Err(format!(
+            "the mirror has {partitions} partitions, more than the source: add partitions at the source, or {}",
+            topic_settings::ANEW
+        ));
+    }
+    if topic_settings::is_unproven(settings) {
+        // The source's retention is not for records of others.
+        if status::copying(here.reports, &theirs.name).compared.len() < partitions {
+            return Err("being compared with the source topic".to_owned());
+        }
+        wanted.extend(marked);
+    }
+    plan.grow_to = (partitions < theirs.partitions).then_some(theirs.partitions as i32);
+    wanted.retain(|(name, value)| settings.get(name) != value.as_ref());
+    let change = |(name, value)| match value {
+        Some(value) => ConfigChange::Set(name, value),
+        None => ConfigChange::Unset(name),
+    };
+    plan.changes = wanted.into_iter().map(change).collect();
+    Ok(plan)
+}
+
+/// The settings that are followed, each with the value that is to be set, if any. Those that the source does not know are free here.
+fn wanted(theirs: &[ConfigEntry], broker: &Settings, left_out: &mut Vec<String>) -> Vec<(String, Option<String>)> {
+    let unset = Effective {
+        broker,
+        overrides: &Overrides::new(),
+        kind: TopicKind::User,
+    };
+    let mut wanted = Vec::new();
+    for entry in theirs.iter().filter(|it| !OWN.iter().any(|own| it.name.contains(own))) {
+        let (name, is_set) = (&entry.name, entry.source == ConfigSource::TOPIC);
+        let Some(text) = entry
+            .value
+            .as_ref()
+            .filter(|_| is_set || DECISIVE.contains(&name.as_str()))
+        else {
+            wanted.push((name.clone(), None));
+            continue;
+        };
+        let differs = properties::topic_property(name).and_then(|property| {
+            let value = checked_property(property, name, text, &Origin::Request("topic")).ok()?;
+            Some(value != unset.inherited(property))
+        });
+        match differs {
+            Some(differs) => wanted.push((name.clone(), (is_set || differs).then(|| text.clone()))),
+            None => left_out.push(format!("{name}={text}")),
+        }
+    }
+    wanted
+}
